@@ -30,6 +30,7 @@ pub mod timer;
 pub mod tls;
 pub mod upstream;
 pub mod view;
+pub mod wrap;
 
 /// Locks what only changes in single steps, so that it is valid even after a panic elsewhere.
 pub(crate) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -5,6 +5,7 @@
 //!
 //! A module imports only modules below it in this list (a test checks it):
 //!
+//! - `replies`: which request a reply answers, and what it means for the charges
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?
 //! - `command`: which changes are replicated?
@@ -39,6 +40,7 @@ pub mod mcp;
 mod mcp_names;
 mod number_parts;
 pub mod policy;
+pub mod replies;
 pub mod rng;
 pub mod scan;
 pub mod time;

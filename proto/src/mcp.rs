@@ -102,7 +102,7 @@ pub fn check_message(
 }
 
 /// Servers treat a request without an id, or a notification with one, in different ways: neither is forwarded.
-fn check_kind(message: &Envelope<'_>) -> Result<(), Violation> {
+pub fn check_kind(message: &Envelope<'_>) -> Result<(), Violation> {
     match (sent_as(message.method), message.kind) {
         (Some(Sent::Request), Kind::Notification) => Err(Violation::new(
             INVALID_REQUEST,
@@ -246,7 +246,7 @@ fn check_mirrors(
 
 /// The value that `Mcp-Name` must repeat: the name of a tool or prompt, the URI of a resource, the id of a task
 /// (SEP-2663).
-fn mirrored_name<'m>(message: &'m Envelope<'_>) -> Option<Cow<'m, str>> {
+pub fn mirrored_name<'m>(message: &'m Envelope<'_>) -> Option<Cow<'m, str>> {
     let name = || message.name.as_deref().map(Cow::Borrowed);
     let uri = || message.uri.as_deref().map(Cow::Borrowed);
     match message.method {

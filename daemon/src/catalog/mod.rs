@@ -1,5 +1,11 @@
 //! The tools of each server, as its last lists declared them. Policies check the types of arguments against them.
 
+mod class;
+mod list;
+
+pub use class::ToolClass;
+pub use list::{Lister, ToolDefinition};
+
 use arc_swap::ArcSwap;
 use proto::{id::ServerName, policy::ArgumentTypes, scan::Value};
 use std::{collections::HashMap, sync::Arc};

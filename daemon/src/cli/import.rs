@@ -3,7 +3,7 @@
 mod client;
 
 use crate::{
-    cli::{grant::mint, new_file},
+    cli::{LOCAL_ENDPOINTS, grant::mint, new_file},
     clock, config,
 };
 use anyhow::{Context, bail};
@@ -44,8 +44,6 @@ const SECRETS: &str = "secrets";
 const POLICY: &str = "allow-all";
 /// Longest label of a grant.
 const LABEL_BYTES: usize = 128;
-/// Where the gateway listens without further configuration.
-const ENDPOINT: &str = "http://127.0.0.1:7420/mcp";
 
 /// Variables without which commands do not reach the network where there is a proxy or an authority of one's own. The
 /// client passed them on, and the gateway only does if they are named.
@@ -130,7 +128,7 @@ fn import(client: &Client, from: &str) -> anyhow::Result<Import> {
         }));
         let entry = json!({
             "type": "http",
-            "url": format!("{ENDPOINT}/{}", server.name),
+            "url": format!("{LOCAL_ENDPOINTS}/{}", server.name),
             "headers": { "Authorization": format!("Bearer {token}") },
         });
         replaced.insert(server.written.clone(), entry);

@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod cluster;
+pub mod connect;
 pub mod demo;
 pub mod grant;
 pub mod import;
@@ -13,11 +14,15 @@ pub mod serve;
 pub mod server;
 pub mod status;
 mod table;
+pub mod tools;
+pub mod wrap;
 
 use crate::{
-    config::{self, Local},
+    config::{self, FileProblem, Local},
     spawner,
+    view::Server,
 };
+use anyhow::{Context as _, anyhow};
 use clap::{Parser, Subcommand};
 use std::{
     fs::{self, File},
@@ -25,7 +30,11 @@ use std::{
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
     process::ExitCode,
+    sync::Arc,
 };
+
+/// Where the endpoints of a gateway are without further configuration.
+const LOCAL_ENDPOINTS: &str = "http://127.0.0.1:7420/mcp";
 
 /// A gateway that checks the tool calls of AI agents before MCP servers receive them.
 #[derive(Debug, Parser)]
@@ -43,13 +52,20 @@ pub enum Command {
     Demo(demo::DemoArgs),
     /// Start the gateway from a configuration file
     Serve(serve::ServeArgs),
+    /// Put a policy in front of one server, without a daemon: your MCP client starts this instead of the server
+    Wrap(wrap::WrapArgs),
+    /// Connect standard input and output to an endpoint of a gateway
+    Connect(connect::ConnectArgs),
+    /// List the tools of a server, with their arguments
+    #[command(after_help = tools::EXAMPLES)]
+    Tools(tools::ToolsArgs),
     /// Check configuration and policy files, or show what a policy decides about one call
     Check(check::CheckArgs),
     /// Turn an MCP client's configuration (.mcp.json) into servers, grants and the file that replaces it
     Import(import::ImportArgs),
     /// Make grants; create, rotate and revoke them in the cluster
     Grant(grant::GrantArgs),
-    /// Put policies into the cluster
+    /// Draft policies, and put them into the cluster
     Policy(policy::PolicyArgs),
     /// Put servers into the cluster
     Server(server::ServerArgs),
@@ -75,6 +91,9 @@ pub fn run() -> anyhow::Result<ExitCode> {
     match Cli::parse().command {
         Command::Demo(args) => demo::run(args),
         Command::Serve(args) => serve::run(args),
+        Command::Wrap(args) => wrap::run(args),
+        Command::Connect(args) => connect::run(args),
+        Command::Tools(args) => tools::run(&args),
         Command::Check(args) => check::run(args),
         Command::Import(args) => import::run(args),
         Command::Grant(args) => grant::run(args),
@@ -91,10 +110,31 @@ pub fn run() -> anyhow::Result<ExitCode> {
 
 /// What commands need of a gateway's configuration. Errors: every problem with its place.
 fn local(path: &Path) -> anyhow::Result<Local> {
-    config::local(path).map_err(|problems| {
-        let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        anyhow::anyhow!("the configuration cannot be used\n{}", lines.join("\n"))
-    })
+    config::local(path).map_err(unusable)
+}
+
+fn unusable(problems: Vec<FileProblem>) -> anyhow::Error {
+    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    anyhow!("the configuration cannot be used\n{}", lines.join("\n"))
+}
+
+/// The server at a URL of the command line, checked and with its placeholders filled in as in a configuration.
+fn http_server(url: &str, headers: &[String]) -> anyhow::Result<Arc<Server>> {
+    let mut server = serde_json::json!({ "url": url });
+    for header in headers {
+        let (name, value) = header
+            .split_once(':')
+            .context("write a header as 'Name: value'")?;
+        server["headers"][name.trim()] = value.trim().into();
+    }
+    let text = serde_json::json!({ "servers": { "server": server } }).to_string();
+    let loaded = config::load_text(&text, Path::new("/"), 1).map_err(|problems| {
+        let errors = problems.into_iter().filter(FileProblem::is_error);
+        let lines: Vec<_> = errors.map(|error| error.problem.message).collect();
+        anyhow!(lines.join("\n"))
+    })?;
+    let server = loaded.view.servers.values().next().cloned();
+    server.context("the URL cannot be used")
 }
 
 /// Makes a file with this mode. An older one is removed first, so that neither its mode, its readers nor a link decide

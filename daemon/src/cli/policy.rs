@@ -1,5 +1,7 @@
 //! `tollgate policy`
 
+mod draft;
+
 use super::resources::{self, Delete, Destination, List, Show};
 use proto::control::Kind;
 use std::{path::PathBuf, process::ExitCode};
@@ -14,6 +16,8 @@ pub struct PolicyArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    /// Print a first policy for a server, with a rule for each of its tools
+    Draft(draft::DraftArgs),
     /// Put a policy's document, of any dialect, into the cluster; it must have no errors
     Put(Put),
     /// Delete a policy from the cluster; no grant of the cluster may use it
@@ -35,6 +39,7 @@ struct Put {
 /// Runs `tollgate policy`.
 pub fn run(args: PolicyArgs) -> anyhow::Result<ExitCode> {
     match args.command {
+        Command::Draft(args) => draft::run(&args),
         Command::Put(put) => {
             let text = resources::read(&put.file)?.into_bytes();
             resources::put_at(Kind::Policy, &put.destination, text)

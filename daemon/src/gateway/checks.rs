@@ -12,7 +12,6 @@ use crate::{
     view::{Binding, View},
 };
 use proto::{
-    limit::{self, Charge},
     mcp::{self, Era},
     policy::{Code, Denial, METHODS_ALWAYS, Policy, ToolCall, Verdict},
     scan::Envelope,
@@ -116,14 +115,9 @@ impl Checks<'_> {
         if let Some(denial) = &shadow {
             recorder.shadow(denial);
         }
-        let in_flight = |charge: &&Charge<'_>| {
-            charge.limit.kind == limit::Kind::InFlight && !charge.limit.counts_only
-        };
         if self.message.task
-            && let Some(charge) = charges.iter().find(in_flight)
+            && let Some(denial) = Denial::of_task(&charges)
         {
-            let message = "A task goes on after its reply, so `max_in_flight` could not count it: call the tool without `task`";
-            let denial = Denial::new(Code::Rule, &*charge.limit.rule, message);
             return Err(denied(policy, &denial, recorder));
         }
         let refused = match limiter.reserve(&charges, context.now).await {

@@ -10,8 +10,6 @@ use proto::{
     scan::Refusal,
 };
 
-/// JSON-RPC code of denials of methods; outside the range that MCP keeps for itself (-32020…-32099).
-const RPC_DENIED: i64 = -32010;
 /// JSON-RPC code where a session is missing or gone, or a bound of the gateway is reached.
 const RPC_GATEWAY: i64 = -32000;
 const INVALID_REQUEST: i64 = -32600;
@@ -323,13 +321,11 @@ impl LocalReply {
     /// A denied method other than `tools/call`: a JSON-RPC error.
     pub fn denied_method(denial: &Denial<'_>, id: Option<&[u8]>, request: RequestId) -> Self {
         let code = denial.code.as_str();
-        let data = format!(r#"{{"code":"{code}","requestId":"{request}"}}"#);
-        let message = format!("[POLICY DENIED] {}", denial.message);
         let status = match id {
             Some(_) => StatusCode::OK,
             None => StatusCode::FORBIDDEN,
         };
-        let body = mcp::error(id, RPC_DENIED, &message, Some(&data));
+        let body = denial.to_error(id, request);
         Self {
             rule: Some(denial.rule.to_string()),
             ..Self::new(status, body, "deny", code)

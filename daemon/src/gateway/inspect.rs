@@ -2,50 +2,15 @@
 
 use super::exchange::{Exchange, ExchangeKind};
 use bytes::Bytes;
-use http::StatusCode;
 use proto::{
     limit::Outcome,
     mcp::{self, Era},
+    replies::{is_same_id, outcome_of},
     scan::{self, Body, Kind, Sender, Value, loose, reply::Reply, tools},
 };
 
-/// The outcome that follows from the status alone; `None` where the body decides.
-pub fn outcome_of_status(status: StatusCode) -> Option<Outcome> {
-    match status.as_u16() {
-        401 | 403 | 404 | 405 | 413 | 415 | 429 => Some(Outcome::Rejected),
-        400 | 422 => Some(Outcome::InvalidParams),
-        500..=599 => Some(Outcome::Http5xx),
-        200..=299 => None,
-        _ => Some(Outcome::Acted),
-    }
-}
-
-fn outcome_of(kind: Kind, is_tool_error: bool) -> Outcome {
-    match kind {
-        Kind::Error(-32700 | -32601 | -32022..=-32020) => Outcome::Rejected,
-        // Tools use both for their own errors, after they have run.
-        Kind::Error(-32600 | -32602) => Outcome::InvalidParams,
-        Kind::Error(_) => Outcome::RpcError,
-        Kind::Result if is_tool_error => Outcome::ToolError,
-        Kind::Result | Kind::Request | Kind::Notification => Outcome::Acted,
-    }
-}
-
 /// Why a reply is refused whose server has answered once too often: it may be for another grant.
 const ANOTHER: &str = "it answers another request";
-
-/// By value, as clients compare them: `1`, `1.0` and `"1"` are the same.
-fn is_same_id(a: &[u8], b: &[u8]) -> bool {
-    let text = |id| Value::new(id).as_str();
-    let number = |id| std::str::from_utf8(id).ok()?.parse::<f64>().ok();
-    a == b
-        || match (text(a), text(b)) {
-            (Some(a), Some(b)) => a == b,
-            (Some(a), None) => a.as_bytes() == b,
-            (None, Some(b)) => a == b.as_bytes(),
-            (None, None) => number(a).is_some_and(|a| Some(a) == number(b)),
-        }
-}
 
 /// Whether this is the reply to the request with the id `ours`. An error may name no request.
 fn answers(kind: Kind, theirs: Option<&[u8]>, ours: Option<&[u8]>) -> Result<bool, &'static str> {

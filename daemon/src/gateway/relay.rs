@@ -14,14 +14,17 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use proto::mcp::{self, Era};
+use proto::{
+    mcp::{self, Era},
+    replies::outcome_of_status,
+};
 use std::pin::pin;
 
 pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<ResponseBody> {
     let (parts, body) = reply.into_parts();
     let status = parts.status;
     exchange.recorder.status(status.as_u16(), status.as_u16());
-    if let Some(outcome) = inspect::outcome_of_status(status) {
+    if let Some(outcome) = outcome_of_status(status.as_u16()) {
         exchange.recorder.settle(outcome);
     }
     let terms = &exchange.terms;

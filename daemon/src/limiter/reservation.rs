@@ -108,7 +108,7 @@ impl HeldCharge {
             } => {
                 let (window, amount) = (ticket.window(), ticket.amount());
                 let settled = match &counter.state {
-                    State::Rate(rate) if refunds(&limit, outcome) => {
+                    State::Rate(rate) if limit.refunds(outcome) => {
                         let mut inner = rate.lock();
                         let (holder, bucket) = (&mut inner.holder, &rate.bucket);
                         let settled = match outcome {
@@ -129,7 +129,7 @@ impl HeldCharge {
             } => {
                 let (window, amount) = (outage.window, outage.amount);
                 let settled = match &counter.state {
-                    State::Rate(rate) if refunds(&limit, outcome) => {
+                    State::Rate(rate) if limit.refunds(outcome) => {
                         rate.refund_outage(outage, now())
                     }
                     _ => Settled::Charged,
@@ -143,17 +143,5 @@ impl HeldCharge {
             amount,
             settled,
         })
-    }
-}
-
-/// Whether the limit refunds a call with this outcome.
-fn refunds(limit: &Limit, outcome: Outcome) -> bool {
-    match outcome {
-        Outcome::Acted => false,
-        Outcome::Unsent | Outcome::Rejected => true,
-        Outcome::InvalidParams => limit.refund_on.invalid_params || limit.refund_on.rpc_error,
-        Outcome::RpcError => limit.refund_on.rpc_error,
-        Outcome::Http5xx => limit.refund_on.http_5xx,
-        Outcome::ToolError => limit.refund_on.tool_error,
     }
 }

@@ -14,9 +14,9 @@ static USER_AGENT: HeaderValue =
     HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
 
 /// The id by which a server knows its session.
-type SessionId = OnceLock<HeaderValue>;
+pub type SessionId = OnceLock<HeaderValue>;
 
-pub(super) async fn call(
+pub async fn call(
     client: &HttpClient,
     target: &HttpTarget,
     session: &SessionId,
@@ -36,7 +36,7 @@ pub(super) async fn call(
     Ok(reply)
 }
 
-pub(super) async fn stream(
+pub async fn stream(
     client: &HttpClient,
     target: &HttpTarget,
     session: &SessionId,
@@ -47,7 +47,7 @@ pub(super) async fn stream(
     send(client, target, request, None, bounds, &mut false).await
 }
 
-pub(super) async fn close(
+pub async fn close(
     client: &HttpClient,
     target: &HttpTarget,
     session: &SessionId,

@@ -3,7 +3,8 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 pub mod duplex;
-mod http;
+pub mod http;
+pub mod messages;
 pub mod stdio;
 
 use crate::{

@@ -45,3 +45,4 @@ mod stdio;
 mod timeouts;
 mod tls;
 mod units;
+mod wrap;

@@ -1,4 +1,5 @@
 // The official TypeScript client, driven from outside: node client.mjs legacy|modern URL TOKEN < steps.json
+// In the place of URL a JSON list is a command, which the client starts and speaks to over stdio.
 // legacy = the v1 SDK and its sessions; modern = the v2 SDK, held to 2026-07-28.
 // Steps: {"roots": [uri, …]} (first: the client offers these directories) | {"wait_ms": n} | {"list": true} | {"call": tool, "arguments": {…}, "progress": true} | {"read": uri} | {"ping": true}
 // Prints one JSON line for each step: {"tools": […]} | {"result": …, "progress": […]} | {"error": {"code", "message"}}
@@ -27,7 +28,13 @@ if (roots) {
   const { ListRootsRequestSchema } = require("@modelcontextprotocol/sdk/types.js");
   client.setRequestHandler(ListRootsRequestSchema, () => ({ roots }));
 }
-const transport = new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } });
+const { StdioClientTransport } = require(
+  modern ? "@modelcontextprotocol/client/stdio" : "@modelcontextprotocol/sdk/client/stdio.js",
+);
+const [command, ...args] = url.startsWith("[") ? JSON.parse(url) : [];
+const transport = command
+  ? new StdioClientTransport({ command, args })
+  : new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } });
 try {
   await client.connect(transport);
 } catch (error) {
@@ -63,5 +70,5 @@ for (const step of steps) {
     say(failure(error));
   }
 }
-if (!modern) await transport.terminateSession().catch(() => {});
+if (!modern && !command) await transport.terminateSession().catch(() => {});
 await client.close();

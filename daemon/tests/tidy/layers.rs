@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 /// The modules of `daemon/src/` in order, and the names that each must not know.
 const MODULES: &[(&str, &[&str])] = &[
     ("cli", &["gateway"]),
+    ("wrap", &["gateway", "cluster"]),
     ("server", &[]),
     ("admin", &["gateway"]),
     ("downstream", &["policy", "upstream"]),

@@ -109,6 +109,21 @@ pub struct Limit {
     pub has_key: bool,
 }
 
+impl Limit {
+    /// Whether the limit refunds a call with this outcome.
+    #[inline]
+    pub fn refunds(&self, outcome: Outcome) -> bool {
+        match outcome {
+            Outcome::Acted => false,
+            Outcome::Unsent | Outcome::Rejected => true,
+            Outcome::InvalidParams => self.refund_on.invalid_params || self.refund_on.rpc_error,
+            Outcome::RpcError => self.refund_on.rpc_error,
+            Outcome::Http5xx => self.refund_on.http_5xx,
+            Outcome::ToolError => self.refund_on.tool_error,
+        }
+    }
+}
+
 /// What one call takes from one limit before it is forwarded.
 #[derive(Clone, Debug)]
 pub struct Charge<'a> {

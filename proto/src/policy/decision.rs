@@ -3,11 +3,14 @@
 use super::text;
 use crate::{
     id::RequestId,
-    limit::{Charge, Limit},
-    mcp::Era,
+    limit::{Charge, Kind, Limit},
+    mcp::{self, Era},
 };
 use smallvec::SmallVec;
 use std::borrow::Cow;
+
+/// JSON-RPC code of denials of methods; outside the range that MCP keeps for itself (-32020…-32099).
+const RPC_DENIED: i64 = -32010;
 
 /// Why a call was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -94,6 +97,14 @@ impl Denial<'_> {
         )
     }
 
+    /// The denial of a call that asks for a task, if one of its charges could not count that.
+    pub fn of_task<'a>(charges: &[Charge<'a>]) -> Option<Denial<'a>> {
+        let mut limits = charges.iter().map(|charge| charge.limit);
+        let limit = limits.find(|limit| limit.kind == Kind::InFlight && !limit.counts_only)?;
+        let message = "A task goes on after its reply, so `max_in_flight` could not count it: call the tool without `task`";
+        Some(Denial::new(Code::Rule, &*limit.rule, message))
+    }
+
     pub fn new<'a>(
         code: Code,
         rule: impl Into<Cow<'a, str>>,
@@ -119,6 +130,13 @@ impl Denial<'_> {
             None => self.message.clone().into_owned(),
         };
         format!("[POLICY DENIED] {text}")
+    }
+
+    /// The denial of a method other than `tools/call`, as a JSON-RPC error.
+    pub fn to_error(&self, id: Option<&[u8]>, request: RequestId) -> Vec<u8> {
+        let code = self.code.as_str();
+        let data = format!(r#"{{"code":"{code}","requestId":"{request}"}}"#);
+        mcp::error(id, RPC_DENIED, &self.text(), Some(&data))
     }
 
     /// The denial as a tool result in a whole JSON-RPC message (docs/src/policies.md). `id` is copied byte for byte.

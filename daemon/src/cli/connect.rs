@@ -1,0 +1,43 @@
+//! `tollgate connect`
+
+use super::{LOCAL_ENDPOINTS, http_server};
+use crate::{config, wrap};
+use anyhow::Context as _;
+use std::{fs, path::PathBuf, process::ExitCode};
+
+/// Arguments of `tollgate connect`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "For MCP clients that can only start commands, such as Claude Desktop. Examples:
+  tollgate connect tickets --token-file tickets.token
+  tollgate connect https://gateway.example.com/mcp/tickets"
+)]
+pub struct ConnectArgs {
+    /// A server of the gateway at 127.0.0.1:7420, or the URL of an endpoint
+    #[arg(value_name = "SERVER|URL")]
+    endpoint: String,
+    /// A file with the grant's token [default: the environment variable TOLLGATE_TOKEN]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// A further header; ${NAME} is replaced by that environment variable
+    #[arg(long = "header", value_name = "NAME: VALUE")]
+    headers: Vec<String>,
+}
+
+/// Runs `tollgate connect`.
+pub fn run(mut args: ConnectArgs) -> anyhow::Result<ExitCode> {
+    let token = match &args.token_file {
+        Some(path) => {
+            let token = fs::read_to_string(path);
+            Some(token.with_context(|| format!("cannot read the token in {}", path.display()))?)
+        }
+        None => config::environment("TOLLGATE_TOKEN"),
+    };
+    args.headers
+        .extend(token.map(|token| format!("Authorization: Bearer {}", token.trim())));
+    let url = match args.endpoint.contains("://") {
+        true => args.endpoint,
+        false => format!("{LOCAL_ENDPOINTS}/{}", args.endpoint),
+    };
+    wrap::remote::run(&*http_server(&url, &args.headers)?, None)
+}

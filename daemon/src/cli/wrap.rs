@@ -1,0 +1,94 @@
+//! `tollgate wrap`
+
+use super::http_server;
+use crate::{
+    bounds::Bounds,
+    hash::sha256,
+    wrap::{self, Filter},
+};
+use anyhow::{Context as _, anyhow};
+use proto::{
+    doc::Problem,
+    limit::HashKey,
+    policy::{self, compile::Site, report::problems_text},
+};
+use std::{
+    env,
+    ffi::OsString,
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// Arguments of `tollgate wrap`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Put it in the place of the server's command in your MCP client's configuration. Examples:
+  tollgate wrap --policy files.yaml -- npx -y @modelcontextprotocol/server-filesystem .
+  tollgate wrap --policy tickets.yaml --upstream https://tickets.example.com/mcp"
+)]
+pub struct WrapArgs {
+    /// The policy, in any of the three formats
+    #[arg(short = 'c', long, visible_alias = "config", value_name = "FILE")]
+    policy: PathBuf,
+    /// Where limits are counted [default: a directory for the policy in ~/.local/state/tollgate/wrap]
+    #[arg(long, alias = "state-dir", value_name = "DIR")]
+    state: Option<PathBuf>,
+    /// A streamable HTTP server, instead of a command
+    #[arg(long, value_name = "URL", conflicts_with = "command")]
+    upstream: Option<String>,
+    /// A header for --upstream; ${NAME} is replaced by that environment variable
+    #[arg(
+        long = "header",
+        value_name = "NAME: VALUE",
+        conflicts_with = "command"
+    )]
+    headers: Vec<String>,
+    /// The server's command
+    #[arg(last = true, required_unless_present = "upstream")]
+    command: Vec<OsString>,
+}
+
+/// Runs `tollgate wrap`.
+pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
+    let filter = filter(&args.policy, args.state)?;
+    match &args.upstream {
+        Some(url) => wrap::remote::run(&*http_server(url, &args.headers)?, Some(filter)),
+        None => wrap::command::run(&args.command, filter),
+    }
+}
+
+fn filter(path: &Path, state: Option<PathBuf>) -> anyhow::Result<Filter> {
+    // Clients start their servers in directories that their users do not expect.
+    let absolute = std::path::absolute(path)?;
+    let text = fs::read_to_string(path)
+        .with_context(|| format!("cannot read the policy {}", absolute.display()))?;
+    let file = path.canonicalize()?.display().to_string();
+    let unusable = |problems: Vec<Problem>| {
+        anyhow!(
+            "the policy cannot be used\n{}",
+            problems_text(&problems, &file).trim_end()
+        )
+    };
+    let loaded = policy::load(&text).map_err(unusable)?;
+    let site = Site {
+        server: "wrap",
+        policy: &file,
+        // Keys of counters never leave the user's own directory.
+        secret: &HashKey([0; 16]),
+        sessions_per_grant: Bounds::default().sessions_grant.try_into()?,
+    };
+    let policy = policy::compile(&loaded.policy, site).map_err(unusable)?;
+    let state = state.or_else(|| default_state(&file));
+    let state = state
+        .context("there is no home directory to count limits in: name a directory with --state")?;
+    Ok(Filter::new(policy, loaded, state))
+}
+
+fn default_state(policy: &str) -> Option<PathBuf> {
+    let named = env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+    let base = named.filter(|base| base.is_absolute());
+    let base = base.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
+    let hash = u64::from_be_bytes(*sha256(policy.as_bytes()).first_chunk()?);
+    Some(base.join(format!("tollgate/wrap/{hash:016x}")))
+}

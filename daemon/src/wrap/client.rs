@@ -1,0 +1,113 @@
+//! The client: lines on standard input and output, checked by a policy if there is one.
+
+use super::{
+    INTERNAL_ERROR, INVALID_REQUEST, MESSAGE_BYTES_MAX,
+    filter::{Filter, Rejected},
+    log,
+};
+use crate::{bounds::Bounds, lock};
+use proto::{
+    limit::Outcome,
+    mcp,
+    scan::{self, Body, Sender, lines::LineSplitter},
+};
+use std::{
+    io::{self, Read, Write},
+    sync::Mutex,
+};
+
+pub(super) struct Client {
+    filter: Option<Mutex<Filter>>,
+}
+
+impl Client {
+    pub(super) fn new(filter: Option<Filter>) -> Self {
+        Self {
+            filter: filter.map(Mutex::new),
+        }
+    }
+
+    /// Reads until the client closes its end. Admitted messages go to `forward`; others are answered.
+    pub(super) fn read(&self, mut forward: impl FnMut(Vec<u8>)) {
+        read_lines(io::stdin(), |line| match self.check(line) {
+            Ok(message) => forward(message),
+            Err(Rejected::Reply(reply)) => print(&reply),
+            Err(Rejected::Dropped) => {}
+        });
+    }
+
+    fn check(&self, line: &[u8]) -> Result<Vec<u8>, Rejected> {
+        let read = scan::read(line, &Bounds::default().scan(), Sender::Client);
+        match (
+            read.map_err(|refusal| Rejected::unreadable(&refusal, line))?,
+            &self.filter,
+        ) {
+            (Body::One(message), Some(filter)) => lock(filter).check(&message),
+            (Body::One(message), None) => Ok(message.raw.to_vec()),
+            (Body::Batch(_), _) => {
+                let why = "Batches are not supported: send one message on each line";
+                Err(Rejected::Reply(mcp::error(
+                    None,
+                    INVALID_REQUEST,
+                    why,
+                    None,
+                )))
+            }
+        }
+    }
+
+    /// Passes on a message of the server. `outcome`: what the transport knows of the call that it answers.
+    pub(super) fn deliver(&self, message: &[u8], outcome: Option<Outcome>) {
+        let message = match &self.filter {
+            Some(filter) => lock(filter).inspect(message, outcome),
+            None => Some(message.into()),
+        };
+        if let Some(message) = message {
+            print(&message);
+        }
+    }
+
+    /// Answers a forwarded request with an error, because its server will not answer.
+    pub(super) fn fail(&self, id: &[u8], outcome: Outcome, why: &str) {
+        self.deliver(
+            &mcp::error(Some(id), INTERNAL_ERROR, why, None),
+            Some(outcome),
+        );
+    }
+}
+
+fn print(message: &[u8]) {
+    // A client that has left has closed standard input too, which ends this process.
+    let _ = write_line(&mut io::stdout(), message);
+}
+
+/// Calls `each` with every line until the input ends.
+pub(super) fn read_lines(mut input: impl Read, mut each: impl FnMut(&[u8])) {
+    let (mut lines, mut buffer) = (LineSplitter::new(MESSAGE_BYTES_MAX), vec![0; 64 << 10]);
+    loop {
+        let length = match input.read(&mut buffer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Ok(0) | Err(_) => return,
+            Ok(length) => length,
+        };
+        if lines.push(&buffer[..length], &mut each).is_err() {
+            log(format_args!(
+                "a message of more than {MESSAGE_BYTES_MAX} bytes was dropped"
+            ));
+        }
+    }
+}
+
+/// Writes a message as one line. In JSON a carriage return is white space, but Python ends a line there, and would find a
+/// second message inside the one that was checked.
+pub(super) fn write_line(output: &mut impl Write, message: &[u8]) -> io::Result<()> {
+    let flat = |byte: &u8| {
+        if matches!(byte, b'\r' | b'\n') {
+            b' '
+        } else {
+            *byte
+        }
+    };
+    let line: Vec<u8> = message.iter().map(flat).chain([b'\n']).collect();
+    output.write_all(&line)
+}

@@ -1,0 +1,193 @@
+//! The counters of a policy, in a file. A call locks it, reads it, and replaces it before the call is forwarded, so limits
+//! hold over any number of processes, whenever they are killed.
+
+use proto::{
+    limit::{Charge, CounterKey, Kind, Limit, Outcome},
+    policy::{Code, Denial, Policy, Usage},
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    fs::{self, DirBuilder, File, TryLockError},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// Most counters in a file; each call reads and writes all of them.
+const COUNTERS_MAX: usize = 20_000;
+/// How long a call waits for the lock. Its holder may have been suspended.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+const LOCK_POLL: Duration = Duration::from_millis(1);
+
+/// Counters whose windows have not ended, by their keys.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Counters(BTreeMap<u128, Counter>);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Counter {
+    /// The identity of its limit.
+    limit: u128,
+    /// The end of its window, milliseconds since 1970.
+    end_ms: u64,
+    used: u64,
+    refunded: u64,
+}
+
+/// What a call took of one limit.
+#[derive(Debug)]
+pub(super) struct Receipt {
+    pub limit: Arc<Limit>,
+    pub key: CounterKey,
+    amount: u64,
+    /// The end of the window; `None` for a limit on calls in flight, which each process counts for itself.
+    pub end_ms: Option<u64>,
+}
+
+impl Counters {
+    /// Forgets the windows that have ended.
+    pub(super) fn expire(&mut self, unix_ms: u64) {
+        self.0.retain(|_, counter| unix_ms < counter.end_ms);
+    }
+
+    /// Takes a charge. After a denial the counters must not be saved: a call takes all its charges or none.
+    pub(super) fn take<'a>(
+        &mut self,
+        policy: &'a Policy,
+        charge: &Charge<'a>,
+        unix_ms: u64,
+    ) -> Result<Receipt, Denial<'a>> {
+        let Charge {
+            limit, key, amount, ..
+        } = *charge;
+        let mut receipt = Receipt {
+            limit: limit.clone(),
+            key,
+            amount,
+            end_ms: None,
+        };
+        let (Kind::Rate(window), 1..) = (limit.kind, amount) else {
+            return Ok(receipt);
+        };
+        match self.check_room(policy, charge) {
+            Err(_) if limit.counts_only => return Ok(receipt),
+            checked => checked?,
+        }
+        if !limit.counts_only
+            && let Some(retry_after_ms) = self.known_refusal(limit, key, amount, unix_ms)
+        {
+            let remaining = limit.max.saturating_sub(self.used(limit, key, unix_ms));
+            return Err(policy.limit_denial(limit, remaining, retry_after_ms));
+        }
+        let counter = self.0.entry(key.0).or_insert(Counter {
+            limit: limit.identity.0,
+            end_ms: window.bounds_ms(window.id(unix_ms)).1,
+            used: 0,
+            refunded: 0,
+        });
+        counter.used = counter.used.saturating_add(amount);
+        receipt.end_ms = Some(counter.end_ms);
+        Ok(receipt)
+    }
+
+    fn check_room<'a>(&self, policy: &'a Policy, charge: &Charge<'a>) -> Result<(), Denial<'a>> {
+        if self.0.contains_key(&charge.key.0) {
+            return Ok(());
+        }
+        let keys = self
+            .0
+            .values()
+            .filter(|counter| counter.limit == charge.limit.identity.0);
+        if charge
+            .keys_max
+            .is_some_and(|max| keys.count() >= max as usize)
+        {
+            return Err(policy.keys_denial(charge.limit));
+        }
+        if self.0.len() >= COUNTERS_MAX {
+            let why = "There are too many counters to begin another";
+            return Err(Denial::new(Code::Overloaded, "(gateway)", why));
+        }
+        Ok(())
+    }
+
+    /// Refunds a charge within its window. Calls that reached the server count towards `refund_max`.
+    pub(super) fn refund(&mut self, receipt: &Receipt, outcome: Outcome) {
+        let counter = self.0.get_mut(&receipt.key.0);
+        let Some(counter) = counter.filter(|counter| Some(counter.end_ms) == receipt.end_ms) else {
+            return;
+        };
+        if outcome != Outcome::Unsent {
+            let refunded = counter.refunded.saturating_add(receipt.amount);
+            if refunded > receipt.limit.refund_max {
+                return;
+            }
+            counter.refunded = refunded;
+        }
+        counter.used = counter.used.saturating_sub(receipt.amount);
+    }
+}
+
+impl Usage for Counters {
+    fn used(&self, _: &Limit, key: CounterKey, _: u64) -> u64 {
+        self.0.get(&key.0).map_or(0, |counter| counter.used)
+    }
+
+    fn known_refusal(
+        &self,
+        limit: &Limit,
+        key: CounterKey,
+        amount: u64,
+        unix_ms: u64,
+    ) -> Option<Option<u64>> {
+        if amount > limit.max {
+            return Some(None);
+        }
+        let counter = self.0.get(&key.0)?;
+        (counter.used > limit.max - amount).then(|| Some(counter.end_ms.saturating_sub(unix_ms)))
+    }
+}
+
+/// The file of a directory's counters, which no other process can use until this is dropped.
+pub(super) struct CounterFile {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl CounterFile {
+    pub(super) fn open(directory: &Path) -> io::Result<(Self, Counters)> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)?;
+        let (lock, began) = (File::open(directory)?, Instant::now());
+        loop {
+            match lock.try_lock() {
+                Ok(()) => break,
+                Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_WAIT => {
+                    std::thread::sleep(LOCK_POLL)
+                }
+                Err(TryLockError::WouldBlock) => {
+                    return Err(io::Error::other("another process keeps them locked"));
+                }
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
+        }
+        let path = directory.join("counters.json");
+        let counters = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Counters::default(),
+            read => serde_json::from_slice(&read?).map_err(|_| {
+                io::Error::other("counters.json is damaged; delete it to count from zero")
+            })?,
+        };
+        Ok((Self { path, _lock: lock }, counters))
+    }
+
+    pub(super) fn save(self, counters: &Counters) -> io::Result<()> {
+        let beside = self.path.with_extension("new");
+        fs::write(&beside, serde_json::to_vec(counters)?)?;
+        fs::rename(&beside, &self.path)
+    }
+}

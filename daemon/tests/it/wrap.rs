@@ -1,0 +1,398 @@
+//! Without a daemon: `wrap`, `connect`, `tools` and `policy draft` (docs/src/wrap.md).
+
+use crate::{harness::*, peers};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    process::{Child, Command, Stdio},
+    sync::mpsc::{Receiver, channel},
+};
+use tempfile::TempDir;
+
+const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
+const DEMO: [&str; 5] = ["--", TOLLGATE, "demo", "server", "--stdio"];
+
+/// A directory with `policy.json`, in which commands run and keep their state.
+struct Home(TempDir);
+
+impl Home {
+    fn with(tools: &Value) -> Self {
+        let home = Self(tempfile::tempdir().unwrap());
+        let policy = json!({ "version": "1", "default": "deny", "tools": tools });
+        fs::write(home.path("policy.json"), policy.to_string()).unwrap();
+        home
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.path().join(name).display().to_string()
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(TOLLGATE);
+        command
+            .args(arguments)
+            .current_dir(&self.0)
+            .env("XDG_STATE_HOME", self.0.path());
+        command
+    }
+
+    fn output(&self, arguments: &[&str]) -> String {
+        let output = self.command(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn wrap(&self, server: &[&str]) -> Piped {
+        Piped::start(self.command(&["wrap", "-c", "policy.json"]).args(server))
+    }
+}
+
+/// A process that is spoken to in lines.
+struct Piped {
+    child: Child,
+    lines: Receiver<String>,
+}
+
+impl Piped {
+    fn start(command: &mut Command) -> Self {
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (stdout, (sender, lines)) = (BufReader::new(child.stdout.take().unwrap()), channel());
+        std::thread::spawn(move || {
+            stdout
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
+        Self { child, lines }
+    }
+
+    fn initialized(mut self) -> Self {
+        let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
+        let reply = self.request("initialize", &hello);
+        assert_eq!(reply["result"]["protocolVersion"], "2025-11-25", "{reply}");
+        self.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
+        self
+    }
+
+    fn send(&mut self, line: impl std::fmt::Display) {
+        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
+    }
+
+    fn line(&self) -> String {
+        self.lines.recv_timeout(PATIENCE).unwrap()
+    }
+
+    fn receive(&self) -> Value {
+        serde_json::from_str(&self.line()).unwrap()
+    }
+
+    fn request(&mut self, method: &str, params: &Value) -> Value {
+        self.send(json!({ "jsonrpc": "2.0", "id": 7, "method": method, "params": params }));
+        self.receive()
+    }
+
+    fn call(&mut self, tool: &str, arguments: &Value) -> Value {
+        self.request(
+            "tools/call",
+            &json!({ "name": tool, "arguments": arguments }),
+        )
+    }
+
+    fn echo(&mut self) -> Value {
+        self.call("echo", &json!({ "text": "hello" }))
+    }
+
+    /// Closes its input; returns its exit code and its standard error.
+    fn finish(mut self) -> (Option<i32>, String) {
+        let code = self.child.wait().unwrap().code();
+        (
+            code,
+            std::io::read_to_string(self.child.stderr.take().unwrap()).unwrap(),
+        )
+    }
+}
+
+impl Drop for Piped {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn denial(reply: &Value) -> Option<&str> {
+    reply["result"]["_meta"]["dev.tollgate/denial"]["code"].as_str()
+}
+
+fn text(reply: &Value) -> &str {
+    reply["result"]["content"][0]["text"]
+        .as_str()
+        .unwrap_or_else(|| panic!("{reply}"))
+}
+
+fn limited(max: u32) -> Value {
+    json!({ "limits": [{ "counter": "calls", "window": "366d", "max": max }] })
+}
+
+#[test]
+fn a_limit_holds_over_three_wraps_of_which_one_is_killed() {
+    let (home, server) = (Home::with(&json!({ "echo": limited(10) })), upstream());
+    let start = || home.wrap(&["--upstream", &server.url()]).initialized();
+    let mut killed = start();
+    assert_eq!(denial(&killed.echo()), None);
+    drop(killed);
+    std::thread::scope(|scope| {
+        for mut wrap in [start(), start(), start()] {
+            scope.spawn(move || {
+                let replies: Vec<_> = (0..10).map(|_| wrap.echo()).collect();
+                assert_eq!(denial(&replies[9]), Some("limit"));
+            });
+        }
+    });
+    assert_eq!(server.recorder().count("echo"), 10);
+}
+
+#[test]
+fn charges_are_taken_together_and_refunded_within_their_bound() {
+    let by_text =
+        json!({ "counter": "each", "window": "366d", "max": 1, "key": "args.text", "keys_max": 2 });
+    let mut echo = limited(3);
+    echo["limits"].as_array_mut().unwrap().push(by_text);
+    let home = Home::with(&json!({ "echo": echo, "reject": limited(1) }));
+    let mut wrap = home.wrap(&DEMO).initialized();
+    for (text, code) in [
+        ("a", None),
+        ("a", Some("limit")),
+        ("a", Some("limit")),
+        ("b", None),
+        ("c", Some("rule")),
+    ] {
+        assert_eq!(
+            denial(&wrap.call("echo", &json!({ "text": text }))),
+            code,
+            "{text}"
+        );
+    }
+    // The first is refunded, which uses up `refund_max`.
+    for code in [None, None, Some("limit")] {
+        assert_eq!(
+            denial(&wrap.call("reject", &json!({ "code": -32601 }))),
+            code
+        );
+    }
+}
+
+#[test]
+fn calls_that_cannot_be_counted_are_denied() {
+    let home = Home::with(&json!({ "echo": limited(5) }));
+    fs::write(home.path("counters.json"), "{").unwrap();
+    for state in [".", "policy.json/below"] {
+        let mut wrap = home.wrap(&["--state", state, "--", "cat"]);
+        assert_eq!(denial(&wrap.echo()), Some("unreachable"));
+        assert!(wrap.finish().1.contains("cannot be used"));
+    }
+}
+
+/// `cat` shows what a server receives, and lets the client play the server.
+#[test]
+fn a_hostile_client_gets_nothing_past_the_policy() {
+    let home =
+        Home::with(&json!({ "echo": limited(1), "slow": { "limits": [{ "max_in_flight": 1 }] } }));
+    let mut wrap = home.wrap(&["--", "cat"]);
+    let denied = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
+    for line in [
+        format!("[{denied}]"),
+        denied.replace(r#""id":1,"#, ""),
+        denied.replace(r#""name""#, r#""name":"echo","name""#),
+        denied.replace("tools/call", "Tools/Call"),
+        format!(r#"{{"jsonrpc":"2.0","id":1,"method":"ping"}}{denied}"#),
+    ] {
+        wrap.send(&line);
+        assert!(wrap.receive()["error"].is_object(), "{line}");
+    }
+    // With `tr`, a message that still had a carriage return would not come back as JSON.
+    let mut shown = home.wrap(&["--", "stdbuf", "-o0", "tr", "\\r", "!"]);
+    shown.send(format!(
+        "{{\"jsonrpc\":\"2.0\",\"id\":2,\"method\":\"ping\",\"params\":{{\"x\":\r{denied}\r}}}}"
+    ));
+    assert_eq!(shown.receive()["method"], "ping");
+
+    // An error under the client's own id refunds nothing.
+    assert_eq!(wrap.echo()["method"], "tools/call");
+    wrap.send(json!({ "jsonrpc": "2.0", "id": 7, "error": { "code": -32601, "message": "" } }));
+    wrap.receive();
+    assert_eq!(denial(&wrap.echo()), Some("limit"));
+
+    // A call is in flight until the server answers it.
+    let mut wrap = home.wrap(&["--", "cat"]);
+    let id = wrap.call("slow", &json!({}))["id"].take();
+    assert_eq!(denial(&wrap.call("slow", &json!({}))), Some("limit"));
+    wrap.send(json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 7 } }));
+    assert_eq!(wrap.receive()["params"]["requestId"], id);
+    for _twice in 0..2 {
+        wrap.send(json!({ "jsonrpc": "2.0", "id": id, "result": {} }));
+    }
+    assert_eq!(wrap.receive()["id"], 7);
+    assert_eq!(wrap.call("slow", &json!({}))["method"], "tools/call");
+}
+
+#[test]
+fn environment_standard_error_signals_and_exit_status_are_the_commands() {
+    let home = Home::with(&json!({}));
+    let (code, stderr) = home
+        .wrap(&["--", "sh", "-c", "echo $XDG_STATE_HOME/ >&2; exit 3"])
+        .finish();
+    assert_eq!((code, stderr.trim()), (Some(3), &*home.path("")));
+    let wrap = home.wrap(&["--", "sh", "-c", "echo ready; exec sleep 20"]);
+    assert_eq!(wrap.line(), "ready");
+    kill_process(Pid::from_child(&wrap.child), Signal::TERM).unwrap();
+    assert_eq!(wrap.finish().0, Some(128 + 15));
+}
+
+#[test]
+fn a_misspelt_tool_is_reported_at_the_first_list() {
+    let home = Home::with(&json!({ "ecco": {} }));
+    let mut wrap = home.wrap(&DEMO).initialized();
+    assert_eq!(
+        wrap.request("tools/list", &json!({}))["result"]["tools"],
+        json!([])
+    );
+    assert!(wrap.finish().1.contains("did you mean `echo`?"));
+}
+
+#[test]
+fn connect_waits_through_a_restart_and_executes_nothing_twice() {
+    let (server, token) = (upstream(), new_token());
+    let policy = inline(
+        "p",
+        &json!({ "version": "1", "default": "allow", "tools": {} }),
+    );
+    let start = |more: &str| Gate::before(&server, &policy, &[("g", &token, "p")], more);
+    // An address of its own, so that no other test takes the port in between.
+    let listeners = |address: &str| format!("listeners:\n  - address: {address}\n");
+    let gate = start(&listeners("127.0.71.1:0"));
+    let address = gate.address.to_string();
+    let connect = |token: &str| {
+        let url = format!("http://{address}/mcp/s");
+        Piped::start(
+            Command::new(TOLLGATE)
+                .args(["connect", &url])
+                .env("TOLLGATE_TOKEN", token),
+        )
+    };
+    let refused = connect(&new_token().text).request("initialize", &json!({}));
+    assert!(
+        refused["id"] == 7 && refused.to_string().contains("A valid grant"),
+        "{refused}"
+    );
+
+    let mut client = connect(&token.text).initialized();
+    assert!(text(&client.echo()).contains("hello"));
+    drop(gate);
+    let mut late = connect(&token.text);
+    late.send(Client::modern_body("tools/list", json!({})));
+    let mut log = BufReader::new(late.child.stderr.take().unwrap()).lines();
+    assert!(log.next().unwrap().unwrap().contains("trying again"));
+    let _gate = start(&listeners(&address));
+    assert!(late.receive()["result"]["tools"].is_array());
+    assert!(text(&client.echo()).starts_with("[SESSION RESTARTED]"));
+    assert!(text(&client.echo()).contains("hello"));
+
+    // Other requests are repeated in the new session, and the agent still hears of the loss.
+    server.forget_sessions();
+    assert!(client.request("tools/list", &json!({}))["result"].is_object());
+    assert!(text(&client.echo()).starts_with("[SESSION RESTARTED]"));
+    assert!(text(&client.echo()).contains("hello"));
+    assert_eq!(server.recorder().count("echo"), 3);
+}
+
+#[test]
+fn official_clients_of_both_eras_use_wrapped_commands_and_urls() {
+    let server = upstream();
+    let url = server.url();
+    for client in [peers::Client::TypeScript, peers::Client::TypeScriptModern] {
+        for target in [&DEMO[..], &["--upstream", &url]] {
+            let home = Home::with(&json!({ "progress": limited(1) }));
+            let (policy, state) = (home.path("policy.json"), home.path("state"));
+            let command = [
+                &[TOLLGATE, "wrap", "--policy", &policy, "--state", &state],
+                target,
+            ]
+            .concat();
+            let call = json!({ "call": "progress", "arguments": { "steps": 3, "ms": 300 }, "progress": true });
+            let steps = json!([{ "list": true }, call, call, { "call": "echo" }]);
+            let Some(replies) = client.run(&json!(command).to_string(), "", &steps) else {
+                return;
+            };
+            assert_eq!(
+                replies[0],
+                json!({ "tools": ["progress"] }),
+                "{client:?} {target:?}"
+            );
+            assert!(replies[1]["progress"][0].is_number(), "{}", replies[1]);
+            let denials: Vec<_> = replies[1..].iter().map(denial).collect();
+            assert_eq!(denials, [None, Some("limit"), Some("default")]);
+        }
+    }
+}
+
+#[test]
+fn tools_lists_the_official_filesystem_server() {
+    let Some(server) = peers::filesystem() else {
+        return;
+    };
+    let server: Vec<&str> = server.iter().map(String::as_str).collect();
+    let table = Home::with(&json!({})).output(&[&["tools", "--"], &server[..], &["."]].concat());
+    let table = table.split_whitespace().collect::<Vec<_>>().join(" ");
+    for row in [
+        "write_file write path*: string, content*: string",
+        "read_text_file read path*: string, tail: number",
+    ] {
+        assert!(table.contains(row), "{table}");
+    }
+}
+
+#[test]
+fn a_draft_can_be_used_as_it_is_in_every_dialect() {
+    for (dialect, destructive) in [
+        ("native", "hidden"),
+        ("intercept", "hidden"),
+        ("catalogue", "rule"),
+    ] {
+        let home = Home::with(&json!({}));
+        let draft = home.output(
+            &[
+                &["policy", "draft", "--dialect", dialect],
+                &DEMO[..],
+                &["--page-size", "4"],
+            ]
+            .concat(),
+        );
+        fs::write(home.path("policy.json"), &draft).unwrap();
+        let report = home.output(&["check", "policy.json"]).to_lowercase();
+        assert!(
+            report.contains(dialect) && !report.contains("warning:"),
+            "{report}"
+        );
+        let mut wrap = home.wrap(&DEMO).initialized();
+        for (tool, code) in [
+            ("list_customers", None),
+            ("echo", None),
+            ("create_charge", Some("rule")),
+            ("delete_account", Some(destructive)),
+            ("added_later", Some("default")),
+        ] {
+            assert_eq!(
+                denial(&wrap.call(tool, &json!({}))),
+                code,
+                "{tool}\n{draft}"
+            );
+        }
+    }
+}
