@@ -52,8 +52,9 @@ const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 const APPLIED_BYTES_MAX: u64 = 4 << 20;
 /// How often voters exchange their clocks; four times as often without a leader.
 const CLOCK_INTERVAL_NS: u64 = 1_000_000_000;
-/// Pause before a failed image is written again.
-const IMAGE_RETRY_NS: u64 = 10_000_000_000;
+/// First and longest pause before a failed image is written again. The first is short, because a new voter may wait for
+/// the image, and a removal for that voter.
+const IMAGE_PAUSE_NS: (u64, u64) = (100_000_000, 10_000_000_000);
 
 pub struct Replica {
     settings: ReplicaSettings,
@@ -80,6 +81,8 @@ pub struct Replica {
     image_in_progress: Option<Snapshot>,
     /// The earliest time for the next image, boot clock nanoseconds.
     image_after_ns: u64,
+    /// The pause after the next image that fails.
+    image_pause_ns: u64,
     /// A new snapshot and the index up to which the log is to be compacted.
     compaction: Option<(Snapshot, u64)>,
     /// The term in which this node leads, and since when.
@@ -202,6 +205,7 @@ impl Replica {
             installing: None,
             image_in_progress: None,
             image_after_ns: 0,
+            image_pause_ns: IMAGE_PAUSE_NS.0,
             compaction: None,
             leadership: None,
             leaderless_since_ns: None,
@@ -845,9 +849,11 @@ impl Replica {
             return;
         };
         if !ok || snapshot.data != manifest.encode() {
-            self.image_after_ns = now.boot_ns.saturating_add(IMAGE_RETRY_NS);
+            self.image_after_ns = now.boot_ns.saturating_add(self.image_pause_ns);
+            self.image_pause_ns = (2 * self.image_pause_ns).min(IMAGE_PAUSE_NS.1);
             return;
         }
+        self.image_pause_ns = IMAGE_PAUSE_NS.0;
         if self.is_stopped() || manifest.index <= self.raft.store().snapshot_index() {
             return;
         }
