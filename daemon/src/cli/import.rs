@@ -1,241 +1,252 @@
 //! `tollgate import`
 
+mod app;
 mod client;
+mod edit;
+mod setup;
 
 use crate::{
-    cli::{LOCAL_ENDPOINTS, grant::mint, new_file},
-    clock, config,
+    cli::{new_file, unusable},
+    config,
 };
-use anyhow::{Context, bail};
-use client::{Client, Found, Setting, Target};
-use proto::grant::encode_token;
+use anyhow::{Context, bail, ensure};
+use app::{App, TRANSPORT_KEYS, is_imported};
+use client::Document;
 use serde_json::{Map, Value, json};
+use setup::{SECRETS, Setup};
 use std::{
     fs,
-    io::Write as _,
-    os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt, MetadataExt as _, PermissionsExt as _, fchown},
+    path::{Path, PathBuf, absolute},
     process::ExitCode,
 };
 
 /// Arguments of `tollgate import`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The client's new configuration, with tokens that are shown nowhere else, goes to standard \
-                        output; the gateway's configuration and its secrets into files."
+    after_help = "Without --write the client's new configuration goes to standard output. Its tokens are shown nowhere else.
+
+Examples:
+  tollgate import .mcp.json > new.mcp.json
+  tollgate import .cursor/mcp.json --write --policy github=github.yaml
+  tollgate import claude_desktop_config.json --write --wrap
+  tollgate import claude_desktop_config.json --undo"
 )]
 pub struct ImportArgs {
-    /// The client's configuration: a file with `mcpServers` or `servers`
+    /// The client's configuration
     #[arg(value_name = "FILE", default_value = ".mcp.json")]
     file: PathBuf,
-    /// Directory for tollgate.yaml and secrets/
+    /// Whose file it is [default: by its name and folder]
+    #[arg(long, value_enum)]
+    client: Option<App>,
+    /// Directory for tollgate.yaml and secrets/, or with --wrap for policies/
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
-    /// Overwrite files that exist
+    /// The policy for one server [default: one that allows every tool]
+    #[arg(long = "policy", value_name = "SERVER=FILE", value_parser = policy_argument)]
+    policies: Vec<(String, String)>,
+    /// Put `tollgate wrap` before each command, instead of configuring a gateway
     #[arg(long)]
+    wrap: bool,
+    /// Change FILE itself, and keep a backup beside it
+    #[arg(long)]
+    write: bool,
+    /// Put back the entries that --write replaced
+    #[arg(long, conflicts_with_all = ["write", "wrap", "policies", "force"])]
+    undo: bool,
+    /// Overwrite tollgate.yaml and its secrets, instead of adding to them
+    #[arg(long, conflicts_with = "wrap")]
     force: bool,
 }
 
 /// The gateway's configuration.
 const CONFIG: &str = "tollgate.yaml";
-/// Directory of secrets beside it.
-const SECRETS: &str = "secrets";
-/// The policy that every imported grant gets.
-const POLICY: &str = "allow-all";
-/// Longest label of a grant.
-const LABEL_BYTES: usize = 128;
+/// Added to the name of the client's file.
+const BACKUP: &str = "before-tollgate";
 
-/// Variables without which commands do not reach the network where there is a proxy or an authority of one's own. The
-/// client passed them on, and the gateway only does if they are named.
-const NETWORK: [&str; 12] = [
-    "HTTP_PROXY",
-    "HTTPS_PROXY",
-    "ALL_PROXY",
-    "NO_PROXY",
-    "http_proxy",
-    "https_proxy",
-    "all_proxy",
-    "no_proxy",
-    "SSL_CERT_FILE",
-    "SSL_CERT_DIR",
-    "NODE_EXTRA_CA_CERTS",
-    "REQUESTS_CA_BUNDLE",
-];
-
-/// What an import makes.
-struct Import {
-    config: String,
-    /// Files under [`SECRETS`]: names and contents.
-    secrets: Vec<(String, String)>,
-    /// The client's new configuration, as JSON.
-    client: String,
-}
+/// New entries for the client's file, by name.
+type Entries = Vec<(String, Value)>;
 
 /// Runs `tollgate import`.
 pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
+    let app = args.client.unwrap_or(App::of(&absolute(&args.file)?));
     let shown = args.file.display();
-    let read = fs::read_to_string(&args.file).with_context(|| format!("{shown}"))?;
-    let from = std::path::absolute(&args.file)?;
-    let base = from.parent().unwrap_or(Path::new("/"));
-    let client = client::read(&read, base).with_context(|| format!("{shown}"))?;
-    let import = import(&client, &shown.to_string())?;
-    write(&import, &args.out, args.force)?;
+    let file =
+        read_client(&args.file, app)?.with_context(|| format!("{shown}: there is no such file"))?;
+    let backup = args.file.with_added_extension(BACKUP);
+    let original = read_client(&backup, app)?
+        .map(|backup| edit::restore(&file, &backup))
+        .transpose()?;
+    if args.undo {
+        let original = original.with_context(|| {
+            format!(
+                "there is nothing to undo: {} does not exist",
+                backup.display()
+            )
+        })?;
+        save(&args.file, &original, None)?;
+        eprintln!(
+            "restored: {shown}; {} and the gateway's files stay until you delete them",
+            backup.display()
+        );
+        return Ok(ExitCode::SUCCESS);
+    }
+    for (name, path) in &args.policies {
+        let about = || format!("--policy: {path}");
+        let policy = fs::read_to_string(path).with_context(about)?;
+        proto::policy::load(&policy)
+            .map_err(client::unreadable)
+            .with_context(about)?;
+        let entry = file
+            .servers
+            .get(name)
+            .with_context(|| format!("--policy: {shown} has no server `{name}`"))?;
+        if is_imported(entry) {
+            eprintln!("remark: {name}: was imported before and keeps its policy");
+        }
+    }
+    let program = std::env::current_exe()?.display().to_string();
+    let entries = match args.wrap {
+        true => wrap(&args, &file, &program)?,
+        false => import(&args, &file, &program)?,
+    };
+    let changed = edit::replace(&file, &entries)?;
+    if !args.write {
+        println!("{}", changed.trim_end());
+    }
+    if entries.is_empty() {
+        eprintln!("nothing new in {shown}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    if !args.wrap {
+        // The client keeps its file as long as the gateway could not start.
+        let path = args.out.join(CONFIG);
+        for remark in config::load(&path, 1).map_err(unusable)?.remarks {
+            eprintln!("{remark}");
+        }
+        eprintln!(
+            "remark: the client's new configuration has the tokens: keep it out of version control"
+        );
+        eprintln!("next: tollgate serve --config {}", path.display());
+    }
+    if args.write {
+        save(&backup, &original.unwrap_or(file.text), Some(0o600))?;
+        save(&args.file, &changed, (!args.wrap).then_some(0o600))?;
+        eprintln!(
+            "written: {shown}; restart its client. `tollgate import {shown} --undo` takes it back"
+        );
+    }
+    Ok(ExitCode::SUCCESS)
+}
 
+impl ImportArgs {
+    fn policy(&self, server: &str) -> Option<&str> {
+        let named = self.policies.iter().rfind(|(name, _)| name == server);
+        named.map(|(_, file)| file.as_str())
+    }
+}
+
+/// The server, and the absolute path of its policy.
+fn policy_argument(text: &str) -> anyhow::Result<(String, String)> {
+    let (server, file) = text.split_once('=').context("write it as SERVER=FILE")?;
+    Ok((server.to_owned(), absolute(file)?.display().to_string()))
+}
+
+/// Adds the client's servers to the gateway's files.
+fn import(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Entries> {
+    let from = absolute(&args.file)?;
+    // Paths in `.vscode/mcp.json` and its like start at the project.
+    let mut base = from.parent().unwrap_or(Path::new("/"));
+    if [".vscode", ".cursor", ".gemini", ".zed", ".codex"]
+        .iter()
+        .any(|folder| base.ends_with(folder))
+    {
+        base = base.parent().unwrap_or(base);
+    }
+    let client = client::read(file, base).with_context(|| args.file.display().to_string())?;
     let path = args.out.join(CONFIG);
-    for remark in &client.remarks {
+    let mut setup = Setup::new(read(&path)?.filter(|_| !args.force));
+    let mut entries = Entries::new();
+    for server in &client.servers {
+        let added = setup.add(
+            server,
+            &from.to_string_lossy(),
+            args.policy(&server.written),
+        );
+        let (name, token) = added.with_context(|| path.display().to_string())?;
+        let new = file.app.entry(&name, &token, program);
+        let kept = edit::members(&file.servers[&server.written])
+            .filter(|(key, _)| !TRANSPORT_KEYS.contains(&key.as_str()));
+        let entry = edit::members(&new)
+            .chain(kept)
+            .map(|(key, value)| (key.clone(), value.clone()));
+        entries.push((server.written.clone(), entry.collect::<Map<_, _>>().into()));
+    }
+    for remark in client.remarks.iter().chain(&setup.remarks) {
         eprintln!("remark: {remark}");
     }
-    eprintln!(
-        "remark: every imported server has the policy `{POLICY}`, which allows every tool: tighten it"
-    );
-    let files = import.secrets.len();
-    eprintln!(
-        "written: {} and {files} files in {}",
-        path.display(),
-        args.out.join(SECRETS).display()
-    );
-    let code = match config::load(&path, 1) {
-        Ok(loaded) => {
-            loaded
-                .remarks
-                .iter()
-                .for_each(|remark| eprintln!("{remark}"));
-            eprintln!("next: tollgate serve --config {}", path.display());
-            ExitCode::SUCCESS
-        }
-        Err(problems) => {
-            problems.iter().for_each(|problem| eprintln!("{problem}"));
-            ExitCode::from(1)
-        }
-    };
-    eprintln!("The client's new configuration, with its tokens (they are shown this once):");
-    println!("{}", import.client);
-    Ok(code)
-}
-
-fn import(client: &Client, from: &str) -> anyhow::Result<Import> {
-    let mut secrets = vec![("identity".to_owned(), encode_token(&clock::random()))];
-    let (mut servers, mut grants) = (Map::new(), Vec::new());
-    let mut replaced = Map::new();
-    for server in &client.servers {
-        servers.insert(server.name.clone(), target(server, &mut secrets));
-        let (token, hash) = mint();
-        grants.push(json!({
-            "id": server.name,
-            "label": label(from, &server.written),
-            "token_sha256": hash.to_string(),
-            "servers": { &server.name: POLICY },
-        }));
-        let entry = json!({
-            "type": "http",
-            "url": format!("{LOCAL_ENDPOINTS}/{}", server.name),
-            "headers": { "Authorization": format!("Bearer {token}") },
-        });
-        replaced.insert(server.written.clone(), entry);
+    if !entries.is_empty() {
+        write(&setup, &args.out, args.force)?;
+        eprintln!("written: {}", path.display());
     }
-    let policy = json!({ "version": "1", "default": "allow", "tools": {} });
-    let is_command = |server: &Found| matches!(server.target, Target::Stdio { .. });
-    let same_user = match client.servers.iter().any(is_command) {
-        true => {
-            "# `same_user`: commands run as you, as your client ran them. Delete it where the gateway is a service.\n"
-        }
-        false => "",
-    };
-    let config = format!(
-        "# Imported from {}. `tollgate check` shows what it means; config/full.yaml has every key.\n\n\
-         {same_user}{}\n\
-         # Allows every tool: replace it by what each agent may do.\n{}\n\
-         # One grant a server; the tokens are in the client's configuration, only their hashes are here.\n{}\n{}",
-        from.replace(['\n', '\r'], " "),
-        config::yaml(&json!({ "servers": servers })),
-        config::yaml(&json!({ "policies": { POLICY: { "inline": policy } } })),
-        config::yaml(&json!({ "grants": grants })),
-        config::yaml(&json!({ "identity_secret": { "file": format!("{SECRETS}/identity") } })),
-    );
-    // Everything else of the client's document stays.
-    let mut document = client.document.clone();
-    document[client.key] = replaced.into();
-    if let Some(document) = document.as_object_mut() {
-        // The values that the client requested for `inputs` are in the gateway's files now.
-        document.shift_remove("inputs");
-    }
-    Ok(Import {
-        config,
-        secrets,
-        client: serde_json::to_string_pretty(&document)?,
-    })
+    Ok(entries)
 }
 
-fn label(from: &str, written: &str) -> String {
-    let mut label = format!("{written} (imported from {from})");
-    label.retain(|c| !c.is_control());
-    label.truncate(label.floor_char_boundary(LABEL_BYTES));
-    label
-}
-
-fn target(server: &Found, secrets: &mut Vec<(String, String)>) -> Value {
-    let mut settings = |settings: &[(String, Setting)]| -> Map<String, Value> {
-        let mut written = |(name, setting): &(String, Setting)| {
-            let value = match setting {
-                Setting::Plain(value) => json!(value),
-                Setting::Secret(value) => {
-                    let file = secret_name(&server.name, name, secrets);
-                    secrets.push((file.clone(), value.clone()));
-                    json!({ "file": format!("{SECRETS}/{file}") })
-                }
-            };
-            (name.clone(), value)
+/// Puts `tollgate wrap` before each command. The client goes on filling in its own placeholders.
+fn wrap(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Entries> {
+    let mut entries = Entries::new();
+    for (name, entry) in edit::members(&file.servers).filter(|(_, entry)| !is_imported(entry)) {
+        let (command, arguments) = match (&entry["command"], &entry["args"]) {
+            (Value::String(command), Value::Array(arguments)) => (command, &arguments[..]),
+            (Value::String(command), Value::Null) => (command, &[][..]),
+            _ => {
+                eprintln!(
+                    "remark: server `{name}` stays as it is, without a policy: it is not a command"
+                );
+                continue;
+            }
         };
-        settings.iter().map(&mut written).collect()
-    };
-    let mut target = match &server.target {
-        Target::Http { url, headers } => json!({ "url": url, "headers": settings(headers) }),
-        Target::Stdio {
-            command,
-            args,
-            env,
-            dir,
-        } => {
-            let is_new = |name: &&str| !env.iter().any(|(known, _)| known == name);
-            let passed = NETWORK.iter().copied().filter(is_new);
-            let passed = passed.filter(|name| std::env::var_os(name).is_some());
-            let passed: Vec<&str> = passed.collect();
-            json!({
-                "command": command, "args": args, "env": settings(env), "pass_env": passed, "dir": dir,
-                "same_user": true,
-            })
-        }
-    };
-    if let Some(target) = target.as_object_mut() {
-        let empty = |value: &Value| {
-            matches!(value, Value::Null) || *value == json!({}) || *value == json!([])
+        let policy = match args.policy(name) {
+            Some(policy) => policy.to_owned(),
+            None => own_policy(name, &args.out)?,
         };
-        target.retain(|_, value| !empty(value));
+        let before = ["wrap", "--policy", &policy, "--", command].map(Value::from);
+        let mut entry = entry.clone();
+        entry["command"] = json!(program);
+        entry["args"] = [&before[..], arguments].concat().into();
+        entries.push((name.clone(), entry));
     }
-    target
+    Ok(entries)
 }
 
-/// A file's name that no other secret has.
-fn secret_name(server: &str, name: &str, secrets: &[(String, String)]) -> String {
-    let name = client::plain(name, "_-", 100);
-    client::unused(format!("{server}.{name}"), |name| {
-        let mut names = secrets.iter().map(|(name, _)| name);
-        names.any(|other| other.eq_ignore_ascii_case(name))
-    })
+/// The path of a wrapped server's policy, which is made if there is none.
+fn own_policy(server: &str, out: &Path) -> anyhow::Result<String> {
+    let folder = absolute(out)?.join("policies");
+    let path = folder.join(client::plain(server, "_-", 60) + ".yaml");
+    if !path.exists() {
+        fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
+        save(&path, &config::yaml(&setup::allow_all()), None)?;
+        eprintln!(
+            "written: {}, which allows every tool; `tollgate policy draft` prints a stricter one",
+            path.display()
+        );
+    }
+    Ok(path.display().to_string())
 }
 
-fn write(import: &Import, out: &Path, force: bool) -> anyhow::Result<()> {
+fn write(setup: &Setup, out: &Path, force: bool) -> anyhow::Result<()> {
     let secrets = out.join(SECRETS);
-    let config = out.join(CONFIG);
-    let files = import.secrets.iter().map(|(name, _)| secrets.join(name));
+    let files = setup.secrets.iter().map(|(name, _)| secrets.join(name));
     let present: Vec<_> = files
-        .chain([config.clone()])
         .filter(|path| path.symlink_metadata().is_ok())
         .map(|path| path.display().to_string())
         .collect();
-    if !present.is_empty() && !force {
-        bail!("{}: exists already; --force overwrites", present.join(", "));
-    }
+    ensure!(
+        present.is_empty() || force,
+        "{}: exists already; delete it, or begin anew with --force",
+        present.join(", ")
+    );
     fs::create_dir_all(out).with_context(|| format!("{}", out.display()))?;
     if !secrets.is_dir() {
         fs::DirBuilder::new()
@@ -243,23 +254,58 @@ fn write(import: &Import, out: &Path, force: bool) -> anyhow::Result<()> {
             .create(&secrets)
             .with_context(|| format!("{}", secrets.display()))?;
     }
-    for (name, value) in &import.secrets {
+    for (name, value) in &setup.secrets {
+        let path = secrets.join(name);
         // Without a line end a value that ends with one would lose it.
-        write_new(&secrets.join(name), &format!("{value}\n"), 0o600)?;
+        new_file(&path, 0o600)
+            .and_then(|mut file| writeln!(file, "{value}"))
+            .with_context(|| path.display().to_string())?;
     }
-    write_new(&config, &import.config, 0o644)
+    save(&out.join(CONFIG), &setup.config, None)
 }
 
-fn write_new(path: &Path, content: &str, mode: u32) -> anyhow::Result<()> {
-    new_file(path, mode)
-        .and_then(|mut file| file.write_all(content.as_bytes()))
-        .with_context(|| format!("{}", path.display()))
+fn read(path: &Path) -> anyhow::Result<Option<String>> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => bail!("{}: {error}", path.display()),
+    }
+}
+
+fn read_client(path: &Path, app: App) -> anyhow::Result<Option<Document>> {
+    let parsed = read(path)?.map(|text| Document::parse(&text, app));
+    parsed
+        .transpose()
+        .with_context(|| path.display().to_string())
+}
+
+/// Replaces a file in one step. It keeps its owner, its mode unless one is given, and the symbolic links that lead to it.
+fn save(path: &Path, content: &str, mode: Option<u32>) -> anyhow::Result<()> {
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let (old, beside) = (
+        path.metadata().ok(),
+        path.with_added_extension("tollgate-new"),
+    );
+    let mode = mode
+        .or(old.as_ref().map(fs::Metadata::mode))
+        .unwrap_or(0o644);
+    let saved = new_file(&beside, 0o600).and_then(|mut file| {
+        if let Some(old) = old {
+            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+        }
+        file.set_permissions(fs::Permissions::from_mode(mode))?;
+        file.write_all(content.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&beside, &path)
+    });
+    saved
+        .inspect_err(|_| drop(fs::remove_file(&beside)))
+        .with_context(|| path.display().to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt;
 
     const SAMPLE: &str = r#"{
         "globalShortcut": "Ctrl+Space",
@@ -270,11 +316,29 @@ mod tests {
         }
     }"#;
 
-    fn imported(dir: &Path) -> Import {
-        let client = client::read(SAMPLE, Path::new("/home/ada")).unwrap();
-        let import = import(&client, ".mcp.json").unwrap();
-        write(&import, dir, false).unwrap();
-        import
+    struct Imported {
+        config: String,
+        client: String,
+    }
+
+    fn imported(dir: &Path) -> Imported {
+        let file = dir.join(".mcp.json");
+        fs::write(&file, SAMPLE).unwrap();
+        let args = ImportArgs {
+            file: file.clone(),
+            client: None,
+            out: dir.to_owned(),
+            policies: Vec::new(),
+            wrap: false,
+            write: true,
+            undo: false,
+            force: false,
+        };
+        run(args).unwrap();
+        Imported {
+            config: fs::read_to_string(dir.join(CONFIG)).unwrap(),
+            client: fs::read_to_string(file).unwrap(),
+        }
     }
 
     #[test]
@@ -337,7 +401,8 @@ mod tests {
     #[test]
     fn nothing_is_overwritten_unasked() {
         let dir = tempfile::tempdir().unwrap();
-        let import = imported(dir.path());
+        imported(dir.path());
+        let import = Setup::new(None);
         let refused = write(&import, dir.path(), false).unwrap_err().to_string();
         assert!(refused.contains("--force"), "{refused}");
         let secret = dir.path().join("secrets/identity");
@@ -347,10 +412,5 @@ mod tests {
             fs::metadata(&secret).unwrap().permissions().mode() & 0o777,
             0o600
         );
-    }
-
-    #[test]
-    fn a_label_is_cut_at_a_character() {
-        assert!(label(&"é".repeat(300), "x\ny").len() <= 128);
     }
 }

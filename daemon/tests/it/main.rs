@@ -23,6 +23,7 @@ mod harness;
 mod hostile;
 mod hostile_lists;
 mod identity;
+mod import;
 mod lease_clients;
 mod link;
 mod lists;

@@ -1,16 +1,26 @@
-//! Reads an MCP client's configuration: `mcpServers` (Claude, Cursor and others) or `servers` (VS Code).
+//! Reads an MCP client's configuration.
 
+use super::app::{App, TRANSPORT_KEYS, is_imported};
 use crate::config::{is_harmless, is_name, is_secret};
 use anyhow::{Context, bail};
 use proto::doc::{self, Node, Problem, Value};
 use std::path::Path;
 
-/// An MCP client's configuration.
+/// A client's file.
 #[derive(Debug)]
-pub(super) struct Client {
-    pub document: serde_json::Value,
+pub(super) struct Document {
+    pub app: App,
+    pub text: String,
     /// The key that holds the servers.
     pub key: &'static str,
+    pub servers: serde_json::Value,
+    /// The servers with their positions.
+    node: Node,
+}
+
+/// The servers of a client that can be imported.
+#[derive(Debug)]
+pub(super) struct Client {
     pub servers: Vec<Found>,
     /// What could not be carried over as it was, for people.
     pub remarks: Vec<String>,
@@ -49,70 +59,93 @@ pub(super) enum Setting {
     Secret(String),
 }
 
-const KEYS: [&str; 2] = ["mcpServers", "servers"];
-/// Keys that are carried over, or mean nothing to a gateway.
-const KNOWN: &[&str] = &[
-    "type",
-    "transport",
-    "command",
-    "args",
-    "env",
-    "cwd",
-    "url",
-    "serverUrl",
-    "httpUrl",
-    "headers",
+const KEYS: [&str; 4] = ["mcpServers", "servers", "context_servers", "mcp_servers"];
+/// Keys that mean nothing to a gateway.
+const DESCRIPTIVE: &[&str] = &[
     "disabled",
+    "enabled",
     "description",
     "name",
     "gallery",
     "version",
 ];
+/// Keys without which a server would not work, and which the gateway has nothing for.
+const UNSUPPORTED: &[&str] = &[
+    "envFile",
+    "oauth",
+    "auth",
+    "authProviderType",
+    "headersHelper",
+];
 
-/// Reads a client's configuration; relative programs and directories start at `base`.
-pub(super) fn read(text: &str, base: &Path) -> anyhow::Result<Client> {
-    let document = doc::parse(&without_comments(text))
-        .map_err(|problems| anyhow::anyhow!("{}", lines(&problems)))?;
-    let Some((key, servers)) = KEYS
-        .iter()
-        .find_map(|key| Some((*key, document.child(key)?)))
-    else {
-        bail!("there is neither `mcpServers` nor `servers` in it");
-    };
+impl Document {
+    pub(super) fn parse(text: &str, app: App) -> anyhow::Result<Self> {
+        let json = match app == App::Codex {
+            true => toml_edit::de::from_str::<serde_json::Value>(text)?.to_string(),
+            false => without_comments(text),
+        };
+        let root = doc::parse(&json).map_err(unreadable)?;
+        let Some((key, node)) = KEYS.iter().find_map(|key| Some((*key, root.child(key)?))) else {
+            bail!(
+                "there is neither `mcpServers` nor `servers` in it, nor Zed's `context_servers` or Codex's `mcp_servers`"
+            );
+        };
+        Ok(Self {
+            app,
+            text: text.to_owned(),
+            key,
+            servers: doc::from_node(node).map_err(unreadable)?,
+            node: node.clone(),
+        })
+    }
+}
+
+/// Reads the servers that do not lead through Tollgate yet; relative programs and directories start at `base`.
+pub(super) fn read(file: &Document, base: &Path) -> anyhow::Result<Client> {
     let mut reader = Reader {
+        app: file.app,
         base,
         remarks: Vec::new(),
     };
+    let entries = file.node.entries().iter();
+    let (imported, new): (Vec<_>, Vec<_>) =
+        entries.partition(|entry| is_imported(&file.servers[&entry.key]));
     let mut found: Vec<Found> = Vec::new();
-    for entry in servers.entries() {
-        let at = entry.key_at;
-        let target = reader
-            .target(&entry.key, &entry.value)
-            .with_context(|| format!("{at}: server `{}`", entry.key))?;
-        if let Some(target) = target {
-            let name = reader.name(&entry.key, &found);
-            found.push(Found {
-                name,
+    for entry in new {
+        match reader.target(&entry.key, &entry.value) {
+            Ok(target) => found.push(Found {
+                name: reader.name(&entry.key, &found),
                 written: entry.key.clone(),
                 target,
-            });
+            }),
+            Err(why) => {
+                let at = match file.app == App::Codex {
+                    true => String::new(),
+                    false => format!("{}: ", entry.key_at),
+                };
+                let remark = format!(
+                    "{at}server `{}` stays as it is, without a policy: {why}",
+                    entry.key
+                );
+                reader.remarks.push(remark);
+            }
         }
     }
-    if found.is_empty() {
-        bail!("there is no server in it");
+    if found.is_empty() && imported.is_empty() {
+        reader
+            .remarks
+            .insert(0, "there is no server in it that can be imported".into());
+        bail!(reader.remarks.join("\n"));
     }
     Ok(Client {
-        key,
         servers: found,
         remarks: reader.remarks,
-        document: doc::from_node(&document)
-            .map_err(|problems| anyhow::anyhow!("{}", lines(&problems)))?,
     })
 }
 
-fn lines(problems: &[Problem]) -> String {
+pub(super) fn unreadable(problems: Vec<Problem>) -> anyhow::Error {
     let lines = problems.iter().map(|p| format!("{}: {}", p.at, p.message));
-    lines.collect::<Vec<_>>().join("\n")
+    anyhow::anyhow!(lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// Blanks out `//` and `/* */` comments, as VS Code's files have them; every other character keeps its place.
@@ -157,6 +190,7 @@ fn without_comments(text: &str) -> String {
 }
 
 struct Reader<'a> {
+    app: App,
     base: &'a Path,
     remarks: Vec<String>,
 }
@@ -179,39 +213,43 @@ impl Reader<'_> {
         name
     }
 
-    fn target(&mut self, server: &str, node: &Node) -> anyhow::Result<Option<Target>> {
+    fn target(&mut self, server: &str, node: &Node) -> anyhow::Result<Target> {
         if !matches!(node.value, Value::Map(_)) {
             bail!("expected a mapping, found {}", node.kind());
         }
-        if node
-            .child("disabled")
-            .is_some_and(|d| d.value == Value::Bool(true))
-        {
-            self.remark(server, "is disabled and left out");
-            return Ok(None);
-        }
-        for entry in node
-            .entries()
-            .iter()
-            .filter(|e| !KNOWN.contains(&e.key.as_str()))
-        {
-            self.remark(server, format!("`{}` is not carried over", entry.key));
+        let is = |key, value| {
+            node.child(key)
+                .is_some_and(|child| child.value == Value::Bool(value))
+        };
+        if is("disabled", true) || is("enabled", false) {
+            bail!("it is disabled");
         }
         let kind = node.child("type").or_else(|| node.child("transport"));
-        if kind.and_then(Node::as_str) == Some("sse") {
-            let what = "is an HTTP+SSE server of the 2024-11-05 protocol, which is not supported yet: left out; if it \
-                        also speaks streamable HTTP, give that URL";
-            self.remark(server, what);
-            return Ok(None);
+        let implied = (self.app == App::Gemini && node.child("url").is_some()).then_some("sse");
+        if kind.and_then(Node::as_str).or(implied) == Some("sse") {
+            bail!(
+                "HTTP+SSE is not supported yet; if it also speaks streamable HTTP, give that URL"
+            );
+        }
+        for key in node.entries().iter().map(|entry| entry.key.as_str()) {
+            if UNSUPPORTED.contains(&key) {
+                bail!("`{key}` is not supported");
+            }
+            if !TRANSPORT_KEYS.contains(&key) && !DESCRIPTIVE.contains(&key) {
+                self.remark(
+                    server,
+                    format!("`{key}` stays in the client's entry; the gateway does not know it"),
+                );
+            }
         }
         let url = ["url", "serverUrl", "httpUrl"]
             .iter()
             .find_map(|key| node.child(key));
         match (text_of(node, "command")?, url) {
-            (Some(command), None) => self.stdio(server, command, node).map(Some),
+            (Some(command), None) => self.stdio(server, command, node),
             (None, Some(url)) => {
                 let url = url.as_str().context("its URL is not text")?;
-                self.http(server, url, node).map(Some)
+                self.http(server, url, node)
             }
             (Some(_), Some(_)) => bail!("it has a command and a URL"),
             (None, None) => bail!("it has neither a command nor a URL"),
@@ -229,10 +267,30 @@ impl Reader<'_> {
                 "its URL seems to hold a secret, which is now in the configuration",
             );
         }
-        Ok(Target::Http {
-            url,
-            headers: self.settings(server, node.child("headers"))?,
-        })
+        let mut headers =
+            self.settings(server, node.child("headers").or(node.child("http_headers")))?;
+        if let Some(name) = text_of(node, "bearer_token_env_var")? {
+            headers.push((
+                "Authorization".into(),
+                self.variable(server, "Bearer ", name),
+            ));
+        }
+        for header in node
+            .child("env_http_headers")
+            .map_or(&[][..], Node::entries)
+        {
+            let name = header
+                .value
+                .as_str()
+                .context("a variable's name is not text")?;
+            headers.push((header.key.clone(), self.variable(server, "", name)));
+        }
+        Ok(Target::Http { url, headers })
+    }
+
+    /// Codex has keys that name variables, where other clients have placeholders.
+    fn variable(&mut self, server: &str, before: &str, name: &str) -> Setting {
+        Setting::Plain(self.placeholders(server, &format!("{before}${{{name}}}")))
     }
 
     fn stdio(&mut self, server: &str, command: &str, node: &Node) -> anyhow::Result<Target> {
@@ -255,6 +313,13 @@ impl Reader<'_> {
                 self.remark(server, what);
             }
         }
+        let mut env = self.settings(server, node.child("env"))?;
+        if let Some(Value::List(names)) = node.child("env_vars").map(|names| &names.value) {
+            for name in names {
+                let name = name.as_str().context("a variable's name is not text")?;
+                env.push((name.to_owned(), self.variable(server, "", name)));
+            }
+        }
         let place = |path: &str| self.base.join(path).display().to_string();
         Ok(Target::Stdio {
             command: match command.contains('/') {
@@ -263,14 +328,20 @@ impl Reader<'_> {
             },
             args,
             dir: text_of(node, "cwd")?.map(place),
-            env: self.settings(server, node.child("env"))?,
+            env,
         })
     }
 
     /// A text with placeholders as the gateway fills them in. What the client requests from its user comes from the
     /// environment instead.
     fn placeholders(&mut self, server: &str, text: &str) -> String {
-        let text = text.replace("${input:", "${").replace("${env:", "${");
+        let mut text = text.replace("${input:", "${").replace("${env:", "${");
+        if self.app == App::Gemini {
+            text = with_braces(&text);
+        }
+        if matches!(self.app, App::Vscode | App::Cursor) {
+            text = text.replace("${workspaceFolder}", &self.base.to_string_lossy());
+        }
         for placeholder in text.split("${").skip(1) {
             let name = placeholder.split(['}', ':']).next().unwrap_or_default();
             self.remark(
@@ -328,6 +399,19 @@ impl Reader<'_> {
     }
 }
 
+/// Writes `$NAME` as `${NAME}`.
+fn with_braces(text: &str) -> String {
+    let mut parts = text.split('$');
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        match &part[..part.len() - rest.len()] {
+            "" => format!("{text}${rest}"),
+            name => format!("{text}${{{name}}}{rest}"),
+        }
+    })
+}
+
 /// The text with `-` for whatever is neither a letter, a digit nor one of these, at most so long.
 pub(super) fn plain(text: &str, others: &str, most: usize) -> String {
     let fits = |c: char| c.is_ascii_alphanumeric() || others.contains(c);
@@ -369,7 +453,14 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Client {
-        super::read(text, Path::new("/home/ada")).unwrap()
+        try_read(text).unwrap()
+    }
+
+    fn try_read(text: &str) -> anyhow::Result<Client> {
+        super::read(
+            &Document::parse(text, App::ClaudeCode)?,
+            Path::new("/home/ada"),
+        )
     }
 
     #[test]
@@ -411,7 +502,7 @@ mod tests {
             "{\n  // the team's\n  \"inputs\": [],\n  \"servers\": { /* one */\n    \"a\": {\"url\": \"https://x//y\", \
              \"headers\": {\"K\": \"${input:api-key}\"}, \"dev\": {}},\n  }\n}",
         );
-        assert_eq!(vs_code.key, "servers");
+        assert_eq!(vs_code.servers[0].name, "a");
         assert_eq!(vs_code.remarks.len(), 2, "{:#?}", vs_code.remarks);
     }
 
@@ -443,7 +534,7 @@ mod tests {
                 "already at",
             ),
         ] {
-            let error = format!("{:#}", super::read(text, Path::new("/")).unwrap_err());
+            let error = format!("{:#}", try_read(text).unwrap_err());
             assert!(error.contains(why), "{text}: {error}");
         }
     }

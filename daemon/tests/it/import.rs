@@ -1,0 +1,221 @@
+//! `tollgate import` with the files of each client (docs/src/import.md).
+
+use serde_json::{Value, json};
+use std::{fs, process::Command};
+use tempfile::TempDir;
+
+const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
+const STRICT: &str = "version: \"1\"\ndefault: deny\ntools: { echo: {} }\n";
+
+struct Project(TempDir);
+
+impl Project {
+    fn with(file: &str, text: &str) -> Self {
+        let project = Self(tempfile::tempdir().unwrap());
+        project.write(file, text);
+        project
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        let path = self.0.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).unwrap()
+    }
+
+    fn json(&self, file: &str) -> Value {
+        proto::doc::from_node(&proto::doc::parse(&self.read(file)).unwrap()).unwrap()
+    }
+
+    /// Its standard error, as an error if it failed.
+    fn import(&self, arguments: &[&str]) -> Result<String, String> {
+        let mut command = Command::new(TOLLGATE);
+        command
+            .arg("import")
+            .args(arguments)
+            .current_dir(&self.0)
+            .env("KEY", "k");
+        let output = command.output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        if output.status.success() {
+            Ok(said)
+        } else {
+            Err(said)
+        }
+    }
+}
+
+#[test]
+fn each_clients_file_is_changed_once_and_restored_byte_for_byte() {
+    let url = |key: &str| format!(r#""{key}": "http://127.0.0.1:7420/mcp/a""#);
+    for (file, key, variable, expected) in [
+        (
+            ".mcp.json",
+            "mcpServers",
+            "${KEY}",
+            r#""type": "http""#.to_owned(),
+        ),
+        (
+            "claude_desktop_config.json",
+            "mcpServers",
+            "${KEY}",
+            format!(r#""command": "{TOLLGATE}""#),
+        ),
+        (".cursor/mcp.json", "mcpServers", "${env:KEY}", url("url")),
+        (".vscode/mcp.json", "servers", "${input:KEY}", url("url")),
+        (
+            "windsurf/mcp_config.json",
+            "mcpServers",
+            "${env:KEY}",
+            url("serverUrl"),
+        ),
+        ("zed/settings.json", "context_servers", "${KEY}", url("url")),
+        (
+            ".gemini/settings.json",
+            "mcpServers",
+            "$KEY",
+            url("httpUrl"),
+        ),
+        (
+            ".codex/config.toml",
+            "mcp_servers",
+            "",
+            "http_headers = { Authorization".to_owned(),
+        ),
+    ] {
+        let (before, entry, after) = match key {
+            "mcp_servers" => (
+                "# für mich\nmodel  = 'x'\n\n[mcp_servers.a]\n".to_owned(),
+                "command = 'cat'\nenv_vars = ['KEY']\nexcluded = ['wipe']\n[mcp_servers.a.env]\nLOG = 'info'\n".to_owned(),
+                "\n[mcp_servers.old] # later\nsocket = 1\n",
+            ),
+            _ => (
+                format!("\u{feff}// für mich\r\n{{\"size\":1.50,\r\n\t\"{key}\": {{ \"a\" : "),
+                json!({ "command": "cat", "env": { "KEY": variable }, "excluded": ["wipe"] }).to_string(),
+                ", /* later */ \"old\": {\"type\":\"sse\",\"url\":\"https://x.example\"},}}",
+            ),
+        };
+        let original = format!("{before}{entry}{after}");
+        let project = Project::with(file, &original);
+        let said = project.import(&[file, "--write"]).unwrap();
+        assert!(said.contains("`old` stays as it is"), "{said}");
+        let (changed, config) = (project.read(file), project.read("tollgate.yaml"));
+        assert!(
+            changed.starts_with(&before) && changed.ends_with(after),
+            "{changed}"
+        );
+        assert!(
+            changed.contains(&expected) && changed.contains("wipe"),
+            "{changed}"
+        );
+        assert_eq!(
+            project.json("tollgate.yaml")["servers"]["a"]["env"]["KEY"],
+            "${KEY}"
+        );
+
+        assert!(
+            project
+                .import(&[file, "--write"])
+                .unwrap()
+                .contains("nothing new")
+        );
+        assert_eq!(
+            (project.read(file), project.read("tollgate.yaml")),
+            (changed, config)
+        );
+        project.import(&[file, "--undo"]).unwrap();
+        assert_eq!(project.read(file), original);
+    }
+}
+
+#[test]
+fn new_entries_join_and_later_changes_stay() {
+    let (file, cat) = (".mcp.json", json!({ "command": "cat" }));
+    let project = Project::with(file, &json!({ "mcpServers": { "a": cat } }).to_string());
+    project.write("strict.yaml", STRICT);
+    project
+        .import(&["--write", "--policy", "a=strict.yaml"])
+        .unwrap();
+    project.write(
+        "tollgate.yaml",
+        &(project.read("tollgate.yaml") + "# mine\n"),
+    );
+    let (mut client, first) = (project.json(file), project.json("tollgate.yaml"));
+    client["theme"] = json!("dark");
+    client["mcpServers"]["b"] = cat.clone();
+    project.write(file, &client.to_string());
+
+    project.import(&["--write"]).unwrap();
+    assert_eq!(
+        project.json(file)["mcpServers"]["a"],
+        client["mcpServers"]["a"]
+    );
+    let grants = &project.json("tollgate.yaml")["grants"];
+    assert_eq!(
+        (&grants[0]["servers"], &grants[1]),
+        (&json!({ "b": "allow-all" }), &first["grants"][0])
+    );
+    assert!(project.read("tollgate.yaml").ends_with("# mine\n"));
+
+    project.import(&["--undo"]).unwrap();
+    assert_eq!(
+        project.json(file),
+        json!({ "mcpServers": { "a": cat, "b": cat }, "theme": "dark" })
+    );
+    // Importing it once more does not lift its policy.
+    project.import(&["--write"]).unwrap();
+    let grant = &project.json("tollgate.yaml")["grants"][1];
+    assert_eq!(
+        (&grant["id"], &grant["servers"]),
+        (&json!("a-2"), &json!({ "a": "a" }))
+    );
+}
+
+#[test]
+fn the_client_keeps_its_file_if_anything_is_wrong() {
+    let original = r#"{"mcpServers": {"a": {"url": "ftp://x.example"}}}"#;
+    let project = Project::with(".mcp.json", original);
+    project.write("strict.yaml", STRICT);
+    for (arguments, why) in [
+        (&["--undo"][..], "nothing to undo"),
+        (&["--write", "--policy", "b=strict.yaml"], "no server `b`"),
+        (&["--write", "--policy", "a=.mcp.json"], "--policy"),
+        (&["--write"], "cannot be used"),
+    ] {
+        let said = project.import(arguments).unwrap_err();
+        assert!(said.contains(why), "{said}");
+        assert_eq!(project.read(".mcp.json"), original);
+    }
+}
+
+#[test]
+fn a_wrapped_entry_starts_its_command_from_any_directory() {
+    let entry = json!({ "command": "echo", "args": ["--", "started"], "env": { "A": "b" } });
+    let project = Project::with(
+        ".mcp.json",
+        &json!({ "mcpServers": { "../a": entry } }).to_string(),
+    );
+    project.import(&["--write", "--wrap"]).unwrap();
+    assert!(
+        project
+            .import(&["--write", "--wrap"])
+            .unwrap()
+            .contains("nothing new")
+    );
+    let wrapped = &project.json(".mcp.json")["mcpServers"]["../a"];
+    assert_eq!(wrapped["env"], entry["env"]);
+    assert_eq!(project.json("policies/---a.yaml")["default"], "allow");
+    let arguments = wrapped["args"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(Value::as_str);
+    let output = Command::new(wrapped["command"].as_str().unwrap())
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert_eq!(output.stdout, b"-- started\n", "{output:?}");
+}
