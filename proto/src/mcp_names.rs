@@ -32,6 +32,8 @@ const V5: &str = "2026-07-28";
 
 /// Method, how it is sent, the first and the last version that has it.
 const TABLE: &[(&str, Sent, &str, &str)] = &[
+    // First, because nearly every search is for it.
+    ("tools/call", Request, V1, V5),
     ("completion/complete", Request, V1, V5),
     ("initialize", Request, V1, V4),
     ("logging/setLevel", Request, V1, V4),
@@ -51,7 +53,6 @@ const TABLE: &[(&str, Sent, &str, &str)] = &[
     ("tasks/list", Request, V4, V4),
     ("tasks/result", Request, V4, V4),
     ("tasks/update", Request, V5, V5),
-    ("tools/call", Request, V1, V5),
     ("tools/list", Request, V1, V5),
     ("notifications/cancelled", Notification, V1, V5),
     ("notifications/initialized", Notification, V1, V4),

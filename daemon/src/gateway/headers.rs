@@ -153,7 +153,8 @@ pub fn up(
     version: Option<&str>,
     arguments: Option<&[u8]>,
 ) -> HeaderMap {
-    let mut headers = HeaderMap::with_capacity(6);
+    // With room for those that the transport adds.
+    let mut headers = HeaderMap::with_capacity(12);
     let mut has_params = false;
     headers.insert(header::ACCEPT, HeaderValue::from_static(ACCEPT));
     for (name, value) in client {

@@ -87,8 +87,14 @@ impl Parts {
         self.0.write(text.as_bytes());
     }
     fn option(&mut self, text: Option<&str>) {
-        self.0.write(&[u8::from(text.is_some())]);
-        self.text(text.unwrap_or_default());
+        match text {
+            Some(text) => {
+                self.0.write(&[1]);
+                self.text(text);
+            }
+            // The flag, and the length of an empty text.
+            None => self.0.write(&[0; 9]),
+        }
     }
     fn finish(self) -> u128 {
         self.0.finish128().as_u128()

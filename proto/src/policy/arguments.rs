@@ -318,7 +318,7 @@ impl<'a> Arguments<'a> {
 
     /// The value at this index of the [`PathTree`].
     pub(super) fn value(&mut self, index: usize) -> Result<Option<Value<'a>>, ValueRefusal> {
-        self.read();
+        self.read_once();
         match self.values.get(index) {
             Some(Ok(found)) => Ok(*found),
             Some(Err(why)) => Err((**why).clone()),
@@ -328,15 +328,21 @@ impl<'a> Arguments<'a> {
 
     /// Whether the condition at this index of the [`PathTree`] holds.
     pub(super) fn holds(&mut self, index: usize) -> Result<bool, ValueRefusal> {
-        self.read();
+        self.read_once();
         self.results.get(index).cloned().unwrap_or(Ok(false))
     }
 
+    #[inline]
+    fn read_once(&mut self) {
+        let paths = self.paths;
+        if self.values.len() != paths.values || self.results.len() != paths.conditions.len() {
+            self.read();
+        }
+    }
+
+    #[inline(never)]
     fn read(&mut self) {
         let paths = self.paths;
-        if self.values.len() == paths.values && self.results.len() == paths.conditions.len() {
-            return;
-        }
         self.values.resize_with(paths.values, || Ok(None));
         let start = |(of, _): &(Quantifier, ValueTest)| Ok(*of == Quantifier::Every);
         self.results.extend(paths.conditions.iter().map(start));

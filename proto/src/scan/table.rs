@@ -8,7 +8,7 @@ use super::{
     keys::{KeySpan, MIX, decode, eight, word},
     plain::{Kernel, Plain},
 };
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hasher, RandomState};
 
 /// More steps than a random hash needs in a table that is half full: more than 64 occur once in 10^9 tables.
 const PROBES_MAX: usize = 128;
@@ -273,7 +273,12 @@ impl Table {
         let (a, b) = match (eight(bytes, key.start), length) {
             (_, 0..8) => (word(bytes, key), 0),
             (Some(first), 8..=16) => (first, eight(bytes, key.end - 8).unwrap_or_default()),
-            _ => return self.fast.hash_one(key.raw(bytes)),
+            _ => {
+                // Not `hash_one`, which spends a round on the length: a single key needs no delimiter.
+                let mut hasher = self.fast.build_hasher();
+                hasher.write(key.raw(bytes));
+                return hasher.finish();
+            }
         };
         let product = u128::from(a ^ self.seeds.0) * u128::from(b ^ self.seeds.1);
         product as u64 ^ (product >> 64) as u64
