@@ -15,6 +15,12 @@ pub fn node_secret(data_dir: &Path) -> Option<HashKey> {
     Some(cluster::identity::peek(data_dir).ok()??.secret())
 }
 
+/// Sixteen hexadecimal digits that tell a text from others, for names.
+pub fn fingerprint(text: &str) -> String {
+    let hash = sha256(text.as_bytes());
+    hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     let mut hash = [0; 32];
     hash.copy_from_slice(digest(&SHA256, bytes).as_ref());

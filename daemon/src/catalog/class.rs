@@ -35,6 +35,10 @@ impl ToolClass {
                 true => Some(Self::Read),
                 false => {
                     let strictest = action.iter().filter_map(|word| Self::of_word(word)).max();
+                    // As the last word it may be a noun: `github_list_issues` reads, `empty_list` does not.
+                    let has_verb =
+                        (1..action.len().saturating_sub(1)).any(|at| reads(&action[at..]));
+                    let strictest = strictest.filter(|class| *class != Self::Read || has_verb);
                     strictest.or((index > 0).then_some(Self::Write))
                 }
             });
@@ -87,7 +91,9 @@ mod tests {
     fn a_reading_first_word_decides_and_otherwise_the_strictest() {
         for (name, description, is_destructive, class) in [
             ("list_payments", "", false, Read),
-            ("git.status", "", false, Read),
+            ("git.status", "Shows the tree", false, Read),
+            ("github_list_issues", "", false, Read),
+            ("empty_list", "", false, Write),
             ("update_status", "", false, Write),
             ("find_and_delete", "", false, Destructive),
             ("search_and_replace", "", false, Write),

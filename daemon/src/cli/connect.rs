@@ -26,11 +26,14 @@ pub struct ConnectArgs {
 
 /// Runs `tollgate connect`.
 pub fn run(mut args: ConnectArgs) -> anyhow::Result<ExitCode> {
+    let is_authorization = |header: &String| header.to_lowercase().starts_with("authorization");
     let token = match &args.token_file {
         Some(path) => {
             let token = fs::read_to_string(path);
             Some(token.with_context(|| format!("cannot read the token in {}", path.display()))?)
         }
+        // Other credentials are for another server, which must not see the grant's token.
+        None if args.headers.iter().any(is_authorization) => None,
         None => config::environment("TOLLGATE_TOKEN"),
     };
     args.headers

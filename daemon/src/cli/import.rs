@@ -8,6 +8,7 @@ mod setup;
 use crate::{
     cli::{new_file, unusable},
     config,
+    hash::fingerprint,
 };
 use anyhow::{Context, bail, ensure};
 use app::{App, TRANSPORT_KEYS, is_imported};
@@ -74,9 +75,11 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
     let shown = args.file.display();
     let file =
         read_client(&args.file, app)?.with_context(|| format!("{shown}: there is no such file"))?;
-    let backup = args.file.with_added_extension(BACKUP);
-    let original = read_client(&backup, app)?
-        .map(|backup| edit::restore(&file, &backup))
+    let backup = not_a_link(args.file.with_added_extension(BACKUP))?;
+    let earlier = read_client(&backup, app)?;
+    let original = earlier
+        .as_ref()
+        .map(|earlier| edit::restore(&file, earlier))
         .transpose()?;
     if args.undo {
         let original = original.with_context(|| {
@@ -85,12 +88,12 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
                 backup.display()
             )
         })?;
-        save(&args.file, &original, None)?;
-        eprintln!(
-            "restored: {shown}; {} and the gateway's files stay until you delete them",
-            backup.display()
+        return undo(&args.file, &file, &original);
+    }
+    if let Some(name) = imported_names(&file).next().filter(|_| args.force) {
+        bail!(
+            "--force would take `{name}` from the client, because it is imported already: run --undo first"
         );
-        return Ok(ExitCode::SUCCESS);
     }
     for (name, path) in &args.policies {
         let about = || format!("--policy: {path}");
@@ -131,6 +134,13 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
         eprintln!("next: tollgate serve --config {}", path.display());
     }
     if args.write {
+        let is_gone = |(name, _): (&String, &Value)| file.servers.get(name).is_none();
+        if let Some(earlier) =
+            earlier.filter(|earlier| edit::members(&earlier.servers).any(is_gone))
+        {
+            // It alone has the original of an entry that was renamed.
+            keep_copy(&backup, &earlier.text)?;
+        }
         save(&backup, &original.unwrap_or(file.text), Some(0o600))?;
         save(&args.file, &changed, (!args.wrap).then_some(0o600))?;
         eprintln!(
@@ -138,6 +148,48 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
         );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn undo(path: &Path, file: &Document, original: &str) -> anyhow::Result<ExitCode> {
+    if original != file.text {
+        // The entries that are replaced may have been edited.
+        keep_copy(&path.with_added_extension("before-undo"), &file.text)?;
+        save(path, original, None)?;
+        eprintln!(
+            "restored: {}; backups and the gateway's files stay until you delete them",
+            path.display()
+        );
+    }
+    for name in imported_names(&Document::parse(original, file.app)?) {
+        eprintln!(
+            "remark: `{name}` still leads through Tollgate: the backup has no other entry of this name"
+        );
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn imported_names(file: &Document) -> impl Iterator<Item = &String> {
+    edit::members(&file.servers).filter_map(|(name, entry)| is_imported(entry).then_some(name))
+}
+
+/// Saves a text under this name, or with a number behind it.
+fn keep_copy(path: &Path, text: &str) -> anyhow::Result<()> {
+    let path = client::unused(path.display().to_string(), |path| {
+        fs::symlink_metadata(path).is_ok()
+    });
+    save(Path::new(&path), text, None)?;
+    eprintln!("kept: {path}");
+    Ok(())
+}
+
+/// In a project that somebody else prepared, a link could lead to any file of the user.
+fn not_a_link(path: PathBuf) -> anyhow::Result<PathBuf> {
+    ensure!(
+        !path.is_symlink(),
+        "{} is a symbolic link: remove it",
+        path.display()
+    );
+    Ok(path)
 }
 
 impl ImportArgs {
@@ -223,8 +275,17 @@ fn wrap(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Ent
 /// The path of a wrapped server's policy, which is made if there is none.
 fn own_policy(server: &str, out: &Path) -> anyhow::Result<String> {
     let folder = absolute(out)?.join("policies");
-    let path = folder.join(client::plain(server, "_-", 60) + ".yaml");
-    if !path.exists() {
+    let mut name = client::plain(server, "_-", 60);
+    if name != server {
+        name = format!("{name}-{}", fingerprint(server));
+    }
+    let path = folder.join(name + ".yaml");
+    if path.exists() {
+        eprintln!(
+            "remark: {server}: gets the policy {}, which exists already",
+            path.display()
+        );
+    } else {
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
         save(&path, &config::yaml(&setup::allow_all()), None)?;
         eprintln!(
@@ -236,7 +297,10 @@ fn own_policy(server: &str, out: &Path) -> anyhow::Result<String> {
 }
 
 fn write(setup: &Setup, out: &Path, force: bool) -> anyhow::Result<()> {
-    let secrets = out.join(SECRETS);
+    let (secrets, config) = (
+        not_a_link(out.join(SECRETS))?,
+        not_a_link(out.join(CONFIG))?,
+    );
     let files = setup.secrets.iter().map(|(name, _)| secrets.join(name));
     let present: Vec<_> = files
         .filter(|path| path.symlink_metadata().is_ok())
@@ -261,7 +325,7 @@ fn write(setup: &Setup, out: &Path, force: bool) -> anyhow::Result<()> {
             .and_then(|mut file| writeln!(file, "{value}"))
             .with_context(|| path.display().to_string())?;
     }
-    save(&out.join(CONFIG), &setup.config, None)
+    save(&config, &setup.config, None)
 }
 
 fn read(path: &Path) -> anyhow::Result<Option<String>> {
@@ -279,7 +343,8 @@ fn read_client(path: &Path, app: App) -> anyhow::Result<Option<Document>> {
         .with_context(|| path.display().to_string())
 }
 
-/// Replaces a file in one step. It keeps its owner, its mode unless one is given, and the symbolic links that lead to it.
+/// Writes a private file, or replaces one in one step. That keeps its owner, its mode unless one is given,
+/// and the symbolic links that lead to it.
 fn save(path: &Path, content: &str, mode: Option<u32>) -> anyhow::Result<()> {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let (old, beside) = (
@@ -288,7 +353,7 @@ fn save(path: &Path, content: &str, mode: Option<u32>) -> anyhow::Result<()> {
     );
     let mode = mode
         .or(old.as_ref().map(fs::Metadata::mode))
-        .unwrap_or(0o644);
+        .unwrap_or(0o600);
     let saved = new_file(&beside, 0o600).and_then(|mut file| {
         if let Some(old) = old {
             fchown(&file, Some(old.uid()), Some(old.gid()))?;

@@ -133,6 +133,13 @@ fn http_server(url: &str, headers: &[String]) -> anyhow::Result<Arc<Server>> {
         let lines: Vec<_> = errors.map(|error| error.problem.message).collect();
         anyhow!(lines.join("\n"))
     })?;
+    for remark in loaded
+        .remarks
+        .iter()
+        .filter(|remark| remark.problem.pointer.ends_with("/url"))
+    {
+        eprintln!("tollgate: {}", remark.problem.message);
+    }
     let server = loaded.view.servers.values().next().cloned();
     server.context("the URL cannot be used")
 }

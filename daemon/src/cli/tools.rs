@@ -4,7 +4,8 @@ use super::{http_server, table::table, unusable};
 use crate::{
     bounds::Bounds,
     catalog::{Lister, ToolClass, ToolDefinition},
-    config,
+    config, logs,
+    settings::LogSettings,
     view::{DefinedIn, Processes, Rlimits, RunAs, Server, StdioTarget, Transport},
 };
 use anyhow::Context as _;
@@ -72,6 +73,11 @@ impl ToolsArgs {
                 })?
             }
         };
+        // A command that fails says why on its standard error.
+        logs::init(&LogSettings {
+            json: false,
+            level: "warn,daemon::upstream::stdio::pipes=info".into(),
+        })?;
         let listed = Lister::start()?.list(&server, &bounds);
         listed.context("the server did not list its tools")
     }

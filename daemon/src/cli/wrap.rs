@@ -3,7 +3,7 @@
 use super::http_server;
 use crate::{
     bounds::Bounds,
-    hash::sha256,
+    hash::fingerprint,
     wrap::{self, Filter},
 };
 use anyhow::{Context as _, anyhow};
@@ -89,6 +89,5 @@ fn default_state(policy: &str) -> Option<PathBuf> {
     let named = env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let base = named.filter(|base| base.is_absolute());
     let base = base.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
-    let hash = u64::from_be_bytes(*sha256(policy.as_bytes()).first_chunk()?);
-    Some(base.join(format!("tollgate/wrap/{hash:016x}")))
+    Some(base.join("tollgate/wrap").join(fingerprint(policy)))
 }

@@ -4,7 +4,7 @@
 use crate::{
     bounds::Bounds,
     clock,
-    hash::sha256,
+    hash::fingerprint,
     permit::{Permit, Permits},
     upstream::Connection,
     view::Server,
@@ -112,13 +112,8 @@ impl Sessions {
             counted => counted,
         }?;
         let id: Box<str> = URL_SAFE_NO_PAD.encode(clock::random::<24>()).into();
-        let digest = sha256(id.as_bytes());
-        let digest = digest.iter().take(8);
         let session = Arc::new(Session {
-            audit_id: digest
-                .map(|b| format!("{b:02x}"))
-                .collect::<String>()
-                .into(),
+            audit_id: fingerprint(&id).into(),
             id: id.clone(),
             grant: grant.clone(),
             server: server.clone(),

@@ -2,14 +2,14 @@
 
 use super::{
     INTERNAL_ERROR, INVALID_REQUEST, MESSAGE_BYTES_MAX,
-    filter::{Filter, Rejected},
+    filter::{Filter, Rejected, refused},
     log,
 };
 use crate::{bounds::Bounds, lock};
 use proto::{
     limit::Outcome,
     mcp,
-    scan::{self, Body, Sender, lines::LineSplitter},
+    scan::{self, Body, Sender, lines::LineSplitter, loose},
 };
 use std::{
     io::{self, Read, Write},
@@ -38,10 +38,19 @@ impl Client {
 
     fn check(&self, line: &[u8]) -> Result<Vec<u8>, Rejected> {
         let read = scan::read(line, &Bounds::default().scan(), Sender::Client);
-        match (
-            read.map_err(|refusal| Rejected::unreadable(&refusal, line))?,
-            &self.filter,
-        ) {
+        let body = match read {
+            Ok(body) => body,
+            // If it is an answer, the server is the one that waits.
+            Err(refusal) => {
+                return match loose::read(line)
+                    .filter(|answer| !matches!(answer.id, [b'{' | b'[', ..]))
+                {
+                    Some(answer) => Ok(refused(answer.id, &refusal)),
+                    None => Err(Rejected::unreadable(&refusal, line)),
+                };
+            }
+        };
+        match (body, &self.filter) {
             (Body::One(message), Some(filter)) => lock(filter).check(&message),
             (Body::One(message), None) => Ok(message.raw.to_vec()),
             (Body::Batch(_), _) => {

@@ -271,7 +271,10 @@ impl Filter {
                 .is_some_and(|id| id.starts_with(self.session.as_bytes()))
         };
         let Some(reply) = loose::read(message).filter(|reply| is_ours(reply.id)) else {
-            return Some(message.into());
+            return Some(
+                self.refuse_broken_reply(message)
+                    .map_or(message.into(), Cow::Owned),
+            );
         };
         // Nobody waits for a second reply, or for one long after a cancellation.
         let request = self.pending.remove(reply.id)?;
@@ -286,11 +289,24 @@ impl Filter {
             true => self.filter_list(reply, request.era),
             false => Ok(reply),
         });
-        let refused = |refusal: Refusal| {
-            let why = format!("The server's reply was refused: {}", refusal.reason.text());
-            mcp::error(Some(&request.id), INTERNAL_ERROR, &why, None)
-        };
-        Some(reply.unwrap_or_else(refused).into())
+        Some(
+            reply
+                .unwrap_or_else(|refusal| refused(&request.id, &refusal))
+                .into(),
+        )
+    }
+
+    /// The error in the place of a reply that is not JSON, for example for a `NaN` in it. Its call stays charged.
+    fn refuse_broken_reply(&mut self, message: &[u8]) -> Option<Vec<u8>> {
+        let refusal = scan::read(message, &self.bounds, Sender::Server).err()?;
+        let text = String::from_utf8_lossy(message);
+        let is_reply =
+            text.starts_with('{') && (text.contains("\"result\"") || text.contains("\"error\""));
+        let id = text
+            .split('"')
+            .find(|part| is_reply && part.starts_with(&self.session))?;
+        let request = self.pending.remove(format!("\"{id}\"").as_bytes())?;
+        Some(refused(&request.id, &refusal))
     }
 
     fn refund(&self, mut receipts: Vec<Receipt>, outcome: Outcome) -> io::Result<()> {
@@ -341,6 +357,12 @@ impl Filter {
             .lines()
             .for_each(log);
     }
+}
+
+/// The error that takes the place of a reply, of either side.
+pub(super) fn refused(id: &[u8], refusal: &Refusal) -> Vec<u8> {
+    let why = format!("The reply was refused: {}", refusal.reason.text());
+    mcp::error(Some(id), INTERNAL_ERROR, &why, None)
 }
 
 /// Without the denial's message, which may quote arguments.

@@ -160,7 +160,15 @@ fn new_entries_join_and_later_changes_stay() {
     );
     assert!(project.read("tollgate.yaml").ends_with("# mine\n"));
 
+    assert!(
+        project
+            .import(&["--force"])
+            .unwrap_err()
+            .contains("--undo first")
+    );
+    let imported = project.read(file);
     project.import(&["--undo"]).unwrap();
+    assert_eq!(project.read(".mcp.json.before-undo"), imported);
     assert_eq!(
         project.json(file),
         json!({ "mcpServers": { "a": cat, "b": cat }, "theme": "dark" })
@@ -189,6 +197,18 @@ fn the_client_keeps_its_file_if_anything_is_wrong() {
         assert!(said.contains(why), "{said}");
         assert_eq!(project.read(".mcp.json"), original);
     }
+    project.write("other.json", r#"{"mcpServers": {}}"#);
+    std::os::unix::fs::symlink(
+        "other.json",
+        project.0.path().join(".mcp.json.before-tollgate"),
+    )
+    .unwrap();
+    assert!(
+        project
+            .import(&["--write"])
+            .unwrap_err()
+            .contains("symbolic link")
+    );
 }
 
 #[test]
@@ -207,7 +227,9 @@ fn a_wrapped_entry_starts_its_command_from_any_directory() {
     );
     let wrapped = &project.json(".mcp.json")["mcpServers"]["../a"];
     assert_eq!(wrapped["env"], entry["env"]);
-    assert_eq!(project.json("policies/---a.yaml")["default"], "allow");
+    let policy = wrapped["args"][2].as_str().unwrap();
+    assert!(policy.contains("/policies/---a-"), "{policy}");
+    assert_eq!(project.json(policy)["default"], "allow");
     let arguments = wrapped["args"]
         .as_array()
         .unwrap()

@@ -396,3 +396,31 @@ fn a_draft_can_be_used_as_it_is_in_every_dialect() {
         }
     }
 }
+
+#[test]
+fn whoever_waits_for_an_unreadable_reply_gets_an_error() {
+    let home = Home::with(&json!({ "echo": {} }));
+    let script = r#"s/"method".*/"result":{"x":NaN}}/; s/"error"/"seen_by_server"/"#;
+    let mut wrap = home.wrap(&["--", "sed", "--unbuffered", script]);
+    let reply = wrap.echo();
+    assert!(reply["id"] == 7 && reply["error"].is_object(), "{reply}");
+    wrap.send(r#"{"jsonrpc":"2.0","id":1,"result":{"text":"\ud83d"}}"#);
+    assert!(wrap.receive()["seen_by_server"].is_object());
+}
+
+#[test]
+fn a_server_with_credentials_of_its_own_does_not_get_the_grants_token() {
+    let (home, server) = (Home::with(&json!({})), upstream());
+    let mut connect = home.command(&[
+        "connect",
+        &server.url(),
+        "--header",
+        "Authorization: Bearer ${OWN}",
+    ]);
+    let _client =
+        Piped::start(connect.env("TOLLGATE_TOKEN", "tg_x").env("OWN", "mine")).initialized();
+    assert_eq!(
+        server.recorder().requests()[0].header("authorization"),
+        Some("Bearer mine")
+    );
+}

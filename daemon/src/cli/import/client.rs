@@ -320,14 +320,21 @@ impl Reader<'_> {
                 env.push((name.to_owned(), self.variable(server, "", name)));
             }
         }
+        let command = self.placeholders(server, command);
+        let dir = text_of(node, "cwd")?.map(|dir| self.placeholders(server, dir));
+        if dir.iter().chain([&command]).any(|path| path.contains("${")) {
+            bail!("the gateway fills in no placeholders in `command` and `cwd`");
+        }
         let place = |path: &str| self.base.join(path).display().to_string();
+        let is_project_file = |arg: &String| !arg.starts_with('/') && self.base.join(arg).is_file();
+        let dir = dir.or_else(|| args.iter().any(is_project_file).then(String::new));
         Ok(Target::Stdio {
             command: match command.contains('/') {
-                true => place(command),
-                false => command.to_owned(),
+                true => place(&command),
+                false => command,
             },
             args,
-            dir: text_of(node, "cwd")?.map(place),
+            dir: dir.as_deref().map(place),
             env,
         })
     }
@@ -510,6 +517,10 @@ mod tests {
     fn what_cannot_be_understood_is_an_error_with_a_place() {
         for (text, why) in [
             ("{", "1:2"),
+            (
+                r#"{"mcpServers": {"a": {"command": "${HOME}/x"}}}"#,
+                "no placeholders",
+            ),
             ("{}", "neither `mcpServers` nor `servers`"),
             (r#"{"mcpServers": {}}"#, "no server"),
             (r#"{"mcpServers": {"a": 5}}"#, "1:17: server `a`"),

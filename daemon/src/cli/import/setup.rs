@@ -4,7 +4,7 @@ use super::{
     client::{self, Found, Setting, Target, unreadable},
     edit::{add_to_section, members},
 };
-use crate::{cli::grant::mint, clock};
+use crate::{cli::grant::mint, clock, hash::fingerprint};
 use proto::{doc, grant::encode_token};
 use serde_json::{Map, Value, json};
 
@@ -84,14 +84,12 @@ impl Setup {
         };
         let grants = known["grants"].as_array().map_or(&[][..], Vec::as_slice);
         let label = label(from, &server.written);
-        // Its token cannot be shown again, and its policy may have been tightened since. A label that was cut proves nothing.
-        let earlier = grants
-            .iter()
-            .find(|grant| grant["label"] == label && label.ends_with(')'));
+        // Its token cannot be shown again, and its policy may have been tightened since.
+        let earlier = grants.iter().find(|grant| grant["label"] == label);
         let earlier = earlier.and_then(|grant| members(&grant["servers"]).next());
         let name = earlier.map_or_else(|| unused("servers"), |(name, _)| name.clone());
         match earlier {
-            Some(_) => self.remarks.push(format!("{name}: was imported before; it stays as the gateway has it, and gets a further grant")),
+            Some(_) => self.remarks.push(format!("{name}: was imported before and gets a further grant; if you have changed its entry since, change the gateway's files too")),
             None => add("servers", json!({ &name: target(&name, &server.target, &mut self.secrets) }))?,
         }
         let policy = match (policy_file, earlier) {
@@ -133,7 +131,12 @@ pub(super) fn allow_all() -> Value {
 fn label(from: &str, written: &str) -> String {
     let mut label = format!("{written} (imported from {from})");
     label.retain(|c| !c.is_control());
-    label.truncate(label.floor_char_boundary(LABEL_BYTES));
+    if label.len() > LABEL_BYTES {
+        // A later import finds the grant by its label.
+        let end = format!("… {}", fingerprint(&label));
+        label.truncate(label.floor_char_boundary(LABEL_BYTES - end.len()));
+        label += &end;
+    }
     label
 }
 
@@ -195,5 +198,10 @@ mod tests {
     #[test]
     fn a_label_is_cut_at_a_character() {
         assert!(label(&"é".repeat(300), "x\ny").len() <= 128);
+        let long = "é".repeat(300);
+        assert_ne!(
+            label(&format!("{long}a"), "x"),
+            label(&format!("{long}b"), "x")
+        );
     }
 }
