@@ -35,8 +35,7 @@ pub enum Fault {
     GrantBeforeCommit,
     /// Replica: entries are acknowledged before they are on the disk. Caught by: charged <= max after a crash.
     AcknowledgeBeforeFsync,
-    /// Replica: a removed node is ordered to stop before its removal is committed. Caught by: a removal is
-    /// confirmed.
+    /// Replica: a removed node is ordered to stop before its removal is committed. Caught by: the cluster heals.
     LetGoEarly,
     /// Replica: an invitation to lead that arrives during a write is dropped, and not repeated. Caught by: a leader that
     /// stops is succeeded.

@@ -7,8 +7,8 @@ use super::{
 };
 use proto::faults::Fault;
 
-/// Most seeds that a fault may stay undetected.
-const SEEDS: u64 = 400;
+/// Most seeds that a fault may stay undetected. The rarest, `LetGoEarly`, does harm in one of several hundred.
+const SEEDS: u64 = 4_000;
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
 const TABLE: [(Fault, &[Disturbance], &str); 16] = [
@@ -76,7 +76,7 @@ const TABLE: [(Fault, &[Disturbance], &str); 16] = [
     (
         Fault::LetGoEarly,
         &[Disturbance::Members, Disturbance::PowerLoss],
-        "a removal is confirmed",
+        "the cluster heals",
     ),
     (
         Fault::InvitationDropped,
@@ -98,12 +98,16 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
         let caught = (1..=SEEDS).find_map(|seed| {
             let mut plan = Plan::new(seed);
             plan.need(disturbances);
-            let outcome = run_with(plan, false, |world| {
+            let outcome = run_with(plan.clone(), false, |world| {
                 world.faults = fault.into();
                 world.check.plant(fault.into());
             });
             match outcome.invariant {
-                Some(name) if name == *invariant => outcome.failure,
+                Some(name) if name == *invariant => {
+                    let without = run_with(plan, false, |_| {}).failure;
+                    assert_eq!(without, None, "this fails without {fault:?} too");
+                    outcome.failure
+                }
                 name => {
                     others.extend(name);
                     None

@@ -183,7 +183,8 @@ impl World {
                 self.operate(Operate::Remove { nodes: vec![id] });
                 return Some(("the cluster heals", format!("node {} knows no voter", id.0)));
             }
-            if newest > has {
+            // A node without a leader is reported below: that it lacks a version follows from it.
+            if newest > has && !is_stale {
                 let how = format!("node {} has version {has}, {newest} was acknowledged", id.0);
                 return Some(("what is acknowledged is everywhere in the end", how));
             }
