@@ -3,6 +3,7 @@
 //! A [`Handle`] sends requests to the leader, whoever leads. Each request has a timeout and may end as
 //! [`Error::Unreachable`]. Requests are idempotent, so one without a response can be sent again.
 
+mod locations;
 mod results;
 mod shared;
 mod spent;
@@ -12,6 +13,7 @@ pub use crate::replica::Stop;
 pub use crate::{
     error::{Error, OpenError},
     settings::{Clock, Settings, SyncObserver, Timing},
+    transport::{RelayStream, Relayed},
 };
 pub use results::{ControlFreshness, Failure, KnownMember, LeaseReply, LocalStatus, OperateResult};
 pub(crate) use shared::{DriverRequest, NodeInfo, Shared};

@@ -1,4 +1,4 @@
-//! The replicated state machine: ledger, control plane and members. It is deterministic and never panics.
+//! The replicated state machine: ledger, control plane, locations and members. It is deterministic and never panics.
 //!
 //! Every result depends only on the log and the state, so the same entries produce the same state on every voter.
 //! Voters compare hashes to verify that.
@@ -15,6 +15,7 @@ use proto::{
     command::{Batch, Command, MemberRefusal, NodeId, RULES_VERSION, Reply, Role},
     control::Control,
     limit::ledger::{Bounds, Ledger},
+    location::Locations,
     time::Now,
 };
 
@@ -40,6 +41,7 @@ pub struct Machine {
     members: Members,
     ledger: Ledger,
     control: Control,
+    locations: Locations,
 }
 
 impl Machine {
@@ -68,6 +70,7 @@ impl Machine {
             members: Members::default(),
             ledger: Ledger::new(bounds),
             control: Control::default(),
+            locations: Locations::default(),
         }
     }
 
@@ -183,6 +186,9 @@ impl Machine {
                 done(self.ledger.report_spent(*session, reports))
             }
             Command::OpenWindows { limits } => done(self.ledger.open_windows(limits.as_deref())),
+            Command::Locate(locate) => {
+                Reply::Location(self.locations.apply(locate, self.ledger.now_ms()))
+            }
             Command::SetClock { now_ms } => {
                 self.ledger.set_clock(*now_ms);
                 Reply::Done
@@ -256,6 +262,9 @@ impl Machine {
     pub fn control(&self) -> &Control {
         &self.control
     }
+    pub fn locations(&self) -> &Locations {
+        &self.locations
+    }
     pub fn configuration(&self) -> &Configuration {
         self.members.configuration()
     }
@@ -292,7 +301,8 @@ impl Machine {
             u64::from(self.rules_version),
             self.members.hash(),
             self.ledger.hash(),
-            self.control.hash(),
+            // One part, so that a state without locations has the same hash in versions that have none.
+            self.control.hash().wrapping_add(self.locations.hash()),
         ];
         let bytes: Vec<u8> = parts.iter().flat_map(|part| part.to_le_bytes()).collect();
         fnv(&bytes)

@@ -9,13 +9,14 @@
 //!
 //! A node makes one connection to each other voter and opens all streams on it. On connections made by others it only
 //! accepts streams. Sending never waits: what does not fit into a queue is lost, which Raft and the lease protocol
-//! tolerate.
+//! tolerate. A second connection is for the [`Relay`].
 
 mod endpoint;
 mod event;
 mod link;
 mod members;
 mod queue;
+mod relay;
 mod serve;
 mod shared;
 mod snapshot;
@@ -27,6 +28,7 @@ pub(crate) use endpoint::{Close, client_endpoint, close, join_config, preamble};
 pub use event::{Event, SnapshotFile};
 pub(crate) use link::resolve;
 pub use members::{Members, Peer};
+pub use relay::{Relay, RelayStream, Relayed};
 pub(crate) use serve::peer_certificates;
 pub(crate) use shared::JoinServer;
 pub use shared::{Stats, Watcher};
@@ -83,7 +85,7 @@ pub struct TransportBounds {
     /// Most bytes of responses and pushes that wait for one node. Beyond them its connection is closed, because it does
     /// not read.
     pub response_bytes_max: usize,
-    /// Most incoming connections.
+    /// Most incoming connections. Each node makes two.
     pub connections_max: usize,
     /// Largest snapshot that is accepted.
     pub snapshot_bytes_max: u64,
@@ -95,7 +97,7 @@ impl Default for TransportBounds {
             events_max: 4_096,
             queue_bytes_max: 16 << 20,
             response_bytes_max: 1 << 20,
-            connections_max: 2_048,
+            connections_max: 4_096,
             snapshot_bytes_max: 16 << 30,
         }
     }
@@ -175,6 +177,7 @@ impl Transport {
             links: RwLock::default(),
             requesters: RwLock::default(),
             joins: RwLock::default(),
+            relay: relay::RelayState::new(endpoint::relay_config(&credentials)?),
             inbox,
             snapshots: Mutex::new(()),
             numbers: AtomicU64::new(0),
@@ -223,6 +226,7 @@ impl Transport {
             links.insert(node, link);
         }
         drop(links);
+        relay::close_removed(shared);
         for (node, requester) in &*read(&shared.requesters) {
             if !shared.admits(*node) {
                 close(&requester.connection, Close::Forbidden);

@@ -13,14 +13,18 @@ use proto::{
         lease::{LeaseRequest, LeaseReturn, SpentReport},
         ledger::{Definition, LeaseStatus, NodeSession, Refusal},
     },
+    location::{Locate, LocationKey},
 };
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 pub use proto::limit::lease::LogPosition;
 
 pub const RETURNS_MAX: usize = 512;
 /// The version of the rules since which nodes report what they have spent.
 pub const SPENT_RULES: u32 = 3;
+/// The version of the rules since which the locations of clients' sessions are kept.
+pub const LOCATION_RULES: u32 = 4;
 pub const DEFINITIONS_MAX: usize = 512;
 /// Bytes of resources in one page of the control plane, unless a single one is larger.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -80,6 +84,9 @@ pub enum Request {
     },
     /// Reads which windows count as used up; linearizable.
     UsedUp,
+    /// Reads where a client's session is; linearizable.
+    Location(LocationKey),
+    Locate(Locate),
 }
 
 impl Request {
@@ -89,6 +96,7 @@ impl Request {
             Request::ReportSpent { .. }
             | Request::UsedUp
             | Request::Operate(Operate::OpenWindows { .. }) => SPENT_RULES,
+            Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
             _ => 1,
         }
     }
@@ -266,6 +274,8 @@ pub enum Response {
     Removed,
     /// To [`Request::UsedUp`].
     UsedUp(Option<UsedUp>),
+    /// To [`Request::Location`] and [`Request::Locate`].
+    Location(Option<Arc<[u8]>>),
 }
 
 /// What voters send each other outside Raft; may be lost.

@@ -10,8 +10,10 @@ use crate::{
             Definition, LeaseRequest, LeaseReturn, LeaseStatus, NodeSession, Refusal, SpentReport,
         },
     },
+    location::Locate,
 };
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 pub use crate::id::NodeId;
 
@@ -21,7 +23,8 @@ pub use crate::id::NodeId;
 /// 2. The limits that a lease client defines bind only the client itself.
 /// 3. Nodes report what they have spent, and windows that count as used up can be opened: [`Command::ReportSpent`] and
 ///    [`Command::OpenWindows`]. Where amounts are whole, leases are whole.
-pub const RULES_VERSION: u32 = 3;
+/// 4. The locations of clients' sessions: [`Command::Locate`].
+pub const RULES_VERSION: u32 = 4;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its
@@ -117,6 +120,8 @@ pub enum Command {
     OpenWindows {
         limits: Option<Vec<Identity>>,
     },
+    /// Records where a client's session is. Since version 4 of the rules.
+    Locate(Locate),
 }
 
 /// A change of the cluster's members.
@@ -167,6 +172,8 @@ pub enum Reply {
     /// The control plane refused a change.
     Control(control::Refusal),
     Member(MemberRefusal),
+    /// `Locate`: the location that holds.
+    Location(Option<Arc<[u8]>>),
 }
 
 /// Why a change of the cluster's members was refused.

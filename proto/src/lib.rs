@@ -9,6 +9,7 @@
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?
 //! - `command`: which changes are replicated?
+//! - `location`: where does a server keep a session?
 //! - `control`: which grants, policies and servers does the cluster store?
 //! - `policy`: may this caller make this call, and what does it cost?
 //! - `limit`: is there quota?
@@ -36,6 +37,7 @@ mod faulty;
 pub mod grant;
 pub mod id;
 pub mod limit;
+pub mod location;
 pub mod mcp;
 mod mcp_names;
 mod number_parts;

@@ -15,6 +15,7 @@ use proto::{
         lease::{LeaseRequest, LeaseReturn, SpentReport},
         ledger::{Definition, Group, LeaseStatus, NodeSession, Refusal},
     },
+    location::{Locate, LocationKey},
 };
 use protobuf::Message as _;
 use std::fmt::Write as _;
@@ -316,6 +317,15 @@ fn commands_of_rules_3() -> Vec<Command> {
     ]
 }
 
+fn locate() -> Locate {
+    Locate {
+        key: LocationKey { owner: 1, id: 2 },
+        expected: Some([3].into()),
+        new: [4, 5].into(),
+        life_ms: 6,
+    }
+}
+
 /// Encoded samples by name, starting with the version.
 pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
@@ -349,9 +359,24 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     add("answer push".to_owned(), &|b| {
         put_response(b, &ToRequester::Push(&push))
     });
+    for (name, request) in [
+        ("location", Request::Location(locate().key)),
+        ("locate", Request::Locate(locate())),
+    ] {
+        add(format!("request {name}"), &|b| {
+            put_request(b, 300, &request)
+        });
+    }
+    add("answer location".to_owned(), &|b| {
+        put_response(
+            b,
+            &ToRequester::Response(300, &Response::Location(locate().expected)),
+        )
+    });
     for (name, rules_version, commands) in [
         ("batch", 1, commands()),
         ("batch of rules 3", 3, commands_of_rules_3()),
+        ("batch of rules 4", 4, vec![Command::Locate(locate())]),
     ] {
         let batch = Batch {
             now_ms: AT.now_ms,
@@ -395,7 +420,8 @@ fn what_version_1_wrote_is_read() {
             Some("answer") => take_response(&frame).is_ok(),
             _ => decode_batch(&frame).is_ok_and(|batch| match batch.rules_version {
                 1 => batch.commands == commands(),
-                _ => batch.commands == commands_of_rules_3(),
+                3 => batch.commands == commands_of_rules_3(),
+                _ => batch.commands == [Command::Locate(locate())],
             }),
         };
         assert!(read, "{name}");

@@ -7,6 +7,7 @@ use proto::{
     command::RULES_VERSION,
     control::{self, Control},
     limit::ledger::{self, Bounds, Frozen, Ledger},
+    location::LocationEntry,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -21,6 +22,7 @@ pub struct Image {
     head: Head,
     ledger: Frozen,
     control: Control,
+    locations: Vec<LocationEntry>,
 }
 
 /// Identifies a state. It is the data of a Raft snapshot, while the state itself is in a file.
@@ -32,7 +34,7 @@ pub struct Manifest {
     pub hash: u64,
 }
 
-/// The first record: everything except ledger and control plane.
+/// The first record: everything except ledger, control plane and locations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Head {
     cluster: u128,
@@ -46,6 +48,7 @@ enum Piece {
     Ledger(ledger::Record),
     Control(control::Record),
     End,
+    Location(LocationEntry),
 }
 
 impl Manifest {
@@ -73,6 +76,7 @@ impl Image {
             },
             ledger: machine.ledger.freeze(),
             control: machine.control.clone(),
+            locations: machine.locations.entries().cloned().collect(),
         }
     }
 
@@ -81,7 +85,8 @@ impl Image {
         let head = std::iter::once(Piece::Head(self.manifest, self.head.clone()));
         let ledger = self.ledger.records().map(Piece::Ledger);
         let control = self.control.records().map(Piece::Control);
-        let pieces = head.chain(ledger).chain(control);
+        let locations = self.locations.iter().cloned().map(Piece::Location);
+        let pieces = head.chain(ledger).chain(control).chain(locations);
         let mut pieces = pieces.chain(std::iter::once(Piece::End));
         let mut scratch = BytesMut::new();
         std::iter::from_fn(move || {
@@ -158,6 +163,12 @@ impl Loader {
             });
         let control = Control::load(records);
         let control = control.map_err(|error| MachineError::Damaged(error.to_string()))?;
+        let entries =
+            std::iter::from_fn(|| match pieces.take(|p| matches!(p, Piece::Location(_)))? {
+                Piece::Location(entry) => Some(entry),
+                _ => None,
+            });
+        let locations = entries.collect();
         if pieces.take(|piece| matches!(piece, Piece::End)).is_none() {
             return Err(pieces.error("its last record is missing"));
         }
@@ -169,6 +180,7 @@ impl Loader {
             members: head.members,
             ledger,
             control,
+            locations,
         };
         if machine.hash() != manifest.hash || self.manifest != manifest {
             return Err(pieces.error("its hash does not match"));

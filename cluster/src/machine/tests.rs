@@ -6,6 +6,7 @@ use proto::{
         CounterKey, Identity, Window,
         ledger::{Definition, LeaseRequest, NodeSession},
     },
+    location::{Locate, LocationKey},
 };
 use std::sync::Arc;
 
@@ -329,6 +330,23 @@ fn an_image_is_read_back_as_the_same_state_and_goes_on_alike() {
     assert_eq!(read.hash(), copy.hash());
     let manifest = Manifest::decode(&image.manifest.encode()).unwrap();
     assert_eq!(manifest, image.manifest);
+}
+
+#[test]
+fn locations_are_part_of_an_image_and_of_its_hash() {
+    let (mut with, mut without) = (machine(), machine());
+    let key = LocationKey { owner: 1, id: 2 };
+    let locate = Locate {
+        key,
+        expected: None,
+        new: [3].into(),
+        life_ms: 1_000,
+    };
+    apply(&mut with, 1, vec![Command::Locate(locate)]);
+    apply(&mut without, 1, Vec::new());
+    assert_ne!(with.hash(), without.hash());
+    let read = load(&with, &with.image().chunks().collect::<Vec<_>>()).unwrap();
+    assert_eq!(read.locations().get(key, 1), Some([3].into()));
 }
 
 #[test]

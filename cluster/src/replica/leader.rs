@@ -120,6 +120,11 @@ impl Replica {
             }
             Request::Status => self.proposals.reads.push(read(ReadKind::Status)),
             Request::UsedUp => self.proposals.reads.push(read(ReadKind::UsedUp)),
+            Request::Location(key) => self.proposals.reads.push(read(ReadKind::Location(key))),
+            Request::Locate(locate) => {
+                let proposal = PendingProposal::new(Some(requester), vec![Command::Locate(locate)]);
+                self.enqueue(requester, proposal, now);
+            }
             Request::Members => {
                 let members = self.members();
                 self.respond(requester, members);
@@ -438,6 +443,9 @@ impl Replica {
                 }
                 ReadKind::Status => Response::Status(Box::new(self.status(now))),
                 ReadKind::UsedUp => Response::UsedUp(self.machine.ledger().used_up()),
+                ReadKind::Location(key) => {
+                    Response::Location(self.machine.locations().get(key, self.machine.now_ms()))
+                }
             };
             self.respond(read.requester, response);
         }

@@ -8,6 +8,7 @@ use crate::{
 use proto::{
     command::{BATCH_BYTES_MAX, COMMANDS_MAX, Command, Member, NodeId, Reply},
     control::Position,
+    location::LocationKey,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -80,6 +81,7 @@ pub(super) enum ReadKind {
     Counters(Counters),
     Status,
     UsedUp,
+    Location(LocationKey),
 }
 
 /// Removals in progress.
@@ -309,6 +311,7 @@ pub(super) fn response(replies: &[Reply], at: LogPosition) -> Response {
             at,
         },
         Some(Reply::Credited(units)) => Response::Credited(*units),
+        Some(Reply::Location(location)) => Response::Location(location.clone()),
         Some(Reply::Version(version)) => Response::Version(*version),
         Some(Reply::Refused(refusal)) => Response::Refused(*refusal),
         Some(Reply::Control(refusal)) => Response::Control(*refusal),

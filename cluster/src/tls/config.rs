@@ -25,15 +25,18 @@ pub(crate) enum Alpn {
     Cluster,
     /// For joining; the connecting node has no certificate yet.
     Join,
+    /// For what nodes pass on to each other. Both have certificates.
+    Relay,
 }
 
 impl Alpn {
-    const ALL: [Self; 2] = [Alpn::Cluster, Alpn::Join];
+    const ALL: [Self; 3] = [Alpn::Cluster, Alpn::Join, Alpn::Relay];
 
     const fn bytes(self) -> &'static [u8] {
         match self {
             Alpn::Cluster => b"tollgate/1",
             Alpn::Join => b"tollgate-join/2",
+            Alpn::Relay => b"tollgate-relay/1",
         }
     }
 
@@ -85,7 +88,10 @@ pub(crate) fn server_config(credentials: &Credentials) -> Result<QuicServerConfi
 }
 
 /// For connections to voters. The certificate must contain the expected [`super::PeerIdentity::name`].
-pub(crate) fn client_config(credentials: &Credentials) -> Result<QuicClientConfig, TlsError> {
+pub(crate) fn client_config(
+    credentials: &Credentials,
+    alpn: Alpn,
+) -> Result<QuicClientConfig, TlsError> {
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_root_certificates(roots(&credentials.ca)?)
@@ -93,7 +99,7 @@ pub(crate) fn client_config(credentials: &Credentials) -> Result<QuicClientConfi
             vec![credentials.cert.clone()],
             PrivateKeyDer::Pkcs8(credentials.key.clone_key()),
         )?;
-    config.alpn_protocols = vec![Alpn::Cluster.bytes().to_vec()];
+    config.alpn_protocols = vec![alpn.bytes().to_vec()];
     config.resumption = Resumption::disabled();
     QuicClientConfig::try_from(config).map_err(tls)
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     codec::{Class, VERSION},
-    tls::{self, Credentials, TlsError},
+    tls::{self, Alpn, Credentials, TlsError},
 };
 use aws_lc_rs::hmac;
 use quinn::crypto::rustls::QuicClientConfig;
@@ -34,6 +34,11 @@ const SEND_WINDOW: u64 = 16 << 20;
 /// Streams that the connecting side may open: heartbeats, appends, a snapshot, and the next snapshot that replaces it.
 const UNI_MAX: u32 = 4;
 const BIDI_MAX: u32 = 1;
+/// Streams that each side of a relay connection may open, and the bytes of each that may be unread.
+pub(super) const RELAY_STREAMS_MAX: u32 = 1_024;
+const RELAY_STREAM_WINDOW: u32 = 256 << 10;
+/// As much as all of them together: streams that nobody reads must not hold up the others.
+pub(super) const RELAY_WINDOW: u32 = RELAY_STREAMS_MAX * RELAY_STREAM_WINDOW;
 /// Most connections that wait to be accepted.
 const INCOMING_MAX: usize = 256;
 
@@ -85,7 +90,7 @@ pub(crate) const fn preamble(class: Class) -> [u8; 2] {
     [VERSION, class.byte()]
 }
 
-fn transport(keep_alive: bool) -> Arc<TransportConfig> {
+fn transport(keep_alive: bool) -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_uni_streams(UNI_MAX.into())
@@ -110,12 +115,21 @@ fn transport(keep_alive: bool) -> Arc<TransportConfig> {
             .max_concurrent_uni_streams(VarInt::from_u32(0))
             .max_concurrent_bidi_streams(VarInt::from_u32(0));
     }
-    Arc::new(config)
+    config
 }
 
 /// For connections to voters.
 pub(super) fn client_config(credentials: &Credentials) -> io::Result<ClientConfig> {
-    connecting(tls::client_config(credentials))
+    connecting(tls::client_config(credentials, Alpn::Cluster))
+}
+
+/// For relay connections to voters.
+pub(super) fn relay_config(credentials: &Credentials) -> io::Result<ClientConfig> {
+    let mut transport = transport(true);
+    transport.stream_receive_window(RELAY_STREAM_WINDOW.into());
+    let mut config = connecting(tls::client_config(credentials, Alpn::Relay))?;
+    config.transport_config(transport.into());
+    Ok(config)
 }
 
 /// For connections of a joining node.
@@ -125,7 +139,7 @@ pub(crate) fn join_config(ca_sha256: [u8; 32]) -> io::Result<ClientConfig> {
 
 fn connecting(crypto: Result<QuicClientConfig, TlsError>) -> io::Result<ClientConfig> {
     let mut config = ClientConfig::new(Arc::new(crypto.map_err(io::Error::other)?));
-    config.transport_config(transport(true));
+    config.transport_config(transport(true).into());
     Ok(config)
 }
 
@@ -137,7 +151,7 @@ pub(super) fn open(credentials: &Credentials, socket: Option<UdpSocket>) -> io::
             let crypto = tls::server_config(credentials).map_err(io::Error::other)?;
             let mut config = ServerConfig::with_crypto(Arc::new(crypto));
             config
-                .transport_config(transport(false))
+                .transport_config(transport(false).into())
                 .migration(false)
                 .max_incoming(INCOMING_MAX);
             Endpoint::new(

@@ -3,7 +3,7 @@
 use super::{
     Close, Event, Queue, Shared, Unsent,
     endpoint::{close, preamble},
-    snapshot,
+    relay, snapshot,
     streams::{Reader, write, write_bidirectional},
 };
 use crate::{
@@ -240,6 +240,7 @@ impl Task {
         tokio::select! {
             _ = connection.closed() => {}
             _ = streams.join_next() => {}
+            () = relay::keep_connected(&self.shared, self.node, connection.remote_address()) => {}
         }
         // A stream may notice the end of the connection first. The connection's own reason is kept then.
         match connection.close_reason() {
@@ -322,7 +323,7 @@ fn is_closed_as(connection: &Connection, reason: Close) -> bool {
 }
 
 /// A connection that is closed on drop.
-struct OwnedConnection(Connection);
+pub(super) struct OwnedConnection(pub(super) Connection);
 
 impl Drop for OwnedConnection {
     fn drop(&mut self) {

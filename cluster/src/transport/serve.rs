@@ -3,6 +3,7 @@
 use super::{
     Close, Event, Queue, REQUEST_IDS, Shared,
     endpoint::{VOTER_WINDOW, close},
+    relay::{self, Direction},
     snapshot::ACCEPTED,
     streams::{Reader, read_class, write_bidirectional},
 };
@@ -101,7 +102,10 @@ async fn accept_connection(
                 None => close(&connection, Close::Done),
             }
         }
-        Some(Alpn::Cluster) => match peer_identity(&connection) {
+        Some(alpn @ (Alpn::Cluster | Alpn::Relay)) => match peer_identity(&connection) {
+            Some(who) if shared.accepts(who) && alpn == Alpn::Relay => {
+                relay::serve(&shared, connection, who, Direction::Incoming).await;
+            }
             Some(who) if shared.accepts(who) => serve(shared, connection, who).await,
             who => {
                 tracing::info!(?who, from = %connection.remote_address(), "a connection was refused: the node is not a member");

@@ -4,6 +4,7 @@ use super::{
     Event, Link, TransportBounds,
     endpoint::{Close, close},
     members,
+    relay::{Relay, RelayState},
     serve::ResponseRoute,
     snapshot,
 };
@@ -38,6 +39,7 @@ pub(super) struct Shared {
     pub(super) links: RwLock<HashMap<NodeId, Link>>,
     pub(super) requesters: RwLock<HashMap<NodeId, ResponseRoute>>,
     pub(super) joins: RwLock<Option<JoinServer>>,
+    pub(super) relay: RelayState,
     pub(super) inbox: snapshot::Inbox,
     /// Held while a snapshot is received.
     pub(super) snapshots: Mutex<()>,
@@ -71,6 +73,10 @@ pub struct Stats {
 pub struct Watcher(pub(super) Weak<Shared>);
 
 impl Watcher {
+    pub fn relay(&self) -> Relay {
+        Relay(self.0.clone())
+    }
+
     /// All zero if the transport does not exist.
     pub fn stats(&self) -> Stats {
         let Some(shared) = self.0.upgrade() else {
