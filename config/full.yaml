@@ -30,7 +30,7 @@ listeners:
 # Default: none.
 servers:
   tickets:
-    # `http` or `https` URL of a streamable HTTP endpoint. Default: none; a server has this or `command`.
+    # `http` or `https` URL, of streamable HTTP or of HTTP+SSE. Default: none; a server has this or `command`.
     url: https://tickets.example.com/mcp
     # Headers added to every request to `url`. Default: none.
     headers:
@@ -38,6 +38,11 @@ servers:
       #Authorization: { env: TICKETS_TOKEN, prefix: "Bearer " }
     # PEM file with the authorities to trust for `url` instead of the system's. Default: the system's.
     #ca_file: tls/tickets-ca.pem
+    # For whom it remembers something between calls: `none` (all grants share a connection or process), `grant` or `session`
+    # (clients must have a session). Default: `grant`.
+    state: grant
+    # What the names of its tools and prompts begin with at `/mcp`, 1 to 32 of `A-Z a-z 0-9 _ -`. Default: its name.
+    prefix: tickets
     # Methods passed on although the MCP versions that Tollgate knows do not have them, at most 64. Default: none.
     extra_methods: []
     # Whose roots (directories that a server may work in) it is told: `none`, or those of its `client`, which can name any
@@ -60,7 +65,7 @@ servers:
     pass_env: []
     # Its working directory. Default: its home; with `same_user` the gateway's.
     dir: .
-    # How processes are shared: `session` = one a session. Default: `session`.
+    # How processes are shared: `session` = one a session, `shared` = the same as `state: none`. Default: as `state` says.
     processes: session
     # Most processes at once, at least 1. Default: `bounds.processes_server`.
     processes_max: 32
@@ -74,6 +79,14 @@ servers:
     cpu: 10m
     # Most open files of a process, at least 16. Default: 1024.
     files: 256
+
+# Paths for several servers by name, each served at `/mcp/<name>`. `/mcp` always has all servers of a grant. Default: none.
+endpoints:
+  desk:
+    # Its servers. A caller gets those that its grant covers. Default: all.
+    servers: [tickets, images]
+    # Whether it lists only `find_tools` and `call_tool`, with which an agent finds and calls the others. Default: false.
+    search: false
 
 # Policies by name (1 to 64 of `A-Z a-z 0-9 _ . -`). Default: none.
 policies:
@@ -165,16 +178,20 @@ bounds:
   calls_grant: 256
   # Most long-lived streams (GET, listen) of one grant. Default: `32`; from `1` to `1048576`.
   streams_grant: 32
-  # Most sessions. Default: `10000`; from `1` to `1048576`.
+  # Most sessions that hold a process or a connection on this node. Those of streamable HTTP servers hold nothing.
+  # Default: `10000`; from `1` to `1048576`.
   sessions: 10000
-  # Most sessions of one grant. A new one ends the one that was idle for longest; if all are in use: 429. Default: `8`;
+  # Most of them for one grant at one server. The one that was idle for longest makes room; if all are in use: 429. Default: `8`;
   # from `1` to `65536`.
   sessions_grant: 8
-  # Most new sessions of one grant in a minute. Default: `60`; from `1` to `65536`.
+  # Most new ones for one grant at one server in a minute. Under a policy with limits for sessions, every session counts.
+  # Default: `60`; from `1` to `65536`.
   sessions_new_minute: 60
-  # A session without a request for this long ends. Default: `30m`; from `1s` to `366d`.
-  session_idle: 30m
-  # A session ends after this long, whatever it does. Default: `24h`; from `1s` to `366d`.
+  # A process or connection without a stream or a request for this long is closed. The next request opens another.
+  # Default: `5m`; from `1s` to `366d`.
+  session_idle: 5m
+  # Longest time for one stream of a session, and for which the cluster remembers where an unused session is.
+  # Default: `24h`; from `1s` to `366d`.
   session_life: 24h
   # Most child processes. Default: `256`; from `1` to `65536`.
   processes: 256

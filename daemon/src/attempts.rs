@@ -41,6 +41,10 @@ impl<K: Eq + Hash + Clone> Attempts<K> {
         (entry.0 == Self::minute(now) && entry.1 >= max)
             .then(|| 60 - now.boot_ns / 1_000_000_000 % 60)
     }
+    pub fn take_back(&self, key: &K) {
+        self.0
+            .alter(key, |_, (minute, count)| (minute, count.saturating_sub(1)));
+    }
     /// Counts one more, and returns how many there were in this minute.
     pub fn count(&self, key: &K, now: Now) -> usize {
         let minute = Self::minute(now);

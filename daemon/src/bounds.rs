@@ -37,14 +37,15 @@ pub struct Bounds {
     pub calls_grant: usize,
     /// Most streams (GET, listen) of one grant.
     pub streams_grant: usize,
+    /// Most sessions that hold a process or a connection on this node.
     pub sessions: usize,
-    /// Most sessions of one grant.
+    /// Most of them for one grant at one server.
     pub sessions_grant: usize,
-    /// Most new sessions of one grant in a minute.
+    /// Most new ones for one grant at one server in a minute.
     pub sessions_new_minute: usize,
-    /// A session without a request for this long ends.
+    /// What a session holds is closed after this long without a stream or a request.
     pub session_idle: Duration,
-    /// A session ends after this long, whatever it does.
+    /// Longest time for one stream, and for which an unused session's location is kept.
     pub session_life: Duration,
     pub processes: usize,
     /// Most child processes of one server (a server may set its own).
@@ -101,7 +102,7 @@ impl Default for Bounds {
             sessions: 10_000,
             sessions_grant: 8,
             sessions_new_minute: 60,
-            session_idle: s(30 * 60),
+            session_idle: s(5 * 60),
             session_life: s(24 * 3600),
             processes: 256,
             processes_server: 32,

@@ -72,6 +72,12 @@ impl ByteShare {
             held: 0,
         }
     }
+    /// The same bytes, counted for as long as anybody has them, even beyond the bounds.
+    pub fn counted(&self, bytes: Bytes) -> Bytes {
+        let mut held = self.hold();
+        held.count(bytes.len());
+        held.with(bytes)
+    }
     /// Whether the grant holds too much, alone or together with all others. One that holds nothing never does.
     pub fn is_exceeded(&self, bounds: &Bounds) -> bool {
         let held = self.grant.load(Relaxed);

@@ -4,6 +4,7 @@ mod leaders;
 pub mod node;
 mod observe;
 mod shutdown;
+mod sockets;
 
 use crate::{
     admin,
@@ -18,9 +19,11 @@ use crate::{
     drain::{Drain, Phase},
     freshness::Freshness,
     gateway::{SharedState, Worker},
-    http_client::{self, HttpClient},
+    http_client,
     limiter::Limiter,
     metrics::Metrics,
+    peers::Peers,
+    seal::Sealer,
     settings::Settings,
     spawner::Spawner,
     tls::{self, ListenerTls},
@@ -29,7 +32,6 @@ use crate::{
 use anyhow::Context;
 use cluster::handle::{Failure, Handle, Stop};
 use std::{
-    io,
     net::{SocketAddr, TcpListener},
     path::PathBuf,
     process::ExitCode,
@@ -95,7 +97,7 @@ impl Server {
                 tls,
                 proxies: listener.proxies.clone().into(),
             };
-            let bound = bind(listener.address, sockets.len())
+            let bound = sockets::bind(listener.address, sockets.len())
                 .with_context(|| format!("cannot listen on {}", listener.address))?;
             addresses.push(bound[0].local_addr()?);
             for (sockets, socket) in sockets.iter_mut().zip(bound) {
@@ -116,8 +118,11 @@ impl Server {
         limiter.count_in(metrics.ledger().clone());
         let stdio = Arc::new(stdio::Pool::new(metrics.clone(), spawner));
         let freshness = Arc::new(Freshness::new(settings.cluster.freshness_max));
-        let views = Arc::default();
-        let shared = SharedState::new(views, freshness, limiter, audit, metrics, stdio);
+        let (peers, sealer) = (
+            Peers::new(handle.clone()),
+            Sealer::new(&settings.secret.key),
+        );
+        let shared = SharedState::new(freshness, limiter, audit, metrics, stdio, peers, sealer);
         let shared = Arc::new(shared);
         let connections = Arc::new(Connections::new(loaded.view.bounds.connections));
         Ok(Self {
@@ -238,7 +243,6 @@ impl Running {
         let (view_requests, received_requests) = mpsc::channel(control::VIEW_REQUESTS_MAX);
         let (admin_stop, admin_stopped) = watch::channel(false);
         let draining = Arc::new(AtomicBool::new(false));
-        let sessions = shared.sessions.clone();
         let state = admin::AdminState {
             views: shared.views.clone(),
             freshness: shared.freshness.clone(),
@@ -251,7 +255,8 @@ impl Running {
             reload_error: self.reload_error.clone(),
             started: Instant::now(),
             draining: draining.clone(),
-            sessions: Arc::new(move || sessions.count_open()),
+            sessions: shared.sessions.clone(),
+            catalog: shared.catalog.clone(),
         };
         let (observed, metrics) = (state.cluster.clone(), shared.metrics.clone());
         tokio::task::spawn_local(async move {
@@ -274,7 +279,7 @@ impl Running {
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut admin = Some(admin);
         let mut failed = self.handle.failed();
-        let mut interrupted = false;
+        let (mut interrupted, mut warned) = (false, Warned::default());
         let failure = loop {
             tokio::select! {
                 _ = term.recv() => break None,
@@ -293,6 +298,7 @@ impl Running {
                 _ = sweep.tick() => {
                     let now = clock::now();
                     shared.sweep(now);
+                    warned.update(&shared);
                     self.connections.sweep();
                     shared.limiter.sweep(now);
                 }
@@ -319,7 +325,7 @@ impl Running {
             {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            shared.sessions.end_all();
+            shared.sessions.release_all();
             shared.stdio.close().await;
             shared.audit.close().await;
             // Everything is settled: what was leased and not spent goes back.
@@ -339,6 +345,29 @@ impl Running {
             _ = int.recv() => std::process::exit(1),
         }
         Ok(exit_code(failure))
+    }
+}
+
+/// The warnings that were logged, and the view and the tools that they are about.
+#[derive(Default)]
+struct Warned {
+    about: (u64, admin::ToolNames),
+    warnings: Vec<String>,
+}
+
+impl Warned {
+    fn update(&mut self, shared: &SharedState) {
+        let Some(view) = shared.views.load() else {
+            return;
+        };
+        let about = (view.revision, shared.catalog.names());
+        if about != self.about {
+            let warnings = admin::warnings(&view, &about.1);
+            for warning in warnings.iter().filter(|new| !self.warnings.contains(new)) {
+                tracing::warn!("{}", warning.escape_debug());
+            }
+            *self = Self { about, warnings };
+        }
     }
 }
 
@@ -367,11 +396,15 @@ fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sock
         let mut phase = shared.drain.subscribe();
         let worker = Rc::new(Worker {
             upstreams: Upstreams {
-                http: HttpClient::default(),
+                http: Rc::default(),
                 stdio: shared.stdio.clone(),
             },
             shared,
         });
+        tokio::task::spawn_local(downstream::accept_peers(
+            worker.clone(),
+            connections.clone(),
+        ));
         for (socket, listening) in sockets {
             match tokio::net::TcpListener::from_std(socket) {
                 Ok(listener) => {
@@ -424,75 +457,4 @@ fn start_watching(
     let watcher = Watcher::new(seen);
     tokio::task::spawn_local(config::watch::watch(watcher, interval, changed, lists));
     (changes, Some(list))
-}
-
-/// Binds one socket a runtime to the same address (SO_REUSEPORT), after making sure that nobody else has it.
-fn bind(address: SocketAddr, runtimes: usize) -> anyhow::Result<Vec<TcpListener>> {
-    use socket2::{Domain, Protocol, Socket, Type};
-    let open = || {
-        let domain = Domain::for_address(address);
-        let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_reuse_address(true)?;
-        Ok::<_, io::Error>(socket)
-    };
-    // Without SO_REUSEPORT first: a second gateway must not share the port unseen. This socket does not listen: clients that it
-    // accepted would be reset.
-    let probe = open()?;
-    probe.bind(&address.into())?;
-    let bound = probe.local_addr()?;
-    drop(probe);
-    (0..runtimes)
-        .map(|_| {
-            let socket = open()?;
-            socket.set_reuse_port(true)?;
-            socket.set_nonblocking(true)?;
-            socket.bind(&bound)?;
-            socket.listen(1024)?;
-            Ok(TcpListener::from(socket))
-        })
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::net::TcpStream;
-
-    #[test]
-    fn a_port_in_use_is_not_shared() {
-        let first = bind(([127, 0, 0, 1], 0).into(), 2).unwrap();
-        let address = first[0].local_addr().unwrap();
-        assert_eq!(first[1].local_addr().unwrap(), address);
-        assert!(bind(address, 1).is_err());
-    }
-
-    #[test]
-    fn clients_that_connect_while_the_sockets_are_bound_are_accepted() {
-        // Clients have 127.0.0.1, and none can connect to itself by accident.
-        let address = bind(([127, 0, 0, 2], 0).into(), 1).unwrap()[0]
-            .local_addr()
-            .unwrap();
-        for _ in 0..200 {
-            let is_bound = AtomicBool::new(false);
-            std::thread::scope(|scope| {
-                let client = scope.spawn(|| {
-                    let mut clients = Vec::new();
-                    while !is_bound.load(Relaxed) {
-                        clients.extend(TcpStream::connect(address));
-                    }
-                    clients
-                });
-                let socket = bind(address, 1).unwrap().remove(0);
-                is_bound.store(true, Relaxed);
-                let clients = client.join().unwrap();
-                socket.set_nonblocking(false).unwrap();
-                let patience = Some(Duration::from_secs(1));
-                socket2::SockRef::from(&socket)
-                    .set_read_timeout(patience)
-                    .unwrap();
-                let accepted = clients.iter().filter(|_| socket.accept().is_ok());
-                assert_eq!(accepted.count(), clients.len());
-            });
-        }
-    }
 }

@@ -13,7 +13,7 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -47,6 +47,8 @@ pub struct View {
     /// Grants by the hash of their token (during a rotation one grant may have two).
     pub grants: HashMap<TokenHash, Arc<Grant>, foldhash::fast::RandomState>,
     pub servers: BTreeMap<ServerName, Arc<Server>>,
+    /// Those for several servers, [`ALL_SERVERS`] among them.
+    pub endpoints: Arc<BTreeMap<ServerName, Endpoint>>,
     /// Policies as they are used, each once for every server that it is used on.
     pub policies: BTreeMap<(PolicyName, ServerName), UsedPolicy>,
     /// The version of the cluster's control plane that is in here; 0: nothing of it.
@@ -58,6 +60,28 @@ pub struct View {
     pub hosts: Vec<String>,
     /// Accepted `Origin` values beyond those of accepted hosts, e.g. `https://app.example.com`.
     pub origins: Vec<String>,
+}
+
+/// The name of the endpoint `/mcp`.
+pub const ALL_SERVERS: &str = "*";
+
+/// One path for several servers.
+#[derive(Clone, Debug, Default)]
+pub struct Endpoint {
+    /// `None`: all. A caller gets those that its grant covers.
+    pub servers: Option<Vec<ServerName>>,
+    /// It lists a tool that finds the others, and one that calls them.
+    pub search: bool,
+}
+
+impl Endpoint {
+    pub fn has(&self, server: &Server) -> bool {
+        let is_named = self
+            .servers
+            .as_ref()
+            .is_none_or(|all| all.contains(&server.name));
+        is_named && server.state != State::Session
+    }
 }
 
 /// A policy on a server.
@@ -126,6 +150,9 @@ pub struct Server {
     pub origin: DefinedIn,
     /// How it is reached.
     pub transport: Transport,
+    pub state: State,
+    /// What the names of its tools begin with at an endpoint for several servers.
+    pub prefix: String,
     /// Methods passed although the closed table does not know them.
     pub extra_methods: Vec<String>,
     /// Whether it is told the client's roots.
@@ -134,6 +161,18 @@ pub struct Server {
     pub timeout: Duration,
     /// Most calls in flight.
     pub calls: usize,
+}
+
+/// For whom a server remembers something between calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// For nobody: all grants share one connection or process on each node.
+    None,
+    /// Each session has its own. Clients without a session share one with the others of their grant.
+    Grant,
+    /// Each session has its own, and clients must have one.
+    Session,
 }
 
 /// How a server is reached.
@@ -166,12 +205,23 @@ pub struct HttpTarget {
     pub pool: Arc<PoolKey>,
     /// Path and query.
     pub path: Uri,
+    pub served_at: ServedAt,
     /// The `Host` header.
     pub host: HeaderValue,
 }
 
+/// The path at which a server has replied, which may differ by a slash. It is no part of the configuration.
+#[derive(Debug, Default)]
+pub struct ServedAt(pub OnceLock<Uri>);
+
+impl PartialEq for ServedAt {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
 /// Targets with the same key share connections.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PoolKey {
     pub tls: bool,
     /// A name or an address without brackets.
@@ -206,6 +256,7 @@ impl HttpTarget {
             headers,
             pool: Arc::new(pool),
             path: path.parse().unwrap_or_else(|_| Uri::from_static("/")),
+            served_at: ServedAt::default(),
             host: HeaderValue::from_str(authority.as_str()).map_err(|e| e.to_string())?,
             url,
         })
@@ -219,8 +270,6 @@ pub struct StdioTarget {
     /// Its environment beyond PATH, HOME, LANG, TMPDIR; resolved values, never logged.
     pub env: Vec<(String, String)>,
     pub dir: Option<PathBuf>,
-    /// How processes are shared.
-    pub processes: Processes,
     /// Most processes at once.
     pub processes_max: usize,
     pub run_as: RunAs,
@@ -237,13 +286,6 @@ pub enum RunAs {
     User { uid: u32, gid: u32 },
     /// The gateway's, with everything that the gateway can read.
     Gateway,
-}
-
-/// How a stdio server's processes are shared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Processes {
-    /// One process a session.
-    Session,
 }
 
 /// Resource limits; `None` = inherited.
@@ -278,14 +320,10 @@ pub enum AccessDenied {
 }
 
 impl View {
-    /// What a credential may do at a server, at this time in milliseconds since 1970. The only look-up of grants: for the
-    /// early refusal, for the decision, and for open streams after a change.
-    pub fn authorize(
-        &self,
-        credential: &Credential,
-        server: &str,
-        at_ms: u64,
-    ) -> Result<(&Arc<Grant>, &Binding), AccessDenied> {
+    /// The grant of a credential, at this time in milliseconds since 1970. The only look-up of grants: for the early refusal,
+    /// for the decision, and for open streams after a change.
+    #[inline]
+    pub fn grant(&self, credential: &Credential, at_ms: u64) -> Result<&Arc<Grant>, AccessDenied> {
         let found = match credential {
             Credential::Token(hash) => self.grants.get(hash),
         };
@@ -299,6 +337,17 @@ impl View {
         if grant.barred {
             return Err(AccessDenied::Unresolved);
         }
+        Ok(grant)
+    }
+
+    /// What a credential may do at a server.
+    pub fn authorize(
+        &self,
+        credential: &Credential,
+        server: &str,
+        at_ms: u64,
+    ) -> Result<(&Arc<Grant>, &Binding), AccessDenied> {
+        let grant = self.grant(credential, at_ms)?;
         if let Some(binding) = grant.servers.get(server) {
             return Ok((grant, binding));
         }

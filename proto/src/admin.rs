@@ -49,6 +49,8 @@ calls! {
     Get "/v1/view" GetView => View;
     Get "/v1/grants" GetGrants => Grants;
     Post "/v1/reload" Reload => Reloaded;
+    Get "/v1/sessions" GetSessions => Sessions;
+    Post "/v1/sessions/end" EndSession => members::Done;
 
     Get "/v1/limits" GetLimits => Limits;
     Post "/v1/limits/credit" members::Credit => members::Credited;
@@ -86,6 +88,35 @@ pub struct GetGrants {}
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Reload {}
 
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct GetSessions {}
+
+/// Closes the process or the connection of a session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EndSession {
+    pub session: String,
+}
+
+/// The sessions that hold a process or a connection on this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sessions {
+    pub sessions: Vec<SessionRow>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SessionRow {
+    pub server: String,
+    /// `None`: all grants use it.
+    pub grant: Option<String>,
+    /// Its name, as in the audit trail.
+    pub session: String,
+    /// Whether several clients use it.
+    pub shared: bool,
+    /// Calls and streams.
+    pub in_flight: usize,
+    pub idle_s: u64,
+}
+
 /// Most counters in one reply.
 pub const COUNTERS_MAX: usize = 1_000;
 
@@ -106,6 +137,9 @@ pub struct Status {
     /// Grants in the view.
     pub grants: usize,
     pub sessions: usize,
+    /// What the servers' lists of tools show to be wrong.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Why the last reload was rejected, if it was: the view before it stays active.
     #[serde(default)]
     pub reload_error: Option<String>,

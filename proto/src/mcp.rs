@@ -2,12 +2,15 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+pub mod bridge;
+mod capabilities;
 mod headers;
 
 pub use crate::mcp_names::{
     LEGACY, META_CAPABILITIES, META_VERSION, MODERN, Sent, VERSIONS, known_method, knows_method,
     sent_as,
 };
+pub use capabilities::{Capabilities, Description, own_info};
 pub use headers::{decode_header, encode_header, names_argument, repeats};
 
 use crate::scan::{Envelope, Kind};
@@ -255,6 +258,39 @@ pub fn mirrored_name<'m>(message: &'m Envelope<'_>) -> Option<Cow<'m, str>> {
         method if method.starts_with("tasks/") => message.param("taskId")?.as_str(),
         _ => name().or_else(uri),
     }
+}
+
+/// The version of a session for which this one was named: the same if it has sessions, otherwise the newest that has.
+pub fn session_version(named: Option<&str>) -> &'static str {
+    let known = VERSIONS
+        .iter()
+        .find(|version| Some(**version) == named && !MODERN.contains(version));
+    known.copied().unwrap_or(LEGACY[0])
+}
+
+/// A JSON-RPC request.
+pub fn request(id: &str, method: &str, params: &serde_json::Value) -> Vec<u8> {
+    let request =
+        serde_json::json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params });
+    request.to_string().into()
+}
+
+/// A JSON-RPC notification.
+pub fn notification(method: &str, params: &serde_json::Value) -> Vec<u8> {
+    let notification = serde_json::json!({ "jsonrpc": "2.0", "method": method, "params": params });
+    notification.to_string().into()
+}
+
+/// A JSON-RPC response with this id and result, both raw JSON.
+pub fn result(id: &[u8], result: impl AsRef<[u8]>) -> Vec<u8> {
+    [
+        br#"{"jsonrpc":"2.0","id":"#,
+        id,
+        br#","result":"#,
+        result.as_ref(),
+        b"}",
+    ]
+    .concat()
 }
 
 /// A JSON-RPC error message with this id (raw JSON; `None` = null) and optional `data` (raw JSON).

@@ -15,16 +15,20 @@ mod quorum;
 mod routes;
 mod show;
 mod tls;
+mod warnings;
 
 pub use client::{ClientError, call, call_with, send};
 pub use listen::Listeners;
+pub use warnings::{ToolNames, crowded_endpoints, warnings};
 
 use crate::{
     audit::Audit,
+    catalog::Catalog,
     control::{ReloadError, ViewRequest},
     freshness::Freshness,
     limiter::Limiter,
     metrics::Metrics,
+    sessions::Sessions,
     settings::AdminSettings,
     view::ActiveView,
 };
@@ -49,8 +53,8 @@ pub struct AdminState {
     pub manager: mpsc::Sender<ViewRequest>,
     pub started: Instant,
     pub draining: Arc<AtomicBool>,
-    /// Counts them.
-    pub sessions: Arc<dyn Fn() -> usize + Send + Sync>,
+    pub sessions: Arc<Sessions>,
+    pub catalog: Arc<Catalog>,
 }
 
 /// Opens the listeners and serves until `shutdown` turns true. Errors: a listener could not be made.

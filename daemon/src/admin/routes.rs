@@ -1,17 +1,23 @@
 //! From a request to its reply: every call of the admin API and what handles it.
 
-use super::{AdminState, cluster, control, guard, guard::Caller, limits, show};
+use super::{
+    AdminState, cluster, control, guard,
+    guard::Caller,
+    limits,
+    operate::{ChangeError, ChangeResult, audited},
+    show,
+};
 use crate::{clock, control::ViewRequest, view::View};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt as _, Full, Limited};
 use proto::{
     admin::{
-        self, AdminCall, Failure, Form, GetGrants, GetLimits, GetStatus, GetView, Grants, Limits,
-        Reload, Reloaded,
+        self, AdminCall, EndSession, Failure, Form, GetGrants, GetLimits, GetSessions, GetStatus,
+        GetView, Grants, Limits, Reload, Reloaded, Sessions,
         control::{Amend, Delete, List, Put, Revoke, Rotate, Show},
         members::{
-            AcceptClock, Credit, GetCluster, NewToken, OpenWindows, Remove, Reset, Snapshot,
+            AcceptClock, Credit, Done, GetCluster, NewToken, OpenWindows, Remove, Reset, Snapshot,
         },
     },
     control::BODY_BYTES_MAX,
@@ -92,6 +98,17 @@ macro_rules! replies {
     };
 }
 
+async fn end_session(state: &AdminState, caller: &Caller, name: &str) -> Result<Done, AdminError> {
+    let change = async {
+        let why = "this node holds no session of this name: see `tollgate sessions`";
+        match state.sessions.release(name) {
+            true => Ok(ChangeResult::plain(Done {})),
+            false => Err(ChangeError::refused((StatusCode::NOT_FOUND, why.into()))),
+        }
+    };
+    audited(state, caller, "sessions.end", Some(name), change).await
+}
+
 async fn route(
     state: &AdminState,
     caller: &Caller,
@@ -107,6 +124,8 @@ async fn route(
         GetView as _ => show::view(&*active(state)?, clock::now().unix_ms);
         GetGrants as _ => Grants { grants: show::grants(&*active(state)?, clock::now().unix_ms) };
         Reload as _ => reload(state).await?;
+        GetSessions as _ => Sessions { sessions: state.sessions.rows() };
+        EndSession as request => end_session(state, caller, &request.session).await?;
 
         GetLimits as query => limits(state, &query).await;
         Credit as request => limits::change::credit(state, caller, request).await?;

@@ -1,6 +1,6 @@
 //! The view and the state as plain data, without secrets.
 
-use super::{AdminState, control, limits, quorum};
+use super::{AdminState, control, limits, quorum, warnings};
 use crate::view::{DefinedIn, Grant, Server, Transport, View};
 use proto::{
     admin::{
@@ -34,7 +34,10 @@ pub(super) async fn status(state: &AdminState) -> Status {
         revision: view.as_ref().map(|view| view.revision),
         servers: view.as_ref().map_or(0, |view| view.servers.len()),
         grants: view.as_ref().map_or(0, |view| by_id(view).len()),
-        sessions: (state.sessions)(),
+        sessions: state.sessions.count_held(),
+        warnings: (view.as_ref())
+            .map(|view| warnings(view, &state.catalog.names()))
+            .unwrap_or_default(),
         reload_error: state.reload_error.get(),
         control: view.as_deref().map(|view| cluster_view(state, view)),
         node,
@@ -229,6 +232,8 @@ pub(super) mod tests {
                 )
                 .unwrap(),
             )),
+            state: crate::view::State::Grant,
+            prefix: "s".into(),
             extra_methods: Vec::new(),
             roots: false,
             timeout: Duration::from_secs(1),
@@ -254,6 +259,7 @@ pub(super) mod tests {
         };
         let rotated = grant("b", Some(2_000), false);
         View {
+            endpoints: Arc::default(),
             revision: 3,
             policies: BTreeMap::new(),
             control: 0,

@@ -102,7 +102,8 @@ fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
         reload_error: Arc::default(),
         started: Instant::now(),
         draining: Arc::default(),
-        sessions: Arc::new(|| 5),
+        sessions: Sessions::new(crate::peers::Peers::none().into()).into(),
+        catalog: Arc::default(),
     };
     (Arc::new(state), reloads)
 }
@@ -152,7 +153,7 @@ async fn status_view_and_grants_are_shown() {
             status.grants,
             status.sessions
         ),
-        (Some(3), 1, 2, 5)
+        (Some(3), 1, 2, 0)
     );
     assert_eq!(status.audit.places, 8);
     running.state.draining.store(true, Relaxed);

@@ -101,6 +101,7 @@ fn record(n: u128) -> Record {
         method: None,
         tool: None,
         batch_index: None,
+        via: None,
         decision: "allow",
         code: None,
         rule: None,

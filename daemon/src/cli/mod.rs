@@ -12,6 +12,7 @@ mod resources;
 pub mod schema;
 pub mod serve;
 pub mod server;
+mod sessions;
 pub mod status;
 mod table;
 pub mod tools;
@@ -80,6 +81,9 @@ pub enum Command {
     Schema(schema::SchemaArgs),
     /// Show a running gateway's state
     Status(status::StatusArgs),
+    /// List the sessions that hold a process or a connection on a running gateway, or end one
+    #[command(after_help = sessions::EXAMPLES)]
+    Sessions(sessions::SessionsArgs),
     /// Show and change a running gateway's limits
     Limits(limits::LimitsArgs),
     /// Form a cluster, show its state, and repair it
@@ -103,6 +107,7 @@ pub fn run() -> anyhow::Result<ExitCode> {
         Command::Launcher => Ok(spawner::launcher::run()),
         Command::Schema(args) => schema::run(args),
         Command::Status(args) => status::run(args),
+        Command::Sessions(args) => sessions::run(args),
         Command::Limits(args) => limits::run(args),
         Command::Cluster(args) => cluster::run(args),
     }

@@ -1,6 +1,9 @@
 //! `tollgate status`
 
-use super::{limits::used_up_text, table::table};
+use super::{
+    limits::used_up_text,
+    table::{plain, table},
+};
 use crate::{admin, config::default_admin_socket};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -139,7 +142,13 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
         args.gateway.show(&GetView {}, view_text)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let status = args.gateway.show(&GetStatus {}, status_text)?;
+    let status = args.gateway.show(&GetStatus {}, |status| {
+        let warnings = status
+            .warnings
+            .iter()
+            .map(|warning| format!("warning: {}\n", plain(warning)));
+        status_text(status) + &warnings.collect::<String>()
+    })?;
     let fine = status.ready && status.reload_error.is_none();
     Ok(ExitCode::from(u8::from(!fine)))
 }
@@ -316,6 +325,7 @@ mod tests {
             servers: 2,
             grants: 4,
             sessions: 1,
+            warnings: Vec::new(),
             reload_error: None,
             control: None,
             node: NodeStatus {

@@ -38,7 +38,7 @@ pub(super) fn table(
     out
 }
 
-fn plain(cell: &str) -> String {
+pub(super) fn plain(cell: &str) -> String {
     let shown = |c: char| match c.is_control() {
         true => c.escape_default().collect::<String>(),
         false => c.to_string(),

@@ -6,7 +6,7 @@ use crate::{
     catalog::{Lister, ToolClass, ToolDefinition},
     config, logs,
     settings::LogSettings,
-    view::{DefinedIn, Processes, Rlimits, RunAs, Server, StdioTarget, Transport},
+    view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
 use anyhow::Context as _;
 use proto::id::ServerName;
@@ -93,11 +93,12 @@ fn own_command(command: &[String], bounds: &Bounds) -> Server {
             command: command.to_vec(),
             env: env.collect(),
             dir: std::env::current_dir().ok(),
-            processes: Processes::Session,
             processes_max: 1,
             run_as: RunAs::Gateway,
             rlimits: Rlimits::default(),
         }),
+        state: State::Session,
+        prefix: String::new(),
         extra_methods: Vec::new(),
         roots: false,
         timeout: bounds.upstream_timeout,

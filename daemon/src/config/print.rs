@@ -144,6 +144,7 @@ fn listener(listener: &Listener) -> raw::Listener {
 
 fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {
     raw.timeout = some(HumanDuration(server.timeout));
+    raw.state = some(server.state);
     raw.calls = some(server.calls as u64);
     for values in [&mut raw.headers, &mut raw.env].into_iter().flatten() {
         for (name, text) in &mut values.value.0 {
@@ -183,7 +184,6 @@ fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {
         Transport::Stdio(target) => {
             raw.command = target.command.first().cloned().map(at);
             raw.dir = target.dir.as_deref().map(path);
-            raw.processes = some(raw::Processes::Session);
             raw.processes_max = some(target.processes_max as u64);
         }
     }

@@ -291,13 +291,13 @@ fn problems_of_servers_are_reported_with_their_places() {
         ),
         (
             "servers:\n  a:\n    command: cat\n    env: {'A=B': x, EMPTY: {env: EMPTY}, UPSTREAM_TOKEN: x}\n    \
-             pass_env: [UPSTREAM_TOKEN]\n    processes: shared\n    processes_max: 0\n    memory: 1MiB\n    cpu: 1500ms\n    \
+             pass_env: [UPSTREAM_TOKEN]\n    processes: pooled\n    processes_max: 0\n    memory: 1MiB\n    cpu: 1500ms\n    \
              files: 1\n    timeout: 1ms\n    calls: 0\n    extra_methods: ['']\n    user: {uid: -1, gid: 0}\n",
             &[
                 "4:11 not the name of an environment variable",
                 "4:28 the environment variable `EMPTY` is empty",
                 "4:42 `UPSTREAM_TOKEN` is also under `pass_env`",
-                "6:16 `shared` is none of session",
+                "6:16 `pooled` is none of session, shared",
                 "7:20 `processes_max` goes from 1 to 65536",
                 "8:13 `memory` is at least 16MiB",
                 "9:10 `cpu` is in whole seconds",

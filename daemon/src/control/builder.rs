@@ -214,6 +214,7 @@ impl ViewBuilder {
             unresolved: failures.0.into_values().collect(),
             grants,
             servers,
+            endpoints: files.view.endpoints.clone(),
             bounds: files.view.bounds.clone(),
             hosts: files.view.hosts.clone(),
             origins: files.view.origins.clone(),

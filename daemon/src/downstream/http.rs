@@ -171,8 +171,7 @@ async fn route(
         "/metrics" if serve.metrics => metrics(shared, *info, request),
         REGISTER if serve.mcp => no_registration(),
         _ => {
-            let endpoint = gateway::endpoint(path);
-            if serve.mcp && !endpoint.is_empty() && !endpoint.contains('/') {
+            if serve.mcp && gateway::endpoint(path).is_some() {
                 gateway::handle(worker, *info, caller, request).await
             } else {
                 let reply = NO_PATH.reply(None);

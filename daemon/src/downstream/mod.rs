@@ -2,8 +2,11 @@
 
 mod browser;
 mod http;
+mod peer;
 mod proxied;
 mod timeout_io;
+
+pub use peer::accept_peers;
 
 use crate::{
     attempts::source,
@@ -170,6 +173,7 @@ fn serve(
     let info = ConnectionInfo {
         peer,
         local: tcp.local_addr().unwrap_or(peer),
+        via: None,
     };
     let (worker, listening) = (worker.clone(), listening.clone());
     let connections = connections.clone();

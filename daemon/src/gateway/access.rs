@@ -5,7 +5,8 @@ use crate::{
     budget::ByteShare,
     metrics::ServerMetrics,
     permit::Permits,
-    view::{AccessDenied, Credential, Grant, View},
+    sessions::Profile,
+    view::{AccessDenied, Credential, Grant, Server, View},
 };
 use http::{HeaderName, HeaderValue, header, request::Parts};
 use proto::id::ServerName;
@@ -22,11 +23,28 @@ pub struct Caller {
     pub credential: Credential,
     /// The last segment of the path.
     pub endpoint: ServerName,
+    /// The server that it calls. At an endpoint for several, the endpoint's name until one is chosen.
+    pub server: ServerName,
+    /// That server, and what it speaks.
+    pub upstream: Option<(Arc<Server>, Arc<Profile>)>,
+    /// The server is one of several at the endpoint.
+    pub is_member: bool,
     pub grant: Arc<Grant>,
     pub calls: InFlightCounters,
     /// The grant's share of the memory for bodies and events.
     pub bytes: ByteShare,
     pub metrics: Arc<ServerMetrics>,
+}
+
+impl Caller {
+    /// Whether it calls an endpoint for several servers, none of which is chosen.
+    pub fn is_merged(&self) -> bool {
+        self.upstream.is_none()
+    }
+
+    pub fn path(&self) -> String {
+        format!("{}{}", super::ENDPOINT, self.endpoint)
+    }
 }
 
 /// Calls in flight of a grant and to a server: looked up once for many requests.

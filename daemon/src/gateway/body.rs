@@ -1,20 +1,30 @@
 //! Replies on their way to the client.
 
 use super::{
-    error::LocalReply,
+    context::RequestContext,
+    error::{self, LocalReply},
     exchange::{AfterClient, Exchange},
-    inspect,
-    stream::{self, Cut},
+    headers, inspect,
+    state::{Cut, EventSender},
+    stream::KEEP_ALIVE,
 };
 use crate::{
     drain::{Drain, Phase},
     timer::DeadlineTimer,
-    upstream::Body,
+    upstream::{
+        Body, Error,
+        messages::{Messages, event},
+    },
 };
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body::{Frame, SizeHint};
-use proto::scan::reply::Reply;
+use http_body_util::BodyExt;
+use proto::{
+    mcp,
+    scan::{loose, reply::Reply},
+};
 use std::{
     cell::RefCell,
     future::poll_fn,
@@ -46,7 +56,7 @@ impl ResponseBody {
         Self::Full(Some(bytes.into()).filter(|bytes| !bytes.is_empty()))
     }
     /// A body for events, and where they go in.
-    pub fn events() -> (stream::EventSender, Self) {
+    pub fn events() -> (EventSender, Self) {
         let (sender, receiver) = mpsc::channel(EVENTS);
         (sender, Self::Events(receiver))
     }
@@ -122,6 +132,77 @@ pub fn respond(reply: LocalReply) -> Response<ResponseBody> {
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response
+}
+
+pub fn event_stream(events: ResponseBody) -> Response<ResponseBody> {
+    let mut response = Response::new(events);
+    let headers = response.headers_mut();
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("text/event-stream"),
+    );
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.insert(&headers::X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
+    response
+}
+
+/// The messages of a reply that the gateway reads in the place of the client.
+pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Messages {
+    let ((head, body), bounds) = (reply.into_parts(), &context.view.bounds);
+    let chunks = body
+        .into_data_stream()
+        .map_err(|Cut| Error::broken(error::PROTOCOL.message));
+    Messages::new(
+        &head.headers,
+        chunks,
+        bounds.reply_bytes,
+        Some((context.caller.bytes.hold(), bounds.clone())),
+    )
+}
+
+/// Sends the messages of the reply to the request with this id as events, on a stream that carries others too.
+pub async fn pipe(
+    reply: Response<ResponseBody>,
+    id: Option<&[u8]>,
+    context: &RequestContext,
+    out: &EventSender,
+) {
+    let (status, mut messages) = (reply.status(), messages(reply, context));
+    let send = async |mut message: Vec<u8>| {
+        // Line breaks are white space between tokens, and some clients read only one line of an event.
+        message
+            .iter_mut()
+            .filter(|byte| matches!(byte, b'\n' | b'\r'))
+            .for_each(|byte| *byte = b' ');
+        out.send(Ok(context.caller.bytes.counted(event(&message).into())))
+            .await
+            .is_ok()
+    };
+    if let Some(id) = id.filter(|_| status != StatusCode::OK) {
+        // The client sees no status, and the body may be anything.
+        let body = messages.response().await.ok().flatten().unwrap_or_default();
+        let error = loose::with_id(&body, id);
+        send(error.unwrap_or_else(|_| mcp::error(Some(id), -32603, &status.to_string(), None)))
+            .await;
+        return;
+    }
+    loop {
+        let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
+            Ok(Ok(Some(message))) => send(message).await,
+            Ok(Err(error)) if id.is_some() => {
+                send(mcp::error(id, -32603, &error.detail, None)).await;
+                false
+            }
+            Ok(_) => false,
+            Err(_) => out
+                .send(Ok(Bytes::from_static(b": keep-alive\n\n")))
+                .await
+                .is_ok(),
+        };
+        if !goes_on {
+            return;
+        }
+    }
 }
 
 /// A JSON reply that is read for the settlement as it passes.

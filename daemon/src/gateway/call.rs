@@ -1,78 +1,284 @@
 //! A message's way from the route to the reply.
 
 use super::{
-    ENDPOINT,
     body::{ResponseBody, respond},
     context::RequestContext,
     decide::{self, Admitted, Message},
-    error::LocalReply,
+    error::{self, LocalReply},
     exchange::ClientLeft,
-    forward::forward,
+    forward::{Forwarded, forward},
+    identify,
+    pass::{self, PassError, Passed},
     record::Recorder,
     relay::relay,
-    route::route,
+    route::{self, Dialect, OwnMessage, Route, Target, request_id},
+    scan,
     state::{SharedState, Worker},
 };
-use crate::drain::{Drain, Phase};
+use crate::{
+    budget::UNCOUNTED_BYTES,
+    clock,
+    drain::{Drain, Phase},
+};
+use bytes::Bytes;
 use http::{Method, Response};
-use proto::audit::Rejection;
+use proto::{
+    audit::Rejection,
+    id::NodeId,
+    mcp::{Capabilities, Era},
+    scan::Envelope,
+};
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     rc::Rc,
     task::{Context, Poll},
+    time::Duration,
 };
+
+/// How often a request is routed at most. A node may have to learn a server's era, then that its session has moved.
+const ROUTES_MAX: usize = 5;
+/// For how long a large body is kept in case that it needs another route. Servers say so at once, but may work for long.
+const BODY_KEPT: Duration = Duration::from_secs(1);
 
 /// Rejected requests of one grant in a minute that have an audit record each. The others are counted, as rejections of
 /// unidentified requests are: otherwise a grant could rotate the records of all others away.
 const REJECTIONS_RECORDED: usize = 600;
 
-pub async fn call(
+pub enum Request {
+    Message(Bytes),
+    /// GET or DELETE.
+    Stream(Method),
+}
+
+/// What follows the decision.
+pub enum Next {
+    Forward(Admitted),
+    Pass(Box<Elsewhere>),
+}
+
+/// A request for another node.
+pub struct Elsewhere {
+    node: NodeId,
+    /// See [`Route::Node`].
+    found_by: Option<Capabilities>,
+    dialect: Dialect,
+    id: Option<Bytes>,
+    is_endless: bool,
+}
+
+/// A request that was not executed, and needs another route.
+struct Again {
+    recorder: Box<Recorder>,
+    id: Option<Bytes>,
+}
+
+type Attempt = Result<Response<ResponseBody>, Again>;
+
+/// The whole way of a request to one server.
+pub async fn run(
     worker: &Rc<Worker>,
-    context: &RequestContext,
-    message: Message<'_>,
+    context: &mut RequestContext,
+    request: Request,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
-    let decided = decide(worker, context, message, &mut recorder).await;
-    finish(worker, context, decided, recorder).await
+    let next = begin_request(worker, context, &request, &mut recorder).await;
+    finish(worker, context, request, next, recorder).await
 }
 
-pub async fn decide(
+async fn begin_request(
     worker: &Worker,
-    context: &RequestContext,
-    message: Message<'_>,
+    context: &mut RequestContext,
+    request: &Request,
     recorder: &mut Recorder,
-) -> Result<Admitted, LocalReply> {
-    let route = route(context);
-    decide::decide(&worker.shared, context, message, &route, recorder).await
+) -> Result<Next, LocalReply> {
+    let shared = &worker.shared;
+    context.set_now(clock::now());
+    context.take_permit();
+    let verb = match request {
+        Request::Stream(verb) => verb,
+        Request::Message(body) => {
+            let message = scan::read_one(shared, context, body)?;
+            return begin(worker, context, &message, body, recorder).await;
+        }
+    };
+    identify::refresh(shared, context)?;
+    let session = Some(route::stream_session(shared, context)?);
+    recorder.dialect(Era::Legacy, session.as_ref());
+    let (dialect, is_endless) = (
+        Dialect {
+            era: Era::Legacy,
+            session,
+        },
+        verb == Method::GET,
+    );
+    match Box::pin(route::route_stream(worker, context, verb, &dialect)).await? {
+        Route::Node(node, found_by) => Ok(Next::Pass(
+            Elsewhere {
+                node,
+                found_by,
+                dialect,
+                id: None,
+                is_endless,
+            }
+            .into(),
+        )),
+        Route::Here(target) => {
+            context.permit.take_if(|_| is_endless);
+            decide::decide_stream(shared, context, dialect, target, recorder).map(Next::Forward)
+        }
+    }
 }
 
-/// What follows a decision: the server's reply, or the gateway's own.
+/// Routes a message and decides about it.
+pub async fn begin(
+    worker: &Worker,
+    context: &mut RequestContext,
+    envelope: &Envelope<'_>,
+    body: &Bytes,
+    recorder: &mut Recorder,
+) -> Result<Next, LocalReply> {
+    let shared = &worker.shared;
+    recorder.message(envelope, context.batch_index);
+    identify::refresh(shared, context)?;
+    let dialect = route::dialect(shared, context, envelope)?;
+    recorder.dialect(dialect.era, dialect.session.as_ref());
+    let route = match route::direct(worker, context, envelope, &dialect) {
+        Some(route) => route,
+        None => Box::pin(route::route(worker, context, envelope, &dialect)).await?,
+    };
+    let target = match route {
+        Route::Here(target) => target,
+        Route::Node(node, found_by) => {
+            let id = request_id(envelope).map(Bytes::copy_from_slice);
+            let is_endless = envelope.method == "subscriptions/listen";
+            return Ok(Next::Pass(
+                Elsewhere {
+                    node,
+                    found_by,
+                    dialect,
+                    id,
+                    is_endless,
+                }
+                .into(),
+            ));
+        }
+    };
+    let is_for_all = dialect.session.is_some()
+        && matches!(
+            target,
+            Target::Gateway(OwnMessage::Cancel(_) | OwnMessage::SetLevel(_))
+        );
+    let mut message = Message {
+        envelope,
+        bytes: body,
+        dialect,
+        target: Some(target),
+        permit: context.permit.take(),
+    };
+    let admitted = decide::decide(shared, context, &mut message, recorder).await?;
+    if is_for_all {
+        Box::pin(pass::to_all_nodes(shared, context, body)).await;
+    }
+    Ok(Next::Forward(admitted))
+}
+
+/// What follows a decision: the server's reply, another node's, or the gateway's own.
 pub async fn finish(
     worker: &Rc<Worker>,
-    context: &RequestContext,
-    decided: Result<Admitted, LocalReply>,
-    recorder: Box<Recorder>,
+    context: &mut RequestContext,
+    request: Request,
+    mut next: Result<Next, LocalReply>,
+    mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
-    match decided {
-        Ok(admitted) => exchange(worker, admitted, recorder).await,
-        Err(reply) => reject(&worker.shared, context, recorder, reply),
+    let (shared, mut routes) = (&worker.shared, 1);
+    let is_large = matches!(&request, Request::Message(body) if body.len() > UNCOUNTED_BYTES);
+    let mut kept = Some(request);
+    loop {
+        let attempt = match (next, &kept) {
+            (Ok(Next::Forward(admitted)), _) if is_large => {
+                Box::pin(forgetting(&mut kept, exchange(worker, admitted, recorder))).await
+            }
+            (Ok(Next::Forward(admitted)), _) => exchange(worker, admitted, recorder).await,
+            (Ok(Next::Pass(to)), Some(request)) => {
+                Box::pin(pass_on(worker, context, request, *to, recorder)).await
+            }
+            (Ok(Next::Pass(to)), None) => Err(Again {
+                recorder,
+                id: to.id,
+            }),
+            (Err(reply), _) => return reject(shared, context, recorder, reply),
+        };
+        let again = match attempt {
+            Ok(response) => return response,
+            Err(again) => again,
+        };
+        (recorder, routes) = (again.recorder, routes + 1);
+        next = match &kept {
+            _ if routes > ROUTES_MAX => Err(error::SESSION_GONE.reply(again.id.as_deref())),
+            Some(request) => Box::pin(begin_request(worker, context, request, &mut recorder)).await,
+            None => Err(error::MOVED.reply(again.id.as_deref())),
+        };
     }
 }
 
-/// Opens (GET) or ends (DELETE) a session's stream.
-pub async fn stream(
-    worker: &Rc<Worker>,
-    context: &RequestContext,
-    verb: &Method,
-    mut recorder: Box<Recorder>,
-) -> Response<ResponseBody> {
-    let route = route(context);
-    let decided = decide::decide_stream(&worker.shared, context, verb, &route, &mut recorder);
-    match decided {
-        Ok(admitted) if *verb == Method::DELETE => end_session(worker, admitted, recorder).await,
-        Ok(admitted) => exchange(worker, admitted, recorder).await,
-        Err(reply) => reject(&worker.shared, context, recorder, reply),
+/// Frees the request if the attempt takes long.
+async fn forgetting(
+    request: &mut Option<Request>,
+    attempt: impl Future<Output = Attempt>,
+) -> Attempt {
+    let mut attempt = pin!(attempt);
+    if let Ok(attempted) = tokio::time::timeout(BODY_KEPT, &mut attempt).await {
+        return attempted;
     }
+    *request = None;
+    attempt.await
+}
+
+async fn pass_on(
+    worker: &Worker,
+    context: &mut RequestContext,
+    request: &Request,
+    to: Elsewhere,
+    recorder: Box<Recorder>,
+) -> Attempt {
+    let (shared, id) = (&worker.shared, to.id.as_deref());
+    let (verb, body) = match request {
+        Request::Message(body) => (&Method::POST, body.clone()),
+        Request::Stream(verb) => (verb, Bytes::new()),
+    };
+    let continues_call = to.found_by.is_none() || id.is_none();
+    let passed = Passed {
+        verb,
+        path: context.caller.path(),
+        body,
+        is_endless: to.is_endless,
+        continues_call,
+    };
+    let (failure, recorder) = match recorder
+        .passing(pass::to_node(shared, context, to.node, passed))
+        .await
+    {
+        Ok(response) => return Ok(response),
+        Err(failed) => failed,
+    };
+    let row = match (
+        failure,
+        to.found_by,
+        worker.access(&context.caller, &context.view.bounds),
+    ) {
+        (PassError::Gone, Some(capabilities), Some(access)) => {
+            shared
+                .sessions
+                .lose_node(to.dialect.owner(context, capabilities), &access, to.node);
+            return Err(Again {
+                recorder,
+                id: to.id,
+            });
+        }
+        (PassError::Gone, ..) => error::NODE_LOST,
+        (PassError::Failed(row), ..) => row,
+    };
+    Ok(reject(shared, context, recorder, row.reply(id)))
 }
 
 /// Ends a request with a reply of the gateway.
@@ -86,7 +292,7 @@ pub fn reject(
     let grant = &context.caller.grant.id;
     if shared.rejections.count(grant, context.now) > REJECTIONS_RECORDED {
         recorder.write_nothing();
-        let path = format!("{ENDPOINT}{}", context.caller.endpoint);
+        let path = context.caller.path();
         let (source, status) = (context.connection.peer.ip(), reply.status.as_u16());
         let unix_ms = context.now.unix_ms;
         let mut rejection = Rejection::new(unix_ms, reply.label, source, &path, status);
@@ -98,41 +304,45 @@ pub fn reject(
 
 /// Forwards the message and relays the reply. If the client leaves before the reply begins, the exchange goes on without it
 /// for as long as the server works.
-async fn exchange(
+fn exchange(
     worker: &Rc<Worker>,
     admitted: Admitted,
     recorder: Box<Recorder>,
-) -> Response<ResponseBody> {
-    let left = admitted.client_left();
-    let worker = worker.clone();
-    let drain = worker.clone();
+) -> impl Future<Output = Attempt> + use<> {
+    let (left, own) = (admitted.client_left(), worker.clone());
     let exchanging = async move {
-        match forward(&worker, admitted, recorder).await {
-            Ok((reply, exchange)) => relay(reply, exchange).await,
-            Err((reply, exchange)) if exchange.terms.is_abandoned() => {
+        match forward(&own, admitted, recorder).await {
+            (Forwarded::Reply(reply), exchange) => Ok(relay(reply, exchange).await),
+            (Forwarded::Local(reply), exchange) if exchange.terms.is_abandoned() => {
                 exchange.end_abandoned();
-                respond(reply)
+                Ok(respond(reply))
             }
-            Err((reply, exchange)) => respond(exchange.reject(reply)),
+            (Forwarded::Local(reply), exchange) => Ok(respond(exchange.reject(reply))),
+            (Forwarded::Again, mut exchange) => {
+                exchange.recorder.returned();
+                Err(Again {
+                    recorder: exchange.recorder,
+                    id: exchange.terms.id,
+                })
+            }
         }
     };
     Outliving {
         exchanging: Some(Box::pin(exchanging)),
         left,
-        worker: drain,
+        worker: worker.clone(),
     }
-    .await
 }
 
 /// A future that a task of the worker takes over when it is dropped before its end.
-struct Outliving<F: Future<Output = Response<ResponseBody>> + 'static> {
+struct Outliving<F: Future<Output = Attempt> + 'static> {
     exchanging: Option<Pin<Box<F>>>,
     left: ClientLeft,
     worker: Rc<Worker>,
 }
 
-impl<F: Future<Output = Response<ResponseBody>>> Future for Outliving<F> {
-    type Output = Response<ResponseBody>;
+impl<F: Future<Output = Attempt>> Future for Outliving<F> {
+    type Output = Attempt;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Some(exchanging) = &mut self.exchanging else {
@@ -146,7 +356,7 @@ impl<F: Future<Output = Response<ResponseBody>>> Future for Outliving<F> {
     }
 }
 
-impl<F: Future<Output = Response<ResponseBody>> + 'static> Drop for Outliving<F> {
+impl<F: Future<Output = Attempt> + 'static> Drop for Outliving<F> {
     fn drop(&mut self) {
         let Some(exchanging) = self.exchanging.take() else {
             return;
@@ -168,31 +378,4 @@ impl<F: Future<Output = Response<ResponseBody>> + 'static> Drop for Outliving<F>
             }
         });
     }
-}
-
-/// DELETE: the session ends here, whatever its server replies.
-async fn end_session(
-    worker: &Rc<Worker>,
-    admitted: Admitted,
-    mut recorder: Box<Recorder>,
-) -> Response<ResponseBody> {
-    let mut upstream = 0;
-    if let Some(session) = admitted.session() {
-        worker.shared.sessions.end(session);
-        let connection = session.connection.get();
-        if connection.is_some_and(|connection| connection.needs_close()) {
-            // Boxed: DELETE is rare, and its state would be part of every request's.
-            match Box::pin(forward(worker, admitted, recorder)).await {
-                Ok((reply, exchange)) => {
-                    upstream = reply.status().as_u16();
-                    recorder = exchange.recorder;
-                }
-                Err((_, exchange)) => recorder = exchange.recorder,
-            }
-        }
-    }
-    let reply = LocalReply::session_ended();
-    recorder.answered(&reply);
-    recorder.status(reply.status.as_u16(), upstream);
-    respond(reply)
 }

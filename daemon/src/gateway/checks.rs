@@ -4,11 +4,11 @@ use super::{
     context::RequestContext,
     error::{self, LocalReply, Rejection},
     record::Recorder,
-    session::Session,
     state::SharedState,
 };
 use crate::{
     permit::Permit,
+    sessions::Session,
     view::{Binding, View},
 };
 use proto::{
@@ -30,6 +30,8 @@ pub struct Checks<'a> {
     pub era: Era,
     pub view: &'a View,
     pub binding: &'a Binding,
+    /// It continues a call that is charged and in flight.
+    pub is_resumed: bool,
 }
 
 impl Checks<'_> {
@@ -95,13 +97,14 @@ impl Checks<'_> {
             true => self.shared.catalog.tools(&self.binding.server.name),
             false => None,
         };
+        let session = session.map(|session| session.name.to_string());
         let call = ToolCall {
             tool,
             arguments: self.message.arguments,
             types: tools.as_ref().and_then(|tools| tools.types(tool)),
             grant: &context.caller.grant.id,
             keys: Some(&self.binding.keys),
-            session: session.map(|session| &*session.audit_id),
+            session: session.as_deref(),
             unix_ms: context.now.unix_ms,
         };
         let denied = |policy: &Policy, denial: &Denial<'_>, recorder: &Recorder| {
@@ -109,6 +112,9 @@ impl Checks<'_> {
             LocalReply::denied_call(denial, id, self.era, recorder.request(), hide_detail)
         };
         let (charges, shadow) = match policy.evaluate(&call, limiter.usage()) {
+            // The call itself may have used up the limit.
+            Verdict::Deny(denial) if self.is_resumed && denial.code == Code::Limit => return Ok(()),
+            Verdict::Admit { .. } if self.is_resumed => return Ok(()),
             Verdict::Deny(denial) => return Err(denied(policy, &denial, recorder)),
             Verdict::Admit { charges, shadow } => (charges, shadow),
         };
@@ -159,10 +165,12 @@ impl Checks<'_> {
         let (in_flight, bounds) = (&self.shared.in_flight, &self.view.bounds);
         let caller = &self.context.caller;
         if self.message.method == "subscriptions/listen" {
-            let streams = in_flight.streams_of_grants.of(&caller.grant.id);
-            let permit = streams.try_take(bounds.streams_grant);
+            let permit = self.shared.stream_permit(self.context);
             let permit = permit.ok_or_else(|| error::STREAMS_GRANT.reply(self.id))?;
             return Ok(SmallVec::from_iter([permit]));
+        }
+        if self.is_resumed {
+            return Ok(SmallVec::new());
         }
         let reject = |row| self.reject(row, Code::Overloaded, recorder);
         let mut permits = SmallVec::from_iter([

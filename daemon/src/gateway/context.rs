@@ -1,9 +1,9 @@
 //! What is known of a request beside its body.
 
 use super::access::Caller;
-use crate::{permit::Permit, view::View};
+use crate::{clock, permit::Permit, view::View};
 use http::HeaderMap;
-use proto::time::Now;
+use proto::{id::NodeId, time::Now};
 use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// The two addresses of a client's connection.
@@ -11,6 +11,15 @@ use std::{net::SocketAddr, rc::Rc, sync::Arc};
 pub struct ConnectionInfo {
     pub peer: SocketAddr,
     pub local: SocketAddr,
+    /// If the client is connected to another node.
+    pub via: Option<Via>,
+}
+
+/// The node that has passed a request on, and how many have.
+#[derive(Clone, Copy, Debug)]
+pub struct Via {
+    pub node: NodeId,
+    pub hops: u8,
 }
 
 /// A request whose caller is identified.
@@ -28,9 +37,38 @@ pub struct RequestContext {
     pub read_ns: u64,
     /// Of the calls that the grant may have in flight, taken before the body is read; `None`: there was none left.
     pub permit: Option<Permit>,
+    /// The position of its message in a batch.
+    pub batch_index: Option<u32>,
 }
 
 impl RequestContext {
+    /// For a further request in the same caller's name, which arrives now. It has no permit yet.
+    pub fn another(&self) -> Box<Self> {
+        let now = clock::now();
+        Box::new(Self {
+            caller: self.caller.clone(),
+            headers: self.headers.clone(),
+            connection: self.connection,
+            view: self.view.clone(),
+            arrived: now,
+            now,
+            read_ns: now.boot_ns,
+            permit: None,
+            batch_index: None,
+        })
+    }
+
+    /// Takes a permit of the grant, unless it has one or none is left.
+    pub fn take_permit(&mut self) {
+        if self.permit.is_none() {
+            self.permit = self
+                .caller
+                .calls
+                .grant
+                .try_take(self.view.bounds.calls_grant);
+        }
+    }
+
     pub fn set_now(&mut self, now: Now) {
         self.now = now;
         self.read_ns = now.boot_ns;

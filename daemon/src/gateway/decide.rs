@@ -1,42 +1,41 @@
 //! Stage 4: may this caller do this now? The only place that makes an [`Admitted`].
 
 use super::{
-    access::rejection,
+    access::{Caller, rejection},
     checks::Checks,
     context::RequestContext,
-    error::{self, LocalReply},
+    error::{self, LocalReply, Rejection},
     exchange::{ClientLeft, Exchange, ExchangeKind, Outgoing, Terms},
     headers,
     record::Recorder,
-    route::Route,
-    session::{Opening, Session, SessionRefused},
+    route::{Dialect, Target, request_id},
     state::SharedState,
 };
 use crate::{
     budget::UNCOUNTED_BYTES,
+    clock,
     metrics::Stage,
     permit::Permit,
-    upstream::{Call, Connection, ExpectedReply},
-    view::{Binding, Credential, DefinedIn, Server, View},
+    sessions::{Link, Session, Ticket, Way},
+    upstream::{Call, ExpectedReply, bridge::Requester},
+    view::{Binding, DefinedIn, Grant, View},
 };
 use bytes::Bytes;
-use http::Method;
 use proto::{
     limit::Outcome,
-    mcp::{self, Era},
+    mcp::{
+        self, Capabilities, Era,
+        bridge::{self, LogLevel},
+    },
     policy::Code,
-    scan::{Envelope, Kind, Refusal, Sender, splice},
+    scan::{Envelope, Sender, splice},
 };
 use std::sync::Arc;
 
 /// Proof that a message was checked and may be sent to its server. Only this module can make one; only it can be forwarded.
-#[derive(Debug)]
 pub struct Admitted(Box<Terms>);
 
 impl Admitted {
-    pub fn session(&self) -> Option<&Arc<Session>> {
-        self.0.session.as_ref()
-    }
     pub fn client_left(&self) -> ClientLeft {
         self.0.left.clone()
     }
@@ -53,9 +52,10 @@ impl Admitted {
 pub struct Message<'a> {
     pub envelope: &'a Envelope<'a>,
     /// The very bytes that were scanned.
-    pub bytes: Bytes,
-    /// Position in a batch.
-    pub batch_index: Option<u32>,
+    pub bytes: &'a Bytes,
+    pub dialect: Dialect,
+    /// Taken, like the permit, when it is admitted.
+    pub target: Option<Target>,
     /// Of the calls that the grant may have in flight.
     pub permit: Option<Permit>,
 }
@@ -64,12 +64,10 @@ pub struct Message<'a> {
 pub async fn decide(
     shared: &Arc<SharedState>,
     context: &RequestContext,
-    message: Message<'_>,
-    route: &Route<'_>,
+    message: &mut Message<'_>,
     recorder: &mut Recorder,
 ) -> Result<Admitted, LocalReply> {
-    recorder.message(message.envelope, message.batch_index);
-    let decided = check(shared, context, message, route, recorder).await;
+    let decided = check(shared, context, message, recorder).await;
     let took_ns = recorder.decided().saturating_sub(context.read_ns);
     shared.metrics.stage(Stage::Decide, took_ns);
     decided
@@ -78,53 +76,20 @@ pub async fn decide(
 async fn check(
     shared: &Arc<SharedState>,
     context: &RequestContext,
-    message: Message<'_>,
-    route: &Route<'_>,
+    message: &mut Message<'_>,
     recorder: &mut Recorder,
 ) -> Result<Admitted, LocalReply> {
-    let Message {
-        envelope,
-        bytes,
-        batch_index,
-        permit,
-    } = message;
+    let (envelope, bytes, era) = (message.envelope, message.bytes, message.dialect.era);
+    let session = message.dialect.session.as_ref();
+    let version = session.map(|session| session.version);
     let (caller, now) = (&context.caller, context.now);
-    let id = envelope.id.filter(|_| envelope.kind == Kind::Request);
+    let id = request_id(envelope);
     let view = active_view(shared)?;
     let at_ms = shared.freshness.expiry_ms(now);
-    let (grant, binding) = authorize(&view, &caller.credential, route, at_ms)?;
+    let (grant, binding) = authorize(&view, caller, at_ms)?;
     if let Some(policy) = &binding.policy {
         recorder.policy(policy);
     }
-
-    // Which protocol version is it?
-    let named = named_session(shared, context, route, &view);
-    let version = match &named {
-        Some(Ok(session)) => session.version.get().map(|version| &**version),
-        _ => None,
-    };
-    let for_rules = headers::for_rules(&context.headers);
-    let era = mcp::check_message(envelope, &for_rules, version)
-        .map_err(|violation| LocalReply::violation(&violation, id))?;
-    recorder.era(era);
-    let opens = era == Era::Legacy && envelope.method == "initialize";
-    let session = match era == Era::Legacy && !opens {
-        true => Some(require_session(named.clone(), id)?),
-        false => None,
-    };
-    if let Some(session) = &session {
-        recorder.session(session);
-    }
-    if batch_index.is_some() && session.is_none() {
-        return Err(error::BATCH_MESSAGE.reply(id));
-    }
-    let connection = match era {
-        Era::Modern => {
-            let single = Connection::single(&binding.server);
-            Some(single.ok_or_else(|| error::SESSIONS_ONLY.reply(id))?)
-        }
-        Era::Legacy => None,
-    };
 
     // May the caller do it?
     let checks = Checks {
@@ -135,6 +100,7 @@ async fn check(
         era,
         view: &view,
         binding,
+        is_resumed: matches!(message.target, Some(Target::Waiting(_))),
     };
     if grant.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
@@ -143,14 +109,14 @@ async fn check(
     if !recorder.has_permit() {
         return Err(checks.reject(error::AUDIT, Code::Audit, recorder));
     }
-    let permits = checks.permits(permit, recorder)?;
-    if envelope.method == "tools/call" {
-        checks.call(session.as_deref(), recorder).await?;
+    let permits = checks.permits(message.permit.take(), recorder)?;
+    let calls_tool = envelope.method == "tools/call";
+    if calls_tool {
+        checks.call(session, recorder).await?;
         // It may have waited for quota: a view that revokes the grant may have become active meanwhile.
         let newest = active_view(shared)?;
         if !Arc::ptr_eq(&newest, &view) {
-            authorize(&newest, &caller.credential, route, at_ms)
-                .inspect_err(|_| recorder.settle(Outcome::Unsent))?;
+            authorize(&newest, caller, at_ms).inspect_err(|_| recorder.settle(Outcome::Unsent))?;
         }
     }
 
@@ -164,30 +130,30 @@ async fn check(
     let id = id.map(part);
     let kind = ExchangeKind::of(envelope, era);
     let mut terms = Terms::new(shared, caller, kind, id.clone(), era, binding, &view);
-    if opens {
-        let session = open_session(shared, context, &binding.server, &view, id.as_deref())?;
-        recorder.session(&session);
-        terms.opening = Some(Opening::new(shared.sessions.clone(), session.clone()));
-        terms.session = Some(session);
-        body = with_a_version_that_has_sessions(envelope, &bytes, &view)
-            .map_err(|refusal| LocalReply::unreadable(&refusal, id.as_deref()))?;
+    let opens = matches!(terms.kind, ExchangeKind::Initialize);
+    let edited = if opens {
+        // A server that echoed a version without sessions would begin one that no version knows.
+        let named = envelope.initialize_version();
+        let version = mcp::session_version(named.as_deref());
+        message.dialect.session = Some(Session::new(version, Capabilities::of(envelope)));
+        recorder.dialect(era, message.dialect.session.as_ref());
+        let differs = named.is_some_and(|named| named != version);
+        differs.then(|| {
+            splice::with_initialize_version(envelope, version, &terms.scan, Sender::Client)
+        })
+    } else if binding.server.roots {
+        None
     } else {
-        terms.session = session;
-        if !binding.server.roots
-            && let Some(without) = splice::without_roots(envelope, &view.bounds.scan())
-        {
-            let without =
-                without.map_err(|refusal| LocalReply::unreadable(&refusal, terms.id.as_deref()))?;
-            body = without.into();
-        }
+        splice::without_roots(envelope, &terms.scan)
+    };
+    if let Some(edited) = edited {
+        body = edited
+            .map_err(|refusal| LocalReply::unreadable(&refusal, id.as_deref()))?
+            .into();
     }
-    let in_flight = terms.session.as_ref().map(|session| &session.in_flight);
-    terms.permits = permits;
-    terms
-        .permits
-        .extend(in_flight.and_then(|in_flight| in_flight.try_take(usize::MAX)));
+    (terms.permits, terms.calls_tool, terms.target) = (permits, calls_tool, message.target.take());
     let endless = terms.kind.is_endless();
-    terms.outgoing = Some(Outgoing::Call(Call {
+    let call = Call {
         body,
         expects: id.map(|id| ExpectedReply {
             id,
@@ -199,58 +165,147 @@ async fn check(
         deadline: (!endless).then_some(terms.deadline),
         timeout: binding.server.timeout,
         latest: terms.latest,
-    }));
-    terms.connection = connection;
+    };
+    terms.outgoing = Some(match requester(&terms, &message.dialect, Some(envelope)) {
+        Some(requester) => Outgoing::Bridged(Box::new((call, requester))),
+        None => Outgoing::Call(call),
+    });
+    terms.session = message.dialect.session.take();
     Ok(Admitted(terms))
 }
 
-/// Decides about the opening (GET) or the end (DELETE) of a session's stream.
+/// What the bridge must know of a client, if the message goes there.
+fn requester(
+    terms: &Terms,
+    dialect: &Dialect,
+    message: Option<&Envelope<'_>>,
+) -> Option<Requester> {
+    let Some(Target::Server(Way {
+        link: Link::Bridge(bridge),
+        ..
+    })) = &terms.target
+    else {
+        return None;
+    };
+    let (shared, caller) = (terms.shared.clone(), terms.caller.clone());
+    let capabilities = dialect.capabilities(message);
+    let is_asked = |message: &&Envelope<'_>| {
+        capabilities != Capabilities::default() && bridge::may_ask(message.method)
+    };
+    let purpose = message
+        .filter(is_asked)
+        .map(|message| dialect.purpose(message))
+        .unwrap_or_default();
+    let log_level = match &dialect.session {
+        _ if caller.is_member => None,
+        Some(session) => shared
+            .sessions
+            .log_level(session)
+            .or((bridge.client.era() == Era::Modern).then_some(LogLevel::INFO)),
+        None => message.and_then(LogLevel::of),
+    };
+    Some(Requester {
+        era: dialect.era,
+        capabilities,
+        log_level,
+        may_subscribe: terms
+            .policy
+            .as_ref()
+            .is_some_and(|policy| policy.check_method("resources/subscribe").is_ok()),
+        session: dialect.session.as_ref().map(|session| session.key),
+        asker: caller.is_member.then(|| caller.server.clone()),
+        waiting: shared.waiting.clone(),
+        permits: Box::new(()),
+        ticket: Box::new(move |key| {
+            let ticket = Ticket {
+                node: shared.peers.own(),
+                key,
+                server: caller.server.to_string(),
+            };
+            ticket.seal(shared.holder(&caller, clock::now()), &purpose)
+        }),
+    })
+}
+
+/// Decides about the opening of a session's stream (GET), or about its end (DELETE).
 pub fn decide_stream(
     shared: &Arc<SharedState>,
     context: &RequestContext,
-    verb: &Method,
-    route: &Route<'_>,
+    dialect: Dialect,
+    target: Target,
     recorder: &mut Recorder,
 ) -> Result<Admitted, LocalReply> {
-    headers::check(&context.headers)?;
-    let (caller, now) = (&context.caller, context.now);
-    let view = active_view(shared)?;
-    let at_ms = shared.freshness.expiry_ms(now);
-    let (grant, binding) = authorize(&view, &caller.credential, route, at_ms)?;
-    let version = headers::for_rules(&context.headers).protocol_version;
-    if version.is_some_and(|version| mcp::MODERN.contains(&version)) {
-        return Err(error::NO_STREAM.reply(None));
-    }
-    if grant.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now) {
-        return Err(error::STALE.reply(None));
-    }
-    let session = require_session(named_session(shared, context, route, &view), None)?;
-    recorder.session(&session);
-    recorder.era(Era::Legacy);
-    if !recorder.has_permit() {
-        return Err(error::AUDIT.reply(None));
-    }
-    let negotiated = session.version.get().map(|version| &**version);
-    if version.is_some_and(|v| !mcp::LEGACY.contains(&v) && negotiated != Some(v)) {
-        return Err(error::VERSION.reply(None));
-    }
-    let up = headers::up(&context.headers, Era::Legacy, negotiated, None);
-    let (kind, outgoing) = match *verb == Method::GET {
-        true => (ExchangeKind::Stream, Outgoing::Stream(up)),
-        false => (ExchangeKind::Close, Outgoing::Close(up)),
+    decide_own(shared, context, recorder, None)?;
+    let (caller, view) = (&context.caller, active_view(shared)?);
+    let (_, binding) = authorize(&view, caller, shared.freshness.expiry_ms(context.now))?;
+    let kind = if matches!(target, Target::End(_)) {
+        ExchangeKind::Close
+    } else {
+        ExchangeKind::Stream
     };
     let mut terms = Terms::new(shared, caller, kind, None, Era::Legacy, binding, &view);
     if terms.kind.is_endless() {
-        let streams = shared.in_flight.streams_of_grants.of(&caller.grant.id);
-        let permit = streams.try_take(view.bounds.streams_grant);
-        let permit = permit.ok_or_else(|| error::STREAMS_GRANT.reply(None))?;
-        terms.permits.push(permit);
+        terms.permits.push(
+            shared
+                .stream_permit(context)
+                .ok_or_else(|| error::STREAMS_GRANT.reply(None))?,
+        );
     }
-    terms.outgoing = Some(outgoing);
-    terms.permits.extend(session.in_flight.try_take(usize::MAX));
-    terms.session = Some(session);
-    recorder.decided();
+    let version = dialect.session.as_ref().map(|session| session.version);
+    let mut headers = headers::up(&context.headers, Era::Legacy, version, None);
+    if matches!(&target, Target::Server(way) if way.is_restarted) {
+        // That event was one of the lost session.
+        headers.remove(&headers::LAST_EVENT_ID);
+    }
+    terms.target = Some(target);
+    terms.outgoing = Some(match requester(&terms, &dialect, None) {
+        None => Outgoing::Stream(headers),
+        Some(requester) => {
+            let call = Call {
+                body: mcp::request("0", "subscriptions/listen", &bridge::all_list_changes()).into(),
+                expects: None,
+                headers,
+                deadline: None,
+                timeout: binding.server.timeout,
+                latest: terms.latest,
+            };
+            Outgoing::Bridged(Box::new((call, requester)))
+        }
+    });
+    terms.session = dialect.session;
     Ok(Admitted(terms))
+}
+
+/// Decides about a request to which no policy applies.
+pub fn decide_own(
+    shared: &SharedState,
+    context: &RequestContext,
+    recorder: &mut Recorder,
+    id: Option<&[u8]>,
+) -> Result<(), LocalReply> {
+    recorder.decided();
+    check_access(shared, &context.caller).map_err(|row| row.reply(id))?;
+    recorder
+        .has_permit()
+        .then_some(())
+        .ok_or_else(|| error::AUDIT.reply(id))
+}
+
+/// Whether the caller may still use its endpoint.
+pub fn check_access(shared: &SharedState, caller: &Caller) -> Result<(), Rejection> {
+    let (view, now) = (shared.views.load().ok_or(error::NO_VIEW)?, clock::now());
+    let at_ms = shared.freshness.expiry_ms(now);
+    let grant = match caller.is_merged() && view.endpoints.contains_key(&caller.endpoint) {
+        true => view.grant(&caller.credential, at_ms),
+        false => view
+            .authorize(&caller.credential, &caller.server, at_ms)
+            .map(|(grant, _)| grant),
+    };
+    match grant.map_err(rejection)?.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now)
+    {
+        true => Err(error::STALE),
+        false => Ok(()),
+    }
 }
 
 fn active_view(shared: &SharedState) -> Result<Arc<View>, LocalReply> {
@@ -260,70 +315,9 @@ fn active_view(shared: &SharedState) -> Result<Arc<View>, LocalReply> {
 
 fn authorize<'v>(
     view: &'v View,
-    credential: &Credential,
-    route: &Route<'_>,
+    caller: &Caller,
     at_ms: u64,
-) -> Result<(&'v Arc<crate::view::Grant>, &'v Binding), LocalReply> {
-    view.authorize(credential, route.server, at_ms)
+) -> Result<(&'v Arc<Grant>, &'v Binding), LocalReply> {
+    view.authorize(&caller.credential, &caller.server, at_ms)
         .map_err(|denied| rejection(denied).reply(None))
-}
-
-/// A client that names no version with sessions in `initialize` is offered the newest that has them: a server that echoed
-/// the client's version would begin a session that no version knows (docs/src/protocol.md#versions-and-eras).
-fn with_a_version_that_has_sessions(
-    envelope: &Envelope<'_>,
-    bytes: &Bytes,
-    view: &View,
-) -> Result<Bytes, Refusal> {
-    let wanted = envelope.initialize_version();
-    let known = |version: &str| mcp::VERSIONS.contains(&version) && !mcp::MODERN.contains(&version);
-    if wanted.as_deref().is_none_or(known) {
-        return Ok(bytes.clone());
-    }
-    let bounds = view.bounds.scan();
-    splice::with_initialize_version(envelope, mcp::LEGACY[0], &bounds, Sender::Client)
-        .map(Bytes::from)
-}
-
-/// The session that the request names; `Err`: it does not exist for this grant and server.
-fn named_session(
-    shared: &SharedState,
-    context: &RequestContext,
-    route: &Route<'_>,
-    view: &View,
-) -> Option<Result<Arc<Session>, ()>> {
-    let id = context.headers.get(&headers::MCP_SESSION_ID)?;
-    let (id, grant) = (id.to_str().unwrap_or_default(), &context.caller.grant.id);
-    let found = shared
-        .sessions
-        .find(id, grant, route.server, &view.bounds, context.now);
-    Some(found.ok_or(()))
-}
-
-fn require_session(
-    named: Option<Result<Arc<Session>, ()>>,
-    id: Option<&[u8]>,
-) -> Result<Arc<Session>, LocalReply> {
-    match named {
-        Some(Ok(session)) => Ok(session),
-        Some(Err(())) => Err(error::SESSION_UNKNOWN.reply(id)),
-        None => Err(error::SESSION_MISSING.reply(id)),
-    }
-}
-
-fn open_session(
-    shared: &SharedState,
-    context: &RequestContext,
-    server: &Arc<Server>,
-    view: &View,
-    id: Option<&[u8]>,
-) -> Result<Arc<Session>, LocalReply> {
-    shared
-        .sessions
-        .open(&context.caller.grant.id, server, &view.bounds, context.now)
-        .map_err(|refused| match refused {
-            SessionRefused::All => error::SESSIONS.reply(id),
-            SessionRefused::Grant => error::SESSIONS_GRANT.reply(id),
-            SessionRefused::Rate(seconds) => error::SESSIONS_RATE.retry_in(id, seconds),
-        })
 }

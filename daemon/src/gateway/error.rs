@@ -1,6 +1,9 @@
 //! The gateway's own replies, as data: one row for each way in which a request is rejected.
 
-use crate::upstream::{self, ErrorKind};
+use crate::{
+    sessions::Unavailable,
+    upstream::{self, ErrorKind},
+};
 use bytes::Bytes;
 use http::StatusCode;
 use proto::{
@@ -105,7 +108,7 @@ mod rows {
     use StatusCode as S;
 
     // Who sends it, and where to.
-    pub const NO_PATH: Rejection = closing(refuse(S::NOT_FOUND, RPC_GATEWAY, "no_path", "There is nothing here: endpoints are /mcp/<server>"));
+    pub const NO_PATH: Rejection = closing(refuse(S::NOT_FOUND, RPC_GATEWAY, "no_path", "There is nothing here: endpoints are /mcp and /mcp/<server>"));
     pub const NO_SERVER: Rejection = closing(refuse(S::NOT_FOUND, RPC_GATEWAY, "no_server", "There is no such server behind this gateway"));
     pub const UNKNOWN_VERB: Rejection = closing(allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "This endpoint knows POST, GET and DELETE"), "POST, GET, DELETE"));
     pub const HOST_MISSING: Rejection = closing(refuse(S::FORBIDDEN, RPC_GATEWAY, "host", "The request names no Host"));
@@ -141,13 +144,26 @@ mod rows {
     pub const NO_STREAM: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "2026-07-28 has neither GET nor DELETE: POST subscriptions/listen instead"), "POST");
     pub const VERSION: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "version", "MCP-Protocol-Version is not a version that has sessions");
     // A 4xx without a 2026-07-28 error body makes a client that speaks both eras send `initialize`.
-    pub const SESSIONS_ONLY: Rejection = refuse(S::BAD_REQUEST, RPC_GATEWAY, "legacy_only", "This server supports only sessions (2025-11-25 and older): send initialize");
+    pub const SESSIONS_ONLY: Rejection = refuse(S::BAD_REQUEST, RPC_GATEWAY, "legacy_only", "This server is used only in sessions (2025-11-25 and older): send initialize, then its Mcp-Session-Id");
     pub const SESSION_UNKNOWN: Rejection = refuse(S::NOT_FOUND, RPC_GATEWAY, "session_unknown", "Session not found: it has ended or is another grant's; initialize again");
-    pub const SESSION_MISSING: Rejection = refuse(S::BAD_REQUEST, RPC_GATEWAY, "session_missing", "Mcp-Session-Id is missing: initialize first, or send a 2026-07-28 request with its _meta");
+    pub const NO_SESSION: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "session_missing", "GET and DELETE need an Mcp-Session-Id. For HTTP+SSE, add /sse to this path"), "POST");
+    pub const NOTHING_TO_END: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "nothing_to_end", "This session holds nothing that could be ended"), "POST, GET");
+    pub const SSE_ONLY: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "This path is for HTTP+SSE, which begins with GET. For streamable HTTP, leave out /sse"), "GET");
+    pub const LOG_LEVEL: Rejection = refuse(S::OK, INVALID_PARAMS, "log_level", "params.level is no log level");
+    pub const REQUEST_STATE: Rejection = refuse(S::OK, INVALID_PARAMS, "request_state", "No call waits for this requestState: it was used, is too old, or belongs to another request");
+    pub const MOVED: Rejection = retry(S::SERVICE_UNAVAILABLE, "session_moved", 1, "The way to the server has changed. Nothing was executed: send the request again");
+    pub const NODE_UNREACHABLE: Rejection = internal(retry(S::SERVICE_UNAVAILABLE, "node_unreachable", 1, "The node that has this session cannot be reached. Nothing was executed"));
+    pub const NODE_LOST: Rejection = internal(fail(S::BAD_GATEWAY, "node_lost", "The node that has this session broke off. The request may have been executed"));
     pub const DUPLICATE_ID: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "duplicate_id", "A request with this id is in flight in this session: give each its own");
     pub const SESSIONS: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions", 5, "The gateway has too many sessions (bounds.sessions)");
     pub const SESSIONS_GRANT: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions_grant", 5, "This grant has too many sessions with open streams or calls (bounds.sessions_grant)");
     pub const SESSIONS_RATE: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions_new_minute", 60, "This grant opens sessions too fast (bounds.sessions_new_minute)");
+
+    // Endpoints for several servers.
+    pub const UNKNOWN_NAME: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_name", "Unknown name: here names begin with that of their server, as the list shows them");
+    pub const UNKNOWN_RESOURCE: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_resource", "Resource not found: no server here has it, or several do. Use the server's own endpoint");
+    pub const CURSOR: Rejection = refuse(S::OK, INVALID_PARAMS, "cursor", "The cursor is unknown, or the list has changed: begin with the first page");
+    pub const CALL_TOOL: Rejection = refuse(S::OK, INVALID_PARAMS, "tool_name", "call_tool needs `name`, a string");
 
     // Bounds and what the gateway needs to decide.
     pub const NO_VIEW: Rejection = retry(S::SERVICE_UNAVAILABLE, "no_view", 1, "The gateway has no active configuration yet");
@@ -166,9 +182,9 @@ mod rows {
     pub const CONNECT: Rejection = fail(S::BAD_GATEWAY, "upstream_connect", "The server behind the gateway cannot be reached");
     pub const TIMEOUT: Rejection = fail(S::GATEWAY_TIMEOUT, "upstream_timeout", "The server behind the gateway did not answer in time (its `timeout`, or bounds.call_life)");
     pub const PROTOCOL: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The server behind the gateway broke off or broke the protocol: the gateway's log has the reason");
-    pub const REDIRECT: Rejection = fail(S::BAD_GATEWAY, "upstream_redirect", "The server behind the gateway answered a redirect, which is not followed");
+    pub const REDIRECT: Rejection = fail(S::BAD_GATEWAY, "upstream_redirect", "The server behind the gateway answered a redirect, which is not followed: the gateway's log says where to");
     pub const PROCESSES: Rejection = internal(fail(S::SERVICE_UNAVAILABLE, "overloaded", "The gateway has no more processes for this server now"));
-    pub const SESSION_GONE: Rejection = fail(S::NOT_FOUND, "session_gone", "The session has ended: initialize again");
+    pub const SESSION_GONE: Rejection = fail(S::BAD_GATEWAY, "session_gone", "The server behind the gateway keeps losing its sessions");
     pub const CREDENTIALS: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway refused the gateway's own credentials");
     pub const REPLY: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The reply of the server behind the gateway was refused");
 }
@@ -188,7 +204,7 @@ pub struct LocalReply {
     pub closes: bool,
     /// For the record: `deny`, `refuse`, `error` or `allow`.
     pub decision: &'static str,
-    /// For the record and metrics: why.
+    /// For the record and metrics: why. Empty if nothing went wrong.
     pub label: &'static str,
     /// The rule that denied.
     pub rule: Option<String>,
@@ -269,6 +285,40 @@ impl LocalReply {
         Self::new(status, Vec::new(), "allow", "session_ended")
     }
 
+    /// The gateway's own result for a request; without an id, the acceptance of any other message.
+    pub fn own(id: Option<&[u8]>, result: impl AsRef<[u8]>) -> Self {
+        match id {
+            Some(id) => Self::new(StatusCode::OK, mcp::result(id, result), "allow", ""),
+            None => Self::new(StatusCode::ACCEPTED, Vec::new(), "allow", ""),
+        }
+    }
+
+    /// In the place of the first call of a tool after the server has lost what it remembered.
+    pub fn restarted(id: Option<&[u8]>, era: Era) -> Self {
+        let text = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
+                    Nothing was executed. Call again to go on.";
+        let mut result =
+            serde_json::json!({ "content": [{ "type": "text", "text": text }], "isError": true });
+        if era == Era::Modern {
+            result["resultType"] = "complete".into();
+        }
+        Self {
+            decision: "error",
+            label: "session_restarted",
+            side: "upstream",
+            ..Self::own(id, result.to_string())
+        }
+    }
+
+    pub fn unavailable(unavailable: &Unavailable, id: Option<&[u8]>) -> Self {
+        match unavailable {
+            Unavailable::All => SESSIONS.reply(id),
+            Unavailable::Grant => SESSIONS_GRANT.reply(id),
+            Unavailable::Rate(seconds) => SESSIONS_RATE.retry_in(id, *seconds),
+            Unavailable::Server(error) => Self::upstream(error, id),
+        }
+    }
+
     /// Bytes that the scanner refused.
     pub fn unreadable(refusal: &Refusal, id: Option<&[u8]>) -> Self {
         let message = format!("{} (at byte {})", refusal.reason.text(), refusal.at);
@@ -342,6 +392,7 @@ impl LocalReply {
             ErrorKind::Overloaded => PROCESSES.retry_in(id, 1),
             ErrorKind::SessionGone => SESSION_GONE.reply(id),
             ErrorKind::DuplicateId => DUPLICATE_ID.reply(id),
+            ErrorKind::Credentials => CREDENTIALS.reply(id),
         }
     }
 
@@ -349,5 +400,40 @@ impl LocalReply {
     pub fn closing(mut self) -> Self {
         self.closes = true;
         self
+    }
+}
+
+/// Why a message that was admitted has no reply of its server.
+pub enum Failure {
+    Server(upstream::Error),
+    /// It was not sent.
+    Local(Box<LocalReply>),
+    /// The server has rejected it for its session, era or transport.
+    Mismatch,
+}
+
+impl Failure {
+    pub fn of(unavailable: Unavailable, id: Option<&[u8]>) -> Self {
+        match unavailable {
+            Unavailable::Server(error) => Self::Server(upstream::Error {
+                unsent: true,
+                ..error
+            }),
+            Unavailable::All | Unavailable::Grant | Unavailable::Rate(_) => {
+                LocalReply::unavailable(&unavailable, id).into()
+            }
+        }
+    }
+}
+
+impl From<upstream::Error> for Failure {
+    fn from(error: upstream::Error) -> Self {
+        Self::Server(error)
+    }
+}
+
+impl From<LocalReply> for Failure {
+    fn from(reply: LocalReply) -> Self {
+        Self::Local(reply.into())
     }
 }

@@ -1,20 +1,17 @@
 //! What lasts until the server is done with a message: permits, reserved quota, record, deadline.
 
 use super::{
-    access::Caller,
-    error::LocalReply,
-    record::Recorder,
-    session::{Opening, Session},
-    state::SharedState,
+    access::Caller, error::LocalReply, record::Recorder, route::Target, state::SharedState,
 };
 use crate::{
     drain::{Drain, Phase},
     permit::Permit,
-    upstream::{Call, Connection},
+    sessions::Session,
+    upstream::{Call, bridge::Requester},
     view::{Binding, View},
 };
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use proto::{
     id::ServerName,
     limit::Outcome,
@@ -120,14 +117,12 @@ pub async fn unless_abandoned<T>(
 }
 
 /// Dropping it settles the charges, writes the record and frees the permits, in this order.
-#[derive(Debug)]
 pub struct Exchange {
     pub recorder: Box<Recorder>,
     pub terms: Box<Terms>,
 }
 
 /// What was decided about a message. Boxed: the stages hand it on.
-#[derive(Debug)]
 pub struct Terms {
     pub shared: Arc<SharedState>,
     pub caller: Rc<Caller>,
@@ -139,12 +134,13 @@ pub struct Terms {
     pub outgoing: Option<Outgoing>,
     /// The server may have received some of it.
     pub sent: bool,
-    /// For a call outside of sessions.
-    pub connection: Option<Connection>,
-    pub session: Option<Arc<Session>>,
-    pub opening: Option<Opening>,
+    pub target: Option<Target>,
+    pub calls_tool: bool,
+    pub session: Option<Session>,
+    /// For the reply that begins a session.
+    pub session_id: Option<HeaderValue>,
     pub policy: Option<Arc<Policy>>,
-    /// The server whose list of tools this is, if the policy needs the types that it declares.
+    /// The server whose list of tools this is, if the policy names tools or needs the types that they declare.
     pub declares: Option<ServerName>,
     /// The revision of the view that the exchange was last checked by.
     pub view: u64,
@@ -163,13 +159,11 @@ pub struct Terms {
     pub permits: SmallVec<[Permit; 4]>,
 }
 
-#[derive(Debug)]
 pub enum Outgoing {
     Call(Call),
     /// Opens the session's stream.
     Stream(HeaderMap),
-    /// Ends the session.
-    Close(HeaderMap),
+    Bridged(Box<(Call, Requester)>),
 }
 
 /// What becomes of an exchange whose client has left.
@@ -206,9 +200,9 @@ impl Terms {
             true => view.bounds.session_life,
             false => binding.server.timeout,
         };
-        let reads_arguments = |policy: &Arc<Policy>| policy.reads_arguments();
+        let needs_list = |policy: &Arc<Policy>| policy.reads_arguments() || policy.names_tools();
         let declares = (matches!(kind, ExchangeKind::List)
-            && binding.policy.as_ref().is_some_and(reads_arguments))
+            && binding.policy.as_ref().is_some_and(needs_list))
         .then(|| binding.server.name.clone());
         let now = Instant::now();
         Box::new(Self {
@@ -219,9 +213,10 @@ impl Terms {
             era,
             outgoing: None,
             sent: false,
-            connection: None,
+            target: None,
+            calls_tool: false,
             session: None,
-            opening: None,
+            session_id: None,
             declares,
             policy: binding.policy.clone(),
             view: view.revision,

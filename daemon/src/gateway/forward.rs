@@ -2,105 +2,250 @@
 
 use super::{
     decide::Admitted,
-    error::{self, LocalReply},
-    exchange::{Exchange, ExchangeKind, Outgoing, Terms, unless_abandoned},
+    error::{self, Failure, LocalReply},
+    exchange::{Exchange, Outgoing, Terms, unless_abandoned},
+    initialize::initialize,
     record::Recorder,
-    session::Session,
+    route::{OwnMessage, Target},
     state::Worker,
 };
 use crate::{
     bounds::Bounds,
-    budget::ByteShare,
     metrics::Stage,
-    upstream::{Connection, Error, ErrorKind, Reply, Upstreams},
+    sessions::{Access, Link, Owner, Way},
+    upstream::{
+        Body, Connection, ErrorKind, Reply,
+        client::{Client, may_be_mismatch},
+        duplex, messages,
+    },
 };
-use proto::limit::Outcome;
-use std::pin::pin;
+use http::StatusCode;
+use proto::{
+    limit::Outcome,
+    mcp::{self, Era},
+};
+use std::{pin::pin, sync::Arc};
+
+/// How an exchange goes on.
+pub enum Forwarded {
+    Reply(Reply),
+    Local(LocalReply),
+    /// Nothing was executed, and the message has another route now.
+    Again,
+}
 
 /// Sends the message and waits for the beginning of the reply.
 pub async fn forward(
     worker: &Worker,
     admitted: Admitted,
     recorder: Box<Recorder>,
-) -> Result<(Reply, Exchange), (LocalReply, Exchange)> {
+) -> (Forwarded, Exchange) {
     let mut exchange = admitted.begin(recorder);
     let began_ns = exchange.recorder.read_ns();
     exchange.recorder.forwarding();
     let bounds = worker.shared.bounds();
     let (left, after) = (exchange.terms.left.clone(), exchange.terms.after_client());
     let sent = {
-        let sending = pin!(send(&worker.upstreams, &mut exchange.terms, &bounds));
+        let sending = pin!(send(worker, &mut exchange, &bounds));
         unless_abandoned(&left, after, sending).await
     };
     let took_ns = exchange.recorder.replied().saturating_sub(began_ns);
     worker.shared.metrics.stage(Stage::Forward, took_ns);
-    let error = match sent {
-        Some(Ok(reply)) => return Ok((reply, exchange)),
-        Some(Err(error)) => error,
-        None => return Err((error::CLIENT_LEFT.reply(None), exchange)),
+    let forwarded = match sent {
+        Some(Ok(reply)) => Forwarded::Reply(reply),
+        Some(Err(failure)) => settle(failure, &mut exchange),
+        None => Forwarded::Local(error::CLIENT_LEFT.reply(None)),
     };
-    if error.kind == ErrorKind::Timeout && !error.unsent {
-        exchange.keep_permits();
-    }
-    exchange.recorder.settle(match error.unsent {
-        true => Outcome::Unsent,
-        false => Outcome::Acted,
-    });
-    let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.endpoint);
-    tracing::info!(%request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
-    if error.kind == ErrorKind::SessionGone
-        && let Some(session) = &exchange.terms.session
+    (forwarded, exchange)
+}
+
+fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
+    let id = exchange.terms.id.clone();
+    let (outcome, forwarded) = match failure {
+        Failure::Mismatch => (Outcome::Rejected, Forwarded::Again),
+        Failure::Local(reply) => (Outcome::Unsent, Forwarded::Local(*reply)),
+        Failure::Server(error) if error.unsent && error.kind == ErrorKind::SessionGone => {
+            (Outcome::Unsent, Forwarded::Again)
+        }
+        Failure::Server(error) => {
+            if error.kind == ErrorKind::Timeout && !error.unsent {
+                exchange.keep_permits();
+            }
+            let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
+            tracing::info!(%request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
+            let outcome = if error.unsent {
+                Outcome::Unsent
+            } else {
+                Outcome::Acted
+            };
+            (
+                outcome,
+                Forwarded::Local(LocalReply::upstream(&error, id.as_deref())),
+            )
+        }
+    };
+    exchange.recorder.settle(outcome);
+    forwarded
+}
+
+async fn send(
+    worker: &Worker,
+    exchange: &mut Exchange,
+    bounds: &Arc<Bounds>,
+) -> Result<Reply, Failure> {
+    let terms = &mut *exchange.terms;
+    if let Some(Target::Server(way)) = &terms.target
+        && let Some(slot) = way.first_call.as_ref().filter(|_| terms.calls_tool)
+        && !Box::pin(worker.shared.sessions.begin_call(slot, bounds.session_life)).await
     {
-        worker.shared.sessions.end(session);
+        return Err(LocalReply::restarted(terms.id.as_deref(), terms.era).into());
     }
-    let reply = LocalReply::upstream(&error, exchange.terms.id.as_deref());
-    Err((reply, exchange))
-}
-
-async fn send(upstreams: &Upstreams, terms: &mut Terms, bounds: &Bounds) -> Result<Reply, Error> {
-    let outgoing = terms.outgoing.take().ok_or_else(|| gone("sent already"))?;
-    let connection = match (&terms.connection, &terms.session) {
-        (Some(connection), _) => connection,
-        (None, Some(session)) if matches!(terms.kind, ExchangeKind::Initialize) => {
-            open(upstreams, session, &terms.caller.bytes, bounds).await?
-        }
-        (None, Some(session)) => session
-            .connection
-            .get()
-            .ok_or_else(|| gone("no connection"))?,
-        (None, None) => return Err(gone("no session")),
+    let Some(Target::Server(Way {
+        link: Link::Direct(connection),
+        ..
+    })) = &terms.target
+    else {
+        return Box::pin(send_otherwise(worker, exchange, bounds)).await;
     };
-    match outgoing {
-        Outgoing::Call(call) => {
-            let sent = &mut terms.sent;
-            connection.call(upstreams, call, bounds, sent).await
+    let upstreams = &worker.upstreams;
+    let reply = match terms.outgoing.take() {
+        Some(Outgoing::Call(call)) => {
+            connection
+                .call(upstreams, call, bounds, &mut terms.sent)
+                .await?
         }
-        Outgoing::Stream(headers) => connection.stream(upstreams, headers, bounds).await,
-        Outgoing::Close(headers) => connection.close(upstreams, headers, bounds).await,
+        Some(Outgoing::Stream(headers)) => {
+            Box::pin(connection.stream(upstreams, headers, bounds)).await?
+        }
+        Some(Outgoing::Bridged(_)) | None => return Err(error::INTERNAL.reply(None).into()),
+    };
+    let status = reply.status();
+    if may_be_mismatch(status)
+        && Box::pin(is_mismatch(worker, terms, connection, status, bounds)).await
+    {
+        return Err(Failure::Mismatch);
+    }
+    Ok(reply)
+}
+
+/// Whether the server has rejected the request because of its session or its era. That is remembered for the next route.
+async fn is_mismatch(
+    worker: &Worker,
+    terms: &Terms,
+    connection: &Connection,
+    status: StatusCode,
+    bounds: &Arc<Bounds>,
+) -> bool {
+    let Some(access) = worker.access(&terms.caller, bounds) else {
+        return false;
+    };
+    let Some(session) = &terms.session else {
+        access.profile.probe(access.server, &access.context()).await;
+        return access
+            .profile
+            .learned()
+            .is_some_and(|learned| learned.rejects_modern == Some(status));
+    };
+    let client = Client::new(connection.clone(), session.version, access.server);
+    let is_lost =
+        status != StatusCode::METHOD_NOT_ALLOWED && client.is_lost(status, &access.context()).await;
+    if is_lost {
+        worker
+            .shared
+            .sessions
+            .lose(Owner::Session(session), &access, connection);
+    }
+    is_lost
+}
+
+/// For every target but a server that gets the message as it is.
+async fn send_otherwise(
+    worker: &Worker,
+    exchange: &mut Exchange,
+    bounds: &Arc<Bounds>,
+) -> Result<Reply, Failure> {
+    let (shared, terms) = (&worker.shared, &mut *exchange.terms);
+    let (caller, id) = (terms.caller.clone(), terms.id.clone());
+    let internal = || Failure::from(error::INTERNAL.reply(id.as_deref()));
+    let access = worker.access(&caller, bounds).ok_or_else(internal)?;
+    match (
+        terms.target.take().ok_or_else(internal)?,
+        terms.outgoing.take(),
+    ) {
+        (
+            Target::Server(Way {
+                link: Link::Bridge(bridge),
+                permit,
+                ..
+            }),
+            Some(Outgoing::Bridged(bridged)),
+        ) => {
+            let (call, mut requester) = *bridged;
+            terms.permits.extend(permit);
+            // The server may work for longer than this exchange lasts, which ends when a Modern client is asked something.
+            requester.permits = Box::new((
+                std::mem::take(&mut terms.permits),
+                exchange.recorder.take_permits(),
+            ));
+            terms.sent = true;
+            Ok(bridge.call(call, requester, access.context()).await?)
+        }
+        (Target::Waiting(key), Some(Outgoing::Call(call))) if terms.era == Era::Modern => {
+            let resumed = shared.waiting.resume(key, call, &access.context()).await;
+            Ok(resumed.ok_or_else(|| error::REQUEST_STATE.reply(id.as_deref()))??)
+        }
+        (Target::Waiting(key), Some(Outgoing::Call(call))) => {
+            shared.waiting.answer(key, call.body);
+            Ok(acknowledge(None))
+        }
+        (Target::Gateway(message), _) => {
+            match (message, &terms.session) {
+                (OwnMessage::Cancel(id), Some(session)) => shared.waiting.cancel(session.key, &id),
+                (OwnMessage::SetLevel(level), Some(session)) => {
+                    shared.sessions.set_log_level(session, &access, level)
+                }
+                (OwnMessage::Other, _) | (_, None) => {}
+            }
+            Ok(acknowledge(id.as_deref()))
+        }
+        (Target::Initialize, Some(Outgoing::Call(call))) => {
+            Box::pin(initialize(shared, &access, terms, call)).await
+        }
+        (Target::End(way), _) => {
+            let upstream = Box::pin(end(&access, terms, way)).await;
+            exchange
+                .recorder
+                .status(0, upstream.map_or(0, |status| status.as_u16()));
+            Err(LocalReply::session_ended().into())
+        }
+        (Target::Unavailable(unavailable), _) => Err(Failure::of(*unavailable, id.as_deref())),
+        (Target::Server(_) | Target::Waiting(_) | Target::Initialize, _) => Err(internal()),
     }
 }
 
-async fn open<'s>(
-    upstreams: &Upstreams,
-    session: &'s Session,
-    share: &ByteShare,
-    bounds: &Bounds,
-) -> Result<&'s Connection, Error> {
-    let connection = Connection::open(&session.server, upstreams, bounds).await?;
-    connection.count_in(share, bounds);
-    let connection = session.connection.get_or_init(|| connection);
-    // A session that ended while its process was starting must not leave it behind.
-    if *session.ended().borrow() {
-        connection.release();
-        return Err(gone("the session ended while its server was starting"));
-    }
-    Ok(connection)
+/// The session ends here, whatever its server replies.
+async fn end(access: &Access<'_>, terms: &Terms, way: Option<Way>) -> Option<StatusCode> {
+    let session = terms.session.as_ref()?;
+    terms.shared.sessions.end(session, access).await;
+    let Link::Direct(connection) = way?.link else {
+        return None;
+    };
+    connection.session_id()?;
+    let closed = connection
+        .close(
+            access.upstreams,
+            messages::headers(Some(session.version)),
+            access.bounds,
+        )
+        .await;
+    Some(closed.ok()?.status())
 }
 
-fn gone(detail: &str) -> Error {
-    Error {
-        kind: ErrorKind::SessionGone,
-        unsent: true,
-        detail: detail.into(),
-    }
+fn acknowledge(id: Option<&[u8]>) -> Reply {
+    let Some(id) = id else {
+        let mut accepted = Reply::new(Body::Full(None));
+        *accepted.status_mut() = StatusCode::ACCEPTED;
+        return accepted;
+    };
+    duplex::json(StatusCode::OK, mcp::result(id, "{}").into())
 }

@@ -1,10 +1,11 @@
 //! Which headers a request must have, and which of them travel: up to the server, and back to the client.
 
-use super::error::{self, LocalReply};
+use super::error::{self, LocalReply, Rejection};
 use crate::bounds::Bounds;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use proto::{
-    mcp::{Era, Headers, names_argument, repeats},
+    grant::is_token_shaped,
+    mcp::{Era, Headers, MODERN, encode_header, names_argument, repeats},
     scan::Value,
 };
 
@@ -17,7 +18,9 @@ static MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
 static MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
-static LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+pub static LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+/// Between nodes alone: the server that was chosen at an endpoint for several.
+pub static MEMBER: HeaderName = HeaderName::from_static("tollgate-server");
 
 /// What the names of headers begin with that repeat an argument.
 const PARAM: &str = "mcp-param-";
@@ -133,6 +136,55 @@ fn is_json(content_type: &str) -> bool {
         }
         None => parameter.is_empty(),
     })
+}
+
+/// The caller's token.
+pub fn bearer(headers: &HeaderMap) -> Result<&[u8], Rejection> {
+    let mut values = headers.get_all(header::AUTHORIZATION).iter();
+    let value = values.next().ok_or(error::TOKEN_MISSING)?.as_bytes();
+    if values.next().is_some() {
+        return Err(error::TOKEN_REPEATED);
+    }
+    let (scheme, token) = value.split_at_checked(7).ok_or(error::TOKEN_MALFORMED)?;
+    let token = token.trim_ascii();
+    if !scheme.eq_ignore_ascii_case(b"bearer ") || !is_token_shaped(token) {
+        return Err(error::TOKEN_MALFORMED);
+    }
+    Ok(token)
+}
+
+/// The headers of a request that is passed on. Its `Host`, `Origin` and media types have been checked.
+pub fn between_nodes(client: &HeaderMap) -> HeaderMap {
+    let kept = client.iter().filter(|(name, _)| {
+        *name == header::AUTHORIZATION
+            || name.as_str().starts_with("mcp-")
+            || travelling(name, Era::Legacy).is_some()
+    });
+    let mut headers: HeaderMap = kept
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
+    headers.insert(header::HOST, HeaderValue::from_static("localhost"));
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/json"),
+    );
+    headers
+}
+
+/// Changes `Mcp-Name` with the body, if the request has that header.
+pub fn rename(headers: &mut HeaderMap, name: Option<&str>) {
+    if let (Some(header), Some(name)) = (headers.get_mut(&MCP_NAME), name)
+        && let Ok(name) = HeaderValue::from_str(&encode_header(name))
+    {
+        *header = name;
+    }
+}
+
+/// Makes them the headers of a Modern request with this method.
+pub fn make_modern(headers: &mut HeaderMap, method: &'static str) {
+    headers.insert(&MCP_PROTOCOL_VERSION, HeaderValue::from_static(MODERN[0]));
+    headers.insert(&MCP_METHOD, HeaderValue::from_static(method));
+    headers.remove(&MCP_NAME);
 }
 
 /// The headers that the rules read.

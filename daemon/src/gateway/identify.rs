@@ -15,11 +15,7 @@ use crate::{
     view::{Credential, View},
 };
 use http::{HeaderMap, Uri, header, request::Parts};
-use proto::{
-    grant::{TokenHash, is_token_shaped},
-    id::GrantId,
-    time::Now,
-};
+use proto::{grant::TokenHash, id::GrantId, time::Now};
 use std::net::{IpAddr, SocketAddr};
 
 /// Identifies who sent this head, and takes its headers.
@@ -36,10 +32,22 @@ pub fn identify(
         .ok_or_else(|| error::NO_VIEW.reply(None))?;
     headers::check_size(&parts.headers, &view.bounds)?;
     let at_ms = shared.freshness.expiry_ms(now);
-    let endpoint = super::endpoint(parts.uri.path());
+    let (endpoint, _) = super::endpoint(parts.uri.path()).unwrap_or_default();
     let caller = cache.caller(&view, endpoint, parts, at_ms, || {
         check_origin_by(&view, &parts.uri, &parts.headers, connection.local)?;
-        let found = caller(shared, &view, endpoint, &parts.headers, at_ms);
+        let member = connection
+            .via
+            .and_then(|_| parts.headers.get(&headers::MEMBER)?.to_str().ok());
+        let found = bearer(&parts.headers).and_then(|hash| {
+            caller(
+                shared,
+                &view,
+                Credential::Token(hash),
+                endpoint,
+                member,
+                at_ms,
+            )
+        });
         found.map_err(|row| reject(shared, row, source(connection.peer.ip()), &view, now))
     })?;
     let permit = caller.calls.grant.try_take(view.bounds.calls_grant);
@@ -56,29 +64,92 @@ pub fn identify(
         now,
         read_ns,
         permit,
+        batch_index: None,
     }))
 }
 
+/// A server's name comes before an endpoint's: one of the cluster may be the same.
 fn caller(
     shared: &SharedState,
     view: &View,
+    credential: Credential,
     endpoint: &str,
-    headers: &HeaderMap,
+    member: Option<&str>,
     at_ms: u64,
 ) -> Result<Caller, Rejection> {
-    let credential = Credential::Token(bearer(headers)?);
-    let (grant, binding) = view
-        .authorize(&credential, endpoint, at_ms)
-        .map_err(rejection)?;
-    let server = &binding.server.name;
+    let merged = view
+        .endpoints
+        .get_key_value(endpoint)
+        .filter(|_| !view.servers.contains_key(endpoint));
+    let (grant, name, server) = match (merged, member) {
+        (Some((name, _)), None) => (
+            view.grant(&credential, at_ms).map_err(rejection)?,
+            name,
+            None,
+        ),
+        (None, Some(_)) => return Err(error::NO_SERVER),
+        (Some(_), Some(_)) | (None, None) => {
+            let (grant, binding) = view
+                .authorize(&credential, member.unwrap_or(endpoint), at_ms)
+                .map_err(rejection)?;
+            if merged.is_some_and(|(_, merged)| !merged.has(&binding.server)) {
+                return Err(error::OTHER_SERVER);
+            }
+            (grant, &binding.server.name, Some(&binding.server))
+        }
+    };
     Ok(Caller {
         credential,
-        endpoint: server.clone(),
+        endpoint: merged.map_or(name, |(name, _)| name).clone(),
+        server: name.clone(),
+        upstream: server.map(|server| (server.clone(), shared.sessions.profile(server))),
+        is_member: member.is_some(),
         grant: grant.clone(),
-        calls: shared.counters(&grant.id, server),
+        calls: shared.counters(&grant.id, name),
         bytes: shared.bytes.share(&grant.id),
-        metrics: shared.metrics.server(server),
+        metrics: shared.metrics.server(name),
     })
+}
+
+/// Identifies the caller again if another view has become active, while its body was read for example.
+#[inline]
+pub fn refresh(shared: &SharedState, context: &mut RequestContext) -> Result<(), LocalReply> {
+    if shared.views.is_active(context.view.revision) {
+        return Ok(());
+    }
+    let caller = context.caller.clone();
+    identify_again(shared, context, caller.is_member.then_some(&caller.server))
+}
+
+/// Makes it a request to one of the endpoint's servers.
+pub fn choose_member(
+    shared: &SharedState,
+    context: &mut RequestContext,
+    server: &str,
+) -> Result<(), LocalReply> {
+    identify_again(shared, context, Some(server))
+}
+
+fn identify_again(
+    shared: &SharedState,
+    context: &mut RequestContext,
+    member: Option<&str>,
+) -> Result<(), LocalReply> {
+    let view = shared
+        .views
+        .load()
+        .ok_or_else(|| error::NO_VIEW.reply(None))?;
+    let (before, at_ms) = (&context.caller, shared.freshness.expiry_ms(context.now));
+    let found = caller(
+        shared,
+        &view,
+        before.credential,
+        &before.endpoint,
+        member,
+        at_ms,
+    );
+    (context.caller, context.view) = (found.map_err(|row| row.reply(None))?.into(), view);
+    Ok(())
 }
 
 /// The grant that a token belongs to, whether it is accepted or not.
@@ -110,17 +181,7 @@ fn reject(
 }
 
 fn bearer(headers: &HeaderMap) -> Result<TokenHash, Rejection> {
-    let mut values = headers.get_all(header::AUTHORIZATION).iter();
-    let value = values.next().ok_or(error::TOKEN_MISSING)?.as_bytes();
-    if values.next().is_some() {
-        return Err(error::TOKEN_REPEATED);
-    }
-    let (scheme, token) = value.split_at_checked(7).ok_or(error::TOKEN_MALFORMED)?;
-    let token = token.trim_ascii();
-    if !scheme.eq_ignore_ascii_case(b"bearer ") || !is_token_shaped(token) {
-        return Err(error::TOKEN_MALFORMED);
-    }
-    Ok(hash_token(token))
+    headers::bearer(headers).map(hash_token)
 }
 
 /// Checks `Host` and `Origin` against DNS rebinding: loopback names, the address that was connected to, and configured

@@ -1,10 +1,10 @@
-//! Reading replies: what they mean for charges, sessions and lists.
+//! Reading replies: what they mean for charges and lists.
 
 use super::exchange::{Exchange, ExchangeKind};
 use bytes::Bytes;
 use proto::{
     limit::Outcome,
-    mcp::{self, Era},
+    mcp::Era,
     replies::{is_same_id, outcome_of},
     scan::{self, Body, Kind, Sender, Value, loose, reply::Reply, tools},
 };
@@ -70,7 +70,7 @@ fn note_reply(
     Ok(is_final)
 }
 
-/// Reads one message of a reply: settles, begins the session, filters the list. `Some` = forward these bytes instead.
+/// Reads one message of a reply: settles, and filters the list. `Some` = forward these bytes instead.
 pub fn message(bytes: &[u8], exchange: &mut Exchange) -> Result<Option<Bytes>, String> {
     let read = scan::read(bytes, &exchange.terms.scan, Sender::Server);
     let message = match read {
@@ -90,21 +90,7 @@ pub fn message(bytes: &[u8], exchange: &mut Exchange) -> Result<Option<Bytes>, S
     if message.method == "notifications/progress" {
         exchange.terms.renew_deadline();
     }
-    let is_result = message.kind == Kind::Result;
-    if note_reply(exchange, message.kind, message.id, message.is_tool_error)?
-        && is_result
-        && let Some(opening) = exchange.terms.opening.take()
-    {
-        let result = message.result.map(Value::new);
-        let version = result
-            .and_then(|r| r.get("protocolVersion"))
-            .and_then(|v| v.as_str());
-        // A version that has no sessions cannot be what this session speaks (docs/src/protocol.md#versions-and-eras).
-        let version = version
-            .filter(|v| mcp::VERSIONS.contains(&&**v) && !mcp::MODERN.contains(&&**v))
-            .unwrap_or("2025-11-25".into());
-        opening.keep(&version);
-    }
+    note_reply(exchange, message.kind, message.id, message.is_tool_error)?;
     if let (Some(server), Some(result)) = (&exchange.terms.declares, message.result) {
         exchange
             .terms

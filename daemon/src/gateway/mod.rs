@@ -18,18 +18,21 @@ mod call;
 mod checks;
 mod context;
 mod decide;
-mod decode;
 mod error;
 mod exchange;
 mod forward;
 mod headers;
 mod identify;
+mod initialize;
 mod inspect;
+mod merge;
+mod own_stream;
+mod pass;
 mod record;
 mod relay;
 mod route;
 mod scan;
-mod session;
+mod sse;
 mod state;
 mod stream;
 #[cfg(test)]
@@ -37,14 +40,14 @@ mod tests;
 
 pub use access::CallerCache;
 pub use body::{ResponseBody, respond};
-pub use context::ConnectionInfo;
+pub use context::{ConnectionInfo, Via};
 pub use error::{LocalReply, NO_PATH};
 pub use identify::check_origin;
 pub use state::{SharedState, Worker};
 
+use crate::view::ALL_SERVERS;
 use bytes::Bytes;
 use context::RequestContext;
-use decide::Message;
 use http::{Method, Request, Response};
 use http_body::Body as HttpBody;
 use proto::scan::Body;
@@ -54,10 +57,17 @@ use std::rc::Rc;
 /// What the path of an endpoint begins with; its name follows.
 pub const ENDPOINT: &str = "/mcp/";
 
-/// The name of the endpoint that a path leads to, with or without a slash at its end; empty for any other path.
-pub fn endpoint(path: &str) -> &str {
-    let name = path.strip_prefix(ENDPOINT).unwrap_or_default();
-    name.strip_suffix('/').unwrap_or(name)
+/// What follows an endpoint's path for clients over HTTP+SSE.
+const SSE: &str = "/sse";
+
+/// The name of the endpoint that a path leads to, with or without a slash at its end, and whether it is for HTTP+SSE.
+pub fn endpoint(path: &str) -> Option<(&str, bool)> {
+    let path = path.strip_suffix('/').unwrap_or(path);
+    let Some(rest) = path.strip_prefix(ENDPOINT) else {
+        return (path == "/mcp").then_some((ALL_SERVERS, false));
+    };
+    let name = rest.strip_suffix(SSE).unwrap_or(rest);
+    (!name.is_empty() && !name.contains('/')).then_some((name, name.len() < rest.len()))
 }
 
 /// A request for `/mcp/<endpoint>`, from its head to its reply.
@@ -81,28 +91,36 @@ where
             return respond(reply);
         }
     };
-    match parts.method {
-        Method::POST => {
-            let body = scan::body(&mut context, incoming).await;
-            let recorder = Recorder::begin(shared, &mut context, "POST").await;
-            match body {
-                Ok(body) => post(worker, context, body, recorder).await,
-                Err(reply) => call::reject(shared, &context, recorder, reply),
+    let is_sse = endpoint(parts.uri.path()).is_some_and(|(_, is_sse)| is_sse);
+    if parts.method == Method::POST {
+        if is_sse {
+            // The reply comes on the stream, whatever this request accepts.
+            context.headers.remove(http::header::ACCEPT);
+        }
+        let body = scan::body(&mut context, incoming).await;
+        let recorder = Recorder::begin(shared, &mut context, &parts.method).await;
+        return match body {
+            Ok(body) if is_sse => {
+                Box::pin(sse::post(
+                    worker,
+                    context,
+                    parts.uri.query(),
+                    body,
+                    recorder,
+                ))
+                .await
             }
+            Ok(body) => post(worker, context, body, recorder).await,
+            Err(reply) => call::reject(shared, &context, recorder, reply),
+        };
+    }
+    let recorder = Recorder::begin(shared, &mut context, &parts.method).await;
+    match (parts.method, is_sse) {
+        (Method::GET, true) => sse::open(worker, &context, recorder),
+        (verb @ (Method::GET | Method::DELETE), false) => {
+            merge::run(worker, &mut context, call::Request::Stream(verb), recorder).await
         }
-        Method::GET => {
-            context.permit = None;
-            let recorder = Recorder::begin(shared, &mut context, "GET").await;
-            call::stream(worker, &context, &Method::GET, recorder).await
-        }
-        Method::DELETE => {
-            let recorder = Recorder::begin(shared, &mut context, "DELETE").await;
-            call::stream(worker, &context, &Method::DELETE, recorder).await
-        }
-        _ => {
-            let recorder = Recorder::begin(shared, &mut context, "other").await;
-            call::reject(shared, &context, recorder, error::UNKNOWN_VERB.reply(None))
-        }
+        _ => call::reject(shared, &context, recorder, error::UNKNOWN_VERB.reply(None)),
     }
 }
 
@@ -113,6 +131,9 @@ async fn post(
     body: Bytes,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
+    if context.caller.is_merged() && !body.trim_ascii_start().starts_with(b"[") {
+        return merge::run(worker, &mut context, call::Request::Message(body), recorder).await;
+    }
     let envelope = match scan::read(&worker.shared, &mut context, &body) {
         Ok(Body::One(envelope)) => envelope,
         Ok(Body::Batch(messages)) => {
@@ -127,15 +148,14 @@ async fn post(
         }
         Err(reply) => return call::reject(&worker.shared, &context, recorder, reply),
     };
-    let message = Message {
-        envelope: &envelope,
-        bytes: body.clone(),
-        batch_index: None,
-        permit: context.permit.take(),
-    };
-    let decided = call::decide(worker, &context, message, &mut recorder).await;
-    // The server may work for long: a large body is not kept for that.
+    let next = call::begin(worker, &mut context, &envelope, &body, &mut recorder).await;
     drop(envelope);
-    drop(body);
-    call::finish(worker, &context, decided, recorder).await
+    call::finish(
+        worker,
+        &mut context,
+        call::Request::Message(body),
+        next,
+        recorder,
+    )
+    .await
 }

@@ -1,9 +1,9 @@
 //! One audit line and one count for every request whose caller was identified, written when its exchange ends.
 
 use super::{
+    access::Caller,
     context::{ConnectionInfo, RequestContext},
     error::LocalReply,
-    session::Session,
     state::SharedState,
 };
 use crate::{
@@ -11,8 +11,9 @@ use crate::{
     clock,
     limiter::{Charged, Reservation},
     metrics::{Metrics, ServerMetrics, Stage},
+    sessions::Session,
 };
-use http::request::Parts;
+use http::{Method, request::Parts};
 use proto::{
     audit::{ArgumentKeys, LimitLine, Record, Rejection, bounded_tool},
     id::{GrantId, RequestId},
@@ -50,7 +51,7 @@ impl Recorder {
     pub async fn begin(
         shared: &SharedState,
         context: &mut RequestContext,
-        verb: &'static str,
+        verb: &Method,
     ) -> Box<Self> {
         let mut permit = shared.audit.try_slot();
         if permit.is_none() {
@@ -65,12 +66,18 @@ impl Recorder {
             grant: caller.grant.id.clone(),
             label: caller.grant.label.clone(),
             session: None,
-            server: caller.endpoint.clone(),
+            server: caller.server.clone(),
             era: None,
-            verb,
+            verb: match *verb {
+                Method::POST => "POST",
+                Method::GET => "GET",
+                Method::DELETE => "DELETE",
+                _ => "other",
+            },
             method: None,
             tool: None,
             batch_index: None,
+            via: context.connection.via.map(|via| via.node),
             decision: "allow",
             code: None,
             rule: None,
@@ -103,7 +110,7 @@ impl Recorder {
 
     fn line(&mut self) -> &mut Record {
         let record = self.record.as_deref_mut();
-        record.expect("invariant: only dropping takes the record away")
+        record.expect("invariant: the record is there until it is written or passed on")
     }
     pub fn request(&self) -> RequestId {
         self.record.as_ref().map_or(RequestId(0), |r| r.request)
@@ -127,11 +134,34 @@ impl Recorder {
             record.argument_keys = message.arguments.map(ArgumentKeys::of).unwrap_or_default();
         }
     }
-    pub fn era(&mut self, era: Era) {
-        self.line().era = Some(era);
+    pub fn dialect(&mut self, era: Era, session: Option<&Session>) {
+        let record = self.line();
+        record.era = Some(era);
+        if let Some(session) = session {
+            record.session = Some(session.name.to_string());
+        }
     }
-    pub fn session(&mut self, session: &Session) {
-        self.line().session = Some(session.audit_id.to_string());
+    /// Notes the server that was chosen at an endpoint for several.
+    pub fn server(&mut self, caller: &Caller) {
+        self.line().server = caller.server.clone();
+        self.server = caller.metrics.clone();
+    }
+    /// Waits while the request is passed on. The other node records it, unless that fails.
+    pub async fn passing<T, E>(
+        mut self: Box<Self>,
+        passing: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, (E, Box<Self>)> {
+        let record = self.record.take();
+        passing.await.map_err(|error| {
+            self.record = record;
+            (error, self)
+        })
+    }
+    /// Notes that the request came back from its server, and will be sent again.
+    pub fn returned(&mut self) {
+        if std::mem::take(&mut self.forwarded) {
+            self.server.call_ended();
+        }
     }
     /// Notes the policy that is evaluated.
     pub fn policy(&mut self, policy: &Policy) {
@@ -167,7 +197,7 @@ impl Recorder {
     pub fn answered(&mut self, reply: &LocalReply) {
         let record = self.line();
         record.decision = reply.decision;
-        record.code = Some(reply.label);
+        record.code = Some(reply.label).filter(|label| !label.is_empty());
         record.rule = reply.rule.clone();
         record.status = reply.status.as_u16();
         record.side =

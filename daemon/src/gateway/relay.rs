@@ -2,7 +2,6 @@
 
 use super::{
     body::{JsonBody, ResponseBody, respond},
-    decode::Decoder,
     error::{self, Rejection},
     exchange::{Exchange, ExchangeKind, unless_abandoned},
     headers, inspect, stream,
@@ -10,14 +9,11 @@ use super::{
 use crate::{
     bounds::Bounds,
     budget::HeldBytes,
-    upstream::{self, Body},
+    upstream::{self, Body, decode::Decoder, messages::is_media},
 };
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use proto::{
-    mcp::{self, Era},
-    replies::outcome_of_status,
-};
+use proto::{mcp, replies::outcome_of_status};
 use std::pin::pin;
 
 pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<ResponseBody> {
@@ -28,7 +24,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         exchange.recorder.settle(outcome);
     }
     let terms = &exchange.terms;
-    let opening = terms.opening.is_some();
+    let opening = terms.session_id.is_some();
     let refuses_credentials = match status {
         StatusCode::UNAUTHORIZED | StatusCode::PROXY_AUTHENTICATION_REQUIRED => true,
         // With a message and without a challenge it is about the call, not about who sends it.
@@ -40,14 +36,6 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     };
     if refuses_credentials {
         return reject(exchange, error::CREDENTIALS);
-    }
-    // Many servers without a stream of their own answer 404 to GET: that says nothing about the session.
-    let is_stream = matches!(terms.kind, ExchangeKind::Stream);
-    if let (StatusCode::NOT_FOUND, Era::Legacy, false, Some(session)) =
-        (status, terms.era, opening || is_stream, &terms.session)
-    {
-        terms.shared.sessions.end(session);
-        return reject(exchange, error::SESSION_GONE);
     }
     let events = is_media(&parts.headers, "text/event-stream");
     let inspected = match status.is_success() {
@@ -67,10 +55,8 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         }
     };
     let mut head = headers::down(&parts.headers);
-    if let (true, Some(session)) = (opening && status.is_success(), &terms.session)
-        && let Ok(id) = HeaderValue::from_str(&session.id)
-    {
-        head.insert(&headers::MCP_SESSION_ID, id);
+    if let Some(id) = &terms.session_id {
+        head.insert(&headers::MCP_SESSION_ID, id.clone());
     }
     if events && status.is_success() {
         head.remove(header::CONTENT_LENGTH);
@@ -83,7 +69,6 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     }
     if body.is_end() {
         // HTTP would not read a body that was announced to be empty.
-        head.remove(&headers::MCP_SESSION_ID);
         exchange.finish(Bytes::new());
         return response(status, head, ResponseBody::full(Bytes::new()));
     }
@@ -94,13 +79,6 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         Ok(body) => response(status, head, body),
         Err((exchange, detail)) => refuse(exchange, &detail),
     }
-}
-
-fn is_media(headers: &HeaderMap, kind: &str) -> bool {
-    let media = headers.get(header::CONTENT_TYPE);
-    let media = media.and_then(|v| v.to_str().ok()).unwrap_or_default();
-    let media = media.split(';').next().unwrap_or_default();
-    media.trim().eq_ignore_ascii_case(kind)
 }
 
 /// Holds a JSON reply whole, checks it, and only then lets it go.
@@ -133,7 +111,6 @@ async fn hold(
         }
     };
     if bytes.is_empty() {
-        head.remove(&headers::MCP_SESSION_ID);
         exchange.finish(Bytes::new());
         return response(status, head, ResponseBody::full(Bytes::new()));
     }
@@ -155,10 +132,6 @@ async fn hold(
     };
     head.remove(header::CONTENT_LENGTH);
     head.remove(header::CONTENT_ENCODING);
-    if exchange.terms.opening.is_some() {
-        // The server refused to initialize: there is no session to name.
-        head.remove(&headers::MCP_SESSION_ID);
-    }
     response(status, head, ResponseBody::full(exchange.finish(bytes)))
 }
 
@@ -195,7 +168,7 @@ fn reject(exchange: Exchange, row: Rejection) -> Response<ResponseBody> {
 
 /// The server's reply cannot be checked: it is not passed on.
 fn refuse(exchange: Exchange, detail: &str) -> Response<ResponseBody> {
-    let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.endpoint);
+    let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
     tracing::warn!(%request, %server, detail, "a server's reply was refused");
     reject(exchange, error::REPLY)
 }

@@ -1,15 +1,415 @@
-//! Where a message goes.
+//! Stage 3: where does a message go? To its server as it is, through the bridge, to a call that waits for it, or to another
+//! node. Nothing of the message is sent here.
 
-use super::context::RequestContext;
-use proto::id::ServerName;
+use super::{
+    context::RequestContext,
+    error::{self, LocalReply},
+    headers,
+    state::{SharedState, Worker},
+};
+use crate::{
+    clock,
+    hash::sha256,
+    sessions::{Access, Found, Link, Owner, Session, Ticket, Unavailable, Way},
+    upstream::{Connection, Error, ErrorKind},
+    view::State,
+};
+use http::Method;
+use proto::{
+    id::NodeId,
+    mcp::{self, Capabilities, Era, bridge::LogLevel},
+    scan::{Envelope, Kind, Value},
+};
+use std::time::Duration;
+use tokio::time::timeout;
 
-/// The server that a message is for. An endpoint has one server today, which has the endpoint's name.
-pub struct Route<'a> {
-    pub server: &'a ServerName,
+/// Longest wait for a connection, behind other requests that try to open it.
+const FIND_WAIT: Duration = Duration::from_secs(75);
+
+/// What a request's headers and `_meta` say about its client.
+pub struct Dialect {
+    pub era: Era,
+    pub session: Option<Session>,
 }
 
-pub fn route(context: &RequestContext) -> Route<'_> {
-    Route {
-        server: &context.caller.endpoint,
+pub enum Route {
+    Here(Target),
+    /// With the capabilities that the connection there was found by; `None`: a call waits there.
+    Node(NodeId, Option<Capabilities>),
+}
+
+/// What becomes of a message on this node if it is admitted.
+pub enum Target {
+    Server(Way),
+    /// It begins a session.
+    Initialize,
+    /// It ends a session, which may be lost already.
+    End(Option<Way>),
+    /// It has the answer for the call with this key.
+    Waiting(u128),
+    /// It concerns a session that has no connection of its own.
+    Gateway(OwnMessage),
+    /// That is for the client to hear only if the policy has nothing against the message.
+    Unavailable(Box<Unavailable>),
+}
+
+pub enum OwnMessage {
+    /// The id of a request, JSON text.
+    Cancel(Vec<u8>),
+    SetLevel(LogLevel),
+    /// `ping`, or a message that nobody needs.
+    Other,
+}
+
+/// The session that the request names; `Err`: it is none of this grant at this endpoint.
+pub fn session(
+    shared: &SharedState,
+    context: &RequestContext,
+    id: Option<&[u8]>,
+) -> Result<Option<Session>, LocalReply> {
+    let Some(sealed) = context.headers.get(&headers::MCP_SESSION_ID) else {
+        return Ok(None);
+    };
+    let session = Session::open(sealed, shared.holder(&context.caller, context.now));
+    session
+        .map(Some)
+        .ok_or_else(|| error::SESSION_UNKNOWN.reply(id))
+}
+
+pub fn request_id<'m>(message: &Envelope<'m>) -> Option<&'m [u8]> {
+    message.id.filter(|_| message.kind == Kind::Request)
+}
+
+/// Determines the era of a message and opens its session.
+pub fn dialect(
+    shared: &SharedState,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+) -> Result<Dialect, LocalReply> {
+    let id = request_id(message);
+    let stands_alone = message.meta_version.is_some() || message.method == "initialize";
+    if stands_alone && context.batch_index.is_some() {
+        return Err(error::BATCH_MESSAGE.reply(id));
     }
+    let named = if stands_alone {
+        Ok(None)
+    } else {
+        session(shared, context, id)
+    };
+    let version = named.iter().flatten().next().map(|session| session.version);
+    let era = mcp::check_message(message, &headers::for_rules(&context.headers), version)
+        .map_err(|violation| LocalReply::violation(&violation, id))?;
+    let session = if era == Era::Legacy { named? } else { None };
+    Ok(Dialect { era, session })
+}
+
+/// The session of a GET or DELETE.
+pub fn stream_session(
+    shared: &SharedState,
+    context: &RequestContext,
+) -> Result<Session, LocalReply> {
+    headers::check(&context.headers)?;
+    let version = headers::for_rules(&context.headers).protocol_version;
+    if version.is_some_and(|version| mcp::MODERN.contains(&version)) {
+        return Err(error::NO_STREAM.reply(None));
+    }
+    let session = session(shared, context, None)?.ok_or_else(|| error::NO_SESSION.reply(None))?;
+    match version {
+        Some(version) if !mcp::LEGACY.contains(&version) && version != session.version => {
+            Err(error::VERSION.reply(None))
+        }
+        _ => Ok(session),
+    }
+}
+
+impl Dialect {
+    pub fn capabilities(&self, message: Option<&Envelope<'_>>) -> Capabilities {
+        match (&self.session, message) {
+            (Some(session), _) => session.capabilities,
+            (None, Some(message)) if self.era == Era::Modern => Capabilities::of(message),
+            (None, _) => Capabilities::default(),
+        }
+    }
+
+    /// The session, if it has a connection of its own.
+    fn own_session(&self) -> Option<&Session> {
+        self.session
+            .as_ref()
+            .filter(|session| session.location.is_some())
+    }
+
+    pub fn owner<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        capabilities: Capabilities,
+    ) -> Owner<'a> {
+        let shared = || {
+            Owner::Grant(
+                headers::bearer(&context.headers).unwrap_or_default(),
+                capabilities,
+            )
+        };
+        self.own_session().map_or_else(shared, Owner::Session)
+    }
+
+    /// What an answer must have in common with the request that led to the question.
+    pub fn purpose(&self, message: &Envelope<'_>) -> Vec<u8> {
+        if let Some(session) = &self.session {
+            return session.key.to_le_bytes().into();
+        }
+        let name = mcp::mirrored_name(message).unwrap_or_default();
+        let parts = [
+            message.method.as_bytes(),
+            name.as_bytes(),
+            message.arguments.unwrap_or_default(),
+        ];
+        parts.map(sha256).concat()
+    }
+
+    /// The call that a response or a repeated request is for.
+    pub fn ticket(
+        &self,
+        shared: &SharedState,
+        context: &RequestContext,
+        message: &Envelope<'_>,
+    ) -> Option<Ticket> {
+        let sealed = match self.era {
+            Era::Legacy => Value::new(message.id.filter(|_| message.method.is_empty())?),
+            Era::Modern => message.param("requestState")?,
+        };
+        Ticket::open(
+            &sealed.as_str()?,
+            shared.holder(&context.caller, context.now),
+            &self.purpose(message),
+        )
+    }
+}
+
+/// The common routes, which need no waiting: a Modern request to an HTTP server, and a session whose location is known.
+#[inline]
+pub fn direct(
+    worker: &Worker,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+) -> Option<Route> {
+    let access = worker.access(&context.caller, &context.view.bounds)?;
+    if dialect.era == Era::Legacy {
+        return match worker
+            .shared
+            .sessions
+            .known(Owner::Session(dialect.own_session()?), &access)?
+        {
+            Found::Here(way) => Some(Route::Here(Target::Server(way))),
+            Found::Node(_) | Found::Ended => None,
+        };
+    }
+    // A node that has just started may get the answer to another node's question.
+    let is_ordinary = message.method != "server/discover" && message.input_responses.is_none();
+    let is_plain = match context.caller.is_member {
+        true => {
+            // The bridge names the server in its questions, and makes the headers of a tool that `call_tool` calls.
+            let searches = context
+                .view
+                .endpoints
+                .get(&context.caller.endpoint)
+                .is_some_and(|endpoint| endpoint.search);
+            access.profile.is_modern()
+                && !searches
+                && !Capabilities::of(message).answers("elicitation/create")
+        }
+        false => !access.profile.is_legacy() && (is_ordinary || access.profile.is_modern()),
+    };
+    as_it_is(&access).filter(|_| is_plain)
+}
+
+fn as_it_is(access: &Access<'_>) -> Option<Route> {
+    Some(Route::Here(Target::Server(
+        Connection::direct(access.server, None)?.into(),
+    )))
+}
+
+/// All other routes of a message.
+pub async fn route(
+    worker: &Worker,
+    context: &mut RequestContext,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+) -> Result<Route, LocalReply> {
+    let routed = route_message(worker, context, message, dialect).await;
+    context.set_now(clock::now());
+    routed
+}
+
+async fn route_message(
+    worker: &Worker,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+) -> Result<Route, LocalReply> {
+    let (shared, id) = (&worker.shared, request_id(message));
+    let access = access(worker, context)?;
+    if dialect.own_session().is_some() {
+        return find(worker, context, dialect, Some(message)).await;
+    }
+    if message.method == "initialize" {
+        return Ok(Route::Here(Target::Initialize));
+    }
+    if let Some(ticket) = dialect.ticket(shared, context, message)
+        && *ticket.server == *access.server.name
+    {
+        return Ok(match ticket.node == shared.peers.own() {
+            true => Route::Here(Target::Waiting(ticket.key)),
+            false => Route::Node(ticket.node, None),
+        });
+    }
+    if dialect.era == Era::Modern
+        && !context.caller.is_member
+        && !access.profile.is_legacy()
+        && let Some(route) = as_it_is(&access)
+    {
+        if context.permit.is_some() {
+            access.profile.probe(access.server, &access.context()).await;
+        }
+        if !access.profile.is_legacy() {
+            return Ok(route);
+        }
+    }
+    if access.server.state == State::Session
+        && dialect.session.is_none()
+        && !access.profile.is_modern()
+    {
+        return Err(error::SESSIONS_ONLY.reply(id));
+    }
+    if let Some(own) = own_message(message, dialect.era)? {
+        return Ok(Route::Here(Target::Gateway(own)));
+    }
+    let route = find(worker, context, dialect, Some(message)).await?;
+    if let Route::Here(Target::Server(Way {
+        link: Link::Bridge(bridge),
+        ..
+    })) = &route
+        && bridge.client.era() == Era::Legacy
+    {
+        if message.method.starts_with("tasks/") {
+            return Err(LocalReply::unknown_method(id, dialect.era, message.method));
+        }
+        if message
+            .param("requestState")
+            .is_some_and(|state| state.raw() != b"null")
+        {
+            // Sent on, it would run the tool a second time.
+            return Err(error::REQUEST_STATE.reply(id));
+        }
+    }
+    Ok(route)
+}
+
+/// What a client may not tell a server on a connection that others use too.
+pub fn own_message(message: &Envelope<'_>, era: Era) -> Result<Option<OwnMessage>, LocalReply> {
+    let id = request_id(message);
+    if let Some(cancelled) = message.cancelled_request_id() {
+        return Ok(Some(OwnMessage::Cancel(cancelled.into())));
+    }
+    match message.method {
+        _ if id.is_none() => Ok(Some(OwnMessage::Other)),
+        _ if era == Era::Modern => Ok(None),
+        "ping" => Ok(Some(OwnMessage::Other)),
+        "logging/setLevel" => {
+            let level = message
+                .param("level")
+                .and_then(|level| LogLevel::named(&level.as_str()?));
+            Ok(Some(OwnMessage::SetLevel(
+                level.ok_or_else(|| error::LOG_LEVEL.reply(id))?,
+            )))
+        }
+        method
+            if method.starts_with("tasks/")
+                || matches!(method, "resources/subscribe" | "resources/unsubscribe") =>
+        {
+            Err(LocalReply::unknown_method(id, era, method))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The route of a GET or DELETE.
+pub async fn route_stream(
+    worker: &Worker,
+    context: &RequestContext,
+    verb: &Method,
+    dialect: &Dialect,
+) -> Result<Route, LocalReply> {
+    if context.permit.is_none() {
+        return Err(error::CALLS_GRANT.reply(None));
+    }
+    if verb == Method::GET {
+        return find(worker, context, dialect, None).await;
+    }
+    let session = dialect.session.as_ref().filter(|session| session.can_end());
+    let session = session.ok_or_else(|| error::NOTHING_TO_END.reply(None))?;
+    match worker
+        .shared
+        .sessions
+        .current(Owner::Session(session), &access(worker, context)?)
+        .await
+    {
+        Some(Found::Here(way)) => Ok(Route::Here(Target::End(Some(way)))),
+        Some(Found::Node(node)) => Ok(Route::Node(node, Some(session.capabilities))),
+        Some(Found::Ended) => Err(error::SESSION_UNKNOWN.reply(None)),
+        None => Ok(Route::Here(Target::End(None))),
+    }
+}
+
+async fn find(
+    worker: &Worker,
+    context: &RequestContext,
+    dialect: &Dialect,
+    message: Option<&Envelope<'_>>,
+) -> Result<Route, LocalReply> {
+    let (sessions, access) = (&worker.shared.sessions, access(worker, context)?);
+    let capabilities = dialect.capabilities(message);
+    let owner = dialect.owner(context, capabilities);
+    let looking = async {
+        // A response or a notification is about the session that was lost, and would mean something else in a new one.
+        let renews = message.is_none_or(|message| message.kind == Kind::Request);
+        let found = match sessions.known(owner, &access) {
+            Some(Found::Here(way)) => Some(Found::Here(way)),
+            // Whatever waits holds a place in the audit queue, so it needs a permit.
+            _ if context.permit.is_none() => {
+                return Err(Error::unsent(ErrorKind::Overloaded, "bounds.calls_grant").into());
+            }
+            // The id may be out of date, and of two nodes that disagree either may be.
+            Some(Found::Node(_))
+                if context.connection.via.is_some() || !sessions.remembers(owner, &access) =>
+            {
+                sessions.current(owner, &access).await
+            }
+            None if !renews => sessions.current(owner, &access).await,
+            known => known,
+        };
+        match found {
+            None if renews => Box::pin(sessions.renew(owner, &access)).await.map(Some),
+            found => Ok(found),
+        }
+    };
+    let late = |_| Err(Error::unsent(ErrorKind::Timeout, "no connection in time").into());
+    let Some(found) = timeout(FIND_WAIT, looking)
+        .await
+        .unwrap_or_else(late)
+        .transpose()
+    else {
+        return Ok(Route::Here(Target::Gateway(OwnMessage::Other)));
+    };
+    match found {
+        Ok(Found::Here(way)) => Ok(Route::Here(Target::Server(way))),
+        Ok(Found::Node(node)) => Ok(Route::Node(node, Some(capabilities))),
+        Ok(Found::Ended) => Err(error::SESSION_UNKNOWN.reply(message.and_then(request_id))),
+        Err(unavailable) => Ok(Route::Here(Target::Unavailable(unavailable.into()))),
+    }
+}
+
+fn access<'a>(worker: &'a Worker, context: &'a RequestContext) -> Result<Access<'a>, LocalReply> {
+    let access = worker.access(&context.caller, &context.view.bounds);
+    access.ok_or_else(|| error::NO_SERVER.reply(None))
 }

@@ -15,7 +15,7 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use http_body::Body as HttpBody;
 use http_body_util::BodyExt;
-use proto::scan::{Body, Sender};
+use proto::scan::{Body, Envelope, Sender};
 use std::{
     future::{Future, poll_fn},
     pin::pin,
@@ -53,6 +53,18 @@ pub fn read<'b>(
         let id = refusal.id.and_then(|span| body.get(span.start..span.end));
         LocalReply::unreadable(&refusal, id)
     })
+}
+
+/// The same where a batch is not expected.
+pub fn read_one<'b>(
+    shared: &SharedState,
+    context: &mut RequestContext,
+    body: &'b Bytes,
+) -> Result<Envelope<'b>, LocalReply> {
+    match read(shared, context, body)? {
+        Body::One(message) => Ok(message),
+        Body::Batch(_) => Err(error::BATCH_VERSION.reply(None)),
+    }
 }
 
 /// The whole body, and whether it had to be waited for.

@@ -1,25 +1,35 @@
 //! What the stages share.
 
-use super::{access::InFlightCounters, session::Sessions};
+use super::{
+    access::{Caller, InFlightCounters},
+    context::RequestContext,
+};
 use crate::{
     attempts::Attempts,
     audit::Audit,
     bounds::Bounds,
     budget::ByteBudget,
-    catalog::Catalog,
+    catalog::{Catalog, Listings},
     drain::Drain,
     freshness::Freshness,
     limiter::Limiter,
     metrics::Metrics,
-    permit::{Permits, PermitsBy},
-    upstream::{Upstreams, stdio},
+    peers::Peers,
+    permit::{Permit, Permits, PermitsBy},
+    seal::Sealer,
+    sessions::{Access, Holder, Sessions},
+    upstream::{Upstreams, bridge::WaitingCalls, stdio},
     view::{ActiveView, Grant},
 };
+use bytes::Bytes;
+use dashmap::DashMap;
+use http::HeaderValue;
 use proto::{
     id::{GrantId, ServerName},
     time::Now,
 };
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
+use tokio::sync::{mpsc::Sender, watch};
 
 /// Shared by all threads: immutable, atomic, or behind a queue.
 pub struct SharedState {
@@ -30,7 +40,13 @@ pub struct SharedState {
     pub audit: Audit,
     pub metrics: Arc<Metrics>,
     pub sessions: Arc<Sessions>,
-    pub catalog: Catalog,
+    pub peers: Arc<Peers>,
+    sealer: Sealer,
+    pub waiting: Arc<WaitingCalls>,
+    /// Each holds a permit for its stream.
+    pub sse_clients: DashMap<u128, SseClient>,
+    pub catalog: Arc<Catalog>,
+    pub listings: Listings,
     pub stdio: Arc<stdio::Pool>,
     pub drain: Drain,
     pub in_flight: InFlight,
@@ -41,13 +57,28 @@ pub struct SharedState {
     pub rejections: Attempts<GrantId>,
 }
 
+/// A reply was cut short: the connection is closed in the middle, so that the client notices.
+#[derive(Debug, thiserror::Error)]
+#[error("the reply was cut")]
+pub struct Cut;
+
+pub type EventSender = Sender<Result<Bytes, Cut>>;
+
+/// A client over HTTP+SSE: its stream, and the id of its session once it has one.
+#[derive(Clone)]
+pub struct SseClient {
+    pub out: EventSender,
+    pub session: watch::Sender<Option<HeaderValue>>,
+}
+
 /// Calls and streams in flight.
 #[derive(Debug, Default)]
 pub struct InFlight {
     pub calls: Permits,
     pub calls_of_grants: PermitsBy<GrantId>,
     pub calls_to_servers: PermitsBy<ServerName>,
-    pub streams_of_grants: PermitsBy<GrantId>,
+    /// With the server, for those that the stream of an endpoint for several servers consists of.
+    streams_of_grants: PermitsBy<(GrantId, Option<ServerName>)>,
 }
 
 impl std::fmt::Debug for SharedState {
@@ -58,21 +89,28 @@ impl std::fmt::Debug for SharedState {
 
 impl SharedState {
     pub fn new(
-        views: Arc<ActiveView>,
         freshness: Arc<Freshness>,
         limiter: Arc<Limiter>,
         audit: Audit,
         metrics: Arc<Metrics>,
         stdio: Arc<stdio::Pool>,
+        peers: Peers,
+        sealer: Sealer,
     ) -> Self {
+        let peers = Arc::new(peers);
         Self {
-            views,
+            views: Arc::default(),
             freshness,
             limiter,
             audit,
             metrics,
-            sessions: Arc::default(),
-            catalog: Catalog::default(),
+            sessions: Sessions::new(peers.clone()).into(),
+            peers,
+            sealer,
+            waiting: Arc::default(),
+            sse_clients: DashMap::new(),
+            catalog: Arc::default(),
+            listings: Listings::default(),
             stdio,
             drain: Drain::default(),
             in_flight: InFlight::default(),
@@ -94,7 +132,29 @@ impl SharedState {
         }
     }
 
-    /// Ends idle sessions and those whose grant or server is gone, and forgets empty counters. Called every few seconds.
+    pub fn stream_permit(&self, context: &RequestContext) -> Option<Permit> {
+        let caller = &context.caller;
+        let key = (
+            caller.grant.id.clone(),
+            caller.is_member.then(|| caller.server.clone()),
+        );
+        self.in_flight
+            .streams_of_grants
+            .of(&key)
+            .try_take(context.view.bounds.streams_grant)
+    }
+
+    /// For what this caller keeps for the gateway.
+    pub fn holder<'a>(&'a self, caller: &'a Caller, now: Now) -> Holder<'a> {
+        Holder {
+            sealer: &self.sealer,
+            grant: &caller.grant.id,
+            endpoint: &caller.endpoint,
+            unix_ms: now.unix_ms,
+        }
+    }
+
+    /// Closes idle sessions and those whose grant or server is gone, and forgets empty counters. Called every few seconds.
     pub fn sweep(&self, now: Now) {
         let Some(view) = self.views.load() else {
             return;
@@ -107,19 +167,16 @@ impl SharedState {
             .filter(|grant| good(grant))
             .flat_map(|grant| grant.servers.keys().map(|server| (&*grant.id, &**server)))
             .collect();
-        self.sessions.sweep(&view.bounds, now, |session| {
-            let server = view.servers.get(&session.server.name);
-            let began = &session.server.transport;
-            server.is_some_and(|server| began.same_peer(&server.transport))
-                && alive.contains(&(&*session.grant, &*session.server.name))
-        });
+        self.sessions
+            .sweep(&view, |grant, server| alive.contains(&(grant, server)));
+        self.listings.sweep();
         self.catalog
             .retain(|server| view.servers.contains_key(server));
         self.in_flight.calls_of_grants.sweep();
         self.in_flight.calls_to_servers.sweep();
         self.in_flight.streams_of_grants.sweep();
         self.bytes.sweep();
-        self.metrics.set_sessions(self.sessions.count_open());
+        self.metrics.set_sessions(self.sessions.count_held());
     }
 }
 
@@ -127,4 +184,19 @@ impl SharedState {
 pub struct Worker {
     pub shared: Arc<SharedState>,
     pub upstreams: Upstreams,
+}
+
+impl Worker {
+    /// `None`: the caller has chosen no server.
+    pub fn access<'a>(&'a self, caller: &'a Caller, bounds: &'a Arc<Bounds>) -> Option<Access<'a>> {
+        let (server, profile) = caller.upstream.as_ref()?;
+        Some(Access {
+            grant: &caller.grant.id,
+            server,
+            profile,
+            share: &caller.bytes,
+            upstreams: &self.upstreams,
+            bounds,
+        })
+    }
 }

@@ -1,16 +1,20 @@
 //! Event streams: each event goes on as soon as it is complete, checked by the active view.
 
 use super::{
-    decode::Decoder,
     error,
     exchange::{Exchange, ExchangeKind, Terms},
     inspect,
+    state::EventSender,
 };
 use crate::{
     budget::{BUDGET_POLL, HeldBytes, UNCOUNTED_BYTES},
     clock,
     drain::{Drain, Phase},
-    upstream::{Body, Error},
+    upstream::{
+        Body, Error,
+        decode::Decoder,
+        messages::{EVENTS_AT_ONCE_MAX, event},
+    },
     view::DefinedIn,
 };
 use bytes::Bytes;
@@ -28,17 +32,14 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{
-        mpsc::{Sender, error::TrySendError},
-        watch,
-    },
+    sync::{mpsc::error::TrySendError, watch},
     time::{
         Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until, timeout, timeout_at,
     },
 };
 
 /// A comment at least this often keeps the connection alive through load balancers.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// For the event that ends a stream, where the client may not be reading.
 const FINAL_ERROR_WAIT: Duration = Duration::from_secs(1);
 /// Pieces that pass before interrupts are looked for again.
@@ -46,17 +47,10 @@ const PIECES_MAX: u32 = 32;
 
 const GONE: &str = "The grant or its access to this server ended before the answer";
 
-/// A reply was cut short: the connection is closed in the middle, so that the client notices.
-#[derive(Debug, thiserror::Error)]
-#[error("the reply was cut")]
-pub struct Cut;
-
-pub type EventSender = Sender<Result<Bytes, Cut>>;
-
 /// Relays an event stream to its end, whichever it is.
 pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, out: EventSender) {
     let mut relay = Relay {
-        is_command: body.is_command(),
+        is_assembled: body.is_assembled(),
         splitter: EventSplitter::new(exchange.terms.reply_bytes),
         unfinished: exchange.terms.caller.bytes.hold(),
         decoder,
@@ -87,7 +81,7 @@ pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, o
             }
         }
         End::Failed(code, how, detail) => {
-            let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.endpoint);
+            let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
             tracing::info!(%request, %server, code, detail, "event stream ended early");
             exchange.recorder.failed(code, how);
             if code == error::TIMEOUT.label && !exchange.terms.answered {
@@ -114,12 +108,6 @@ async fn send_final_error(terms: &Terms, out: &EventSender, why: &str) {
     };
     let event = event(&mcp::error(Some(id), -32603, why, None));
     let _ = timeout(FINAL_ERROR_WAIT, out.send(Ok(event.into()))).await;
-}
-
-fn event(message: &[u8]) -> Vec<u8> {
-    let mut event = Vec::new();
-    sse::write_event(&mut event, b"", message);
-    event
 }
 
 enum End {
@@ -152,7 +140,6 @@ impl End {
 enum Interrupt {
     Left,
     Deadline,
-    SessionEnded,
     Drained,
     NewView,
     KeepAlive,
@@ -163,7 +150,6 @@ struct Interrupts {
     /// `None`: the client has left already.
     out: Option<EventSender>,
     deadline: Instant,
-    session_ended: Option<watch::Receiver<bool>>,
     phases: watch::Receiver<Phase>,
     last_phase: Phase,
     views: watch::Receiver<u64>,
@@ -182,7 +168,6 @@ impl Interrupts {
         Self {
             out: Some(out.clone()),
             deadline: Instant::from_std(terms.deadline),
-            session_ended: terms.session.as_ref().map(|session| session.ended()),
             phases: terms.shared.drain.subscribe(),
             last_phase: terms.last_phase(),
             views,
@@ -191,21 +176,10 @@ impl Interrupts {
     }
 
     async fn next(&mut self) -> Interrupt {
-        let Self {
-            out,
-            session_ended,
-            phases,
-            ..
-        } = self;
+        let Self { out, phases, .. } = self;
         let left = async {
             match out {
                 Some(out) => out.closed().await,
-                None => std::future::pending().await,
-            }
-        };
-        let session_ended = async {
-            match session_ended {
-                Some(ended) => drop(ended.wait_for(|ended| *ended).await),
                 None => std::future::pending().await,
             }
         };
@@ -213,7 +187,6 @@ impl Interrupts {
             biased;
             () = left => Interrupt::Left,
             () = sleep_until(self.deadline) => Interrupt::Deadline,
-            () = session_ended => Interrupt::SessionEnded,
             () = Drain::reached(phases, self.last_phase) => Interrupt::Drained,
             Ok(()) = self.views.changed() => Interrupt::NewView,
             _ = self.keep_alive.tick() => Interrupt::KeepAlive,
@@ -228,7 +201,7 @@ struct Relay {
     splitter: EventSplitter,
     /// For the event that is not complete yet.
     unfinished: HeldBytes,
-    is_command: bool,
+    is_assembled: bool,
 }
 
 impl Relay {
@@ -261,10 +234,8 @@ impl Relay {
                 Interrupt::Deadline if std::time::Instant::now() < terms.deadline => {
                     interrupts.deadline = Instant::from_std(terms.deadline);
                 }
+                Interrupt::Deadline if terms.kind.is_endless() => return End::Complete,
                 Interrupt::Deadline => return End::too_late(),
-                Interrupt::SessionEnded => {
-                    return End::early(terms, "The session ended before the answer");
-                }
                 Interrupt::Drained => {
                     if let ExchangeKind::Listen { .. } = terms.kind {
                         let end = graceful_end(terms);
@@ -335,8 +306,8 @@ impl Relay {
                 let answered = terms.answered || terms.resumable;
                 return Err(
                     match terms.id.is_some() && !answered && !terms.kind.is_endless() {
-                        // The gateway ends the replies of commands itself, in an error for any other reason.
-                        true if self.is_command => End::Cancelled,
+                        // The gateway ends such a reply itself, in an error for any other reason.
+                        true if self.is_assembled => End::Cancelled,
                         true => End::broken("the stream ended without the reply".into()),
                         false => End::Complete,
                     },
@@ -363,7 +334,14 @@ impl Relay {
             }
         };
         let mut events = SmallVec::<[Event; 2]>::new();
-        let whole = self.splitter.push(bytes, |event| events.push(event));
+        let whole = self.splitter.push(bytes, |event| {
+            if events.len() < EVENTS_AT_ONCE_MAX {
+                events.push(event);
+            }
+        });
+        if events.len() == EVENTS_AT_ONCE_MAX {
+            return Err(End::broken("too many events at once".into()));
+        }
         let answered = self.exchange.terms.answered;
         let (mut checked, mut refused) = (Vec::new(), None);
         for event in events {
@@ -407,7 +385,7 @@ impl Relay {
         let mut bytes = Bytes::from(bytes);
         if length > UNCOUNTED_BYTES {
             let mut held = terms.caller.bytes.hold();
-            match self.is_command {
+            match self.is_assembled {
                 // It is there already; its process waits until there is room.
                 true => held.count(length),
                 false => hold(terms, &mut held, length).await?,
@@ -527,12 +505,16 @@ fn reevaluate(terms: &mut Terms) -> Reevaluation {
     let now = clock::now();
     let freshness = &terms.shared.freshness;
     let at_ms = freshness.expiry_ms(now);
-    let (credential, server) = (&terms.caller.credential, &terms.caller.endpoint);
+    let (credential, server) = (&terms.caller.credential, &terms.caller.server);
     let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
         return Reevaluation::Gone;
     };
     // A reply that was paid for is still relayed; a stream without an end is not.
-    if terms.kind.is_endless() && grant.origin == DefinedIn::Cluster && !freshness.is_fresh(now) {
+    let is_stale = grant.origin == DefinedIn::Cluster && !freshness.is_fresh(now);
+    let mut began_at = terms.caller.upstream.iter();
+    let has_moved =
+        began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));
+    if terms.kind.is_endless() && (is_stale || has_moved) {
         return Reevaluation::Gone;
     }
     let list = |policy: Option<&Policy>| policy.map(Policy::list_revision);

@@ -5,7 +5,6 @@ use crate::{
     audit::Audit,
     config,
     freshness::Freshness,
-    http_client::HttpClient,
     limiter,
     metrics::Metrics,
     upstream::{Upstreams, stdio},
@@ -63,18 +62,19 @@ fn worker(bounds: &str) -> Rc<Worker> {
         crate::spawner::Spawner::default(),
     ));
     let shared = SharedState::new(
-        Arc::default(),
         Arc::new(Freshness::new(Duration::from_secs(5))),
         Arc::new(limiter::tests::idle()),
         Audit::start(loaded.settings.audit.clone()).unwrap(),
         metrics,
         stdio.clone(),
+        crate::peers::Peers::none(),
+        crate::seal::Sealer::new(&loaded.settings.secret.key),
     );
     shared.views.activate(loaded.view);
     Rc::new(Worker {
         shared: Arc::new(shared),
         upstreams: Upstreams {
-            http: HttpClient::default(),
+            http: Rc::default(),
             stdio,
         },
     })
@@ -97,6 +97,7 @@ where
     let info = ConnectionInfo {
         peer: address,
         local: address,
+        via: None,
     };
     handle(worker, info, &CallerCache::default(), request).await
 }

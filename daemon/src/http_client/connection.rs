@@ -92,6 +92,7 @@ pub struct HttpBody {
 }
 
 /// Where the connection goes when it is idle.
+#[derive(Default)]
 pub(super) struct Pool {
     pub(super) key: Arc<PoolKey>,
     pub(super) idle: Weak<Mutex<IdleConnections>>,

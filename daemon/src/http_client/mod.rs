@@ -218,6 +218,25 @@ impl HttpClient {
     }
 }
 
+/// Sends one request over a stream of its own, which ends with the reply.
+pub async fn send_over<T>(
+    io: T,
+    request: Request<Full<Bytes>>,
+    deadline: Instant,
+    bounds: &Bounds,
+) -> Result<Response<HttpBody>, String>
+where
+    T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
+{
+    let mut connection = handshake(io, bounds).await?;
+    let reply = connection
+        .send(request, deadline)
+        .await
+        .ok_or("no reply in time")?;
+    let reply = reply.map_err(|failed| failed.into_error().to_string())?;
+    Ok(reply.map(|incoming| HttpBody::new(incoming, connection, Pool::default())))
+}
+
 async fn handshake<T>(io: T, bounds: &Bounds) -> Result<PooledConnection, String>
 where
     T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,

@@ -45,7 +45,7 @@ metrics! {
     CONNECTIONS: Gauge "tollgate_connections" []
         "Open connections of clients.";
     SESSIONS: Gauge "tollgate_sessions" []
-        "Open MCP sessions.";
+        "Sessions that hold a process or a connection on this node.";
     PROCESSES: Gauge "tollgate_processes" ["server"]
         "Child processes of a stdio server.";
     STDIO_SKIPPED: Counter "tollgate_stdio_skipped_lines_total" ["server"]

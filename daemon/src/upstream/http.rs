@@ -1,7 +1,11 @@
 //! Servers over streamable HTTP.
 
 use super::{Body, Call, Error, ErrorKind, Reply};
-use crate::{bounds::Bounds, http_client::HttpClient, view::HttpTarget};
+use crate::{
+    bounds::Bounds,
+    http_client::{HttpBody, HttpClient},
+    view::HttpTarget,
+};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use http_body_util::Full;
@@ -34,6 +38,18 @@ pub async fn call(
         let _ = session.set(id.clone());
     }
     Ok(reply)
+}
+
+/// Sends a message whose reply comes on another way.
+pub async fn post(
+    client: &HttpClient,
+    target: &HttpTarget,
+    body: Bytes,
+    bounds: &Bounds,
+) -> Result<Reply, Error> {
+    let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, JSON.clone())]);
+    let request = request(Method::POST, headers, &SessionId::new(), body);
+    send(client, target, request, None, bounds, &mut false).await
 }
 
 pub async fn stream(
@@ -81,7 +97,6 @@ async fn send(
     bounds: &Bounds,
     sent: &mut bool,
 ) -> Result<Reply, Error> {
-    *request.uri_mut() = target.path.clone();
     let headers = request.headers_mut();
     headers.insert(header::HOST, target.host.clone());
     headers.insert(header::USER_AGENT, USER_AGENT.clone());
@@ -89,9 +104,15 @@ async fn send(
         headers.insert(name.clone(), value.clone());
     }
     let deadline = deadline.unwrap_or_else(|| Instant::now() + bounds.upstream_timeout);
-    let reply = client
-        .send(&target.pool, request, deadline, bounds, sent)
-        .await?;
+    let reply = match target.served_at.0.get() {
+        Some(path) => {
+            *request.uri_mut() = path.clone();
+            client
+                .send(&target.pool, request, deadline, bounds, sent)
+                .await?
+        }
+        None => Box::pin(find_path(client, target, request, deadline, bounds, sent)).await?,
+    };
     let status = reply.status();
     if status.is_redirection() || status.is_informational() {
         let kind = match status.is_redirection() {
@@ -101,8 +122,63 @@ async fn send(
         return Err(Error {
             kind,
             unsent: false,
-            detail: format!("the server answered {status}"),
+            detail: match location(&reply) {
+                Some(to) => format!(
+                    "the server answered {status}: if it is at {to:.200}, make that its `url`"
+                ),
+                None => format!("the server answered {status}"),
+            },
         });
     }
     Ok(reply.map(|body| Body::Http(Box::new(body))))
+}
+
+/// Many servers redirect to their path with or without a slash at its end. That redirect alone is followed, and remembered.
+async fn find_path(
+    client: &HttpClient,
+    target: &HttpTarget,
+    mut request: http::Request<Full<Bytes>>,
+    deadline: Instant,
+    bounds: &Bounds,
+    sent: &mut bool,
+) -> Result<http::Response<HttpBody>, Error> {
+    *request.uri_mut() = target.path.clone();
+    let mut reply = client
+        .send(&target.pool, request.clone(), deadline, bounds, sent)
+        .await?;
+    let path = target.path.path();
+    let other = path
+        .strip_suffix('/')
+        .map_or_else(|| format!("{path}/"), str::to_owned);
+    let query = target.path.query().map(|query| format!("?{query}"));
+    let to = location(&reply).and_then(|to| to.parse::<http::Uri>().ok());
+    if matches!(reply.status().as_u16(), 307 | 308)
+        && to.is_some_and(|to| {
+            to.path() == other
+                && to
+                    .authority()
+                    .is_none_or(|host| target.host == host.as_str())
+        })
+        && let Ok(other) = (other + &query.unwrap_or_default()).parse()
+    {
+        *request.uri_mut() = other;
+        reply = client
+            .send(&target.pool, request.clone(), deadline, bounds, sent)
+            .await?;
+    }
+    if reply.status().is_success() {
+        let _ = target.served_at.0.set(request.uri().clone());
+    }
+    Ok(reply)
+}
+
+/// Where a reply redirects to, without the query: that may be a secret.
+fn location(reply: &http::Response<HttpBody>) -> Option<&str> {
+    reply
+        .headers()
+        .get(header::LOCATION)?
+        .to_str()
+        .ok()?
+        .split('?')
+        .next()
 }

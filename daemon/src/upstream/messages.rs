@@ -1,16 +1,28 @@
-//! For commands that are a server's client themselves: a message becomes a [`Call`], and a [`Reply`] becomes messages.
+//! Where the gateway is a server's client itself: a message becomes a [`Call`], and a [`Reply`] becomes messages.
 
-use super::{Call, ExpectedReply, Reply};
+use super::{Call, Error, ExpectedReply, Reply, decode::Decoder};
+use crate::{bounds::Bounds, budget::HeldBytes};
 use bytes::Bytes;
+use futures_util::{
+    StreamExt,
+    stream::{self, LocalBoxStream},
+};
 use http::{HeaderMap, HeaderValue, header};
 use proto::{
     mcp,
-    scan::{Envelope, Kind, sse::EventSplitter},
+    scan::{
+        Envelope, Kind, Object,
+        sse::{self, Event, EventSplitter},
+    },
 };
 use std::{
-    future::poll_fn,
+    collections::VecDeque,
+    sync::Arc,
     time::{Duration, Instant},
 };
+
+/// Most events in one piece of a stream. A compressed piece could have millions.
+pub const EVENTS_AT_ONCE_MAX: usize = 65_536;
 
 /// The headers of every request in this protocol version.
 pub fn headers(version: Option<&str>) -> HeaderMap {
@@ -63,29 +75,146 @@ pub async fn read(
     bytes_max: usize,
     mut each: impl FnMut(&[u8]) -> bool,
 ) -> Result<(), String> {
-    let (head, mut body) = reply.into_parts();
-    let media = head.headers.get(header::CONTENT_TYPE);
-    let has_events = media.is_some_and(|media| media.as_bytes().starts_with(b"text/event-stream"));
-    let too_long = || format!("a message is longer than {bytes_max} bytes");
-    let (mut events, mut json, mut is_done) = (EventSplitter::new(bytes_max), Vec::new(), false);
-    while !is_done && let Some(chunk) = poll_fn(|cx| body.poll_data(cx)).await {
-        let chunk = chunk.map_err(|error| error.detail)?;
-        if has_events {
-            let split = events.push(&chunk, |event| {
-                let is_message = event.event.is_none_or(|name| name == "message");
-                if let Some(data) = event.data.filter(|data| is_message && !data.is_empty()) {
-                    is_done = is_done || each(&data);
-                }
-            });
-            split.map_err(|_| too_long())?;
-        } else if json.len() + chunk.len() > bytes_max {
-            return Err(too_long());
-        } else {
-            json.extend_from_slice(&chunk);
+    let mut messages = Messages::of(reply, bytes_max, None);
+    while let Some(message) = messages.next().await.map_err(|error| error.detail)?
+        && !each(&message)
+    {}
+    Ok(())
+}
+
+/// A message as a server-sent event.
+pub fn event(message: &[u8]) -> Vec<u8> {
+    let mut event = Vec::with_capacity(message.len() + 32);
+    sse::write_event(&mut event, b"", message);
+    event
+}
+
+pub fn is_media(headers: &HeaderMap, kind: &str) -> bool {
+    let media = headers.get(header::CONTENT_TYPE);
+    let media = media.and_then(|v| v.to_str().ok()).unwrap_or_default();
+    let media = media.split(';').next().unwrap_or_default();
+    media.trim().eq_ignore_ascii_case(kind)
+}
+
+/// Where the memory for a message is counted, and how much there is.
+pub type Budget = Option<(HeldBytes, Arc<Bounds>)>;
+
+/// Reads the messages of a body, JSON or events. A message is counted in the budget until the next one is read.
+pub struct Messages {
+    chunks: LocalBoxStream<'static, Result<Bytes, Error>>,
+    decoder: Option<Decoder>,
+    /// `None`: the body is JSON.
+    splitter: Option<EventSplitter>,
+    events: VecDeque<Event>,
+    /// What has arrived and is not split yet.
+    bytes: Vec<u8>,
+    bytes_max: usize,
+    budget: Budget,
+}
+
+impl Messages {
+    pub fn of(reply: Reply, bytes_max: usize, budget: Budget) -> Self {
+        let (head, mut body) = reply.into_parts();
+        let chunks = stream::poll_fn(move |cx| body.poll_data(cx));
+        Self::new(&head.headers, chunks, bytes_max, budget)
+    }
+
+    pub fn new(
+        headers: &HeaderMap,
+        chunks: impl stream::Stream<Item = Result<Bytes, Error>> + 'static,
+        bytes_max: usize,
+        budget: Budget,
+    ) -> Self {
+        Self {
+            chunks: chunks.fuse().boxed_local(),
+            // What is in an unknown encoding will not be read as a message.
+            decoder: Decoder::of(headers).unwrap_or_default(),
+            splitter: is_media(headers, "text/event-stream").then(|| EventSplitter::new(bytes_max)),
+            events: VecDeque::new(),
+            bytes: Vec::new(),
+            bytes_max,
+            budget,
         }
     }
-    if !json.is_empty() {
-        each(&json);
+
+    /// `None` at the end. Nothing is lost if the future is dropped.
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        let event = self.next_named("message").await?;
+        let json = || Some(std::mem::take(&mut self.bytes)).filter(|json| !json.is_empty());
+        Ok(event.or_else(json))
     }
-    Ok(())
+
+    /// The next message that is neither a notification nor a request.
+    pub async fn response(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        while let Some(message) = self.next().await? {
+            if Object::read(&message).is_none_or(|message| message.get("method").is_none()) {
+                return Ok(Some(message));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The data of the next event of this type.
+    pub async fn next_named(&mut self, name: &str) -> Result<Option<Vec<u8>>, Error> {
+        loop {
+            while let Some(Event { event, data, .. }) = self.events.pop_front() {
+                if event.as_deref().unwrap_or("message") == name
+                    && data.as_ref().is_some_and(|data| !data.is_empty())
+                {
+                    return Ok(data);
+                }
+            }
+            self.count()?;
+            let Some(chunk) = self.chunks.next().await else {
+                if let Some(decoder) = self.decoder.take() {
+                    decoder.finish(&mut self.bytes).map_err(Error::broken)?;
+                }
+                return Ok(None);
+            };
+            self.push(&chunk?).map_err(Error::broken)?;
+            self.count()?;
+        }
+    }
+
+    fn push(&mut self, chunk: &[u8]) -> Result<(), String> {
+        let room = self.bytes_max.saturating_sub(self.bytes.len());
+        match &mut self.decoder {
+            Some(decoder) => decoder.push(chunk, room, &mut self.bytes)?,
+            None => self.bytes.extend_from_slice(chunk),
+        }
+        let fits = match &mut self.splitter {
+            Some(splitter) => {
+                let bytes = std::mem::take(&mut self.bytes);
+                let split = splitter.push(&bytes, |event| {
+                    if self.events.len() < EVENTS_AT_ONCE_MAX {
+                        self.events.push_back(event);
+                    }
+                });
+                split.is_ok() && self.events.len() < EVENTS_AT_ONCE_MAX
+            }
+            None => self.bytes.len() <= self.bytes_max,
+        };
+        fits.then_some(()).ok_or_else(|| {
+            format!(
+                "a message is longer than {} bytes (bounds.reply_bytes)",
+                self.bytes_max
+            )
+        })
+    }
+
+    fn count(&mut self) -> Result<(), Error> {
+        let Some((held, bounds)) = &mut self.budget else {
+            return Ok(());
+        };
+        let unfinished = self
+            .splitter
+            .as_ref()
+            .map_or(self.bytes.len(), |splitter| splitter.rest().len());
+        let finished: usize = self.events.iter().map(|event| event.raw.len()).sum();
+        held.set(unfinished + finished, bounds).map_err(|exceeded| {
+            Error::broken(format!(
+                "no memory for a message: {exceeded:?} budget exceeded"
+            ))
+        })
+    }
 }

@@ -2,9 +2,14 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+pub mod bridge;
+pub mod client;
+pub mod decode;
 pub mod duplex;
 pub mod http;
 pub mod messages;
+pub mod params;
+mod sse;
 pub mod stdio;
 
 use crate::{
@@ -17,8 +22,9 @@ use crate::{
 use ::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
 use std::{
+    rc::Rc,
     sync::{Arc, OnceLock},
-    task::{Context, Poll},
+    task::{self, Poll},
     time::{Duration, Instant},
 };
 
@@ -49,40 +55,106 @@ pub struct ExpectedReply {
 }
 
 /// What connections of one thread are made with.
+#[derive(Clone)]
 pub struct Upstreams {
-    pub http: HttpClient,
+    pub http: Rc<HttpClient>,
     pub stdio: Arc<stdio::Pool>,
 }
 
+/// What work needs that may outlive its request.
+#[derive(Clone)]
+pub struct Context {
+    pub upstreams: Upstreams,
+    pub bounds: Arc<Bounds>,
+    /// Where the memory for the server's messages is counted.
+    pub share: Option<ByteShare>,
+}
+
+impl Context {
+    pub fn budget(&self) -> messages::Budget {
+        Some((self.share.as_ref()?.hold(), self.bounds.clone()))
+    }
+
+    fn counted(&self, message: Vec<u8>) -> Bytes {
+        match &self.share {
+            Some(share) => share.counted(message.into()),
+            None => message.into(),
+        }
+    }
+}
+
 /// The way to one server, for a session or for a single call.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Connection {
     /// With the server's session id, once it gave one. Requests travel over any pooled connection.
     Http(Arc<HttpTarget>, OnceLock<HeaderValue>),
+    Sse(Arc<sse::SseSession>),
     Stdio(Arc<stdio::Process>),
 }
 
 impl Connection {
-    /// For one call outside of sessions; `None`: the server has sessions only.
-    pub fn single(server: &Server) -> Option<Self> {
+    /// For one call outside of sessions, or in the session that the server knows by this id. `None`: it is a command.
+    pub fn direct(server: &Server, id: Option<HeaderValue>) -> Option<Self> {
         match &server.transport {
-            Transport::Http(target) => Some(Self::Http(target.clone(), OnceLock::new())),
+            Transport::Http(target) => Some(Self::Http(
+                target.clone(),
+                id.map(OnceLock::from).unwrap_or_default(),
+            )),
             Transport::Stdio(_) => None,
         }
     }
 
     /// Makes a session's connection; its `initialize` is the first call.
-    pub async fn open(
-        server: &Server,
-        upstreams: &Upstreams,
-        bounds: &Bounds,
-    ) -> Result<Self, Error> {
+    pub async fn open(server: &Server, context: &Context) -> Result<Self, Error> {
         match &server.transport {
             Transport::Http(target) => Ok(Self::Http(target.clone(), OnceLock::new())),
             Transport::Stdio(target) => {
-                let process = upstreams.stdio.start(&server.name, target, bounds).await?;
-                Ok(Self::Stdio(process))
+                let process = context
+                    .upstreams
+                    .stdio
+                    .start(&server.name, target, &context.bounds)
+                    .await?;
+                Ok(Self::Stdio(process).counted_in(context))
             }
+        }
+    }
+
+    /// The same over HTTP+SSE.
+    pub async fn open_sse(server: &Server, context: &Context) -> Result<Self, Error> {
+        match &server.transport {
+            Transport::Http(target) => {
+                let session = sse::SseSession::open(target, context).await?;
+                Ok(Self::Sse(session.into()).counted_in(context))
+            }
+            Transport::Stdio(_) => Err(Error::unsent(ErrorKind::Connect, "a command has no URL")),
+        }
+    }
+
+    fn counted_in(self, context: &Context) -> Self {
+        if let (Some(channel), Some(share)) = (self.channel(), &context.share) {
+            channel.router.memory.count_in(share, &context.bounds);
+        }
+        self
+    }
+
+    fn channel(&self) -> Option<&duplex::Channel> {
+        match self {
+            Self::Http(..) => None,
+            Self::Sse(session) => Some(&session.channel),
+            Self::Stdio(process) => Some(&process.channel),
+        }
+    }
+
+    /// Whether it exists on this node alone, as a process or an open stream.
+    pub fn is_held(&self) -> bool {
+        self.channel().is_some()
+    }
+
+    /// The id with which any node reaches the session.
+    pub fn session_id(&self) -> Option<&HeaderValue> {
+        match self {
+            Self::Http(_, id) => id.get(),
+            Self::Sse(_) | Self::Stdio(_) => None,
         }
     }
 
@@ -99,9 +171,13 @@ impl Connection {
             Self::Http(target, session) => {
                 http::call(&upstreams.http, target, session, call, bounds, sent).await
             }
+            Self::Sse(session) => {
+                *sent = true;
+                session.channel.post(call).await
+            }
             Self::Stdio(process) => {
                 *sent = true;
-                process.post(call).await
+                process.channel.post(call).await
             }
         }
     }
@@ -117,15 +193,8 @@ impl Connection {
             Self::Http(target, session) => {
                 http::stream(&upstreams.http, target, session, headers, bounds).await
             }
-            Self::Stdio(process) => process.stream(),
-        }
-    }
-
-    /// Whether the server knows of the session and must be sent its end. A process ends with [`Connection::release`].
-    pub fn needs_close(&self) -> bool {
-        match self {
-            Self::Http(_, session) => session.get().is_some(),
-            Self::Stdio(_) => false,
+            Self::Sse(session) => session.channel.stream(),
+            Self::Stdio(process) => process.channel.stream(),
         }
     }
 
@@ -137,37 +206,36 @@ impl Connection {
         bounds: &Bounds,
     ) -> Result<Reply, Error> {
         match self {
-            Self::Http(target, session) => {
+            Self::Http(target, session) if session.get().is_some() => {
                 http::close(&upstreams.http, target, session, headers, bounds).await
             }
-            Self::Stdio(process) => {
-                process.end_in_background();
+            Self::Http(..) | Self::Sse(_) | Self::Stdio(_) => {
+                self.release();
                 Ok(Reply::new(Body::Full(None)))
             }
         }
     }
 
-    /// Counts the memory for what a command sends in the share of the grant that the session belongs to.
-    pub fn count_in(&self, share: &ByteShare, bounds: &Bounds) {
-        match self {
-            Self::Http(..) => {}
-            Self::Stdio(process) => process.count_in(share, bounds),
-        }
-    }
-
     /// Whether the server can serve no further call of this session.
     pub fn has_ended(&self) -> bool {
-        match self {
-            Self::Http(..) => false,
-            Self::Stdio(process) => process.has_ended(),
-        }
+        self.channel()
+            .is_some_and(|channel| channel.router.shut_reason().is_some())
     }
 
     /// Frees what the session holds here, without a message to the server.
     pub fn release(&self) {
         match self {
             Self::Http(..) => {}
+            Self::Sse(session) => session.end(),
             Self::Stdio(process) => process.end_in_background(),
+        }
+    }
+
+    /// The same, and waits until another can take its place.
+    pub async fn make_room(&self) {
+        match self {
+            Self::Http(..) | Self::Sse(_) => self.release(),
+            Self::Stdio(process) => process.end().await,
         }
     }
 }
@@ -182,6 +250,25 @@ pub struct Error {
     pub detail: String,
 }
 
+impl Error {
+    pub fn unsent(kind: ErrorKind, detail: impl Into<String>) -> Self {
+        Self {
+            kind,
+            unsent: true,
+            detail: detail.into(),
+        }
+    }
+
+    /// The server may have acted before it broke off or broke the protocol.
+    pub fn broken(detail: impl Into<String>) -> Self {
+        Self {
+            kind: ErrorKind::Protocol,
+            unsent: false,
+            detail: detail.into(),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// Could not connect, or could not start the process.
@@ -194,10 +281,12 @@ pub enum ErrorKind {
     Overloaded,
     /// The server does not know the session (HTTP 404; the process has ended).
     SessionGone,
-    /// The server answered a redirect, which is never followed.
+    /// The server answered a redirect to another place, which is not followed.
     Redirect,
     /// The session has a request in flight with the same id.
     DuplicateId,
+    /// The server refused the gateway's credentials.
+    Credentials,
 }
 
 impl ErrorKind {
@@ -211,6 +300,7 @@ impl ErrorKind {
             ErrorKind::SessionGone => "session_gone",
             ErrorKind::Redirect => "upstream_redirect",
             ErrorKind::DuplicateId => "duplicate_id",
+            ErrorKind::Credentials => "upstream_credentials",
         }
     }
 }
@@ -258,8 +348,8 @@ impl Body {
             Body::Channel(_) => false,
         }
     }
-    /// Whether a command sent it. The gateway has made an HTTP reply of its messages.
-    pub fn is_command(&self) -> bool {
+    /// Whether the gateway has made it of single messages: those of a command, for example.
+    pub fn is_assembled(&self) -> bool {
         match self {
             Body::Http(_) => false,
             Body::Channel(_) | Body::Full(_) => true,
@@ -273,7 +363,7 @@ impl Body {
         }
     }
     /// The next chunk of data; `None` at the proper end, an error at any other.
-    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
+    pub fn poll_data(&mut self, cx: &mut task::Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
         match self {
             Body::Full(bytes) => Poll::Ready(bytes.take().filter(|b| !b.is_empty()).map(Ok)),
             Body::Channel(receiver) => receiver.poll_recv(cx),
@@ -286,7 +376,7 @@ impl Body {
     /// timer of their own.
     pub fn poll_deadline(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &mut task::Context<'_>,
         deadline: Instant,
         spare: &mut DeadlineTimer,
     ) -> Poll<()> {

@@ -10,7 +10,6 @@ mod client;
 pub mod command;
 mod counters;
 mod filter;
-mod params;
 pub mod remote;
 
 pub use filter::Filter;

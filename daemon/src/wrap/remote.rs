@@ -1,11 +1,11 @@
 //! A server or a gateway at a URL. It may restart: messages wait for it, and a lost session is opened again. Nothing that
 //! may have run is repeated.
 
-use super::{Filter, MESSAGE_BYTES_MAX, REQUESTS_MAX, client::Client, log, params::ParamHeaders};
+use super::{Filter, MESSAGE_BYTES_MAX, REQUESTS_MAX, client::Client, log};
 use crate::{
     bounds::Bounds,
     http_client::HttpClient,
-    upstream::{Reply, http, messages},
+    upstream::{Reply, http, messages, params::ParamHeaders},
     view::{HttpTarget, Server, Transport},
 };
 use ::http::StatusCode;

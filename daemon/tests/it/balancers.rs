@@ -23,8 +23,20 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 const BALANCERS: [(&str, u16); 2] = [("haproxy", 7415), ("nginx", 7416)];
 /// How long calls take, and how many clients of each balancer make such calls, one after the other.
 const CALLS: [(u64, usize); 2] = [(5, 4), (4_000, 8)];
+/// The clients take turns among these.
+const KINDS: [Kind; 4] = [Kind::Modern, Kind::Session, Kind::Merged, Kind::Bridged];
 /// Between the calls of one client.
 const PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Modern,
+    Session,
+    /// In a session at `/mcp`.
+    Merged,
+    /// A Modern client at a Legacy server, whose shared connection moves from node to node.
+    Bridged,
+}
 
 /// Calls that were answered, and what happened to the others.
 #[derive(Default)]
@@ -41,23 +53,39 @@ struct Caller {
 }
 
 impl Caller {
-    fn new(balancer: SocketAddr, call_ms: u64) -> Self {
-        let client = Client {
+    fn new(balancer: SocketAddr, kind: Kind, call_ms: u64) -> Self {
+        let (path, tool) = match kind {
+            Kind::Modern | Kind::Session => ("/mcp/images", "slow"),
+            Kind::Merged => ("/mcp", "images_slow"),
+            Kind::Bridged => ("/mcp/old", "slow"),
+        };
+        let mut client = Client {
             address: balancer,
-            path: "/mcp/images".into(),
+            path: path.into(),
             token: TOKEN.into(),
             session: None,
         };
-        let params = json!({ "name": "slow", "arguments": { "ms": call_ms } });
+        let params = json!({ "name": tool, "arguments": { "ms": call_ms } });
         let headers = [
             ("MCP-Protocol-Version", "2026-07-28"),
             ("Mcp-Method", "tools/call"),
             ("Mcp-Name", "slow"),
         ];
-        let body = Client::modern_body("tools/call", params).to_string();
+        let (headers, body) = match kind {
+            Kind::Modern | Kind::Bridged => {
+                (&headers[..], Client::modern_body("tools/call", params))
+            }
+            Kind::Session | Kind::Merged => {
+                assert_eq!(client.initialize("2025-11-25").status, 200);
+                (
+                    &[][..],
+                    json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params }),
+                )
+            }
+        };
         Self {
             balancer,
-            request: client.bytes("POST", &headers, body.as_bytes()),
+            request: client.bytes("POST", headers, body.to_string().as_bytes()),
             connection: None,
         }
     }
@@ -73,7 +101,8 @@ impl Caller {
         if reply.header("connection") != Some("close") {
             self.connection = Some(connection);
         }
-        match reply.status == 200 && reply.denial().is_none() {
+        let result = &reply.messages().pop().unwrap_or_default()["result"];
+        match reply.status == 200 && result.is_object() && result["isError"] != true {
             true => Ok(()),
             false => Err(format!("{} {}", reply.status, reply.text())),
         }
@@ -90,15 +119,23 @@ impl Drop for StopOnDrop<'_> {
 }
 
 /// Calls until `stop`.
-fn call_on(name: &str, balancer: SocketAddr, call_ms: u64, stop: &AtomicBool, tally: &Tally) {
-    let mut caller = Caller::new(balancer, call_ms);
+fn call_on(
+    name: &str,
+    balancer: SocketAddr,
+    kind: Kind,
+    call_ms: u64,
+    stop: &AtomicBool,
+    tally: &Tally,
+) {
+    let mut caller = Caller::new(balancer, kind, call_ms);
     while !stop.load(Relaxed) {
         let began = Instant::now();
         match caller.call() {
             Ok(()) => drop(tally.answered.fetch_add(1, Relaxed)),
             Err(why) => {
                 let after = began.elapsed();
-                let lost = format!("{name}, call of {call_ms} ms, after {after:?}: {why}");
+                let lost =
+                    format!("{name}, {kind:?}, call of {call_ms} ms, after {after:?}: {why}");
                 println!("{}: lost: {lost}", rfc3339(daemon::clock::now().unix_ms));
                 tally.lost.lock().unwrap().push(lost);
             }
@@ -140,7 +177,7 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
     if is_missing(&BALANCERS.map(|(program, _)| program)) {
         return;
     }
-    let mut world = World::new();
+    let (mut world, old) = (World::new(), crate::bridge::only(test_server::Eras::Legacy));
     let policy =
         json!({ "version": "1", "default": "deny", "tools": { "slow": { "limits": limits } } });
     fs::write(
@@ -153,7 +190,16 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
         let config = fs::read_to_string(&path).unwrap();
         let behind_balancers = config.replace("bounds:\n  drain_delay: 0s\n", "");
         assert_ne!(config, behind_balancers);
-        fs::write(path, behind_balancers).unwrap();
+        let with_old = behind_balancers
+            .replace(
+                "\nservers:\n",
+                &format!("\nservers:\n  old: {{ url: \"{}\" }}\n", old.url()),
+            )
+            .replace(
+                "      images: images\n",
+                "      images: images\n      old: images\n",
+            );
+        fs::write(path, with_old).unwrap();
     }
     world.form();
     world.open("haproxy", "haproxy -db -f config/cluster/haproxy.cfg");
@@ -164,7 +210,8 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
     let balancers = BALANCERS.map(|(name, port)| (name, world.address(port)));
     for (name, address) in balancers {
         eventually(&format!("{name} serves"), || {
-            TcpStream::connect(address).is_ok() && Caller::new(address, 0).call().is_ok()
+            TcpStream::connect(address).is_ok()
+                && Caller::new(address, Kind::Modern, 0).call().is_ok()
         });
     }
     let before = world.upstream.recorder().count("slow");
@@ -174,8 +221,8 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
         let _stop = StopOnDrop(stop);
         for (name, address) in balancers {
             for (call_ms, clients) in CALLS {
-                for _ in 0..clients {
-                    scope.spawn(move || call_on(name, address, call_ms, stop, tally));
+                for kind in KINDS.into_iter().cycle().take(clients) {
+                    scope.spawn(move || call_on(name, address, kind, call_ms, stop, tally));
                 }
             }
         }
@@ -200,7 +247,7 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
     });
     let lost = tally.lost.into_inner().unwrap();
     assert!(lost.is_empty(), "{} lost: {lost:#?}", lost.len());
-    let executed = world.upstream.recorder().count("slow") - before;
+    let executed = world.upstream.recorder().count("slow") + old.recorder().count("slow") - before;
     assert_eq!(
         executed,
         tally.answered.into_inner(),

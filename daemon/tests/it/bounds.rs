@@ -1,6 +1,6 @@
 //! Every bound at its edge: one less passes, one more is told so.
 
-use crate::harness::*;
+use crate::{bridge, harness::*};
 use serde_json::json;
 use std::{
     io::{BufReader, Read, Write},
@@ -129,9 +129,11 @@ fn calls_in_flight_of_a_grant_are_bounded() {
 
 #[test]
 fn a_client_finds_room_unless_all_sessions_of_its_grant_are_in_use() {
-    let (upstream, token) = (upstream(), new_token());
+    let token = new_token();
     let more = "bounds:\n  sessions_grant: 2\n  sessions_new_minute: 9\n";
-    let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
+    let gate = Gate::start(
+        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&token]) + more),
+    );
     // Clients that exit without a word.
     let mut clients: Vec<Client> = (0..4).map(|_| gate.client("s", &token)).collect();
     clients
@@ -140,7 +142,7 @@ fn a_client_finds_room_unless_all_sessions_of_its_grant_are_in_use() {
     let statuses = clients
         .iter()
         .map(|c| c.legacy_call("echo", json!({})).status);
-    assert_eq!(statuses.collect::<Vec<_>>(), [404, 404, 200, 200]);
+    assert_eq!(statuses.collect::<Vec<_>>(), [200; 4]);
     let streams: Vec<_> = clients[2..]
         .iter()
         .map(|client| {

@@ -81,7 +81,7 @@ fn status_and_limits_show_a_running_gateway_on_a_socket_for_its_owner_alone() {
     let status: Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(
         (&status["ready"], &status["sessions"]),
-        (&json!(true), &json!(1))
+        (&json!(true), &json!(0))
     );
     assert_eq!(status["pid"], gate.pid());
     assert!(out(&ask(&gate, &["status"])).contains("ready"));

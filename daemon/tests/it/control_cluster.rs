@@ -135,7 +135,7 @@ fn create(node: &Node, id: &str) -> Token {
 }
 
 /// Three voters and a lease client.
-fn four(files: &str) -> Vec<Node> {
+pub fn four(files: &str) -> Vec<Node> {
     let ports = [port(), port(), port()];
     let mut nodes = vec![
         Node::new("a", "voter", Some(ports[0]), &[ports[1], ports[2]], files),

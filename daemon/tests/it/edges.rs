@@ -1,6 +1,6 @@
 //! Bounds on how many, each at its edge: what fits passes, one more is told so, and what ends makes room.
 
-use crate::{harness::*, smuggling::loadtest_binary};
+use crate::{bridge, harness::*, smuggling::loadtest_binary};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
@@ -136,10 +136,11 @@ fn connections_are_bounded_in_all_whatever_their_source() {
 
 #[test]
 fn sessions_are_bounded_in_all() {
-    let (upstream, a, b) = (upstream(), new_token(), new_token());
-    let grants = [("a", &a, "p"), ("b", &b, "p")];
-    let gate = Gate::before(&upstream, &allow(), &grants, "bounds:\n  sessions: 2\n");
-    let [mut first, mut second, mut third] = [&a, &b, &b].map(|token| gate.client("s", token));
+    let (a, b, more) = (new_token(), new_token(), "bounds:\n  sessions: 2\n");
+    let gate = Gate::start(
+        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&a, &b]) + more),
+    );
+    let [mut first, mut second, mut third] = [&a, &a, &b].map(|token| gate.client("s", token));
     assert_eq!(first.initialize("2025-11-25").status, 200);
     assert_eq!(second.initialize("2025-11-25").status, 200);
     let refused = third.initialize("2025-11-25");
@@ -151,10 +152,14 @@ fn sessions_are_bounded_in_all() {
 
 #[test]
 fn new_sessions_of_a_grant_are_bounded_by_the_minute() {
-    let (upstream, a, b) = (upstream(), new_token(), new_token());
-    let grants = [("a", &a, "p"), ("b", &b, "p")];
-    let more = "bounds:\n  sessions_new_minute: 2\n";
-    let gate = Gate::before(&upstream, &allow(), &grants, more);
+    let (a, b, more) = (
+        new_token(),
+        new_token(),
+        "bounds:\n  sessions_new_minute: 2\n",
+    );
+    let gate = Gate::start(
+        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&a, &b]) + more),
+    );
     let statuses = |token: &Token| {
         let mut client = gate.client("s", token);
         [(); 3].map(|()| {
@@ -227,9 +232,15 @@ fn processes_are_bounded_on_a_server_and_in_all() {
             assert_eq!(reply.status, 503, "{}", reply.text());
             assert!(reply.header("retry-after").is_some());
         }
-        (reply.status == 200).then_some(client)
+        // Without a stream it would make room for the next.
+        (reply.status == 200).then(|| {
+            let mut stream = open(gate.address);
+            stream.write_all(&client.bytes("GET", &[], b"")).unwrap();
+            assert_eq!(read_head(&mut BufReader::new(&stream)).unwrap().status, 200);
+            (client, stream)
+        })
     };
-    let on_t = opened("t").expect("the first of t");
+    let (on_t, _stream) = opened("t").expect("the first of t");
     assert!(opened("t").is_none(), "processes_server is one");
     assert_eq!(on_t.request("DELETE", &[], b"").status, 204);
     let mut held = Vec::new();
@@ -243,7 +254,7 @@ fn processes_are_bounded_on_a_server_and_in_all() {
     assert!(opened("s").is_none(), "its own maximum is two");
     assert!(
         held.iter()
-            .all(|client| client.legacy_call("echo", json!({})).status == 200)
+            .all(|(client, _)| client.legacy_call("echo", json!({})).status == 200)
     );
 }
 

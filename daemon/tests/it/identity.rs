@@ -296,7 +296,7 @@ fn without_the_spawner_only_commands_fail() {
     rustix::process::kill_process(spawner, Signal::KILL).unwrap();
     eventually("the command is gone", || !runs(running[0]));
     eventually("its session has ended", || {
-        client.legacy("tools/list", json!({})).status == 404
+        client.legacy("tools/list", json!({})).status == 502
     });
     assert_eq!(client.initialize("2025-11-25").status, 502);
     logs(&gate, "restart the gateway");

@@ -95,7 +95,7 @@ fn each_clients_file_is_changed_once_and_restored_byte_for_byte() {
             _ => (
                 format!("\u{feff}// für mich\r\n{{\"size\":1.50,\r\n\t\"{key}\": {{ \"a\" : "),
                 json!({ "command": "cat", "env": { "KEY": variable }, "excluded": ["wipe"] }).to_string(),
-                ", /* later */ \"old\": {\"type\":\"sse\",\"url\":\"https://x.example\"},}}",
+                ", /* later */ \"old\": {\"disabled\":true,\"url\":\"https://x.example\"},}}",
             ),
         };
         let original = format!("{before}{entry}{after}");

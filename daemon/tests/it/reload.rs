@@ -199,9 +199,11 @@ fn a_server_that_moved_ends_the_sessions_with_its_former_place_and_another_timeo
     assert_eq!(client.legacy_call("echo", json!({})).status, 200);
     gate.rewrite(&text(&new.url()));
     eventually("the session is over", || {
-        client.legacy_call("echo", json!({})).status == 404
+        client
+            .legacy_call("echo", json!({}))
+            .text()
+            .contains(crate::nodes::RESTARTED)
     });
-    assert_eq!(client.initialize("2025-11-25").status, 200);
     assert_eq!(client.legacy_call("echo", json!({})).status, 200);
     assert_eq!(new.recorder().count("echo"), 1);
 }

@@ -10,13 +10,13 @@ use std::{
 };
 
 /// A server that answers every request with what a function makes of its head and body; each on a connection of its own.
-struct Scripted {
-    address: SocketAddr,
+pub struct Scripted {
+    pub address: SocketAddr,
     heads: Arc<Mutex<Vec<String>>>,
 }
 
 impl Scripted {
-    fn start(answer: impl Fn(&str, &Value, &mut TcpStream) + Send + Sync + 'static) -> Self {
+    pub fn start(answer: impl Fn(&str, &Value, &mut TcpStream) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let heads = Arc::new(Mutex::new(Vec::new()));
@@ -30,7 +30,7 @@ impl Scripted {
         Self { address, heads }
     }
 
-    fn gate(&self, token: &Token, policy: &Value, more: &str) -> Gate {
+    pub fn gate(&self, token: &Token, policy: &Value, more: &str) -> Gate {
         let servers = format!("servers:\n  s:\n    url: http://{}/mcp\n", self.address);
         let sections = sections(&inline("p", policy), &[("g", token, "p")]);
         Gate::start(&format!("{servers}{sections}{more}"))
@@ -66,7 +66,7 @@ fn serve(
     answer(&head, &message, &mut stream);
 }
 
-fn reply(stream: &mut TcpStream, status: &str, kind: &str, body: impl AsRef<[u8]>) {
+pub fn reply(stream: &mut TcpStream, status: &str, kind: &str, body: impl AsRef<[u8]>) {
     let body = body.as_ref();
     let head = format!(
         "HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",

@@ -68,7 +68,7 @@ fn a_session_is_opened_used_and_ended() {
 }
 
 #[test]
-fn a_session_without_its_id_is_400_unknown_is_404_and_anothers_is_404() {
+fn a_session_that_is_unknown_or_anothers_is_404() {
     let (upstream, a, b) = (upstream(), new_token(), new_token());
     let gate = Gate::before(&upstream, &policy(), &[("a", &a, "p"), ("b", &b, "p")], "");
     let mut alice = gate.client("s", &a);
@@ -80,10 +80,6 @@ fn a_session_without_its_id_is_400_unknown_is_404_and_anothers_is_404() {
     assert_eq!(bob.legacy_call("echo", json!({})).status, 404);
     assert_eq!(bob.request("GET", &[], b"").status, 404);
     assert_eq!(bob.request("DELETE", &[], b"").status, 404);
-    assert_eq!(
-        gate.client("s", &a).legacy_call("echo", json!({})).status,
-        400
-    );
     let lost = Client {
         session: Some("guess".into()),
         ..alice.clone()
@@ -110,18 +106,6 @@ fn an_initialize_for_a_version_without_sessions_gets_one_with_them() {
             assert!(sent.contains(r#""protocolVersion":"2025-11-25""#), "{sent}");
         }
     });
-}
-
-#[test]
-fn an_upstream_that_forgot_the_session_is_passed_on_as_404() {
-    let (upstream, token) = (upstream(), new_token());
-    let gate = Gate::before(&upstream, &policy(), &[("g", &token, "p")], "");
-    let mut client = gate.client("s", &token);
-    client.initialize("2025-11-25");
-    upstream.forget_sessions();
-    assert_eq!(client.legacy_call("echo", json!({})).status, 404);
-    assert_eq!(client.initialize("2025-11-25").status, 200);
-    assert_eq!(client.legacy_call("echo", json!({})).status, 200);
 }
 
 #[test]
@@ -234,22 +218,4 @@ fn a_servers_notification_reaches_the_get_stream_once() {
         heard.iter().all(|chunk| chunk.starts_with(':')),
         "{heard:?}"
     );
-}
-
-#[test]
-fn a_modern_request_to_a_stdio_server_is_sent_to_initialize() {
-    let token = new_token();
-    let server = format!(
-        "servers:\n  s:\n    command: {}\n    args: [upstream, --stdio]\n    same_user: true\n",
-        loadtest_binary().display()
-    );
-    let gate = Gate::start(&format!(
-        "{server}{}",
-        sections(&policy(), &[("g", &token, "p")])
-    ));
-    let reply = gate
-        .client("s", &token)
-        .modern("server/discover", json!({}));
-    assert_eq!(reply.status, 400);
-    assert!(!(-32099..=-32020).contains(&reply.message()["error"]["code"].as_i64().unwrap()));
 }

@@ -1,6 +1,6 @@
 //! Bounds on how long: sessions, servers that do not answer or cannot be reached, a drain, a client that left.
 
-use crate::{edges::allow, harness::*};
+use crate::{bridge, edges::allow, harness::*};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use socket2::Socket;
@@ -10,10 +10,12 @@ use std::{
 };
 
 #[test]
-fn a_session_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
-    let (upstream, token) = (upstream(), new_token());
+fn a_process_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
+    let token = new_token();
     let more = "bounds:\n  session_idle: 1s\n";
-    let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
+    let gate = Gate::start(
+        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&token]) + more),
+    );
     let (mut idle, mut watching) = (gate.client("s", &token), gate.client("s", &token));
     assert_eq!(idle.initialize("2025-11-25").status, 200);
     assert_eq!(watching.initialize("2025-11-25").status, 200);
@@ -21,22 +23,24 @@ fn a_session_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
     let get = watching.bytes("GET", &[("Accept", "text/event-stream")], b"");
     stream.write_all(&get).unwrap();
     assert_eq!(read_head(&mut BufReader::new(&stream)).unwrap().status, 200);
-    std::thread::sleep(Duration::from_millis(1100));
-    assert_eq!(idle.legacy_call("echo", json!({})).status, 404);
-    assert_eq!(watching.legacy_call("echo", json!({})).status, 200);
-    // Looking at the metric keeps nothing alive.
-    eventually("the metric shows the one that is left", || {
-        gate.metrics().contains("tollgate_sessions 1\n")
-    });
+    let echo = |client: &Client| bridge::text(&client.legacy_call("echo", json!({})).message());
+    let left = |count: usize| {
+        gate.commands().len() == count
+            && gate
+                .metrics()
+                .contains(&format!("tollgate_sessions {count}\n"))
+    };
+    assert_eq!(echo(&watching), "{}");
+    eventually("one is left", || left(1));
+    assert_eq!(echo(&watching), "{}");
     drop(stream);
-    eventually("the other ends, too", || {
-        gate.metrics().contains("tollgate_sessions 0\n")
-    });
-    assert_eq!(watching.legacy_call("echo", json!({})).status, 404);
+    eventually("the other ends, too", || left(0));
+    assert!(echo(&watching).starts_with(crate::nodes::RESTARTED));
+    assert_eq!(echo(&idle), "{}", "it has lost nothing");
 }
 
 #[test]
-fn a_session_ends_after_its_life_however_busy_it_is() {
+fn a_stream_ends_after_session_life_and_its_session_goes_on() {
     let (upstream, token) = (upstream(), new_token());
     let more = "bounds:\n  session_life: 2s\n";
     let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
@@ -48,16 +52,13 @@ fn a_session_ends_after_its_life_however_busy_it_is() {
     stream.write_all(&get).unwrap();
     let mut reader = BufReader::new(stream);
     assert_eq!(read_head(&mut reader).unwrap().status, 200);
-    eventually("it ends", || {
-        client.legacy_call("echo", json!({})).status == 404
-    });
+    while read_chunk(&mut reader).is_some() {}
     assert!(
         began.elapsed() >= Duration::from_secs(2),
         "{:?}",
         began.elapsed()
     );
-    while read_chunk(&mut reader).is_some() {}
-    assert_eq!(client.initialize("2025-11-25").status, 200);
+    assert_eq!(client.legacy_call("echo", json!({})).status, 200);
 }
 
 #[test]

@@ -25,12 +25,15 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
     ("control", &["gateway"]),
+    ("sessions", &["Policy", "cluster"]),
     ("catalog", &["Grant", "GrantId", "Policy"]),
     ("upstream", &["Grant", "GrantId", "policy"]),
     ("limiter", &["mcp", "scan"]),
+    ("peers", &["mcp", "scan"]),
     ("audit", &[]),
     ("config", &[]),
     ("http_client", &["mcp", "scan"]),
+    ("seal", &[]),
     ("hash", &[]),
     ("permit", &[]),
     ("budget", &[]),
@@ -161,10 +164,12 @@ fn a_file_of_the_gateway_imports_only_what_comes_later() {
     );
     let mut problems = Vec::new();
     for (path, _) in sources().iter().filter(|(_, module)| module == "gateway") {
-        let name = path.rsplit('/').next().unwrap_or_default();
+        // A folder counts as one file.
+        let name = path.split('/').nth(3).unwrap_or_default();
         let name = name.trim_end_matches(".rs");
         if name != "mod" {
             problems.extend(upward(path, "super::", name, &order));
+            problems.extend(upward(path, "gateway::", name, &order));
         }
     }
     none(problems);

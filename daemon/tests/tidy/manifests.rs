@@ -68,7 +68,10 @@ fn dependencies(manifest: &str) -> Vec<(String, String, String)> {
 
 /// Manifests of the workspace's crates.
 fn crates() -> Vec<String> {
-    files_ending("/Cargo.toml")
+    let mut crates = files_ending("/Cargo.toml");
+    // A client for tests is a workspace of its own.
+    crates.retain(|manifest| !read(manifest).contains("\n[workspace]\n"));
+    crates
 }
 
 /// Names in `[workspace.dependencies]`, those of the workspace's own crates left out.

@@ -41,6 +41,9 @@ impl Record {
         begin!(out, "request", self.unix_ms);
         field!(out, "request", Hex128(self.request.0));
         field!(out, "source", if self.source);
+        if let Some(node) = self.via {
+            field!(out, "via", *format!("{:016x}", node.0));
+        }
         field!(out, "grant", *text(&self.grant));
         field!(out, "label", if self.label.as_deref().map(text));
         field!(out, "session", if self.session.as_deref().map(text));
@@ -158,6 +161,7 @@ mod tests {
             method: Some("tools/call".into()),
             tool: Some("generate_image".into()),
             batch_index: None,
+            via: None,
             decision: "deny",
             code: Some("limit"),
             rule: Some("/tools/generate_image/rules/0".into()),

@@ -4,7 +4,7 @@ mod json;
 mod line;
 
 use crate::{
-    id::{GrantId, RequestId, ServerName},
+    id::{GrantId, NodeId, RequestId, ServerName},
     limit::Settled,
     mcp::Era,
     scan::Value,
@@ -27,9 +27,11 @@ pub struct Record {
     /// When it arrived, milliseconds since 1970.
     pub unix_ms: u64,
     pub source: Option<IpAddr>,
+    /// The node that passed it on.
+    pub via: Option<NodeId>,
     pub grant: GrantId,
     pub label: Option<Arc<str>>,
-    /// The legacy session's id, hashed to 16 hexadecimal digits: the id itself works like a credential.
+    /// The Legacy session's name, 16 hexadecimal digits. Its id is not recorded: it is half a credential.
     pub session: Option<String>,
     pub server: ServerName,
     /// The era, once known.

@@ -38,6 +38,8 @@ pub struct Policy {
     pub limits: Vec<Arc<Limit>>,
     pub(super) server: Arc<str>,
     pub(super) secret: HashKey,
+    /// The names and globs of tools in its document.
+    pub(super) names: Vec<(String, ir::SourceLocation)>,
     pub(super) hidden: Names<()>,
     pub(super) tools: Names<Plan>,
     /// The steps for tools that are not listed; `None` = they are denied.
@@ -142,6 +144,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         revision: revision(policy),
         server: site.server.into(),
         secret: site.secret.clone(),
+        names: policy.names(),
         hidden: Names::new(policy.hide.iter().map(|hidden| (hidden.name.as_str(), ()))),
         tools: Names::new(tools),
         unlisted: (policy.unlisted == ir::Unlisted::Allow).then(|| plan(policy, &[], &all, shared)),

@@ -77,6 +77,18 @@ impl Policy {
         self.reads_arguments
     }
 
+    /// Whether it says anything about single tools.
+    pub fn names_tools(&self) -> bool {
+        !self.names.is_empty()
+    }
+
+    /// Whether sessions have counters of their own.
+    pub fn limits_sessions(&self) -> bool {
+        self.limits
+            .iter()
+            .any(|limit| limit.scope == Scope::Session)
+    }
+
     /// Changes when the tools that [`Self::lists`] shows may have changed. Rules and limits do not affect it.
     pub fn list_revision(&self) -> u64 {
         self.list_revision

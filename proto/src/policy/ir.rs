@@ -275,6 +275,19 @@ impl Limit {
 }
 
 impl Policy {
+    /// The names and globs of tools that it hides or has rules for.
+    pub(super) fn names(&self) -> Vec<(String, SourceLocation)> {
+        let hidden = self
+            .hide
+            .iter()
+            .map(|name| (name.name.clone(), name.place.clone()));
+        let listed = self
+            .tools
+            .iter()
+            .map(|tool| (tool.name.clone(), tool.place.clone()));
+        hidden.chain(listed).collect()
+    }
+
     /// All steps with their tool; `None` = for every tool.
     pub fn steps(&self) -> impl Iterator<Item = (Option<&str>, &Step)> {
         let tools = self

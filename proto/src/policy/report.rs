@@ -32,21 +32,22 @@ const NOWHERE: Site<'static> = Site {
 
 /// Warnings about names and globs that match none of these tools: a rule for a misspelt name protects nothing.
 pub fn unmatched(loaded: &Loaded, tools: &BTreeSet<&str>) -> Vec<Problem> {
-    let listed = loaded
-        .policy
-        .tools
-        .iter()
-        .map(|tool| (&tool.name, &tool.place));
-    let hidden = loaded
-        .policy
-        .hide
-        .iter()
-        .map(|name| (&name.name, &name.place));
-    let unknown = hidden.chain(listed).filter(|(name, _)| {
+    unmatched_names(&loaded.policy.names(), tools)
+}
+
+impl Policy {
+    /// See [`unmatched`].
+    pub fn unmatched(&self, tools: &BTreeSet<&str>) -> Vec<Problem> {
+        unmatched_names(&self.names, tools)
+    }
+}
+
+fn unmatched_names(names: &[(String, ir::SourceLocation)], tools: &BTreeSet<&str>) -> Vec<Problem> {
+    let unknown = names.iter().filter(|(name, _)| {
         let name = Glob::new(name);
         !tools.iter().any(|tool| name.matches(tool))
     });
-    let warning = |(name, place): (&String, &ir::SourceLocation)| {
+    let warning = |(name, place): &(String, ir::SourceLocation)| {
         let meant = suggest(name, tools.iter().copied());
         let meant = meant.map_or_else(String::new, |tool| format!("; did you mean `{tool}`?"));
         let message = format!("no server of this policy has a tool `{name}`{meant}");

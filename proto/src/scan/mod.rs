@@ -13,6 +13,7 @@ pub mod jsonrpc;
 mod keys;
 pub mod lines;
 pub mod loose;
+mod object;
 mod plain;
 mod reader;
 mod reason;
@@ -27,6 +28,7 @@ pub mod tools;
 pub mod value;
 
 pub use jsonrpc::{Body, Envelope, ID_BYTES_MAX, Kind, Reason, Refusal, Span, read};
+pub use object::Object;
 pub use simd::kernel;
 pub use value::Value;
 

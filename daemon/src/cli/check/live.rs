@@ -1,6 +1,7 @@
 //! `tollgate check --live`: the names in policies against the tools that servers have now.
 
 use crate::{
+    admin::crowded_endpoints,
     catalog::Lister,
     config::{FileProblem, Loaded},
 };
@@ -18,10 +19,13 @@ pub(super) fn check(loaded: &Loaded) -> anyhow::Result<Vec<FileProblem>> {
             Ok(found) => {
                 let names: Vec<String> = found.into_iter().map(|tool| tool.name).collect();
                 println!("server {name}: {} tools: {}", names.len(), names.join(", "));
-                tools.insert(name.clone(), names);
+                tools.insert(name.clone(), BTreeSet::from_iter(names));
             }
             Err(error) => failed.push(format!("server {name}: {error:#}")),
         }
+    }
+    for warning in crowded_endpoints(view, &tools) {
+        eprintln!("warning: {warning}");
     }
     let mut problems = Vec::new();
     for policy in loaded.policies() {

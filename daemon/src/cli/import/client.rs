@@ -224,13 +224,6 @@ impl Reader<'_> {
         if is("disabled", true) || is("enabled", false) {
             bail!("it is disabled");
         }
-        let kind = node.child("type").or_else(|| node.child("transport"));
-        let implied = (self.app == App::Gemini && node.child("url").is_some()).then_some("sse");
-        if kind.and_then(Node::as_str).or(implied) == Some("sse") {
-            bail!(
-                "HTTP+SSE is not supported yet; if it also speaks streamable HTTP, give that URL"
-            );
-        }
         for key in node.entries().iter().map(|entry| entry.key.as_str()) {
             if UNSUPPORTED.contains(&key) {
                 bail!("`{key}` is not supported");
@@ -482,7 +475,7 @@ mod tests {
             }}"#,
         );
         let names: Vec<_> = claude.servers.iter().map(|s| s.name.as_str()).collect();
-        assert_eq!(names, ["file-system", "file-system-2", "web"]);
+        assert_eq!(names, ["file-system", "file-system-2", "web", "old"]);
         let Target::Stdio { env, args, .. } = &claude.servers[0].target else {
             panic!("stdio")
         };
@@ -503,7 +496,7 @@ mod tests {
         let from_env = Setting::Plain("Bearer ${TOKEN}".into());
         assert_eq!(headers[0].1, from_env);
         assert_eq!(headers[1].1, Setting::Secret("b".into()));
-        assert_eq!(claude.remarks.len(), 5, "{:#?}", claude.remarks);
+        assert_eq!(claude.remarks.len(), 4, "{:#?}", claude.remarks);
 
         let vs_code = read(
             "{\n  // the team's\n  \"inputs\": [],\n  \"servers\": { /* one */\n    \"a\": {\"url\": \"https://x//y\", \

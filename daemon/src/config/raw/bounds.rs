@@ -148,15 +148,15 @@ bounds! {
     calls_grant: u64 = "256", "1"..="1048576";
     /// Most long-lived streams (GET, listen) of one grant.
     streams_grant: u64 = "32", "1"..="1048576";
-    /// Most sessions.
+    /// Most sessions that hold a process or a connection on this node. Those of streamable HTTP servers hold nothing.
     sessions: u64 = "10000", "1"..="1048576";
-    /// Most sessions of one grant. A new one ends the one that was idle for longest; if all are in use: 429.
+    /// Most of them for one grant at one server. The one that was idle for longest makes room; if all are in use: 429.
     sessions_grant: u64 = "8", "1"..="65536";
-    /// Most new sessions of one grant in a minute.
+    /// Most new ones for one grant at one server in a minute. Under a policy with limits for sessions, every session counts.
     sessions_new_minute: u64 = "60", "1"..="65536";
-    /// A session without a request for this long ends.
-    session_idle: HumanDuration = "30m", "1s"..="366d";
-    /// A session ends after this long, whatever it does.
+    /// A process or connection without a stream or a request for this long is closed. The next request opens another.
+    session_idle: HumanDuration = "5m", "1s"..="366d";
+    /// Longest time for one stream of a session, and for which the cluster remembers where an unused session is.
     session_life: HumanDuration = "24h", "1s"..="366d";
     /// Most child processes.
     processes: u64 = "256", "1"..="65536";

@@ -7,7 +7,7 @@ mod servers;
 
 pub use self::cluster::{Cluster, Join, Role};
 pub use bounds::Bounds;
-pub use servers::{Processes, Roots, Server, User};
+pub use servers::{Endpoint, Processes, Roots, Server, User};
 
 use super::units::{ByteSize, HumanDuration, SecretRef};
 use proto::doc::{Entries, OneOrMany, Spanned};
@@ -25,6 +25,9 @@ pub struct Config {
     /// Default: none.
     #[serde(deserialize_with = "or_default")]
     pub servers: Entries<Server>,
+    /// Paths for several servers by name, each served at `/mcp/<name>`. `/mcp` always has all servers of a grant. Default: none.
+    #[serde(deserialize_with = "or_default")]
+    pub endpoints: Entries<Endpoint>,
     /// Policies by name (1 to 64 of `A-Z a-z 0-9 _ . -`). Default: none.
     #[serde(deserialize_with = "or_default")]
     pub policies: Entries<Policy>,

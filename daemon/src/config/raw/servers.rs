@@ -1,15 +1,18 @@
 //! A server behind the gateway, as typed.
 
-use crate::config::units::{ByteSize, HumanDuration, Text};
+use crate::{
+    config::units::{ByteSize, HumanDuration, Text},
+    view::State,
+};
 use proto::doc::{Entries, Spanned};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A server: a streamable HTTP endpoint (`url`) or a child process (`command`).
+/// A server: an HTTP endpoint (`url`) or a child process (`command`).
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Server {
-    /// `http` or `https` URL of a streamable HTTP endpoint. Default: none; a server has this or `command`.
+    /// `http` or `https` URL, of streamable HTTP or of HTTP+SSE. Default: none; a server has this or `command`.
     pub url: Option<Spanned<String>>,
     /// Headers added to every request to `url`. Default: none.
     pub headers: Option<Spanned<Entries<Spanned<Text>>>>,
@@ -26,7 +29,7 @@ pub struct Server {
     pub pass_env: Option<Spanned<Vec<Spanned<String>>>>,
     /// Its working directory. Default: its home; with `same_user` the gateway's.
     pub dir: Option<Spanned<String>>,
-    /// How processes are shared: `session` = one a session. Default: `session`.
+    /// How processes are shared: `session` = one a session, `shared` = the same as `state: none`. Default: as `state` says.
     pub processes: Option<Spanned<Processes>>,
     /// Most processes at once, at least 1. Default: `bounds.processes_server`.
     pub processes_max: Option<Spanned<u64>>,
@@ -41,6 +44,11 @@ pub struct Server {
     /// Most open files of a process, at least 16. Default: 1024.
     pub files: Option<Spanned<u64>>,
 
+    /// For whom it remembers something between calls: `none` (all grants share a connection or process), `grant` or `session`
+    /// (clients must have a session). Default: `grant`.
+    pub state: Option<Spanned<State>>,
+    /// What the names of its tools and prompts begin with at `/mcp`, 1 to 32 of `A-Z a-z 0-9 _ -`. Default: its name.
+    pub prefix: Option<Spanned<String>>,
     /// Methods passed on although the MCP versions that Tollgate knows do not have them, at most 64. Default: none.
     pub extra_methods: Vec<Spanned<String>>,
     /// Whose roots (directories that a server may work in) it is told: `none`, or those of its `client`, which can name any
@@ -58,6 +66,18 @@ pub struct Server {
 pub enum Processes {
     /// One process a session.
     Session,
+    /// One process for all on each node.
+    Shared,
+}
+
+/// One path for several servers.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Endpoint {
+    /// Its servers. A caller gets those that its grant covers. Default: all.
+    pub servers: Option<Vec<Spanned<String>>>,
+    /// Whether it lists only `find_tools` and `call_tool`, with which an agent finds and calls the others. Default: false.
+    pub search: bool,
 }
 
 /// Whose roots a server is told.

@@ -2,6 +2,7 @@
 
 mod bind;
 mod cluster;
+mod endpoints;
 mod grants;
 mod policies;
 pub(crate) mod resource;
@@ -155,6 +156,8 @@ impl Resolver<'_> {
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
         resources.policies = self.policies(&config, &node, &resources.compile);
         resources.servers = self.servers(&config, &node, &bounds);
+        let servers = resources.usable_servers();
+        let endpoints = self.endpoints(&config, &servers).into();
         let (grants, grant_places) = self.grants(&config, &resources);
         let settings = Settings {
             listeners: self.listeners(&config),
@@ -175,7 +178,8 @@ impl Resolver<'_> {
             control: 0,
             unresolved: Arc::default(),
             grants,
-            servers: resources.usable_servers(),
+            servers,
+            endpoints,
             bounds: Arc::new(bounds),
             hosts,
             origins,

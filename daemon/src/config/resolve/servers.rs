@@ -5,7 +5,7 @@ use crate::{
     bounds::Bounds,
     config::{raw, units::Text},
     spawner::privileges,
-    view::{DefinedIn, HttpTarget, Processes, Rlimits, RunAs, Server, StdioTarget, Transport},
+    view::{DefinedIn, HttpTarget, Rlimits, RunAs, Server, StdioTarget, Transport},
 };
 use http::{HeaderName, HeaderValue, Uri, header};
 use proto::{
@@ -71,6 +71,8 @@ impl Resolver<'_> {
             name: ServerName::new(name),
             origin: self.origin,
             transport,
+            state: self.state(raw),
+            prefix: self.prefix(name, raw),
             extra_methods: self.extra_methods(raw),
             roots: raw
                 .roots
@@ -264,9 +266,6 @@ impl Resolver<'_> {
             command: std::iter::once(program).chain(args).collect(),
             env: self.environment(raw),
             dir,
-            processes: match raw.processes.as_ref().map(|p| p.value) {
-                Some(raw::Processes::Session) | None => Processes::Session,
-            },
             processes_max: self
                 .in_range("processes_max", &raw.processes_max, 1, 65_536)
                 .map_or(bounds.processes_server, |n| n as usize),

@@ -7,7 +7,7 @@
 //! ```
 
 use super::{KEEP_ALIVE, STALL, STREAM_BYTES, lock};
-use crate::upstream::{Body, Error, ErrorKind, Reply};
+use crate::upstream::{Body, Error, ErrorKind, Reply, messages::event};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use std::{
@@ -259,7 +259,7 @@ impl EventQueue {
                 Step::Item => tokio::select! {
                     permit = sender.reserve() => match permit {
                         Ok(permit) => if let Some(message) = this.pop() {
-                            permit.send(Ok(event(&message)));
+                            permit.send(Ok(event(&message).into()));
                         },
                         Err(_) => return this.close(),
                     },
@@ -286,11 +286,4 @@ impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close();
     }
-}
-
-/// A message as one server-sent event.
-fn event(message: &[u8]) -> Bytes {
-    let mut out = Vec::with_capacity(message.len() + 32);
-    proto::scan::sse::write_event(&mut out, b"", message);
-    out.into()
 }

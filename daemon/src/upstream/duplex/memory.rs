@@ -29,11 +29,7 @@ impl SessionMemory {
     /// The same reply, counted for as long as anybody has it. Only what a client waits for is counted: that has an end.
     pub fn counted(&self, reply: Bytes) -> Bytes {
         match self.0.get() {
-            Some((share, _)) if reply.len() > UNCOUNTED_BYTES => {
-                let mut held = share.hold();
-                held.count(reply.len());
-                held.with(reply)
-            }
+            Some((share, _)) if reply.len() > UNCOUNTED_BYTES => share.counted(reply),
             _ => reply,
         }
     }

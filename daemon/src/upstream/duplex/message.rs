@@ -1,7 +1,12 @@
 //! What a line from a child is, and ids and tokens that can be compared whatever their spelling.
 
+use super::Router;
 use crate::clock;
-use proto::scan::{self, Kind, Refusal, Sender, Value, splice};
+use bytes::Bytes;
+use proto::{
+    mcp::bridge::META_SUBSCRIPTION,
+    scan::{self, Kind, Refusal, Sender, Value, splice},
+};
 
 /// A JSON-RPC id or a progress token, by value: a server may echo `"\u00e9"` as `"é"`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,7 +53,7 @@ pub enum Message {
     Reply(RequestKey),
     /// A reply that names no request (an error with a null id).
     ReplyToNobody,
-    /// Progress of the request with this token.
+    /// Progress of the request with this token, or a notification for the subscription with this id.
     Progress(RequestKey),
     /// A request of the server.
     Request,
@@ -62,6 +67,20 @@ pub struct RefusedLine {
     pub reason: String,
     /// The request that it answers, where that much is certain.
     pub reply_to: Option<RequestKey>,
+}
+
+/// Brings what a server has sent to its place. An error says why it reaches nobody.
+pub async fn receive(router: &Router, line: Bytes, bounds: &scan::Bounds) -> Result<(), String> {
+    let kind = read(&line, bounds).or_else(|refused| match refused.reply_to {
+        Some(id) if router.passes_unread(&id) => Ok(Message::Reply(id)),
+        Some(id) => {
+            router.refuse(&id, &refused.reason);
+            Err(refused.reason)
+        }
+        None => Err(refused.reason),
+    })?;
+    router.deliver(&kind, line).await;
+    Ok(())
 }
 
 /// Reads a line strictly.
@@ -92,7 +111,9 @@ pub fn read(line: &[u8], bounds: &scan::Bounds) -> Result<Message, RefusedLine> 
             .and_then(|params| Value::new(params).get("progressToken"))
             .and_then(|token| RequestKey::read(token.raw()))
             .map_or(Message::Notification, Message::Progress),
-        Kind::Notification => Message::Notification,
+        Kind::Notification => (envelope.param("_meta"))
+            .and_then(|meta| RequestKey::read(meta.get(META_SUBSCRIPTION)?.raw()))
+            .map_or(Message::Notification, Message::Progress),
     })
 }
 

@@ -1,5 +1,5 @@
 //! One stream of messages in both directions that all requests of a session share: replies are matched to their requests
-//! here, for commands today.
+//! here, for commands and HTTP+SSE.
 //!
 //! ```text
 //! call ─► Router::register ─► Outgoing ─► writer ─► the server
@@ -10,11 +10,12 @@
 //!
 //! Every message of the server goes to exactly one place:
 //! - a reply, to the call of its request; to nobody when that is over;
-//! - progress with the token of a call in flight, to that call, whose reply becomes an event stream;
+//! - progress with the token of a call in flight, or a notification for its subscription, to that call, whose reply becomes an event stream;
 //! - anything else, to the session's own stream if one is open; else to the newest call whose reply is an event stream
 //!   already; else a *request* turns the newest waiting call into one (but not `initialize`), so that somebody can answer
 //!   it; else it waits, bounded, for the next stream that opens.
 
+mod channel;
 mod event_queue;
 mod memory;
 pub mod message;
@@ -22,6 +23,7 @@ mod outgoing;
 mod pending;
 mod router;
 
+pub use channel::{CANCEL_GRACE, Channel};
 pub use outgoing::Outgoing;
 pub use pending::{CallLife, CallResult, Rejected, gone, json};
 pub use router::Router;

@@ -1,4 +1,4 @@
-//! Servers that are commands: child processes that exchange JSON-RPC lines, one process a session. [`super::duplex`] matches
+//! Servers that are commands: child processes that exchange JSON-RPC lines, one for each connection. [`super::duplex`] matches
 //! replies to requests.
 //!
 //! A line that is not one strict JSON-RPC message never reaches a client: it is counted and logged. If it claims to be a
@@ -30,16 +30,11 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Without any message for a request for this long, its reply becomes an event stream.
-const STREAM_AFTER: Duration = Duration::from_secs(2);
-/// After its client's `notifications/cancelled` a request ends without a reply.
-const CANCEL_GRACE: Duration = Duration::from_secs(5);
 /// How often the end of the last process is looked for.
 const CLOSE_POLL: Duration = Duration::from_millis(5);
 /// Between closing stdin, SIGTERM and SIGKILL.
 const END_GRACE: Duration = Duration::from_secs(2);
-/// Lines that wait for a child that reads slowly.
-const LINES: usize = 16;
+
 /// What has happened to one server's processes since the daemon started.
 #[derive(Debug, Default)]
 pub struct Counters {

@@ -3,10 +3,7 @@
 use super::Counters;
 use crate::{
     metrics::Metrics,
-    upstream::duplex::{
-        Outgoing, Router,
-        message::{self, Message},
-    },
+    upstream::duplex::{Outgoing, Router, message},
 };
 use bytes::Bytes;
 use proto::{
@@ -149,19 +146,8 @@ pub async fn read(
     while let Some(got) = chunk(&mut pipe, &mut buffer).await {
         let split = lines.push(got, |line| whole.push(one_line(line)));
         for line in whole.drain(..) {
-            match message::read(&line, &bounds) {
-                Ok(kind) => router.deliver(&kind, line).await,
-                Err(refused) => match refused.reply_to {
-                    Some(id) if router.passes_unread(&id) => {
-                        router.deliver(&Message::Reply(id), line).await;
-                    }
-                    reply_to => {
-                        if let Some(id) = reply_to {
-                            router.refuse(&id, &refused.reason);
-                        }
-                        skip(&refused.reason, &line);
-                    }
-                },
+            if let Err(reason) = message::receive(&router, line.clone(), &bounds).await {
+                skip(&reason, &line);
             }
         }
         if let Err(line) = split {

@@ -185,7 +185,10 @@ def handle(m):
     let error = call(&process, 3, "late").await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::SessionGone);
     assert!(error.unsent);
-    assert_eq!(process.stream().unwrap_err().kind, ErrorKind::SessionGone);
+    assert_eq!(
+        process.channel.stream().unwrap_err().kind,
+        ErrorKind::SessionGone
+    );
     until(|| pool.processes() == 0).await;
     assert_eq!(pool.counters(&name()).died.load(Ordering::Relaxed), 1);
 }
@@ -277,8 +280,12 @@ async fn a_child_that_reads_nothing_is_given_up() {
     deaf.command = vec!["sleep".into(), "1000".into()];
     let process = pool.start(&name(), &deaf, &bounds).await.unwrap();
     let long = json!({"text": "x".repeat(1 << 20)});
-    let first = process.post(request(json!(1), "echo", long.clone(), 10_000));
-    let second = process.post(request(json!(2), "echo", long, 10_000));
+    let first = process
+        .channel
+        .post(request(json!(1), "echo", long.clone(), 10_000));
+    let second = process
+        .channel
+        .post(request(json!(2), "echo", long, 10_000));
     let (first, second) = within(5, async { tokio::join!(first, second) }).await;
     let (first, second) = (first.unwrap_err(), second.unwrap_err());
     assert_eq!((first.kind, first.unsent), (ErrorKind::Protocol, false));

@@ -17,8 +17,16 @@ def handle(m):
         buffers_grant: 2 * MIB,
         ..Bounds::default()
     };
-    process.count_in(&budget.share(&GrantId::new("g")), &bounds);
-    let calls = (0..10).map(|id| process.post(request(json!(id), "big", json!({}), 30_000)));
+    process
+        .channel
+        .router
+        .memory
+        .count_in(&budget.share(&GrantId::new("g")), &bounds);
+    let calls = (0..10).map(|id| {
+        process
+            .channel
+            .post(request(json!(id), "big", json!({}), 30_000))
+    });
     let responses = futures_util::future::join_all(calls).await;
     let held = budget.held();
     assert!((2 * MIB..=5 * MIB).contains(&held), "{held} of 10 MiB");

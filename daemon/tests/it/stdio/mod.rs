@@ -14,7 +14,7 @@ use daemon::{
         Call, Error, ErrorKind, ExpectedReply, Reply,
         stdio::{Pool, Process},
     },
-    view::{Processes, Rlimits, RunAs, StdioTarget},
+    view::{Rlimits, RunAs, StdioTarget},
 };
 use proto::id::ServerName;
 use serde_json::{Value, json};
@@ -62,7 +62,6 @@ fn target(script: &str) -> StdioTarget {
         ],
         env: Vec::new(),
         dir: None,
-        processes: Processes::Session,
         processes_max: 4,
         run_as: RunAs::Gateway,
         rlimits: Rlimits::default(),
@@ -116,6 +115,7 @@ fn notification(method: &str, params: Value) -> Call {
 
 async fn call(process: &Process, id: u64, method: &str) -> Result<Reply, Error> {
     process
+        .channel
         .post(request(json!(id), method, json!({}), 10_000))
         .await
 }

@@ -25,7 +25,7 @@ async fn a_message_is_one_line_whatever_white_space_it_has() {
     spread.body =
         "{\n\"jsonrpc\":\r\n\"2.0\",\"id\":1,\r\"method\":\"echo\",\n\n\"params\":{\"a\":\"b\"}}\n"
             .into();
-    let mut response = process.post(spread).await.unwrap();
+    let mut response = process.channel.post(spread).await.unwrap();
     let reply = next(&mut response).await.unwrap().unwrap();
     assert_eq!(reply["result"]["it"], json!({"a": "b"}));
     let quick = call(&process, 2, "echo").await.unwrap();
@@ -44,7 +44,11 @@ async fn progress_and_reply_come_in_order_on_the_stream_of_their_request() {
     let responses = posts.iter().map(|(id, token, n)| {
         let process = process.clone();
         async move {
-            let response = process.post(steps(*id, token.clone(), *n)).await.unwrap();
+            let response = process
+                .channel
+                .post(steps(*id, token.clone(), *n))
+                .await
+                .unwrap();
             assert!(is_stream(&response));
             all(response).await
         }
@@ -83,7 +87,7 @@ def handle(m):
     let process = start(&pool, script).await;
     // A request of the server may use the reply of any request but initialize.
     assert_eq!(result(&process, 1, "initialize").await, 1);
-    let mut get = process.stream().unwrap();
+    let mut get = process.channel.stream().unwrap();
     assert!(is_stream(&get));
     for expected in [json!(0), json!(1), Value::Null] {
         let message = next(&mut get).await.unwrap().unwrap();
@@ -108,7 +112,7 @@ def handle(m):
     let pool = pool();
     for with_get in [true, false] {
         let process = start(&pool, script).await;
-        let mut get = with_get.then(|| process.stream().unwrap());
+        let mut get = with_get.then(|| process.channel.stream().unwrap());
         let answer = || {
             let mut answer = notification("", json!({}));
             answer.body = r#"{"jsonrpc":"2.0","id":"s1","result":42}"#.into();
@@ -119,14 +123,14 @@ def handle(m):
         let messages = if let Some(get) = &mut get {
             let asked = within(5, next(get)).await.unwrap().unwrap();
             assert_eq!(asked["id"], "s1");
-            assert_eq!(process.post(answer()).await.unwrap().status(), 202);
+            assert_eq!(process.channel.post(answer()).await.unwrap().status(), 202);
             all(post.await.unwrap().unwrap()).await
         } else {
             let mut response = within(5, post).await.unwrap().unwrap();
             assert!(is_stream(&response));
             let asked = next(&mut response).await.unwrap().unwrap();
             assert_eq!(asked["id"], "s1");
-            assert_eq!(process.post(answer()).await.unwrap().status(), 202);
+            assert_eq!(process.channel.post(answer()).await.unwrap().status(), 202);
             all(response).await
         };
         assert_eq!(messages.len(), 1);
@@ -146,16 +150,16 @@ def handle(m):
     reply(m, 1)"#;
     let pool = pool();
     let process = start(&pool, script).await;
-    let mut older = process.stream().unwrap();
+    let mut older = process.channel.stream().unwrap();
     result(&process, 1, "say").await;
     let first = next(&mut older).await.unwrap().unwrap();
-    let mut newer = process.stream().unwrap();
+    let mut newer = process.channel.stream().unwrap();
     let mut seen = vec![first];
     seen.extend(within(5, all(older)).await);
     // One that vanishes leaves what it did not get to its successor.
     seen.push(within(5, next(&mut newer)).await.unwrap().unwrap());
     let left = seen.len();
-    let mut newest = process.stream().unwrap();
+    let mut newest = process.channel.stream().unwrap();
     seen.extend(within(5, all(newer)).await);
     while seen.len() < 10 {
         seen.push(within(5, next(&mut newest)).await.unwrap().unwrap());
@@ -186,7 +190,7 @@ def handle(m):
         ..Bounds::default()
     };
     let process = pool.start(&name(), &target(script), &bounds).await.unwrap();
-    let get = process.stream().unwrap();
+    let get = process.channel.stream().unwrap();
     assert_eq!(result(&process, 1, "noise").await, "fine");
     assert_eq!(skipped(&pool), 5);
     let unmatched = &pool.counters(&name()).undelivered.unmatched;
@@ -237,7 +241,7 @@ def handle(m):
         reply({"id": m["params"]["requestId"]}, "late")"#;
     let pool = pool();
     let process = start(&pool, script).await;
-    let hang = |id: Value, ms| process.post(request(id, "hang", json!({}), ms));
+    let hang = |id: Value, ms| process.channel.post(request(id, "hang", json!({}), ms));
     let (short, long) = tokio::join!(hang(json!("a"), 300), async {
         let mut response = hang(json!(2), 2_300).await.unwrap();
         assert!(is_stream(&response));
@@ -271,7 +275,7 @@ async fn a_request_that_its_client_cancels_ends_without_a_reply() {
     let post = tokio::spawn(async move { call(&poster, 1, "hang").await });
     tokio::time::sleep(Duration::from_millis(100)).await;
     let cancel = notification("notifications/cancelled", json!({"requestId": 1}));
-    assert_eq!(process.post(cancel).await.unwrap().status(), 202);
+    assert_eq!(process.channel.post(cancel).await.unwrap().status(), 202);
     let response = within(8, post).await.unwrap().unwrap();
     assert!(is_stream(&response));
     assert_eq!(within(8, all(response)).await, Vec::<Value>::new());
@@ -311,13 +315,13 @@ async fn an_id_of_a_request_in_flight_is_refused_and_a_token_is_replaced() {
     let process = start(&pool, "").await;
     let with = |id: Value, token: &str| {
         let params = json!({"_meta": {"progressToken": token}});
-        process.post(request(id, "hang", params, 1_000))
+        process.channel.post(request(id, "hang", params, 1_000))
     };
     let (first, ..) = tokio::join!(with(json!("\u{e9}"), "t"), async {
         tokio::task::yield_now().await;
         let mut escaped = request(json!("x"), "hang", json!({}), 1_000);
         escaped.expects.as_mut().unwrap().id = Bytes::from_static(br#""\u00e9""#);
-        let error = process.post(escaped).await.unwrap_err();
+        let error = process.channel.post(escaped).await.unwrap_err();
         assert_eq!((error.kind, error.unsent), (ErrorKind::DuplicateId, true));
         assert_eq!(
             with(json!(2), "t").await.unwrap_err().kind,
@@ -343,7 +347,11 @@ async fn requests_in_flight_are_bounded() {
         ..Bounds::default()
     };
     let process = pool.start(&name(), &target(""), &bounds).await.unwrap();
-    let hang = |id: u64| process.post(request(json!(id), "hang", json!({}), 300));
+    let hang = |id: u64| {
+        process
+            .channel
+            .post(request(json!(id), "hang", json!({}), 300))
+    };
     let (.., third) = tokio::join!(hang(1), hang(2), hang(3));
     let third = third.unwrap_err();
     assert_eq!((third.kind, third.unsent), (ErrorKind::Overloaded, true));
@@ -358,7 +366,7 @@ def handle(m):
     let pool = pool();
     let process = start(&pool, script).await;
     let flood = request(json!(1), "flood", json!({}), 60_000);
-    let response = within(60, process.post(flood)).await.unwrap();
+    let response = within(60, process.channel.post(flood)).await.unwrap();
     // On a slow machine the request becomes a stream meanwhile, and takes the rest.
     let mut messages = all(response).await;
     assert_eq!(messages.pop().unwrap()["result"]["it"], 1);
@@ -368,7 +376,7 @@ def handle(m):
         .undelivered
         .dropped
         .load(Ordering::Relaxed) as usize;
-    let mut get = process.stream().unwrap();
+    let mut get = process.channel.stream().unwrap();
     let mut waited = 0;
     while let Ok(message) = tokio::time::timeout(Duration::from_millis(200), next(&mut get)).await {
         message.unwrap().unwrap();
@@ -386,7 +394,7 @@ def handle(m):
     reply(m, 1)"#;
     let pool = pool();
     let process = start(&pool, script).await;
-    let mut stuck = process.post(steps(1, json!("t"), 0)).await.unwrap();
+    let mut stuck = process.channel.post(steps(1, json!("t"), 0)).await.unwrap();
     assert!(is_stream(&stuck));
     let other = within(8, call(&process, 2, "echo")).await.unwrap();
     assert_eq!(all(other).await.len(), 1);
@@ -406,7 +414,11 @@ def handle(m):
 async fn a_client_that_reads_slowly_gets_everything() {
     let pool = pool();
     let process = start(&pool, STEPS).await;
-    let mut response = process.post(steps(1, json!("t"), 20_000)).await.unwrap();
+    let mut response = process
+        .channel
+        .post(steps(1, json!("t"), 20_000))
+        .await
+        .unwrap();
     tokio::time::sleep(Duration::from_millis(500)).await;
     let mut got = 0;
     while let Some(message) = next(&mut response).await {

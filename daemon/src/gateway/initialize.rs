@@ -1,0 +1,145 @@
+//! Begins a session: at the server if that has sessions for single clients, otherwise in the id alone.
+
+use super::{
+    error::{self, Failure},
+    exchange::Terms,
+    state::SharedState,
+};
+use crate::{
+    clock,
+    sessions::{Access, Found, Link, Owner, Session, Way},
+    upstream::{Call, Error, Reply, client::may_be_mismatch, duplex, messages::Messages},
+    view::State,
+};
+use http::StatusCode;
+use proto::{
+    mcp::{self, Capabilities},
+    scan::{self, Body, Kind, Sender},
+};
+use tokio::time::timeout_at;
+
+/// Gives the terms the session's id, unless the server refuses.
+pub async fn initialize(
+    shared: &SharedState,
+    access: &Access<'_>,
+    terms: &mut Terms,
+    call: Call,
+) -> Result<Reply, Failure> {
+    let (id, profile) = (terms.id.clone(), access.profile);
+    let id = id.as_deref();
+    let mut session = terms
+        .session
+        .take()
+        .ok_or_else(|| error::INTERNAL.reply(id))?;
+    // Each session has counters of its own then, which must not be had without end.
+    let is_shared =
+        access.server.state == State::None || access.holds_sessions() && profile.is_modern();
+    if terms
+        .policy
+        .as_ref()
+        .is_some_and(|policy| policy.limits_sessions())
+        && (is_shared || !access.holds_sessions())
+    {
+        let counted =
+            shared
+                .sessions
+                .count_new(Some(access.grant), &access.server.name, access.bounds);
+        counted.map_err(|unavailable| Failure::of(unavailable, id))?;
+    }
+    let reply = if is_shared {
+        describe(shared, access, &session, id).await?
+    } else {
+        let (was_sse, deadline) = (profile.is_sse(), terms.deadline.into());
+        let tried = timeout_at(
+            deadline,
+            Box::pin(at_server(shared, access, &mut session, call, id)),
+        )
+        .await;
+        let tried = tried.map_err(|_| error::TIMEOUT.reply(id))?;
+        let is_doubtful = match &tried {
+            Ok(reply) => {
+                session.location.is_none()
+                    && (reply.status() == StatusCode::OK || may_be_mismatch(reply.status()))
+            }
+            Err(_) => was_sse,
+        };
+        if is_doubtful {
+            Box::pin(profile.probe(access.server, &access.context())).await;
+        }
+        match tried {
+            Ok(reply) if session.location.is_some() => reply,
+            _ if is_doubtful && profile.is_sse() != was_sse => return Err(Failure::Mismatch),
+            _ if is_doubtful && profile.is_modern() => {
+                describe(shared, access, &session, id).await?
+            }
+            refused => return refused,
+        }
+    };
+    terms.session_id = Some(session.seal(shared.holder(&terms.caller, clock::now())));
+    Ok(reply)
+}
+
+/// Sends the client's own `initialize`. The session gets a location if the server accepts.
+async fn at_server(
+    shared: &SharedState,
+    access: &Access<'_>,
+    session: &mut Session,
+    call: Call,
+    id: Option<&[u8]>,
+) -> Result<Reply, Failure> {
+    let opening = shared
+        .sessions
+        .begin(access)
+        .await
+        .map_err(|unavailable| Failure::of(unavailable, id))?;
+    let reply = opening
+        .connection
+        .call(access.upstreams, call, access.bounds, &mut false)
+        .await?;
+    if reply.status() != StatusCode::OK {
+        return Ok(reply);
+    }
+    // The id contains the version, so the head of the reply must wait for the result.
+    let mut messages = Messages::of(reply, access.bounds.reply_bytes, access.context().budget());
+    let response = messages.response().await?.unwrap_or_default();
+    let Ok(Body::One(read)) = scan::read(&response, &access.bounds.scan(), Sender::Server) else {
+        return Err(Error::broken("its response to initialize cannot be read").into());
+    };
+    if read.kind == Kind::Result {
+        session.version = mcp::session_version(read.result_version().as_deref());
+        shared.sessions.keep(opening, session, access).await;
+    }
+    Ok(duplex::json(
+        StatusCode::OK,
+        access.share.counted(response.into()),
+    ))
+}
+
+/// Responds with what the server has said on the connection that all clients of this node share.
+async fn describe(
+    shared: &SharedState,
+    access: &Access<'_>,
+    session: &Session,
+    id: Option<&[u8]>,
+) -> Result<Reply, Failure> {
+    // Such a connection belongs to no token.
+    let found = Box::pin(
+        shared
+            .sessions
+            .renew(Owner::Grant(&[], Capabilities::default()), access),
+    )
+    .await;
+    let found = found.map_err(|unavailable| Failure::of(unavailable, id))?;
+    let Found::Here(Way {
+        link: Link::Bridge(bridge),
+        ..
+    }) = found
+    else {
+        return Err(Failure::Mismatch);
+    };
+    let result = bridge.description.initialized(session.version).to_string();
+    Ok(duplex::json(
+        StatusCode::OK,
+        mcp::result(id.unwrap_or_default(), result).into(),
+    ))
+}

@@ -1,0 +1,248 @@
+//! One stream of the changes at all servers, for `subscriptions/listen` and for a session's GET.
+
+use super::{lists::Owners, members::Members};
+use crate::{
+    catalog::{LIST_WAIT, ListKind},
+    gateway::{
+        body::ResponseBody,
+        context::RequestContext,
+        identify, own_stream,
+        record::Recorder,
+        route::Dialect,
+        state::{EventSender, Worker},
+    },
+    upstream::messages::event,
+    view::Binding,
+};
+use futures_util::future::join_all;
+use http::Response;
+use proto::{
+    mcp::{
+        self,
+        bridge::{self, ACKNOWLEDGED, LIST_CHANGES},
+    },
+    scan::{Envelope, Object},
+};
+use serde_json::{Value, json};
+use std::{rc::Rc, time::Duration};
+use tokio::{
+    sync::{RwLock, SetOnce},
+    time::{Instant, sleep, timeout},
+};
+
+const LISTEN: &str = "subscriptions/listen";
+/// The first and the longest pause before a server is asked again.
+const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
+
+struct Subscription {
+    out: EventSender,
+    /// That of the request; `None` for a session's stream.
+    id: Option<Vec<u8>>,
+    /// The rows of [`LIST_CHANGES`] that the client wants.
+    changes: Vec<(&'static str, &'static str, &'static str)>,
+    /// With their servers.
+    resources: Vec<(String, String)>,
+    /// Read-locked for each server that has not replied yet.
+    starting: RwLock<()>,
+    /// Nothing may be sent before.
+    acknowledged: SetOnce<()>,
+}
+
+pub fn open(
+    worker: &Rc<Worker>,
+    context: &RequestContext,
+    dialect: &Dialect,
+    request: Option<&Envelope<'_>>,
+    mut recorder: Box<Recorder>,
+) -> Response<ResponseBody> {
+    recorder.dialect(dialect.era, dialect.session.as_ref());
+    let wanted = |key| request?.param("notifications")?.get(key);
+    let is_wanted =
+        |key| request.is_none() || wanted(key).and_then(|wanted| wanted.as_bool()) == Some(true);
+    let changes = LIST_CHANGES
+        .into_iter()
+        .filter(|(_, key, _)| is_wanted(key))
+        .collect();
+    let uris = bridge::resources(wanted("resourceSubscriptions"));
+    let (id, capabilities) = (
+        request.and_then(|request| request.id).map(<[u8]>::to_vec),
+        dialect.capabilities(request),
+    );
+    let (shared, worker, mut current) = (&worker.shared, worker.clone(), context.another());
+    own_stream::open(shared, context, recorder, move |out| async move {
+        let (starting, acknowledged) = Default::default();
+        let mut subscription = Subscription {
+            out,
+            id,
+            changes,
+            resources: Vec::new(),
+            starting,
+            acknowledged,
+        };
+        if !uris.is_empty() {
+            let owners = Box::pin(Owners::fetch(
+                &Members::new(&worker, &current, capabilities),
+                false,
+            ))
+            .await;
+            subscription.resources.extend(
+                uris.into_iter()
+                    .filter_map(|uri| Some((owners.of(&uri)?, uri))),
+            );
+        }
+        loop {
+            let members = Members::new(&worker, &current, capabilities);
+            let following = join_all(
+                members
+                    .all()
+                    .into_iter()
+                    .map(|binding| subscription.follow(members, binding)),
+            );
+            current = tokio::select! {
+                changed = next_change(members) => changed,
+                _ = async { tokio::join!(following, subscription.acknowledge(), std::future::pending::<()>()) } => return,
+            };
+            subscription.acknowledge().await;
+            subscription.all_changed().await;
+        }
+    })
+}
+
+/// Waits for a view in which the caller has other servers or policies here.
+async fn next_change(members: Members<'_>) -> Box<RequestContext> {
+    let outline = |context: &RequestContext| {
+        let members = Members::new(members.worker, context, Default::default());
+        let keys: Vec<_> = members
+            .all()
+            .iter()
+            .map(|binding| members.key(binding, ListKind::Tools))
+            .collect();
+        (keys, members.searches())
+    };
+    let (shared, mut context) = (&members.worker.shared, members.context.another());
+    let (before, mut views) = (outline(&context), shared.views.subscribe());
+    while identify::refresh(shared, &mut context).is_err() || outline(&context) == before {
+        let _ = views.changed().await;
+    }
+    context
+}
+
+impl Subscription {
+    /// What is wanted of one server, or of all.
+    fn params(&self, server: Option<&str>) -> Value {
+        let mut wanted = Value::from_iter(self.changes.iter().map(|(_, key, _)| (*key, true)));
+        let resources = self
+            .resources
+            .iter()
+            .filter(|(owner, _)| server.is_none_or(|server| server == owner));
+        let uris: Vec<_> = resources.map(|(_, uri)| uri).collect();
+        if !uris.is_empty() {
+            wanted["resourceSubscriptions"] = json!(uris);
+        }
+        json!({ "notifications": wanted })
+    }
+
+    async fn write(&self, method: &str, params: &Value) {
+        let notification =
+            bridge::for_subscription(&mcp::notification(method, params), self.id.as_deref());
+        let _ = self.out.send(Ok(event(&notification).into())).await;
+    }
+
+    async fn notify(&self, method: &str, params: Value) {
+        self.acknowledged.wait().await;
+        self.write(method, &params).await;
+    }
+
+    /// Once, when the servers listen or are late.
+    async fn acknowledge(&self) {
+        if self.id.is_some() && !self.acknowledged.initialized() {
+            let _ = timeout(LIST_WAIT, self.starting.write()).await;
+            self.write(ACKNOWLEDGED, &self.params(None)).await;
+        }
+        let _ = self.acknowledged.set(());
+    }
+
+    async fn all_changed(&self) {
+        for (_, _, method) in &self.changes {
+            self.notify(method, json!({})).await;
+        }
+    }
+
+    fn follow(&self, members: Members<'_>, binding: &Binding) -> impl Future<Output = ()> {
+        let (mut starting, server) = (self.starting.try_read().ok(), &*binding.server.name);
+        let listening = async move {
+            let (mut pause, mut has_gap) = (PAUSES[0], false);
+            while Members::may(binding, LISTEN) {
+                let began = Instant::now();
+                let mut messages = members
+                    .request(server, LISTEN, &self.params(Some(server)))
+                    .await;
+                while let Some(messages) = &mut messages
+                    && let Ok(Some(message)) = messages.next().await
+                {
+                    drop(starting.take());
+                    let message = Object::read(&message).unwrap_or_default();
+                    match message.text("method").as_deref() {
+                        Some(ACKNOWLEDGED) if has_gap => self.all_changed().await,
+                        Some(method) => self.pass(members, binding, method, &message).await,
+                        None if message.child("error").get("code") == Some(b"-32601") => return,
+                        None => {}
+                    }
+                }
+                (has_gap, pause) = (
+                    true,
+                    if began.elapsed() > PAUSES[1] {
+                        PAUSES[0]
+                    } else {
+                        pause
+                    },
+                );
+                sleep(pause).await;
+                pause = PAUSES[1].min(pause * 2);
+            }
+        };
+        async move {
+            tokio::join!(listening, self.announce_if_late(members, binding));
+        }
+    }
+
+    /// Only what the client wants, and of resources only the server's own.
+    async fn pass(
+        &self,
+        members: Members<'_>,
+        binding: &Binding,
+        method: &str,
+        notification: &Object<'_>,
+    ) {
+        let uri = notification.child("params").text("uri").unwrap_or_default();
+        if self.changes.iter().any(|change| change.2 == method) {
+            self.notify(method, json!({})).await;
+            self.announce_if_late(members, binding).await;
+        } else if method == "notifications/resources/updated"
+            && self
+                .resources
+                .contains(&(binding.server.name.to_string(), uri.clone()))
+        {
+            self.notify(method, json!({ "uri": uri })).await;
+        }
+    }
+
+    /// A server that is late is missing from the client's list, whichever node has made that.
+    async fn announce_if_late(&self, members: Members<'_>, binding: &Binding) {
+        let (began, mut pause) = (Instant::now(), PAUSES[0]);
+        let (listings, key) = (
+            &members.worker.shared.listings,
+            members.key(binding, ListKind::Tools),
+        );
+        while !members.fetch(binding, ListKind::Tools).await.is_current
+            && !listings.settled(&key).await
+        {
+            sleep(pause).await;
+            pause = PAUSES[1].min(pause * 2);
+        }
+        let asked = listings.asked(&key).map_or(began, |asked| asked.min(began));
+        if asked.elapsed() >= PAUSES[0] {
+            self.all_changed().await;
+        }
+    }
+}

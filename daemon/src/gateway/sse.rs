@@ -1,0 +1,203 @@
+//! Clients over HTTP+SSE (2024-11-05). Each has one event stream, on which all replies arrive. The node that has the stream
+//! keeps the session id for it, and treats its messages like those of any session.
+
+use super::{
+    SSE,
+    body::{ResponseBody, pipe, respond},
+    call::{Request, reject},
+    context::RequestContext,
+    error::{self, LocalReply},
+    headers::MCP_SESSION_ID,
+    merge, own_stream,
+    pass::{self, PassError, Passed},
+    record::Recorder,
+    route::request_id,
+    scan,
+    state::{EventSender, SseClient, Worker},
+};
+use crate::{clock, sessions::Ticket};
+use bytes::Bytes;
+use http::{HeaderValue, Method, Response, StatusCode};
+use std::{rc::Rc, time::Duration};
+use tokio::{sync::watch, task::spawn_local, time::sleep};
+
+/// Before the session's own stream is opened again.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// A client's entry in the table. Dropping it ends the session.
+struct Connected {
+    worker: Rc<Worker>,
+    context: Box<RequestContext>,
+    key: u128,
+    session: watch::Receiver<Option<HeaderValue>>,
+}
+
+impl Connected {
+    /// Sends a request without a body in the session, if there is one.
+    fn send(&self, verb: Method) -> Option<impl Future<Output = Response<ResponseBody>> + use<>> {
+        let (worker, mut context) = (self.worker.clone(), self.context.another());
+        context
+            .headers
+            .insert(&MCP_SESSION_ID, self.session.borrow().clone()?);
+        Some(async move {
+            let recorder = Recorder::begin(&worker.shared, &mut context, &verb).await;
+            merge::run(&worker, &mut context, Request::Stream(verb), recorder).await
+        })
+    }
+
+    /// Passes on what the server sends outside of requests.
+    async fn listen(mut self, out: EventSender) {
+        let _ = self.session.wait_for(Option::is_some).await;
+        while let Some(opening) = self.send(Method::GET) {
+            let reply = opening.await;
+            match reply.status() {
+                StatusCode::OK => pipe(reply, None, &self.context, &out).await,
+                // The server has no such stream.
+                StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_FOUND => {
+                    std::future::pending().await
+                }
+                _ => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        let shared = &self.worker.shared;
+        shared.sse_clients.remove(&self.key);
+        // In a shutdown its calls may still finish.
+        if shared.drain.phase() < crate::drain::Phase::Stopping
+            && let Some(ending) = self.send(Method::DELETE)
+        {
+            spawn_local(ending);
+        }
+    }
+}
+
+/// GET: opens the stream, whose first event names the URL for messages.
+pub fn open(
+    worker: &Rc<Worker>,
+    context: &RequestContext,
+    recorder: Box<Recorder>,
+) -> Response<ResponseBody> {
+    let shared = &worker.shared;
+    own_stream::open(shared, context, recorder, |out| {
+        let (key, (sender, session)) = (clock::request_id().0, watch::channel(None));
+        let ticket = Ticket {
+            node: shared.peers.own(),
+            key,
+            server: String::new(),
+        };
+        let sealed = ticket.seal(shared.holder(&context.caller, context.now), SSE.as_bytes());
+        let _ = out.try_send(Ok(format!(
+            "event: endpoint\ndata: {}\n\n",
+            path(context, &sealed)
+        )
+        .into()));
+        shared.sse_clients.insert(
+            key,
+            SseClient {
+                out: out.clone(),
+                session: sender,
+            },
+        );
+        let context = context.another();
+        Connected {
+            worker: worker.clone(),
+            context,
+            key,
+            session,
+        }
+        .listen(out)
+    })
+}
+
+fn path(context: &RequestContext, sealed: &str) -> String {
+    format!("{}{SSE}?session={sealed}", context.caller.path())
+}
+
+/// POST: accepts a message, whose reply goes to the stream.
+pub async fn post(
+    worker: &Rc<Worker>,
+    mut context: Box<RequestContext>,
+    query: Option<&str>,
+    body: Bytes,
+    recorder: Box<Recorder>,
+) -> Response<ResponseBody> {
+    let shared = &worker.shared;
+    let Some(sealed) = query.and_then(|query| query.strip_prefix("session=")) else {
+        return reject(shared, &context, recorder, error::SSE_ONLY.reply(None));
+    };
+    let ticket = Ticket::open(
+        sealed,
+        shared.holder(&context.caller, context.now),
+        SSE.as_bytes(),
+    );
+    if let Some(ticket) = ticket
+        .as_ref()
+        .filter(|ticket| ticket.node != shared.peers.own())
+    {
+        let path = path(&context, sealed);
+        let passed = Passed {
+            verb: &Method::POST,
+            path,
+            body,
+            is_endless: false,
+            continues_call: true,
+        };
+        let (row, recorder) = match recorder
+            .passing(pass::to_node(shared, &mut context, ticket.node, passed))
+            .await
+        {
+            Ok(response) => return response,
+            Err((PassError::Gone, recorder)) => (error::SESSION_UNKNOWN, recorder),
+            Err((PassError::Failed(row), recorder)) => (row, recorder),
+        };
+        return reject(shared, &context, recorder, row.reply(None));
+    }
+    let Some(client) = ticket.and_then(|ticket| Some(shared.sse_clients.get(&ticket.key)?.clone()))
+    else {
+        return reject(
+            shared,
+            &context,
+            recorder,
+            error::SESSION_UNKNOWN.reply(None),
+        );
+    };
+    let id = match scan::read_one(shared, &mut context, &body) {
+        Ok(message) => request_id(&message).map(<[u8]>::to_vec),
+        Err(reply) => return reject(shared, &context, recorder, reply),
+    };
+    // A reply that waits for a client that does not read counts as a call.
+    let Some(permit) = context.permit.as_ref().map(|permit| permit.another()) else {
+        return reject(
+            shared,
+            &context,
+            recorder,
+            error::CALLS_GRANT.reply(id.as_deref()),
+        );
+    };
+    context.headers.remove(&MCP_SESSION_ID);
+    context.headers.extend(
+        client
+            .session
+            .borrow()
+            .clone()
+            .map(|id| (MCP_SESSION_ID.clone(), id)),
+    );
+    let (worker, request) = (worker.clone(), Request::Message(body));
+    if id.is_none() {
+        return merge::run(&worker, &mut context, request, recorder).await;
+    }
+    spawn_local(async move {
+        let reply = merge::run(&worker, &mut context, request, recorder).await;
+        if let Some(id) = reply.headers().get(&MCP_SESSION_ID) {
+            client.session.send_replace(Some(id.clone()));
+        }
+        pipe(reply, id.as_deref(), &context, &client.out).await;
+        drop(permit);
+    });
+    respond(LocalReply::own(None, ""))
+}

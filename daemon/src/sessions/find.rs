@@ -1,0 +1,281 @@
+//! Finds the way to a session or a shared connection, and opens another one where it is lost.
+
+use super::{
+    Access, Owner, Sessions, Unavailable,
+    id::{Located, Location, Usage},
+    slot::{Held, Link, Room, Slot},
+};
+use crate::{
+    permit::Permit,
+    upstream::{
+        Connection, Context, Error, ErrorKind,
+        bridge::Bridge,
+        client::{Client, Greeted},
+    },
+    view::State,
+};
+use proto::{
+    id::NodeId,
+    mcp::{Capabilities, Era},
+};
+use serde_json::json;
+use std::sync::Arc;
+
+pub enum Found {
+    Here(Way),
+    /// Another node has it.
+    Node(NodeId),
+    Ended,
+}
+
+pub struct Way {
+    pub link: Link,
+    /// Keeps it from counting as idle.
+    pub permit: Option<Permit>,
+    /// If a call of a tool changes what is known of it: see [`Sessions::begin_call`].
+    pub first_call: Option<Arc<Slot>>,
+    /// It replaces one that was lost, and no tool was called since.
+    pub is_restarted: bool,
+}
+
+impl From<Connection> for Way {
+    fn from(connection: Connection) -> Self {
+        Self {
+            link: Link::Direct(connection),
+            permit: None,
+            first_call: None,
+            is_restarted: false,
+        }
+    }
+}
+
+impl Sessions {
+    /// What is known without waiting. A session at an HTTP server needs nothing but its id.
+    pub fn known(&self, owner: Owner<'_>, access: &Access<'_>) -> Option<Found> {
+        let slot = self.slots.get(&owner.key(access)).map(|slot| slot.clone());
+        match slot {
+            Some(slot) => self.usable(&slot, access),
+            None => self.reach(owner.location()?, access),
+        }
+    }
+
+    /// Whether this node knows more of it than the id says.
+    pub fn remembers(&self, owner: Owner<'_>, access: &Access<'_>) -> bool {
+        self.slots.contains_key(&owner.key(access))
+    }
+
+    fn reach(&self, location: &Location, access: &Access<'_>) -> Option<Found> {
+        match location {
+            Location::Server(id) => Some(Found::Here(
+                Connection::direct(access.server, id.clone())?.into(),
+            )),
+            Location::Node(node, _) if *node != self.peers.own() => Some(Found::Node(*node)),
+            Location::Node(..) | Location::Ledger => None,
+            Location::Ended => Some(Found::Ended),
+        }
+    }
+
+    fn usable(&self, slot: &Arc<Slot>, access: &Access<'_>) -> Option<Found> {
+        let mut state = slot.state();
+        state.used = std::time::Instant::now();
+        slot.confirm(&mut state, &self.peers, access.bounds.session_life);
+        let link = match &state.held {
+            Some(held) if !held.link.has_ended() => held.link.clone(),
+            _ => match self.reach(state.location().filter(|_| !state.is_lost)?, access)? {
+                Found::Here(way) => way.link,
+                other @ (Found::Node(_) | Found::Ended) => return Some(other),
+            },
+        };
+        let is_noted = state.usage() == Usage::Used || state.confirm_at.is_none();
+        Some(Found::Here(Way {
+            link,
+            permit: slot.in_flight.try_take(usize::MAX),
+            first_call: (!is_noted).then(|| slot.clone()),
+            is_restarted: state.usage() == Usage::Restarted,
+        }))
+    }
+
+    /// The same after a look at the ledger, without opening anything.
+    pub async fn current(&self, owner: Owner<'_>, access: &Access<'_>) -> Option<Found> {
+        let slot = self.slot(owner, access);
+        let _turn = slot.turn.lock().await;
+        slot.read(&self.peers).await;
+        self.usable(&slot, access)
+    }
+
+    /// Opens a new one, unless another request or node has done so.
+    pub async fn renew(&self, owner: Owner<'_>, access: &Access<'_>) -> Result<Found, Unavailable> {
+        // A second time if the server turns out to be of the other era, which shares its connections differently.
+        for _ in 0..2 {
+            let slot = self.slot(owner, access);
+            let _turn = slot.turn.lock().await;
+            if owner.key(access) != slot.key.id {
+                continue;
+            }
+            if self.usable(&slot, access).is_none() {
+                slot.read(&self.peers).await;
+            }
+            if self.usable(&slot, access).is_none() {
+                self.open(&slot, owner, access).await?;
+            }
+            if let Some(found) = self.usable(&slot, access) {
+                return Ok(found);
+            }
+        }
+        Err(Error::unsent(
+            ErrorKind::Connect,
+            "its connections end as soon as they are opened",
+        )
+        .into())
+    }
+
+    async fn open(
+        &self,
+        slot: &Slot,
+        owner: Owner<'_>,
+        access: &Access<'_>,
+    ) -> Result<(), Unavailable> {
+        let (former, usage) = {
+            let mut state = slot.state();
+            state.held = None;
+            (state.location().cloned(), state.usage())
+        };
+        let mut context = access.context();
+        let (version, capabilities) = match owner {
+            Owner::Session(session) => (Some(session.version), session.capabilities),
+            Owner::Grant(_, capabilities) if slot.grant.is_some() => {
+                (None, capabilities.without_roots())
+            }
+            Owner::Grant(..) => {
+                context.share = None;
+                (None, Capabilities::default())
+            }
+        };
+        let needs_room = version.is_none() || access.holds_sessions();
+        let opening = async || Client::open(access.server, version, capabilities, &context).await;
+        let (mut greeted, room) = self
+            .with_room(needs_room, slot.grant.as_ref(), access, opening)
+            .await?;
+        let is_modern = greeted.client.era() == Era::Modern;
+        if version.is_none() || is_modern || greeted.client.connection.is_held() {
+            access.profile.learn(&greeted);
+        }
+        let has_room = room.is_some() || !greeted.client.connection.is_held();
+        if owner.key(access) != slot.key.id || !has_room {
+            greeted.client.close(&context).await;
+            return Ok(());
+        }
+        if version.is_some() && is_modern {
+            // The server has no sessions any more, and the client must learn what it is now.
+            slot.state().set(Located::new(Location::Ended, usage));
+            return Ok(());
+        }
+        let is_same = take_over(&mut greeted, former.as_ref(), access, &context).await;
+        let client = greeted.client.clone();
+        let has_state = client.connection.is_held() || client.connection.session_id().is_some();
+        let usage = match usage {
+            _ if is_same => usage,
+            _ if !has_state || access.server.state == State::None => Usage::Unused,
+            Usage::Unused => Usage::Unused,
+            Usage::Used | Usage::Restarted => Usage::Restarted,
+        };
+        let location = self.location_of(&client.connection, version.is_none());
+        let located = Located::new(location.clone(), usage);
+        if slot.grant.is_none() || version.is_none() && !has_state {
+            let mut state = slot.state();
+            state.set(located);
+            state.confirm_at = None;
+        } else if !slot
+            .write(located, &self.peers, access.bounds.session_life)
+            .await
+        {
+            if !is_same {
+                client.close(&context).await;
+            }
+            return Ok(());
+        }
+        let link = match version {
+            Some(_) => Link::Direct(client.connection),
+            None => Link::Bridge(Bridge::start(greeted, slot.grant.is_none(), &context).await),
+        };
+        let mut state = slot.state();
+        state.is_lost = false;
+        state.held = room
+            .filter(|_| matches!(location, Location::Node(..)))
+            .map(|room| held(link, room, access));
+        if former.is_some() && !is_same {
+            tracing::info!(server = %slot.server, session = %slot.name, "a lost session was opened again");
+        }
+        Ok(())
+    }
+
+    /// A shared connection is on one node whatever its transport: only there is it known which calls are under way.
+    pub(super) fn location_of(&self, connection: &Connection, is_shared: bool) -> Location {
+        let id = connection.session_id().cloned();
+        match is_shared || connection.is_held() {
+            true => Location::Node(self.peers.own(), id),
+            false => Location::Server(id),
+        }
+    }
+
+    /// Notes that the server has lost this session, unless that is no news.
+    pub fn lose(&self, owner: Owner<'_>, access: &Access<'_>, connection: &Connection) {
+        let slot = self.slot(owner, access);
+        let mut state = slot.state();
+        state.is_lost |=
+            state.location() == Some(&Location::Server(connection.session_id().cloned()));
+    }
+
+    /// The same for a node that is gone.
+    pub fn lose_node(&self, owner: Owner<'_>, access: &Access<'_>, node: NodeId) {
+        let slot = self.slot(owner, access);
+        let mut state = slot.state();
+        state.is_lost |=
+            matches!(state.location(), Some(Location::Node(holder, _)) if *holder == node);
+    }
+
+    /// Before the first call of a tool. `false`: the agent must be told of a loss instead, which one call in the cluster is.
+    pub async fn begin_call(&self, slot: &Slot, life: std::time::Duration) -> bool {
+        let usage = slot.state().usage();
+        let is_first = usage != Usage::Used
+            && slot
+                .change_usage(usage, Usage::Used, &self.peers, life)
+                .await;
+        !(is_first && usage == Usage::Restarted)
+    }
+}
+
+pub(super) fn held(link: Link, room: Room, access: &Access<'_>) -> Held {
+    Held {
+        link,
+        server: access.server.clone(),
+        _room: room,
+    }
+}
+
+/// Goes on with the former session instead of the new one, if its server still has it.
+async fn take_over(
+    new: &mut Greeted,
+    former: Option<&Location>,
+    access: &Access<'_>,
+    context: &Context,
+) -> bool {
+    let (Some(Location::Node(_, Some(id))), Some(new_id)) =
+        (former, new.client.connection.session_id())
+    else {
+        return false;
+    };
+    let Some(connection) =
+        Connection::direct(access.server, Some(id.clone())).filter(|_| id != new_id)
+    else {
+        return false;
+    };
+    let former = Client::new(connection, new.client.version, access.server);
+    let lives = matches!(former.request("ping", &json!({}), context).await, Ok(Ok(_)));
+    if lives {
+        std::mem::replace(&mut new.client, former)
+            .close(context)
+            .await;
+    }
+    lives
+}

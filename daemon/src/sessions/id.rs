@@ -1,0 +1,268 @@
+//! What clients and the ledger keep of a session, and its encoding. Nodes of other versions read these bytes.
+
+use crate::{
+    clock,
+    seal::{PLAIN_MAX, Sealer},
+};
+use http::HeaderValue;
+use proto::{
+    id::NodeId,
+    mcp::{Capabilities, VERSIONS},
+};
+use std::{fmt, sync::Arc};
+
+/// Bytes of a session before its location.
+const FIXED_BYTES: usize = 18;
+
+/// The content of an `Mcp-Session-Id`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Session {
+    /// Random, and known only to nodes that have seen the id.
+    pub key: u64,
+    pub name: SessionName,
+    pub version: &'static str,
+    pub capabilities: Capabilities,
+    /// Where it began. `None`: it has nothing of its own at any server, and uses shared connections.
+    pub location: Option<Location>,
+}
+
+/// What limits, audit records and operators call a session: 16 hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct SessionName(pub(super) u64);
+
+impl fmt::Display for SessionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl fmt::Debug for SessionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// Where a server keeps what it remembers of somebody.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// Under this id, if it gave one. Every node reaches it.
+    Server(Option<HeaderValue>),
+    /// Behind a connection of this node. With the server's id, another node can take it over.
+    Node(NodeId, Option<HeaderValue>),
+    /// Too long for a session id: the ledger has it.
+    Ledger,
+    Ended,
+}
+
+/// What a loss would mean to the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// No tool was called: nothing.
+    Unused,
+    Used,
+    /// There was one, and the agent has not been told.
+    Restarted,
+}
+
+/// A location as the ledger has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Located {
+    pub(super) location: Location,
+    pub(super) usage: Usage,
+    /// Random, so that a node can tell its own change from an equal one.
+    stamp: [u8; 4],
+}
+
+/// The grant and the endpoint for which alone something opens.
+#[derive(Clone, Copy)]
+pub struct Holder<'a> {
+    pub sealer: &'a Sealer,
+    pub grant: &'a str,
+    pub endpoint: &'a str,
+    pub unix_ms: u64,
+}
+
+impl Holder<'_> {
+    fn seal(&self, plain: &[u8], purpose: &[u8]) -> String {
+        let context = [purpose, self.grant.as_bytes(), self.endpoint.as_bytes()];
+        self.sealer.seal(plain, &context, self.unix_ms)
+    }
+
+    fn open(&self, sealed: &[u8], purpose: &[u8]) -> Option<Vec<u8>> {
+        let context = [purpose, self.grant.as_bytes(), self.endpoint.as_bytes()];
+        self.sealer.open(sealed, &context, self.unix_ms)
+    }
+}
+
+impl Session {
+    pub fn new(version: &'static str, capabilities: Capabilities) -> Self {
+        let random = clock::request_id().0;
+        Self {
+            key: random as u64,
+            name: SessionName((random >> 64) as u64),
+            version,
+            capabilities,
+            location: None,
+        }
+    }
+
+    /// Whether a server or a node has anything of it.
+    pub fn can_end(&self) -> bool {
+        !matches!(self.location, None | Some(Location::Server(None)))
+    }
+
+    pub fn seal(&self, holder: Holder<'_>) -> HeaderValue {
+        let version = VERSIONS.iter().position(|known| *known == self.version);
+        let mut plain = [self.key.to_le_bytes(), self.name.0.to_le_bytes()].concat();
+        plain.extend([version.unwrap_or_default() as u8, self.capabilities.0]);
+        plain.extend(self.location.iter().flat_map(Location::encode));
+        HeaderValue::try_from(holder.seal(&plain, b"session"))
+            .expect("invariant: base64 is visible ASCII")
+    }
+
+    pub fn open(id: &HeaderValue, holder: Holder<'_>) -> Option<Self> {
+        let plain = holder.open(id.as_bytes(), b"session")?;
+        let (key, rest) = plain.split_first_chunk()?;
+        let (name, rest) = rest.split_first_chunk()?;
+        let ([version, capabilities], location) = rest.split_first_chunk()?;
+        Some(Self {
+            key: u64::from_le_bytes(*key),
+            name: SessionName(u64::from_le_bytes(*name)),
+            version: VERSIONS.get(usize::from(*version))?,
+            capabilities: Capabilities(*capabilities),
+            location: Location::decode(location),
+        })
+    }
+}
+
+impl Location {
+    pub(super) fn fits_id(&self) -> bool {
+        FIXED_BYTES + self.encode().len() <= PLAIN_MAX
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let (mut bytes, id) = match self {
+            Self::Server(id) => (vec![0], id),
+            Self::Node(node, id) => ([&[1], &node.0.to_le_bytes()[..]].concat(), id),
+            Self::Ledger => (vec![2], &None),
+            Self::Ended => (vec![3], &None),
+        };
+        bytes.extend(id.iter().flat_map(HeaderValue::as_bytes));
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let id = |bytes| {
+            HeaderValue::from_bytes(bytes)
+                .ok()
+                .filter(|id| !id.is_empty())
+        };
+        match bytes.split_first()? {
+            (0, rest) => Some(Self::Server(id(rest))),
+            (1, rest) => {
+                let (node, rest) = rest.split_first_chunk()?;
+                Some(Self::Node(NodeId(u64::from_le_bytes(*node)), id(rest)))
+            }
+            (2, _) => Some(Self::Ledger),
+            (3, _) => Some(Self::Ended),
+            _ => None,
+        }
+    }
+}
+
+impl Located {
+    pub(super) fn new(location: Location, usage: Usage) -> Self {
+        let stamp = clock::random();
+        Self {
+            location,
+            usage,
+            stamp,
+        }
+    }
+
+    pub(super) fn encode(&self) -> Arc<[u8]> {
+        [
+            &self.stamp[..],
+            &[self.usage as u8],
+            &self.location.encode(),
+        ]
+        .concat()
+        .into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let ([stamp @ .., usage], location) = bytes.split_first_chunk::<5>()?;
+        Some(Self {
+            location: Location::decode(location)?,
+            usage: *[Usage::Unused, Usage::Used, Usage::Restarted].get(usize::from(*usage))?,
+            stamp: *stamp,
+        })
+    }
+}
+
+/// Leads a client's later request to something that waits on a node: a call that has asked a question, or an open stream.
+pub struct Ticket {
+    pub node: NodeId,
+    pub key: u128,
+    pub server: String,
+}
+
+impl Ticket {
+    /// `purpose` is what the later request must have in common with the first.
+    pub fn seal(&self, holder: Holder<'_>, purpose: &[u8]) -> String {
+        let plain = [
+            &self.node.0.to_le_bytes()[..],
+            &self.key.to_le_bytes(),
+            self.server.as_bytes(),
+        ];
+        holder.seal(&plain.concat(), &[b"ticket ", purpose].concat())
+    }
+
+    pub fn open(sealed: &str, holder: Holder<'_>, purpose: &[u8]) -> Option<Self> {
+        let plain = holder.open(sealed.as_bytes(), &[b"ticket ", purpose].concat())?;
+        let (node, rest) = plain.split_first_chunk()?;
+        let (key, server) = rest.split_first_chunk()?;
+        Some(Self {
+            node: NodeId(u64::from_le_bytes(*node)),
+            key: u128::from_le_bytes(*key),
+            server: String::from_utf8_lossy(server).into_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::limit::HashKey;
+
+    #[test]
+    fn every_location_survives_an_id_and_the_ledger() {
+        let sealer = &Sealer::new(&HashKey([1; 16]));
+        let holder = Holder {
+            sealer,
+            grant: "g",
+            endpoint: "e",
+            unix_ms: 0,
+        };
+        let longest = HeaderValue::try_from("x".repeat(PLAIN_MAX - FIXED_BYTES - 1)).ok();
+        assert!(!Location::Node(NodeId(1), longest.clone()).fits_id());
+        for location in [
+            Location::Server(None),
+            Location::Server(longest),
+            Location::Node(NodeId(7), Some(HeaderValue::from_static("id"))),
+            Location::Ledger,
+            Location::Ended,
+        ] {
+            assert!(location.fits_id());
+            let located = Located::new(location.clone(), Usage::Restarted);
+            assert_eq!(Located::decode(&located.encode()), Some(located));
+            let session = Session {
+                location: Some(location),
+                ..Session::new("2025-06-18", Capabilities(9))
+            };
+            let id = session.seal(holder);
+            assert_eq!(Session::open(&id, holder), Some(session));
+            assert!(Ticket::open(id.to_str().unwrap(), holder, b"").is_none());
+        }
+    }
+}

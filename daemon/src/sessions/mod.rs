@@ -1,0 +1,397 @@
+//! Sessions on any node (docs/src/sessions.md). The client's id says where its session began. A node keeps a slot only for what
+//! it holds itself, a process or a shared connection, and for sessions that have moved since; the ledger has the rest.
+
+#![warn(clippy::wildcard_enum_match_arm)]
+
+mod find;
+mod id;
+mod profile;
+mod slot;
+
+pub use find::{Found, Way};
+pub use id::{Holder, Session, SessionName, Ticket};
+pub use profile::Profile;
+pub use slot::Link;
+
+use crate::{
+    attempts::Attempts,
+    bounds::Bounds,
+    budget::ByteShare,
+    clock,
+    hash::sha256,
+    peers::Peers,
+    permit::{Permits, PermitsBy},
+    upstream::{Connection, Context, Error, ErrorKind, Upstreams},
+    view::{Server, State, View},
+};
+use dashmap::DashMap;
+use foldhash::fast::RandomState;
+use id::{Located, Location, Usage};
+use proto::{
+    admin::SessionRow,
+    id::{GrantId, ServerName},
+    location::LocationKey,
+    mcp::{Capabilities, bridge::LogLevel},
+};
+use slot::{Room, Slot, SlotState};
+use std::{collections::HashMap, sync::Arc, time::Instant};
+
+/// Most slots that hold nothing. Beyond them some are forgotten, and read from the ledger again when they are needed.
+const REMEMBERED_MAX: usize = 16_384;
+
+/// A grant at a server, with what is needed to connect there.
+pub struct Access<'a> {
+    pub grant: &'a GrantId,
+    pub server: &'a Arc<Server>,
+    pub profile: &'a Profile,
+    pub share: &'a ByteShare,
+    pub upstreams: &'a Upstreams,
+    pub bounds: &'a Arc<Bounds>,
+}
+
+impl Access<'_> {
+    pub fn context(&self) -> Context {
+        Context {
+            upstreams: self.upstreams.clone(),
+            bounds: self.bounds.clone(),
+            share: Some(self.share.clone()),
+        }
+    }
+
+    /// Whether each session takes a process or an open stream.
+    pub fn holds_sessions(&self) -> bool {
+        Connection::direct(self.server, None).is_none() || self.profile.is_sse()
+    }
+
+    fn is_stateless(&self) -> bool {
+        self.server.state == State::None || self.profile.is_modern()
+    }
+}
+
+/// Whose connection is wanted.
+#[derive(Clone, Copy)]
+pub enum Owner<'a> {
+    Session(&'a Session),
+    /// The one that clients with this token and these capabilities share. Its key is made of the token, so that a node cannot
+    /// attract the requests, and with them the token, of a grant that it has never served.
+    Grant(&'a [u8], Capabilities),
+}
+
+impl<'a> Owner<'a> {
+    fn key(self, access: &Access<'_>) -> u64 {
+        let server = access.server.name.as_bytes();
+        match self {
+            Self::Session(session) => session.key,
+            Self::Grant(..) if access.is_stateless() => hash(&[server]),
+            Self::Grant(token, capabilities) => hash(&[
+                server,
+                access.grant.as_bytes(),
+                token,
+                &[capabilities.without_roots().0],
+            ]),
+        }
+    }
+
+    fn location(self) -> Option<&'a Location> {
+        match self {
+            Self::Session(session) => session.location.as_ref(),
+            Self::Grant(..) => None,
+        }
+    }
+}
+
+fn hash(parts: &[&[u8]]) -> u64 {
+    u64::from_le_bytes(sha256(&parts.join(&0)).as_chunks().0[0])
+}
+
+/// Why there is no connection.
+#[derive(Debug)]
+pub enum Unavailable {
+    /// `bounds.sessions`
+    All,
+    /// `bounds.sessions_grant`
+    Grant,
+    /// `bounds.sessions_new_minute`; seconds until the next minute.
+    Rate(u64),
+    Server(Error),
+}
+
+impl From<Error> for Unavailable {
+    fn from(error: Error) -> Self {
+        Self::Server(error)
+    }
+}
+
+/// A connection for a client's own `initialize`. Dropping it ends its process.
+pub struct Opening {
+    pub connection: Connection,
+    room: Option<Room>,
+}
+
+/// A grant, or all of them, at a server.
+type Account = (Option<GrantId>, ServerName);
+
+pub struct Sessions {
+    peers: Arc<Peers>,
+    slots: DashMap<u64, Arc<Slot>, RandomState>,
+    profiles: DashMap<ServerName, (Arc<Server>, Arc<Profile>)>,
+    held: Permits,
+    held_by: PermitsBy<Account>,
+    opened: Attempts<Account>,
+}
+
+impl Sessions {
+    pub fn new(peers: Arc<Peers>) -> Self {
+        Self {
+            peers,
+            slots: DashMap::default(),
+            profiles: DashMap::new(),
+            held: Permits::default(),
+            held_by: PermitsBy::default(),
+            opened: Attempts::default(),
+        }
+    }
+
+    /// Nothing is known of a server that has another URL or command now.
+    pub fn profile(&self, server: &Arc<Server>) -> Arc<Profile> {
+        let new = || (server.clone(), Arc::default());
+        let mut known = self.profiles.entry(server.name.clone()).or_insert_with(new);
+        if !Arc::ptr_eq(&known.0, server) && !known.0.transport.same_peer(&server.transport) {
+            *known = new();
+        }
+        known.1.clone()
+    }
+
+    fn slot(&self, owner: Owner<'_>, access: &Access<'_>) -> Arc<Slot> {
+        if self.slots.len() >= self.held.in_use() + REMEMBERED_MAX {
+            self.forget();
+        }
+        let id = owner.key(access);
+        let new = || Slot {
+            key: LocationKey {
+                owner: hash(&[access.grant.as_bytes()]),
+                id,
+            },
+            name: match owner {
+                Owner::Session(session) => session.name,
+                Owner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
+            },
+            grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
+            server: access.server.name.clone(),
+            in_flight: Permits::default(),
+            turn: tokio::sync::Mutex::default(),
+            state: SlotState::new(owner.location().cloned()).into(),
+        };
+        self.slots.entry(id).or_insert_with(|| new().into()).clone()
+    }
+
+    /// Forgets the slots of grants that have very many, or all if there are no such grants.
+    fn forget(&self) {
+        let mut counts = HashMap::<u64, usize>::new();
+        for slot in self.slots.iter().filter(|slot| slot.state().held.is_none()) {
+            *counts.entry(slot.key.owner).or_default() += 1;
+        }
+        counts.retain(|_, count| *count > REMEMBERED_MAX / 8);
+        self.slots.retain(|_, slot| {
+            let is_spared = !counts.is_empty() && !counts.contains_key(&slot.key.owner);
+            is_spared || Arc::strong_count(slot) > 1 || slot.state().held.is_some()
+        });
+    }
+
+    /// Counts a new session against `bounds.sessions_new_minute`.
+    pub fn count_new(
+        &self,
+        grant: Option<&GrantId>,
+        server: &ServerName,
+        bounds: &Bounds,
+    ) -> Result<(), Unavailable> {
+        let (account, now) = ((grant.cloned(), server.clone()), clock::now());
+        if let Some(seconds) = self
+            .opened
+            .blocked(&account, bounds.sessions_new_minute, now)
+        {
+            return Err(Unavailable::Rate(seconds));
+        }
+        self.opened.count(&account, now);
+        Ok(())
+    }
+
+    /// Opens something within the bounds. Many clients never end their sessions, so at a bound an idle one of the same grant
+    /// makes room.
+    async fn with_room<T>(
+        &self,
+        needs_room: bool,
+        grant: Option<&GrantId>,
+        access: &Access<'_>,
+        open: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<(T, Option<Room>), Unavailable> {
+        if !needs_room {
+            return Ok((open().await?, None));
+        }
+        let (server, bounds) = (&access.server.name, access.bounds);
+        self.count_new(grant, server, bounds)?;
+        let account = (grant.cloned(), server.clone());
+        let of_account = self.held_by.of(&account);
+        let failure = loop {
+            let full = match (
+                self.held.try_take(bounds.sessions),
+                of_account.try_take(bounds.sessions_grant),
+            ) {
+                (None, _) => Unavailable::All,
+                (_, None) => Unavailable::Grant,
+                (Some(of_all), Some(of_account)) => match open().await {
+                    Err(error) if error.kind == ErrorKind::Overloaded => error.into(),
+                    Err(error) => break error.into(),
+                    Ok(opened) => return Ok((opened, Some([of_all, of_account]))),
+                },
+            };
+            match self.take_idle(grant, server) {
+                Some(idle) => idle.make_room().await,
+                None => break full,
+            }
+        };
+        // Otherwise an outage of the server would last until the end of the minute.
+        self.opened.take_back(&account);
+        Err(failure)
+    }
+
+    /// The one that is missed least: unused before used, then idle for longest.
+    fn take_idle(&self, grant: Option<&GrantId>, server: &ServerName) -> Option<Connection> {
+        let idle = self.slots.iter().filter_map(|slot| {
+            let is_idle = slot.grant.as_ref() == grant
+                && slot.server == *server
+                && slot.in_flight.in_use() == 0;
+            let state = is_idle.then(|| slot.state())?;
+            let lives = !state.held.as_ref()?.link.has_ended();
+            Some((
+                (lives, state.usage() == Usage::Used, state.used),
+                slot.clone(),
+            ))
+        });
+        let mut idle: Vec<_> = idle.collect();
+        idle.sort_by_key(|(rank, _)| *rank);
+        idle.into_iter().find_map(|(_, slot)| {
+            let held = slot
+                .state()
+                .held
+                .take_if(|_| slot.in_flight.in_use() == 0)?;
+            Some(held.link.connection().clone())
+        })
+    }
+
+    pub async fn begin(&self, access: &Access<'_>) -> Result<Opening, Unavailable> {
+        let (context, is_sse) = (access.context(), access.profile.is_sse());
+        let opening = async || match is_sse {
+            true => Connection::open_sse(access.server, &context).await,
+            false => Connection::open(access.server, &context).await,
+        };
+        let needs_room = is_sse || access.holds_sessions();
+        let (connection, room) = self
+            .with_room(needs_room, Some(access.grant), access, opening)
+            .await?;
+        Ok(Opening { connection, room })
+    }
+
+    /// The server has accepted: gives the session its location.
+    pub async fn keep(&self, opening: Opening, session: &mut Session, access: &Access<'_>) {
+        let location = self.location_of(&opening.connection, false);
+        session.location = Some(if location.fits_id() {
+            location.clone()
+        } else {
+            Location::Ledger
+        });
+        let slot = || self.slot(Owner::Session(session), access);
+        if let Some(room) = opening.room {
+            let slot = slot();
+            let mut state = slot.state();
+            state.set(Located::new(location, Usage::Unused));
+            state.held = Some(find::held(Link::Direct(opening.connection), room, access));
+        } else if !location.fits_id() {
+            let located = Located::new(location, Usage::Used);
+            slot()
+                .write(located, &self.peers, access.bounds.session_life)
+                .await;
+        }
+    }
+
+    /// From now on its id leads nowhere.
+    pub async fn end(&self, session: &Session, access: &Access<'_>) {
+        let (slot, life) = (
+            self.slot(Owner::Session(session), access),
+            access.bounds.session_life,
+        );
+        let _turn = slot.turn.lock().await;
+        let ended = Located::new(Location::Ended, Usage::Used);
+        if !slot.write(ended.clone(), &self.peers, life).await {
+            slot.write(ended, &self.peers, life).await;
+        }
+    }
+
+    /// The level that a session on a shared connection has set.
+    pub fn log_level(&self, session: &Session) -> Option<LogLevel> {
+        self.slots.get(&session.key)?.state().log_level
+    }
+
+    pub fn set_log_level(&self, session: &Session, access: &Access<'_>, level: LogLevel) {
+        self.slot(Owner::Session(session), access).state().log_level = Some(level);
+    }
+
+    /// Closes what is idle, has ended, or belongs to a server or grant that has changed; forgets what is no longer used.
+    pub fn sweep(&self, view: &View, has_access: impl Fn(&GrantId, &ServerName) -> bool) {
+        let now = Instant::now();
+        self.slots.retain(|_, slot| {
+            let mut state = slot.state();
+            if slot.in_flight.in_use() > 0 {
+                state.used = now;
+            }
+            let idle = now.saturating_duration_since(state.used);
+            state.held.take_if(|held| {
+                let server = view.servers.get(&slot.server);
+                idle >= view.bounds.session_idle
+                    || held.link.has_ended()
+                    || server.is_none_or(|server| server.transport != held.server.transport)
+                    || slot
+                        .grant
+                        .as_ref()
+                        .is_some_and(|grant| !has_access(grant, &slot.server))
+            });
+            state.held.is_some() || idle < view.bounds.session_life || Arc::strong_count(slot) > 1
+        });
+        self.profiles
+            .retain(|server, _| view.servers.contains_key(server));
+        self.held_by.sweep();
+    }
+
+    pub fn release_all(&self) {
+        self.slots.iter().for_each(|slot| slot.state().held = None);
+    }
+
+    /// How many hold a process or a connection on this node.
+    pub fn count_held(&self) -> usize {
+        self.held.in_use()
+    }
+
+    /// Those, by server and grant.
+    pub fn rows(&self) -> Vec<SessionRow> {
+        let rows = self.slots.iter().filter_map(|slot| {
+            let state = slot.state();
+            Some(SessionRow {
+                shared: matches!(state.held.as_ref()?.link, Link::Bridge(_)),
+                server: slot.server.to_string(),
+                grant: slot.grant.as_ref().map(ToString::to_string),
+                session: slot.name.to_string(),
+                in_flight: slot.in_flight.in_use(),
+                idle_s: state.used.elapsed().as_secs(),
+            })
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort();
+        rows
+    }
+
+    /// Closes what one of them holds; `false`: there is none of this name. Its client gets another with the next request.
+    pub fn release(&self, name: &str) -> bool {
+        let slot = self.slots.iter().find(|slot| slot.name.to_string() == name);
+        slot.is_some_and(|slot| slot.state().held.take().is_some())
+    }
+}

@@ -1,0 +1,487 @@
+//! One request on a shared connection, with the questions that the server asks before it responds.
+
+use super::{Bridge, Requester, own_answer, responder::Responder};
+use crate::{
+    budget::UNCOUNTED_BYTES,
+    clock, lock,
+    upstream::{
+        Call, Context, Error, ErrorKind,
+        client::may_be_mismatch,
+        duplex::{CANCEL_GRACE, message::cancel},
+        messages::Messages,
+    },
+};
+use bytes::Bytes;
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
+use http::StatusCode;
+use proto::{
+    mcp::{
+        self, Era,
+        bridge::{self, LogLevel, QUESTION, QUESTIONS_MAX},
+    },
+    replies::is_same_id,
+    scan::{Kind, Object, loose},
+};
+use serde_json::json;
+use std::{
+    collections::VecDeque,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+
+/// How long a call stays open for a Modern client's answer.
+const ANSWER_WAIT: Duration = Duration::from_secs(5 * 60);
+/// Most requests to a Modern server for one of a Legacy client.
+const ROUNDS_MAX: usize = 10;
+/// Before a request is repeated whose server asked nothing.
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+/// Messages of the server's own stream that wait for one call.
+const INBOX_MAX: usize = 32;
+/// How long a response waits for log messages that it may have overtaken, since they travel on another stream.
+const LOG_WAIT: Duration = Duration::from_millis(20);
+
+/// Why a call ends without a response.
+enum Stop {
+    Abandoned,
+    Failed(Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+struct BridgedCall {
+    bridge: Arc<Bridge>,
+    context: Context,
+    method: String,
+    call: Call,
+    requester: Requester,
+    /// `None` while a Modern client is asked: its request is answered, and the next has not come.
+    responder: Option<Responder>,
+    /// The id that the server knows.
+    id: String,
+}
+
+pub(super) async fn run(
+    bridge: Arc<Bridge>,
+    method: String,
+    call: Call,
+    requester: Requester,
+    responder: Responder,
+    context: Context,
+) {
+    let (waiting, session, id) = (
+        requester.waiting.clone(),
+        requester.session,
+        responder.id.clone(),
+    );
+    let mut call = BridgedCall {
+        bridge,
+        context,
+        method,
+        call,
+        requester,
+        responder: Some(responder),
+        id: String::new(),
+    };
+    let ended = tokio::select! {
+        biased;
+        () = waiting.cancellation(session, &id) => Err(Stop::Abandoned),
+        ended = call.respond() => ended,
+    };
+    match (ended, call.responder.take()) {
+        (Ok((status, response)), Some(responder)) => {
+            // First: the client's next call must find the permits free.
+            drop(call);
+            responder.finish(status, &response).await;
+        }
+        (Err(Stop::Failed(error)), Some(responder)) if error.unsent => {
+            drop(call);
+            responder.fail(error).await;
+        }
+        (Err(Stop::Failed(error)), Some(responder)) => {
+            responder.fail(error).await;
+            call.cancel().await;
+        }
+        (_, responder) => {
+            // A stream without a response is the reply to a request that was cancelled.
+            responder
+                .into_iter()
+                .for_each(|mut responder| responder.stream());
+            call.cancel().await;
+        }
+    }
+}
+
+impl Drop for BridgedCall {
+    fn drop(&mut self) {
+        lock(&self.bridge.calls).remove(&self.id);
+    }
+}
+
+impl BridgedCall {
+    /// Tells the server to stop. It may work on, so the call stays under way for a while.
+    async fn cancel(self) {
+        let client = &self.bridge.client;
+        if client.era() == Era::Legacy || client.connection.is_held() {
+            let notice = cancel(self.json_id().as_bytes(), "cancelled");
+            let _ = timeout(CANCEL_GRACE, client.tell(&notice, &self.context)).await;
+        }
+        sleep(CANCEL_GRACE).await;
+    }
+
+    fn json_id(&self) -> String {
+        format!("\"{}\"", self.id)
+    }
+
+    /// The status and the response for the client.
+    async fn respond(&mut self) -> Result<(StatusCode, Vec<u8>), Stop> {
+        let request = self.call.body.clone();
+        if self.method == "tools/call"
+            && self.requester.era == Era::Modern
+            && self.requester.asker.is_none()
+            && let Some(error) = self.bridge.check_params(&self.call, &self.context)
+        {
+            return Ok((StatusCode::BAD_REQUEST, error));
+        }
+        let (status, response) = match (self.requester.era, self.bridge.client.era()) {
+            (Era::Modern, Era::Modern) => self.round(&request).await?,
+            (Era::Legacy, Era::Modern) => self.rounds(&request).await?,
+            (era, Era::Legacy) => {
+                self.request_logs().await;
+                let (status, response) = self.round(&bridge::legacy_request(&request)).await?;
+                match era {
+                    Era::Legacy => (status, response),
+                    Era::Modern => (
+                        status,
+                        bridge::modern_response(&response, &self.method, &self.bridge.description),
+                    ),
+                }
+            }
+        };
+        let status = match (
+            self.requester.era,
+            loose::read(&response).map(|read| read.kind),
+        ) {
+            (Era::Modern, Some(Kind::Error(-32601))) => StatusCode::NOT_FOUND,
+            (Era::Modern, Some(Kind::Error(-32022..=-32020))) => StatusCode::BAD_REQUEST,
+            // It would take the status for the end of its session.
+            (Era::Legacy, _) if may_be_mismatch(status) => StatusCode::OK,
+            (Era::Modern | Era::Legacy, _) => status,
+        };
+        Ok((status, self.with_asker(response)))
+    }
+
+    fn with_asker(&self, message: Vec<u8>) -> Vec<u8> {
+        match &self.requester.asker {
+            Some(server) => bridge::with_asker(&message, server),
+            None => message,
+        }
+    }
+
+    /// A Legacy server has one log level for all, so it is asked for everything.
+    async fn request_logs(&self) {
+        let Bridge {
+            client,
+            description,
+            logs,
+            ..
+        } = &*self.bridge;
+        if self.requester.log_level.is_some() && description.capabilities["logging"].is_object() {
+            let all = json!({ "level": "debug" });
+            logs.get_or_init(async || {
+                drop(
+                    client
+                        .request("logging/setLevel", &all, &self.context)
+                        .await,
+                )
+            })
+            .await;
+        }
+    }
+
+    /// Repeats a Legacy client's request with its answers until the Modern server has a result.
+    async fn rounds(&mut self, request: &[u8]) -> Result<(StatusCode, Vec<u8>), Stop> {
+        let mut request = bridge::modern_request(
+            request,
+            self.requester.capabilities,
+            self.requester.log_level,
+        );
+        let failed = |why: &str| Ok((StatusCode::OK, mcp::error(None, -32603, why, None)));
+        for round in 0..ROUNDS_MAX {
+            let (status, response) = self.round(&request).await.map_err(|stop| match stop {
+                Stop::Failed(error) if round > 0 => Error::broken(error.detail).into(),
+                Stop::Failed(_) | Stop::Abandoned => stop,
+            })?;
+            let read = Object::read(&response).unwrap_or_default();
+            let result = read.child("result");
+            if result.text("resultType").as_deref() != Some("input_required") {
+                return Ok((status, bridge::legacy_response(&response)));
+            }
+            let mut answers = Object::default();
+            for (key, question) in result.child("inputRequests").members().take(QUESTIONS_MAX) {
+                let method = Object::read(question).and_then(|question| question.text("method"));
+                let method = method.unwrap_or_default();
+                if !self.requester.capabilities.answers(&method) {
+                    return failed(&format!(
+                        "The server needs {method:.64}, which this client does not offer"
+                    ));
+                }
+                let answer = self.ask(question).await?;
+                match Object::read(&answer).unwrap_or_default().get("result") {
+                    Some(answer) => answers.set(key, answer),
+                    None => return failed(&format!("The client answered {method} with an error")),
+                }
+                if answers
+                    .members()
+                    .map(|(_, answer)| answer.len())
+                    .sum::<usize>()
+                    > self.context.bounds.body_bytes
+                {
+                    return failed("The answers are too large (bounds.body_bytes)");
+                }
+            }
+            let has_answers = answers.members().next().is_some();
+            request = bridge::with_params(&request, |params| {
+                params.retain(|key| !matches!(key, "inputResponses" | "requestState"));
+                if has_answers {
+                    params.set("inputResponses", answers.to_json());
+                }
+                if let Some(state) = result.get("requestState") {
+                    params.set("requestState", state);
+                }
+            });
+            if !has_answers {
+                sleep(ROUND_PAUSE).await;
+            }
+        }
+        failed(&format!(
+            "The server asked for input {ROUNDS_MAX} times without a result"
+        ))
+    }
+
+    /// Sends a request under a new id, and passes on what the server sends before its response.
+    async fn round(&mut self, request: &[u8]) -> Result<(StatusCode, Vec<u8>), Stop> {
+        let mut inbox = self.register();
+        let (bridge, context) = (self.bridge.clone(), self.context.clone());
+        let replied =
+            send(&bridge, self.prepare(request).await?, &context).map_ok(|(status, messages)| {
+                stream::try_unfold(messages, move |mut messages| async move {
+                    // The empty message at the end carries the status.
+                    let message = messages.next().await?.unwrap_or_default();
+                    Ok(Some(((status, message), messages)))
+                })
+            });
+        let mut replies = pin!(replied.try_flatten_stream());
+        let mut ahead = VecDeque::new();
+        let (status, response) = loop {
+            let responder = self.responder.as_mut().ok_or(Stop::Abandoned)?;
+            let (status, message) = tokio::select! {
+                biased;
+                () = responder.abandoned() => return Err(Stop::Abandoned),
+                Some(message) = inbox.recv() => (StatusCode::OK, message.into()),
+                Some(reply) = async { ahead.pop_front() } => reply?,
+                Some(reply) = replies.next() => reply?,
+            };
+            match loose::read(&message) {
+                Some(response) if is_same_id(response.id, self.json_id().as_bytes()) => {
+                    break (status, message);
+                }
+                Some(response) if response.kind != Kind::Result && response.id == b"null" => {
+                    break (status, message);
+                }
+                _ if !status.is_success() => {
+                    let why = format!("The server behind the gateway answered {status}");
+                    break (status, mcp::error(None, -32603, &why, None));
+                }
+                Some(_) => return Err(Error::broken("it answers another request").into()),
+                None if message.is_empty() => {
+                    return Err(Error::broken("the reply ended without a response").into());
+                }
+                None if is_request(&message) => tokio::select! {
+                    biased;
+                    passed = self.pass(&message) => passed?,
+                    // The server no longer waits for the answer.
+                    () = read_ahead(&mut replies, &mut ahead) => {}
+                },
+                None => self.pass(&message).await?,
+            }
+        };
+        // A connection whose reply was read to its end is used again.
+        let _ = replies.next().now_or_never();
+        if self.requester.log_level.is_some() && bridge.client.era() == Era::Legacy {
+            sleep(LOG_WAIT).await;
+        }
+        inbox.close();
+        while let Ok(message) = inbox.try_recv() {
+            if !is_request(&message) {
+                self.pass(&message).await?;
+            }
+        }
+        bridge.note_params(&self.method, status, &response, &context);
+        Ok((status, response))
+    }
+
+    /// Takes a new id. Returns what the server's own stream has for this call.
+    fn register(&mut self) -> mpsc::Receiver<Bytes> {
+        let (mut calls, (sender, inbox)) = (lock(&self.bridge.calls), mpsc::channel(INBOX_MAX));
+        calls.remove(&self.id);
+        self.id = clock::request_id().to_string();
+        if bridge::may_ask(&self.method) {
+            calls.insert(self.id.clone(), sender);
+        }
+        inbox
+    }
+
+    async fn prepare(&self, request: &[u8]) -> Result<Call, Error> {
+        let (client, original) = (&self.bridge.client, &self.call);
+        let mut call = client.call(
+            &bridge::with_id(request, self.json_id().as_bytes()),
+            &self.context,
+        )?;
+        call.deadline = Some(original.latest.min(Instant::now() + original.timeout));
+        (call.timeout, call.latest) = (original.timeout, original.latest);
+        for (name, value) in &original.headers {
+            let is_param = name.as_str().starts_with("mcp-param-") && client.era() == Era::Modern;
+            if is_param || name.as_str().starts_with("trace") {
+                call.headers.append(name, value.clone());
+            }
+        }
+        // Behind `call_tool` a Modern client cannot know them either.
+        if self.method == "tools/call"
+            && (self.requester.era == Era::Legacy || self.requester.asker.is_some())
+        {
+            self.bridge.add_params(&mut call, &self.context).await;
+        }
+        Ok(call)
+    }
+
+    /// A notification or a request of the server.
+    async fn pass(&mut self, message: &[u8]) -> Result<(), Stop> {
+        let read = Object::read(message).unwrap_or_default();
+        let (Some(method), Some(responder)) = (read.text("method"), &mut self.responder) else {
+            return Ok(());
+        };
+        match (&*method, read.get("id")) {
+            (_, Some(id)) => {
+                // The server would keep roots for all clients, and was promised nothing where all grants share it.
+                let is_offered = !self.bridge.is_common
+                    && self.requester.capabilities.without_roots().answers(&method);
+                let answer = match bridge::may_ask(&self.method) && is_offered {
+                    true => {
+                        Object::edited(&self.ask(message).await?, |answer| answer.set("id", id))
+                    }
+                    false => own_answer(&method, id),
+                };
+                let told = self.bridge.client.tell(&answer, &self.context).await;
+                told.map_err(|error| Error::broken(error.detail))?;
+            }
+            ("notifications/progress", None) => responder.progress(message).await,
+            ("notifications/message", None) => {
+                let level = read
+                    .child("params")
+                    .text("level")
+                    .and_then(|level| LogLevel::named(&level));
+                if self.requester.log_level.is_some() && level >= self.requester.log_level {
+                    responder.send(message).await;
+                }
+            }
+            (_, None) => self.bridge.announce(&method, message),
+        }
+        Ok(())
+    }
+
+    /// Asks the client, and returns its answer as a response.
+    async fn ask(&mut self, question: &[u8]) -> Result<Vec<u8>, Stop> {
+        let (key, waiting) = (clock::request_id().0, self.requester.waiting.clone());
+        let (answer, ticket) = (waiting.answer_to(key), (self.requester.ticket)(key));
+        let question = self.with_asker(question.to_vec());
+        if self.requester.era == Era::Legacy {
+            let responder = self.responder.as_mut().ok_or(Stop::Abandoned)?;
+            responder
+                .send(&bridge::legacy_question(&question, &ticket))
+                .await;
+            return tokio::select! {
+                answer = answer => Ok(answer.message.into()),
+                () = responder.abandoned() => Err(Stop::Abandoned),
+            };
+        }
+        let mut questions = Object::default();
+        questions.set(QUESTION, bridge::modern_question(&question));
+        let asking = mcp::result(b"0", bridge::input_required(&questions, Some(&ticket)));
+        let responder = self.responder.take().ok_or(Stop::Abandoned)?;
+        responder.finish(StatusCode::OK, &asking).await;
+        let answer = timeout(ANSWER_WAIT, answer)
+            .await
+            .map_err(|_| Stop::Abandoned)?;
+        self.responder = answer.responder;
+        let repeated = Object::read(&answer.message).unwrap_or_default();
+        Ok(
+            match repeated
+                .child("params")
+                .child("inputResponses")
+                .get(QUESTION)
+            {
+                Some(result) => mcp::result(b"0", result),
+                None => mcp::error(None, -32603, "The client gave no answer", None),
+            },
+        )
+    }
+}
+
+fn is_request(message: &[u8]) -> bool {
+    Object::read(message).is_some_and(|message| message.get("id").is_some())
+}
+
+type Received = Result<(StatusCode, Vec<u8>), Error>;
+
+/// Reads on while the client is asked, as long as the messages are few and short. Returns when the reply is over.
+async fn read_ahead(
+    replies: &mut (impl Stream<Item = Received> + Unpin),
+    ahead: &mut VecDeque<Received>,
+) {
+    loop {
+        match ahead.back() {
+            Some(Ok((_, last))) if last.is_empty() || loose::read(last).is_some() => return,
+            Some(Err(_)) => return,
+            Some(Ok((_, last))) if last.len() > UNCOUNTED_BYTES || ahead.len() >= INBOX_MAX => {
+                std::future::pending().await
+            }
+            Some(Ok(_)) | None => {}
+        }
+        ahead.push_back(
+            replies
+                .next()
+                .await
+                .unwrap_or_else(|| Err(Error::broken("the reply has ended"))),
+        );
+    }
+}
+
+/// Sends a request, and ends the connection if the server has lost it.
+pub(super) async fn send(
+    bridge: &Bridge,
+    call: Call,
+    context: &Context,
+) -> Result<(StatusCode, Messages), Error> {
+    let reply = bridge.client.send(call, context).await?;
+    let status = reply.status();
+    if may_be_mismatch(status) && bridge.client.is_lost(status, context).await {
+        bridge.release();
+        return Err(Error::unsent(
+            ErrorKind::SessionGone,
+            format!("the server answered {status}"),
+        ));
+    }
+    Ok((
+        status,
+        Messages::of(reply, context.bounds.reply_bytes, context.budget()),
+    ))
+}

@@ -1,0 +1,292 @@
+//! The gateway as a client in its own name: finds out what a server speaks, begins sessions, and sends requests.
+
+use super::{
+    Call, Connection, Context, Error, ErrorKind, Reply,
+    messages::{self, Messages},
+};
+use crate::{clock, view::Server};
+use http::StatusCode;
+use proto::{
+    mcp::{self, Capabilities, Description, Era, LEGACY, MODERN, bridge},
+    scan::{self, Body, Object, Sender},
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Longest time for a request of the gateway's own. Some commands are fetched when they are started.
+const WAIT: Duration = Duration::from_secs(60);
+/// Most pages of a list.
+pub const PAGES_MAX: usize = 64;
+/// Longest result that describes a server, bytes.
+const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
+
+/// A connection, and the version that is spoken on it.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pub connection: Connection,
+    pub version: &'static str,
+    wait: Duration,
+}
+
+/// A server that has said what it is.
+pub struct Greeted {
+    pub client: Client,
+    pub description: Description,
+    /// The status with which it rejected a Modern request.
+    pub rejects_modern: Option<StatusCode>,
+}
+
+/// A request that the server has answered without a result.
+pub struct Declined {
+    status: StatusCode,
+    /// That of a JSON-RPC error.
+    code: Option<i64>,
+    why: String,
+}
+
+impl From<Declined> for Error {
+    fn from(declined: Declined) -> Self {
+        let kind = match declined.status.as_u16() {
+            401 | 403 | 407 => ErrorKind::Credentials,
+            _ => ErrorKind::Protocol,
+        };
+        Self::unsent(kind, declined.why)
+    }
+}
+
+/// Whether a server may mean by this status that it does not know the session, the era or the transport.
+pub fn may_be_mismatch(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 404 | 405 | 406 | 422)
+}
+
+impl Client {
+    pub fn new(connection: Connection, version: &'static str, server: &Server) -> Self {
+        Self {
+            connection,
+            version,
+            wait: server.timeout.min(WAIT),
+        }
+    }
+
+    pub fn era(&self) -> Era {
+        match MODERN.contains(&self.version) {
+            true => Era::Modern,
+            false => Era::Legacy,
+        }
+    }
+
+    /// Connects in whichever era the server speaks. A URL is asked `server/discover`, then `initialize`, then for the stream
+    /// of HTTP+SSE. A command gets `initialize` first, since some end at anything else, and so does a server with which a
+    /// session of `version` is wanted.
+    pub async fn open(
+        server: &Server,
+        version: Option<&'static str>,
+        capabilities: Capabilities,
+        context: &Context,
+    ) -> Result<Greeted, Error> {
+        let connection = Connection::open(server, context).await?;
+        let legacy = version.unwrap_or(LEGACY[0]);
+        let versions = match connection.is_held() || version.is_some() {
+            true => [legacy, MODERN[0]],
+            false => [MODERN[0], legacy],
+        };
+        let mut rejects_modern = None;
+        let mut failure = None;
+        for version in versions {
+            let client = Self::new(connection.clone(), version, server);
+            match client.greet(capabilities, context).await? {
+                Ok(greeted) => {
+                    return Ok(Greeted {
+                        rejects_modern,
+                        ..greeted
+                    });
+                }
+                Err(declined) if version == legacy => failure = Some(declined),
+                Err(declined) => rejects_modern = Some(declined.status),
+            }
+        }
+        let failure = failure.expect("invariant: both eras were tried");
+        if !may_be_mismatch(failure.status) {
+            return Err(failure.into());
+        }
+        let both =
+            |error: Error| Error::unsent(error.kind, format!("{}; {}", failure.why, error.detail));
+        let connection = Connection::open_sse(server, context).await.map_err(both)?;
+        let greeted = Self::new(connection, legacy, server)
+            .greet(capabilities, context)
+            .await??;
+        Ok(Greeted {
+            rejects_modern,
+            ..greeted
+        })
+    }
+
+    async fn greet(
+        mut self,
+        capabilities: Capabilities,
+        context: &Context,
+    ) -> Result<Result<Greeted, Declined>, Error> {
+        let (method, params) = match self.era() {
+            Era::Modern => ("server/discover", json!({})),
+            Era::Legacy => (
+                "initialize",
+                json!({
+                    "protocolVersion": self.version, "capabilities": capabilities.to_json(), "clientInfo": mcp::own_info(),
+                }),
+            ),
+        };
+        let result: Value = match self.request(method, &params, context).await? {
+            Ok(result) if result.len() > DESCRIPTION_BYTES_MAX => Value::Null,
+            Ok(result) => serde_json::from_slice(&result).unwrap_or_default(),
+            Err(declined) => return Ok(Err(declined)),
+        };
+        let supported = result["supportedVersions"].as_array();
+        match (self.era(), result["protocolVersion"].as_str()) {
+            (Era::Modern, _)
+                if supported.is_some_and(|all| all.iter().any(|one| one == self.version)) => {}
+            (Era::Legacy, Some(version)) => {
+                self.version = mcp::session_version(Some(version));
+                self.tell(
+                    &mcp::notification("notifications/initialized", &json!({})),
+                    context,
+                )
+                .await?;
+            }
+            (Era::Modern | Era::Legacy, _) => {
+                let why = format!("{method}: the result names no version that is supported");
+                return Ok(Err(Declined {
+                    code: None,
+                    status: StatusCode::OK,
+                    why,
+                }));
+            }
+        }
+        Ok(Ok(Greeted {
+            client: self,
+            description: Description::of(&result),
+            rejects_modern: None,
+        }))
+    }
+
+    /// Scans a message that the gateway has built or edited, and adds its headers.
+    pub fn call(&self, message: &[u8], context: &Context) -> Result<Call, Error> {
+        match scan::read(message, &context.bounds.scan(), Sender::Client) {
+            Ok(Body::One(message)) => Ok(messages::call(&message, Some(self.version), self.wait)),
+            _ => Err(Error::unsent(
+                ErrorKind::Protocol,
+                "the message cannot be translated",
+            )),
+        }
+    }
+
+    pub async fn send(&self, call: Call, context: &Context) -> Result<Reply, Error> {
+        self.connection
+            .call(&context.upstreams, call, &context.bounds, &mut false)
+            .await
+    }
+
+    /// Sends a notification or a response.
+    pub async fn tell(&self, message: &[u8], context: &Context) -> Result<(), Error> {
+        self.send(self.call(message, context)?, context)
+            .await
+            .map(drop)
+    }
+
+    /// Sends a request and returns its result as JSON text. No tool runs, so every error counts as `unsent`.
+    pub async fn request(
+        &self,
+        method: &str,
+        params: &Value,
+        context: &Context,
+    ) -> Result<Result<Vec<u8>, Declined>, Error> {
+        let mut request = mcp::request(&clock::request_id().to_string(), method, params);
+        if self.era() == Era::Modern {
+            request = bridge::modern_request(&request, Capabilities::default(), None);
+        }
+        let requesting = async {
+            let reply = self.send(self.call(&request, context)?, context).await?;
+            let status = reply.status();
+            let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
+            let response = messages.response().await?.unwrap_or_default();
+            let response = Object::read(&response).unwrap_or_default();
+            let result = response.get("result").filter(|_| status.is_success());
+            Ok(result.map(<[u8]>::to_vec).ok_or_else(|| {
+                let message = response.child("error").text("message");
+                let why = format!(
+                    "{method}: {:.200} ({status})",
+                    message.as_deref().unwrap_or("no response")
+                );
+                let code = response
+                    .child("error")
+                    .get("code")
+                    .and_then(|code| serde_json::from_slice(code).ok());
+                Declined {
+                    status,
+                    code,
+                    why: why.escape_debug().to_string(),
+                }
+            }))
+        };
+        let late = |_| {
+            Err(Error::unsent(
+                ErrorKind::Timeout,
+                format!("{method}: no response in time"),
+            ))
+        };
+        let requested = timeout(self.wait, requesting).await.unwrap_or_else(late);
+        requested.map_err(|error| Error::unsent(error.kind, error.detail))
+    }
+
+    /// Calls `each` with every page of the server's tools.
+    pub async fn list_tools(
+        &self,
+        context: &Context,
+        mut each: impl FnMut(Vec<u8>),
+    ) -> Result<(), Error> {
+        let mut params = json!({});
+        for _ in 0..PAGES_MAX {
+            let page = self.request("tools/list", &params, context).await??;
+            let cursor = Object::read(&page).and_then(|page| page.text("nextCursor"));
+            each(page);
+            match cursor {
+                Some(cursor) => params = json!({ "cursor": cursor }),
+                None => return Ok(()),
+            }
+        }
+        Err(Error::unsent(
+            ErrorKind::Protocol,
+            format!("its list of tools has more than {PAGES_MAX} pages"),
+        ))
+    }
+
+    /// After a request was rejected: whether the server rejects a harmless one alike, because it has lost the session or speaks
+    /// another era now. The status alone does not say that: it may come from a tool that has run.
+    pub async fn is_lost(&self, status: StatusCode, context: &Context) -> bool {
+        let method = match self.era() {
+            Era::Legacy => "ping",
+            Era::Modern => "server/discover",
+        };
+        let Ok(Err(declined)) = self.request(method, &json!({}), context).await else {
+            return false;
+        };
+        declined.status == status
+            && match (self.era(), declined.code) {
+                (Era::Modern, _) | (Era::Legacy, Some(-32022)) => true,
+                // It has no `ping`.
+                (Era::Legacy, Some(-32601)) => false,
+                (Era::Legacy, _) => self.connection.session_id().is_some(),
+            }
+    }
+
+    /// Ends the session, at the server too.
+    pub async fn close(&self, context: &Context) {
+        let headers = messages::headers(Some(self.version));
+        let _ = timeout(
+            self.wait,
+            self.connection
+                .close(&context.upstreams, headers, &context.bounds),
+        )
+        .await;
+    }
+}

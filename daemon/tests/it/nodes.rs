@@ -1,0 +1,294 @@
+//! Sessions on any node (docs/src/sessions.md).
+
+use crate::{
+    bridge::{Open, command, config, only, text},
+    commands::ask,
+    control_cluster::{Node, four, port, told},
+    harness::*,
+    review::{Scripted, reply},
+};
+use serde_json::{Value, json};
+use std::{
+    io::Write,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
+use test_server::Eras;
+
+pub const RESTARTED: &str = "[SESSION RESTARTED]";
+
+fn at(node: &Node, client: &Client) -> Client {
+    Client {
+        address: node.gate().address,
+        ..client.clone()
+    }
+}
+
+/// Calls once through each node, and returns how many calls were told of a loss.
+#[track_caller]
+fn notices(nodes: &[Node], client: &Client) -> usize {
+    let texts = nodes
+        .iter()
+        .map(|node| text(&at(node, client).legacy_call("echo", json!({})).message()));
+    texts.filter(|text| text.starts_with(RESTARTED)).count()
+}
+
+fn restart_all(nodes: &mut [Node]) {
+    nodes.iter_mut().for_each(Node::kill);
+    std::thread::scope(|scope| {
+        nodes
+            .iter_mut()
+            .for_each(|node| drop(scope.spawn(|| node.start())))
+    });
+    for node in nodes {
+        eventually("it has a leader", || {
+            ask(node.gate(), &["cluster", "status"]).status.success()
+        });
+    }
+}
+
+#[test]
+fn a_session_at_an_http_server_survives_all_nodes_and_its_loss_is_told_once() {
+    let (server, token) = (only(Eras::Legacy), new_token());
+    let mut nodes = four(&config(
+        &json!({ "s": { "url": server.url() } }),
+        &json!({}),
+        &[&token],
+    ));
+    let without_id = nodes[0].gate().client("s", &token);
+    let mut client = without_id.clone();
+    client.initialize("2025-11-25");
+    let both = |nodes: &[Node]| [notices(nodes, &client), notices(nodes, &without_id)];
+    assert_eq!(both(&nodes), [0, 0]);
+    let sessions = server.sessions();
+    assert_eq!(
+        sessions.len(),
+        2,
+        "one of its own, and one for the grant in the cluster"
+    );
+    restart_all(&mut nodes);
+    assert_eq!(both(&nodes), [0, 0]);
+    assert!(
+        server
+            .recorder()
+            .calls()
+            .iter()
+            .all(|call| sessions.contains(call.session.as_ref().unwrap()))
+    );
+
+    server.forget_sessions();
+    let listed = at(&nodes[2], &client).legacy("tools/list", json!({}));
+    assert!(listed.message()["result"]["tools"].is_array(), "{listed:?}");
+    assert_eq!([both(&nodes), both(&nodes)], [[1, 1], [0, 0]]);
+    assert_eq!(
+        (server.recorder().count("echo"), server.sessions().len()),
+        (4 * 8 - 2, 2)
+    );
+
+    assert_eq!(
+        at(&nodes[3], &client).request("DELETE", &[], b"").status,
+        204
+    );
+    for node in &nodes {
+        assert_eq!(at(node, &client).legacy_call("echo", json!({})).status, 404);
+    }
+    assert_eq!(server.sessions().len(), 1);
+}
+
+#[test]
+fn a_command_is_reached_from_every_node_and_starts_again_when_its_node_is_gone() {
+    let (token, listen) = (new_token(), port());
+    let files = config(&json!({ "s": command() }), &json!({}), &[&token]);
+    let mut nodes = vec![Node::new("voter", "voter", Some(listen), &[], &files)];
+    nodes[0].init();
+    nodes[0].start();
+    for name in ["one", "two"] {
+        let mut client = Node::new(name, "client", None, &[listen], &files);
+        client.join(&nodes[0], "client");
+        nodes.push(client);
+    }
+    let mut client = nodes[2].gate().client("s", &token);
+    client.initialize("2025-11-25");
+    assert_eq!(notices(&nodes, &client), 0);
+    let processes = |nodes: &[Node]| {
+        nodes
+            .iter()
+            .map(|node| node.gate().commands().len())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(processes(&nodes), [0, 0, 1]);
+    let is_call = |line: &Value| line["tool"] == "echo";
+    let records = nodes[2].gate().audit(3, is_call);
+    assert_eq!(
+        records
+            .iter()
+            .filter(|line| line["via"].is_string())
+            .count(),
+        2
+    );
+    assert!(
+        nodes[..2]
+            .iter()
+            .all(|node| node.gate().audit(0, is_call).is_empty())
+    );
+
+    let mut call = Open::call(&at(&nodes[1], &client), "ask", json!({}));
+    call.answer(&at(&nodes[0], &client), "yes");
+    assert!(text(&call.next()).contains("yes"));
+    let large =
+        at(&nodes[1], &client).legacy_call("echo", json!({ "message": "x".repeat(1 << 20) }));
+    assert!(text(&large.message()).len() > 1 << 20);
+
+    nodes.pop().unwrap().kill();
+    assert_eq!([notices(&nodes, &client), notices(&nodes, &client)], [1, 0]);
+    assert_eq!(processes(&nodes), [1, 0]);
+}
+
+#[test]
+fn an_id_opens_only_unchanged_and_at_its_own_endpoint() {
+    let (server, token) = (upstream(), new_token());
+    let url = json!({ "url": server.url() });
+    let gate = Gate::start(&config(
+        &json!({ "s": url, "t": url }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let mut changed = client.session.clone().unwrap().into_bytes();
+    changed[30] ^= 1;
+    for wrong in [
+        Client {
+            session: String::from_utf8(changed).ok(),
+            ..client.clone()
+        },
+        Client {
+            path: "/mcp/t".into(),
+            ..client.clone()
+        },
+        Client {
+            path: "/mcp".into(),
+            ..client.clone()
+        },
+    ] {
+        assert_eq!(wrong.legacy("ping", json!({})).status, 404);
+    }
+    assert_eq!(client.legacy("ping", json!({})).status, 200);
+}
+
+#[test]
+fn clients_that_vanish_lock_nobody_out_and_an_operator_sees_and_ends_their_processes() {
+    let token = new_token();
+    let gate = Gate::start(&config(&json!({ "s": command() }), &json!({}), &[&token]));
+    let echo = |client: &Client| text(&client.legacy_call("echo", json!({})).message());
+    let mut clients = vec![gate.client("s", &token); 20];
+    for client in &mut clients {
+        client.initialize("2025-11-25");
+        assert_eq!(echo(client), "{}");
+        assert!(gate.commands().len() <= 8);
+    }
+    assert!(echo(&clients[0]).starts_with(RESTARTED));
+    assert_eq!(echo(&clients[0]), "{}");
+
+    let name = gate.audit(1, |line| line["code"] == "session_restarted")[0]["session"].clone();
+    let (name, listed) = (name.as_str().unwrap(), told(&ask(&gate, &["sessions"])));
+    assert!(
+        listed.lines().count() == 1 + 8 && listed.contains(name),
+        "{listed}"
+    );
+    assert!(ask(&gate, &["sessions", "end", name]).status.success());
+    eventually("its process has ended", || gate.commands().len() == 7);
+    assert!(!ask(&gate, &["sessions", "end", name]).status.success());
+}
+
+#[test]
+fn a_call_whose_tool_answers_like_a_lost_session_is_not_repeated() {
+    // With and without a session id; `ping` works, is unknown, or is rejected.
+    for (id, ping_status, ping) in [
+        ("\r\nmcp-session-id: s", "200 OK", r#""result":{}"#),
+        (
+            "\r\nmcp-session-id: s",
+            "400 No",
+            r#""error":{"code":-32601,"message":""}"#,
+        ),
+        ("", "400 No", r#""error":{"code":-32000,"message":""}"#),
+    ] {
+        let (calls, token) = (Arc::new(AtomicUsize::new(0)), new_token());
+        let counted = calls.clone();
+        let server = Scripted::start(move |_, message, stream| {
+            let (status, member) = match message["method"].as_str().unwrap_or_default() {
+                "initialize" => (
+                    format!("200 OK{id}"),
+                    r#""result":{"protocolVersion":"2025-11-25"}"#,
+                ),
+                "ping" => (ping_status.into(), ping),
+                "tools/call" => (
+                    format!("400 Call {}", counted.fetch_add(1, Relaxed)),
+                    r#""error":{"code":1,"message":""}"#,
+                ),
+                _ => return reply(stream, "202 Accepted", "application/json", ""),
+            };
+            reply(
+                stream,
+                &status,
+                "application/json",
+                format!(r#"{{"jsonrpc":"2.0","id":{},{member}}}"#, message["id"]),
+            );
+        });
+        let gate = server.gate(&token, &json!({ "version": "1", "default": "allow" }), "");
+        let mut client = gate.client("s", &token);
+        client.initialize("2025-11-25");
+        assert_eq!(
+            (
+                client.legacy_call("pay", json!({})).status,
+                calls.load(Relaxed)
+            ),
+            (400, 1),
+            "{ping}"
+        );
+    }
+}
+
+#[test]
+fn a_server_with_a_long_id_a_slash_and_400_for_lost_sessions_is_served_across_a_restart() {
+    let (generation, token) = (Arc::new(AtomicUsize::new(0)), new_token());
+    let current = generation.clone();
+    let server = Scripted::start(move |head, message, stream| {
+        let id = format!(
+            "mcp-session-id: {}{}",
+            current.load(Relaxed),
+            "x".repeat(1_000)
+        );
+        if !head.contains(" /mcp/ ") {
+            let _ = stream
+                .write_all(b"HTTP/1.1 307 There\r\nlocation: /mcp/\r\nconnection: close\r\n\r\n");
+        } else if message["method"] != "initialize" && !head.contains(&id) {
+            reply(stream, "400 No session", "text/plain", "");
+        } else if message["id"].is_null() {
+            reply(stream, "202 Accepted", "text/plain", "");
+        } else {
+            let result =
+                json!({ "protocolVersion": "2025-11-25", "content": [{ "text": "done" }] });
+            let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+            reply(
+                stream,
+                &format!("200 OK\r\n{id}"),
+                "application/json",
+                response.to_string(),
+            );
+        }
+    });
+    let gate = server.gate(&token, &json!({ "version": "1", "default": "allow" }), "");
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    assert!(client.session.as_ref().unwrap().len() < 100);
+    let gate = gate.restart(rustix::process::Signal::KILL);
+    client.address = gate.address;
+    let call = || text(&client.legacy_call("a", json!({})).message());
+    assert_eq!(call(), "done");
+    generation.fetch_add(1, Relaxed);
+    assert!(call().starts_with(RESTARTED));
+    assert_eq!(call(), "done");
+}
