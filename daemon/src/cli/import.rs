@@ -2,6 +2,7 @@
 
 mod app;
 mod client;
+mod command_line;
 mod edit;
 mod setup;
 
@@ -13,6 +14,7 @@ use crate::{
 use anyhow::{Context, bail, ensure};
 use app::{App, TRANSPORT_KEYS, is_imported};
 use client::Document;
+use command_line::CommandLine;
 use serde_json::{Map, Value, json};
 use setup::{SECRETS, Setup};
 use std::{
@@ -221,10 +223,14 @@ fn import(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<E
     let mut setup = Setup::new(read(&path)?.filter(|_| !args.force));
     let mut entries = Entries::new();
     for server in &client.servers {
+        let former = match &server.target {
+            client::Target::Stdio { policy, .. } => policy.as_deref(),
+            client::Target::Http { .. } => None,
+        };
         let added = setup.add(
             server,
             &from.to_string_lossy(),
-            args.policy(&server.written),
+            args.policy(&server.written).or(former),
         );
         let (name, token) = added.with_context(|| path.display().to_string())?;
         let new = file.app.entry(&name, &token, program);
@@ -249,24 +255,35 @@ fn import(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<E
 fn wrap(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Entries> {
     let mut entries = Entries::new();
     for (name, entry) in edit::members(&file.servers).filter(|(_, entry)| !is_imported(entry)) {
-        let (command, arguments) = match (&entry["command"], &entry["args"]) {
-            (Value::String(command), Value::Array(arguments)) => (command, &arguments[..]),
-            (Value::String(command), Value::Null) => (command, &[][..]),
-            _ => {
-                eprintln!(
-                    "remark: server `{name}` stays as it is, without a policy: it is not a command"
-                );
-                continue;
-            }
+        let arguments = serde_json::from_value::<Option<_>>(entry["args"].clone()).ok();
+        let line = entry["command"].as_str().zip(arguments);
+        let Some(Ok(line)) = line
+            .map(|(command, arguments)| CommandLine::read(command, arguments.unwrap_or_default()))
+        else {
+            eprintln!(
+                "remark: server `{name}` stays as it is, without a policy: it is not a command"
+            );
+            continue;
         };
-        let policy = match args.policy(name) {
+        let policy = match args.policy(name).or(line.policy.as_deref()) {
             Some(policy) => policy.to_owned(),
             None => own_policy(name, &args.out)?,
         };
-        let before = ["wrap", "--policy", &policy, "--", command].map(Value::from);
+        let before = ["wrap", "--policy", &policy, "--", &line.program].map(String::from);
         let mut entry = entry.clone();
         entry["command"] = json!(program);
-        entry["args"] = [&before[..], arguments].concat().into();
+        entry["args"] = [&before[..], &line.args].concat().into();
+        if !line.env.is_empty() {
+            let own =
+                edit::members(&entry["env"]).map(|(name, value)| (name.clone(), value.clone()));
+            entry["env"] = own
+                .chain(
+                    line.env
+                        .into_iter()
+                        .map(|(name, value)| (name, Value::from(value))),
+                )
+                .collect();
+        }
         entries.push((name.clone(), entry));
     }
     Ok(entries)

@@ -241,3 +241,43 @@ fn a_wrapped_entry_starts_its_command_from_any_directory() {
         .unwrap();
     assert_eq!(output.stdout, b"-- started\n", "{output:?}");
 }
+
+#[test]
+fn variables_in_a_command_become_secrets_and_intercepts_policy_is_taken_over() {
+    let entry = json!({
+        "command": "env API_TOKEN=hunter2 URL='https://x.example/a' npx",
+        "args": ["-y", "@policylayer/intercept", "-c", "p.yaml", "--", "cat", "-u"],
+    });
+    let project = Project::with(
+        ".mcp.json",
+        &json!({ "mcpServers": { "a": entry } }).to_string(),
+    );
+    project.write(
+        "p.yaml",
+        "version: \"1\"\ndefault: deny\ntools: { echo: {} }\n",
+    );
+    let said = project.import(&[".mcp.json"]).unwrap();
+    assert!(!(said + &project.read("tollgate.yaml")).contains("hunter2"));
+    let config = project.json("tollgate.yaml");
+    let server = &config["servers"]["a"];
+    assert_eq!(
+        [&server["command"], &server["args"]],
+        [&json!("cat"), &json!(["-u"])]
+    );
+    assert_eq!(
+        project
+            .read(server["env"]["API_TOKEN"]["file"].as_str().unwrap())
+            .trim(),
+        "hunter2"
+    );
+    let policy = &config["policies"][config["grants"][0]["servers"]["a"].as_str().unwrap()];
+    assert!(policy["file"].as_str().unwrap().ends_with("/p.yaml"));
+
+    project.import(&[".mcp.json", "--wrap", "--write"]).unwrap();
+    let wrapped = &project.json(".mcp.json")["mcpServers"]["a"];
+    assert_eq!(
+        wrapped["args"],
+        json!(["wrap", "--policy", "p.yaml", "--", "cat", "-u"])
+    );
+    assert_eq!(wrapped["env"]["URL"], "https://x.example/a");
+}

@@ -1,6 +1,9 @@
 //! Reads an MCP client's configuration.
 
-use super::app::{App, TRANSPORT_KEYS, is_imported};
+use super::{
+    app::{App, TRANSPORT_KEYS, is_imported},
+    command_line::CommandLine,
+};
 use crate::config::{is_harmless, is_name, is_secret};
 use anyhow::{Context, bail};
 use proto::doc::{self, Node, Problem, Value};
@@ -47,6 +50,8 @@ pub(super) enum Target {
         args: Vec<String>,
         env: Vec<(String, Setting)>,
         dir: Option<String>,
+        /// The file of the policy that it has had so far.
+        policy: Option<String>,
     },
 }
 
@@ -296,11 +301,17 @@ impl Reader<'_> {
                 .context("an argument is not text")?,
             Some(_) => bail!("its `args` are not a list"),
         };
+        let line = CommandLine::read(&self.placeholders(server, command), args)?;
+        let (command, args) = (line.program, line.args);
         for (i, arg) in args.iter().enumerate() {
             let flag = i.checked_sub(1).and_then(|before| args.get(before));
             let named =
                 flag.is_some_and(|f| f.starts_with('-') && is_secret(f) && !arg.starts_with('-'));
-            if named || arg.split_once('=').is_some_and(|(name, _)| is_secret(name)) {
+            if named
+                || arg
+                    .split_once(['=', ':'])
+                    .is_some_and(|(name, _)| is_secret(name))
+            {
                 let what = "an argument seems to hold a secret, which is now in the configuration and every user of the \
                             machine can see it; better an environment variable, if the server takes one";
                 self.remark(server, what);
@@ -313,7 +324,11 @@ impl Reader<'_> {
                 env.push((name.to_owned(), self.variable(server, "", name)));
             }
         }
-        let command = self.placeholders(server, command);
+        for (name, value) in line.env {
+            let setting = self.setting(server, &name, value);
+            env.retain(|(known, _)| *known != name);
+            env.push((name, setting));
+        }
         let dir = text_of(node, "cwd")?.map(|dir| self.placeholders(server, dir));
         if dir.iter().chain([&command]).any(|path| path.contains("${")) {
             bail!("the gateway fills in no placeholders in `command` and `cwd`");
@@ -327,6 +342,13 @@ impl Reader<'_> {
                 false => command,
             },
             args,
+            policy: line.policy.map(|file| {
+                place(
+                    &Path::new(dir.as_deref().unwrap_or_default())
+                        .join(file)
+                        .to_string_lossy(),
+                )
+            }),
             dir: dir.as_deref().map(place),
             env,
         })

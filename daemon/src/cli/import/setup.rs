@@ -162,6 +162,7 @@ fn target(server: &str, target: &Target, secrets: &mut Vec<(String, String)>) ->
             args,
             env,
             dir,
+            ..
         } => {
             let is_new = |name: &&str| !env.iter().any(|(known, _)| known == name);
             let passed = NETWORK.iter().copied().filter(is_new);

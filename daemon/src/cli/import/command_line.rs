@@ -1,0 +1,64 @@
+//! What people write into `command` and `args` beside the server's own command.
+
+use anyhow::{Context as _, bail};
+use std::path::Path;
+
+#[derive(Debug, PartialEq)]
+pub(super) struct CommandLine {
+    /// What `env` sets before the command.
+    pub env: Vec<(String, String)>,
+    /// The policy with which Intercept stands before the command.
+    pub policy: Option<String>,
+    pub program: String,
+    pub args: Vec<String>,
+}
+
+impl CommandLine {
+    /// Some clients split `command` as a shell does. A path with a space is no such line.
+    pub(super) fn read(command: &str, args: Vec<String>) -> anyhow::Result<Self> {
+        let mut words = match command.split_once(' ') {
+            Some((first, _)) if !first.contains('/') || Path::new(first).is_file() => {
+                shlex::split(command).context("a quote in its command is not closed")?
+            }
+            _ => vec![command.to_owned()],
+        };
+        words.extend(args);
+        let (mut words, mut env, mut policy) = (&words[..], Vec::new(), None);
+        let is_named = |word: &str, name| {
+            word.rsplit('/')
+                .next()
+                .and_then(|last| last.split('@').next())
+                == Some(name)
+        };
+        if let [first, second, ..] = words
+            && is_named(first, "env")
+            && !second.starts_with('-')
+        {
+            words = &words[1..];
+            while let Some((name, value)) = words.first().and_then(|word| word.split_once('=')) {
+                env.push((name.to_owned(), value.to_owned()));
+                words = &words[1..];
+            }
+        }
+        // With any other option it stays, and goes on applying its policy.
+        let after_npx = words
+            .iter()
+            .take_while(|word| matches!(word.as_str(), "npx" | "-y"))
+            .count();
+        if let [wrapper, option, file, end, rest @ ..] = &words[after_npx..]
+            && is_named(wrapper, "intercept")
+            && matches!((&**option, &**end), ("-c" | "--config", "--"))
+        {
+            (policy, words) = (Some(file.clone()), rest);
+        }
+        let [program, args @ ..] = words else {
+            bail!("its command names no program");
+        };
+        Ok(Self {
+            env,
+            policy,
+            program: program.clone(),
+            args: args.to_vec(),
+        })
+    }
+}
