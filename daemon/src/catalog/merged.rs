@@ -2,7 +2,7 @@
 
 use crate::hash::fingerprint;
 use dashmap::DashMap;
-use proto::scan::{Object, Value};
+use proto::scan::{Object, Value, value::Type};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
@@ -83,6 +83,44 @@ pub fn may_be_shortened(shown: &str) -> bool {
     last.len() == DIGITS && last.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
+/// Whether the members that MCP defines have their types. Clients reject the whole list for one entry whose do not.
+fn is_well_formed(kind: ListKind, entry: Value<'_>) -> bool {
+    fn members_fit(object: Value<'_>) -> bool {
+        let is_text = |value: Value<'_>| value.kind() == Type::String;
+        let each_with = |list: Value<'_>, key| {
+            list.kind() == Type::Array
+                && list
+                    .elements()
+                    .all(|one| one.get(key).is_some() && members_fit(one))
+        };
+        object.kind() == Type::Object
+            && object.members().all(|(key, value)| match &*key {
+                "name" | "title" | "description" | "mimeType" | "src" => is_text(value),
+                "readOnlyHint" | "destructiveHint" | "idempotentHint" | "openWorldHint"
+                | "required" => value.kind() == Type::Bool,
+                "_meta" | "execution" => value.kind() == Type::Object,
+                "annotations" => members_fit(value),
+                "arguments" => each_with(value, "name"),
+                "icons" => each_with(value, "src"),
+                "inputSchema" | "outputSchema" => {
+                    value
+                        .get("properties")
+                        .is_none_or(|all| all.kind() == Type::Object)
+                        && value.get("required").is_none_or(|all| {
+                            all.kind() == Type::Array && all.elements().all(is_text)
+                        })
+                }
+                _ => true,
+            })
+    }
+    let input = entry
+        .get("inputSchema")
+        .and_then(|schema| schema.get("type")?.as_str());
+    (kind != ListKind::Tools || input.as_deref() == Some("object"))
+        && entry.get("name").is_some()
+        && members_fit(entry)
+}
+
 pub struct Listed {
     /// Its name at the server, or its URI.
     pub own: String,
@@ -113,19 +151,14 @@ impl Listing {
             let Some(own) = entry.get(identity).and_then(|own| own.as_str()) else {
                 continue;
             };
-            // Clients reject the whole list for one such entry.
-            let input = entry
-                .get("inputSchema")
-                .and_then(|schema| schema.get("type")?.as_str());
-            if kind == ListKind::Tools && input.as_deref() != Some("object")
-                || entry.get("name").is_none()
-            {
-                continue;
-            }
             let shown = (identity == "name").then(|| shown_name(prefix, &own));
             let json = Object::edited(entry.raw(), |entry| {
-                shown.iter().for_each(|name| entry.set_text("name", name))
+                entry.remove_nulls();
+                shown.iter().for_each(|name| entry.set_text("name", name));
             });
+            if !is_well_formed(kind, Value::new(&json)) {
+                continue;
+            }
             self.bytes += json.len() + own.len() + OVERHEAD_BYTES;
             if self.bytes > bytes_max {
                 return false;
@@ -240,6 +273,23 @@ impl Listings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_entry_for_which_clients_would_reject_the_list_is_mended_or_left_out() {
+        let page = br#"{"tools":[
+            {"name":"a","inputSchema":{"type":"object"},"description":null},
+            {"name":"b","inputSchema":{"type":"object"},"description":5},
+            {"name":"c","inputSchema":{"type":"object"},"annotations":{"readOnlyHint":"y"}},
+            {"name":"d","inputSchema":{"type":"object","required":true}},
+            {"name":"e"}]}"#;
+        let mut listing = Listing::default();
+        assert!(listing.add(ListKind::Tools, "s", Value::new(page), usize::MAX));
+        let entries: Vec<_> = listing.entries.iter().map(|entry| &entry.json).collect();
+        assert_eq!(
+            entries,
+            [br#"{"name":"s_a","inputSchema":{"type":"object"}}"#]
+        );
+    }
 
     #[test]
     fn every_name_is_one_that_model_apis_accept_and_no_two_are_the_same() {

@@ -19,6 +19,7 @@ use crate::{
     budget::UNCOUNTED_BYTES,
     clock,
     drain::{Drain, Phase},
+    sessions::Found,
 };
 use bytes::Bytes;
 use http::{Method, Response};
@@ -251,25 +252,29 @@ async fn pass_on(
         verb,
         path: context.caller.path(),
         body,
+        id: to.id.clone(),
         is_endless: to.is_endless,
         continues_call,
     };
-    let (failure, recorder) = match recorder
-        .passing(pass::to_node(shared, context, to.node, passed))
-        .await
-    {
+    let permit = context.permit.take();
+    let owner = to
+        .found_by
+        .map(|capabilities| to.dialect.owner(context, capabilities));
+    let session = owner.zip(worker.access(&context.caller, &context.view.bounds));
+    let has_moved = async {
+        let Some((owner, access)) = &session else {
+            return false;
+        };
+        !matches!(shared.sessions.current(*owner, access).await, Some(Found::Node(node)) if node == to.node)
+    };
+    let passing = pass::to_node(shared, context, permit, to.node, passed, has_moved);
+    let (failure, recorder) = match recorder.passing(passing).await {
         Ok(response) => return Ok(response),
         Err(failed) => failed,
     };
-    let row = match (
-        failure,
-        to.found_by,
-        worker.access(&context.caller, &context.view.bounds),
-    ) {
-        (PassError::Gone, Some(capabilities), Some(access)) => {
-            shared
-                .sessions
-                .lose_node(to.dialect.owner(context, capabilities), &access, to.node);
+    let row = match (failure, session) {
+        (PassError::Gone, Some((owner, access))) => {
+            shared.sessions.lose_node(owner, &access, to.node);
             return Err(Again {
                 recorder,
                 id: to.id,

@@ -11,17 +11,21 @@ use crate::{
     drain::{Drain, Phase},
     http_client::{HttpBody, send_over},
     peers::{Preface, Unreached},
+    permit::Permit,
+    upstream::messages::{event, is_media},
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::Full;
-use proto::id::NodeId;
+use proto::{id::NodeId, mcp};
 use std::{future::poll_fn, time::Duration};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How often a request is passed on at most. The second time is for a first node whose knowledge was old.
 const HOPS_MAX: u8 = 2;
+/// After this long without a reply of a node, the ledger is asked whether it still has the session.
+const DOUBT_AFTER: Duration = Duration::from_millis(500);
 /// How long a message for all nodes waits for the slowest.
 const ALL_NODES_WAIT: Duration = Duration::from_secs(1);
 
@@ -30,6 +34,8 @@ pub struct Passed<'a> {
     pub verb: &'a Method,
     pub path: String,
     pub body: Bytes,
+    /// Of a request, JSON text.
+    pub id: Option<Bytes>,
     /// It opens a stream without an end of its own.
     pub is_endless: bool,
     /// See [`Preface`].
@@ -68,30 +74,32 @@ impl Passed<'_> {
     }
 }
 
+/// `permit` is that of the grant. `has_moved` tells whether what the node had is elsewhere now.
 pub async fn to_node(
     shared: &SharedState,
-    context: &mut RequestContext,
+    context: &RequestContext,
+    permit: Option<Permit>,
     node: NodeId,
     passed: Passed<'_>,
+    has_moved: impl Future<Output = bool>,
 ) -> Result<Response<ResponseBody>, PassError> {
     let (preface, bounds) = (passed.preface(context), context.view.bounds.clone());
     if preface.hops > HOPS_MAX {
         return Err(PassError::Failed(error::NODE_UNREACHABLE));
     }
-    let permit = match (passed.is_endless, context.permit.take()) {
+    let permit = match (passed.is_endless, permit) {
         (true, _) => shared.stream_permit(context).ok_or(error::STREAMS_GRANT),
         (false, permit) => permit.ok_or(error::CALLS_GRANT),
     };
     let permit = permit.map_err(PassError::Failed)?;
-    let stream =
-        shared
-            .peers
-            .connect(node, preface)
-            .await
-            .map_err(|unreached| match unreached {
-                Unreached::Gone => PassError::Gone,
-                Unreached::NoWay => PassError::Failed(error::NODE_UNREACHABLE),
-            })?;
+    let connected = tokio::select! {
+    connected = shared.peers.connect(node, preface) => connected,
+    true = sleep(DOUBT_AFTER).then(|()| has_moved) => Err(Unreached::Gone),
+    };
+    let stream = connected.map_err(|unreached| match unreached {
+        Unreached::Gone => PassError::Gone,
+        Unreached::NoWay => PassError::Failed(error::NODE_UNREACHABLE),
+    })?;
     // The other node keeps the deadlines, and its connection ends if it does.
     let sent = send_over(
         stream,
@@ -118,10 +126,26 @@ pub async fn to_node(
             Phase::Ended
         },
     );
+    // Clients take a stream that breaks off for one that they can resume, and wait. The empty line ends half an event.
+    let id = passed
+        .id
+        .filter(|_| is_media(&head.headers, "text/event-stream"));
+    let last_event = move |cut| {
+        let error = mcp::error(
+            Some(id.as_deref().ok_or(cut)?),
+            -32603,
+            error::NODE_LOST.message,
+            None,
+        );
+        Ok([b"\n\n", &event(&error)[..]].concat().into())
+    };
     tokio::task::spawn_local(async move {
         let copying = async {
             while let Some(chunk) = next(&mut body).await {
-                let (is_cut, chunk) = (chunk.is_err(), chunk.map(|chunk| share.counted(chunk)));
+                let (is_cut, chunk) = (
+                    chunk.is_err(),
+                    chunk.map(|chunk| share.counted(chunk)).or_else(&last_event),
+                );
                 // A client that does not read must not keep the stream between the nodes.
                 if timeout(bounds.body_timeout, out.send(chunk)).await.is_err() || is_cut {
                     break;
@@ -152,6 +176,7 @@ pub async fn to_all_nodes(shared: &SharedState, context: &RequestContext, body: 
         verb: &Method::POST,
         path: context.caller.path(),
         body: body.clone(),
+        id: None,
         is_endless: false,
         continues_call: true,
     };

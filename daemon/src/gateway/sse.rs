@@ -144,13 +144,15 @@ pub async fn post(
             verb: &Method::POST,
             path,
             body,
+            id: None,
             is_endless: false,
             continues_call: true,
         };
-        let (row, recorder) = match recorder
-            .passing(pass::to_node(shared, &mut context, ticket.node, passed))
-            .await
-        {
+        let permit = context.permit.take();
+        let passing = pass::to_node(shared, &context, permit, ticket.node, passed, async {
+            false
+        });
+        let (row, recorder) = match recorder.passing(passing).await {
             Ok(response) => return response,
             Err((PassError::Gone, recorder)) => (error::SESSION_UNKNOWN, recorder),
             Err((PassError::Failed(row), recorder)) => (row, recorder),

@@ -172,7 +172,11 @@ impl Client {
     /// Scans a message that the gateway has built or edited, and adds its headers.
     pub fn call(&self, message: &[u8], context: &Context) -> Result<Call, Error> {
         match scan::read(message, &context.bounds.scan(), Sender::Client) {
-            Ok(Body::One(message)) => Ok(messages::call(&message, Some(self.version), self.wait)),
+            Ok(Body::One(message)) => {
+                // A server may reject a header with a version that it does not know, before it has negotiated another.
+                let negotiated = Some(self.version).filter(|_| message.method != "initialize");
+                Ok(messages::call(&message, negotiated, self.wait))
+            }
             _ => Err(Error::unsent(
                 ErrorKind::Protocol,
                 "the message cannot be translated",

@@ -146,7 +146,7 @@ class World(contextlib.ExitStack):
 
     def nginx(self, fronts):
         text = "daemon off; master_process off; pid nginx.pid; events {} http { access_log off;"
-        text += "".join(f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+        text += "".join(f"{kind}_temp_path nginx;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
         for port, (backs, more) in fronts.items():
             text += f"""
                 upstream to{port} {{ {"".join(f"server 127.0.0.1:{back};" for back in backs)} }}

@@ -100,6 +100,9 @@ fn a_tool_has_one_policy_and_one_counter_whichever_way_it_is_reached() {
     );
 
     let is_unknown = |reply: Reply| reply.message()["error"]["code"] == -32602;
+    assert!(is_unknown(
+        at("all").call("call_tool", json!({ "name": "n_fail", "message": "x" }))
+    ));
     assert!(is_unknown(at("desk").call("n_fail", json!({}))));
     let call = br#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"fail"}}"#;
     assert!(is_unknown(at("desk").request(

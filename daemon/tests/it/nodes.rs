@@ -141,7 +141,14 @@ fn a_command_is_reached_from_every_node_and_starts_again_when_its_node_is_gone()
         at(&nodes[1], &client).legacy_call("echo", json!({ "message": "x".repeat(1 << 20) }));
     assert!(text(&large.message()).len() > 1 << 20);
 
+    let mut cut = Open::call(&at(&nodes[0], &client), "ask", json!({}));
+    cut.next();
     nodes.pop().unwrap().kill();
+    assert!(
+        cut.next()["error"]["message"]
+            .to_string()
+            .contains("may have been executed")
+    );
     assert_eq!([notices(&nodes, &client), notices(&nodes, &client)], [1, 0]);
     assert_eq!(processes(&nodes), [1, 0]);
 }

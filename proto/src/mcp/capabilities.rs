@@ -29,6 +29,7 @@ impl Capabilities {
             "initialize" => request.param("capabilities"),
             _ => (request.param("_meta")).and_then(|meta| meta.get(META_CAPABILITIES)),
         };
+        let declared = declared.filter(|declared| declared.raw() != b"{}");
         let has = |path: &[&str]| {
             let found = path
                 .iter()

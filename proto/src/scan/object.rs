@@ -68,6 +68,10 @@ impl<'a> Object<'a> {
         self.retain(|known| known != key);
     }
 
+    pub fn remove_nulls(&mut self) {
+        self.0.retain(|(_, value)| **value != *b"null");
+    }
+
     pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.0.retain(|(key, _)| keep(key));
     }

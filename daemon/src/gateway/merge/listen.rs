@@ -33,6 +33,8 @@ use tokio::{
 const LISTEN: &str = "subscriptions/listen";
 /// The first and the longest pause before a server is asked again.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
+/// A server's notifications make the gateway list its tools no more often than this.
+const RELIST_PAUSE: Duration = Duration::from_secs(10);
 
 struct Subscription {
     out: EventSender,
@@ -217,7 +219,14 @@ impl Subscription {
         let uri = notification.child("params").text("uri").unwrap_or_default();
         if self.changes.iter().any(|change| change.2 == method) {
             self.notify(method, json!({})).await;
-            self.announce_if_late(members, binding).await;
+            let asked = members
+                .worker
+                .shared
+                .listings
+                .asked(&members.key(binding, ListKind::Tools));
+            if asked.is_none_or(|asked| asked.elapsed() > RELIST_PAUSE) {
+                self.announce_if_late(members, binding).await;
+            }
         } else if method == "notifications/resources/updated"
             && self
                 .resources

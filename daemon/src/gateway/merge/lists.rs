@@ -176,9 +176,10 @@ impl<'a> Owners<'a> {
             .find(':')
             .filter(|_| is_whole)
             .map(|colon| &uri[..=colon]);
-        let claims: [(&[&Lists<'_>], Claim<'_>); 4] = [
-            (&[resources, templates], &|entry| entry.own == uri),
-            (&[templates], &|template| fits(&template.own, uri)),
+        let claims: [(&[&Lists<'_>], Claim<'_>); 3] = [
+            (&[resources, templates], &|entry| {
+                entry.own == uri || fits(&entry.own, uri)
+            }),
             (&[tools], &|tool| interface(tool) == Some(true)),
             (&[resources, templates], &|entry| {
                 scheme.is_some_and(|scheme| entry.own.starts_with(scheme))

@@ -1,7 +1,8 @@
 //! The servers that a caller has at an endpoint, and requests to them in its name.
 
 use crate::{
-    catalog::{Fetched, ListKind, Listing, may_be_shortened},
+    catalog::{Fetched, LIST_WAIT, ListKind, Listing, may_be_shortened},
+    drain::{Drain, Phase},
     gateway::{
         body::messages,
         call::{self, Request},
@@ -14,6 +15,7 @@ use crate::{
     upstream::{client::PAGES_MAX, messages::Messages},
     view::{Binding, Endpoint},
 };
+use futures_util::FutureExt;
 use http::Method;
 use proto::{
     mcp::{self, Capabilities, Description, bridge},
@@ -21,6 +23,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 use std::{rc::Rc, sync::Arc};
+use tokio::time::sleep;
 
 /// Most bytes of one server's instructions.
 const INSTRUCTIONS_BYTES: usize = 2 << 10;
@@ -205,9 +208,16 @@ impl<'a> Members<'a> {
         );
         let (key, binding) = (self.key(binding, kind), binding.clone());
         let fetch = async move {
-            Members::new(&worker, &context, capabilities)
-                .pages(&binding, kind)
-                .await
+            let (members, mut phases) = (
+                Members::new(&worker, &context, capabilities),
+                worker.shared.drain.subscribe(),
+            );
+            // A shutdown does not wait for a list that no client waits for.
+            let stopping = Drain::reached(&mut phases, Phase::Stopping).then(|()| sleep(LIST_WAIT));
+            tokio::select! {
+                listing = members.pages(&binding, kind) => listing,
+                () = stopping => None,
+            }
         };
         self.worker
             .shared
@@ -241,6 +251,7 @@ impl<'a> Members<'a> {
                 break;
             }
             match page.get("nextCursor").and_then(|cursor| cursor.as_str()) {
+                Some(cursor) if params["cursor"] == *cursor => break,
                 Some(cursor) => params = json!({ "cursor": cursor }),
                 None => return Some(listing),
             }

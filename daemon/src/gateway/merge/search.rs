@@ -64,7 +64,8 @@ pub async fn find(members: &Members<'_>, call: &Envelope<'_>) -> Vec<u8> {
         let tool = ToolDefinition::read(&entry.json).ok()?;
         let score =
             NAME_WEIGHT * matches(&tool.name) + tool.description.as_deref().map_or(0, matches);
-        (score > 0 || words.is_empty()).then_some((score, entry))
+        (score > 0 || words.is_empty())
+            .then_some(((entry.own.eq_ignore_ascii_case(&query), score), entry))
     });
     let mut found: Vec<_> = found.collect();
     found.sort_by_key(|(score, _)| Reverse(*score));
@@ -80,6 +81,13 @@ pub async fn find(members: &Members<'_>, call: &Envelope<'_>) -> Vec<u8> {
 /// The name in a call of `call_tool`, and the request with the arguments for that tool.
 pub fn unwrap(call: &Envelope<'_>) -> Option<(String, Vec<u8>)> {
     let wrapped = Value::new(call.arguments?);
+    // The tool must not run without arguments that were put in the wrong place.
+    if wrapped
+        .members()
+        .any(|(key, _)| !matches!(&*key, "name" | "arguments"))
+    {
+        return None;
+    }
     let arguments = wrapped
         .get("arguments")
         .map_or(&b"{}"[..], |arguments| arguments.raw());
