@@ -1,5 +1,6 @@
 //! What is counted: a name, how many bytes one call reads, and the call.
 
+use daemon::catalog::ToolDefinition;
 use proto::{
     policy::{Policy, ToolCall, Verdict},
     scan::{self, Sender},
@@ -7,6 +8,7 @@ use proto::{
 use std::{
     cell::{Cell, RefCell},
     hint::black_box,
+    net::SocketAddr,
     time::Duration,
 };
 use tollgate_benches::{
@@ -77,12 +79,44 @@ pub fn all() -> Vec<Case> {
         make: Box::new(decide),
         within: Some("Decider::decides_known"),
     });
-    cases.push(Case {
-        name: "request through the gateway".into(),
-        make: Box::new(request),
-        within: Some(TASKS),
-    });
+    for (name, connect) in [
+        (
+            "request through the gateway",
+            Ends::connect as fn(SocketAddr) -> Ends,
+        ),
+        ("request in a session", Ends::in_session),
+        ("request at /mcp", Ends::merged),
+    ] {
+        cases.push(Case {
+            name: name.into(),
+            make: Box::new(move || request(connect)),
+            within: Some(TASKS),
+        });
+    }
+    cases.push(case("tool definition, simd-json", || {
+        definition(|json| ToolDefinition::read(json).ok())
+    }));
+    cases.push(case("tool definition, serde_json", || {
+        definition(|json| serde_json::from_slice(json).ok())
+    }));
+    cases.push(case("tool definition, sonic-rs", || {
+        definition(|json| sonic_rs::from_slice(json).ok())
+    }));
     cases
+}
+
+/// A tool with eight arguments, each described in a sentence.
+fn definition(read: fn(&[u8]) -> Option<ToolDefinition>) -> Work {
+    let sentence = "Says in some dozen words what this is for, and which values are accepted. ";
+    let argument = serde_json::json!({ "type": "string", "description": sentence });
+    let properties =
+        serde_json::Value::from_iter((0..8).map(|n| (format!("argument_{n}"), argument.clone())));
+    let schema = serde_json::json!({ "type": "object", "properties": properties });
+    let json = serde_json::json!({ "name": "tool", "description": sentence.repeat(5), "inputSchema": schema }).to_string();
+    Work {
+        bytes: json.len(),
+        call: Box::new(move || assert!(black_box(read(json.as_bytes())).is_some())),
+    }
 }
 
 fn decide() -> Work {
@@ -101,9 +135,9 @@ fn decide() -> Work {
     }
 }
 
-fn request() -> Work {
+fn request(connect: fn(SocketAddr) -> Ends) -> Work {
     let gateway = Gateway::start();
-    let ends = RefCell::new(Ends::connect(gateway.address));
+    let ends = RefCell::new(connect(gateway.address));
     // The first leases are small.
     for _ in 0..WARM_CALLS {
         ends.borrow_mut().call();

@@ -54,11 +54,12 @@ fn decide(c: &mut Criterion) {
 fn request(c: &mut Criterion) {
     let gateway = Gateway::start();
     let mut group = c.benchmark_group("request");
-    for (name, address) in [
-        ("upstream_alone", gateway.upstream),
-        ("gateway", gateway.address),
+    for (name, mut ends) in [
+        ("upstream_alone", Ends::connect(gateway.upstream)),
+        ("gateway", Ends::connect(gateway.address)),
+        ("in_session", Ends::in_session(gateway.address)),
+        ("merged", Ends::merged(gateway.address)),
     ] {
-        let mut ends = Ends::connect(address);
         ends.call();
         group.bench_function(name, |b| b.iter(|| ends.call()));
     }

@@ -72,6 +72,62 @@ impl Ends {
         }
     }
 
+    /// The same call in a session. Its `_meta` keeps its size.
+    pub fn in_session(address: SocketAddr) -> Self {
+        let mut ends = Self::connect(address);
+        let call = ends.edited(&[
+            ("io.modelcontextprotocol/", "io.an-example-extension/"),
+            (world::VERSION, "2025-11-25"),
+        ]);
+        ends.request = call.replace("tools/call", "initialize").into();
+        ends.call();
+        let reply = String::from_utf8_lossy(&ends.buffer);
+        let id = reply
+            .lines()
+            .find(|line| line.starts_with("mcp-session-id"))
+            .expect("a session");
+        let mirrors = format!("Mcp-Method: tools/call\r\nMcp-Name: {}", world::TOOL);
+        ends.request = call.replace(&mirrors, id).into();
+        ends
+    }
+
+    /// The same call at `/mcp`.
+    pub fn merged(address: SocketAddr) -> Self {
+        let mut ends = Self::connect(address);
+        let (server, tool) = (world::SERVER, world::TOOL);
+        let call = ends.edited(&[
+            (&format!("/mcp/{server}"), "/mcp"),
+            (tool, &format!("{server}_{tool}")),
+            (
+                &format!("Length: {CALL_BYTES}"),
+                &format!("Length: {}", CALL_BYTES + server.len() + 1),
+            ),
+        ]);
+        // So that the gateway knows the server's era.
+        let length = (
+            format!("Length: {CALL_BYTES}"),
+            format!("Length: {}", CALL_BYTES + 5),
+        );
+        ends.request = ends
+            .edited(&[("tools/call", "server/discover"), (&length.0, &length.1)])
+            .into();
+        ends.call();
+        ends.request = call.into();
+        ends.call();
+        assert!(
+            ends.buffer.ends_with(br#""isError":false}}"#),
+            "the server has answered"
+        );
+        ends
+    }
+
+    fn edited(&self, edits: &[(&str, &str)]) -> String {
+        let request = String::from_utf8_lossy(&self.request).into_owned();
+        edits
+            .iter()
+            .fold(request, |request, (old, new)| request.replace(old, new))
+    }
+
     /// One call and its reply.
     pub fn call(&mut self) {
         self.stream.write_all(&self.request).expect("it is written");
@@ -105,7 +161,7 @@ fn read_message(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<()> {
     }
 }
 
-/// An upstream that answers every request with the same bytes.
+/// An upstream that answers every call with the same bytes.
 fn upstream() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -117,13 +173,21 @@ fn upstream() -> SocketAddr {
     let reply = format!(
         "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {REPLY_BYTES}\r\n\r\n{head}{text}{tail}"
     );
+    let hello = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2025-11-25","supportedVersions":["2026-07-28"]}}"#;
+    let greeting = format!(
+        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nMcp-Session-Id: {:036}\r\nContent-Length: {}\r\n\r\n{hello}",
+        0,
+        hello.len()
+    );
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let reply = reply.clone();
+            let (reply, greeting) = (reply.clone(), greeting.clone());
             std::thread::spawn(move || {
                 let (mut stream, mut buffer) = (stream, Vec::new());
                 let _ = stream.set_nodelay(true);
                 while read_message(&mut stream, &mut buffer).is_some() {
+                    let is_call = buffer.windows(10).any(|word| word == b"tools/call");
+                    let reply = if is_call { &reply } else { &greeting };
                     if stream.write_all(reply.as_bytes()).is_err() {
                         return;
                     }

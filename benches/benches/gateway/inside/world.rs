@@ -7,7 +7,7 @@ pub const SERVER: &str = "images";
 /// The tool that is called.
 pub const TOOL: &str = "img2img";
 pub const TOKEN: &str = "tg_bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
-const VERSION: &str = "2026-07-28";
+pub const VERSION: &str = "2026-07-28";
 
 /// A `tools/call` of exactly so many bytes.
 pub fn call(bytes: usize) -> Vec<u8> {
