@@ -490,6 +490,7 @@ impl Replica {
             .leaderless_since_ns
             .map_or(0, |since| now.boot_ns.saturating_sub(since));
         let may_stand = self.issued == self.durable
+            && !self.is_resigning
             && self
                 .clock
                 .may_campaign(leaderless_ns, self.machine.now_ms(), now);

@@ -17,7 +17,7 @@ pub(super) enum Candidacy {
 
 impl Replica {
     /// Transfers leadership to another voter, because this node is about to stop. Every tick tries again until another
-    /// voter leads.
+    /// voter leads, and this one does not stand for election any more.
     pub fn resign(&mut self) {
         self.is_resigning = true;
         self.transfer_leadership();

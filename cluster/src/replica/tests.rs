@@ -135,6 +135,17 @@ fn a_leader_that_resigns_repeats_an_invitation_that_was_lost() {
 }
 
 #[test]
+fn a_leader_that_resigned_does_not_stand_again() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    net.cut.insert(former);
+    net.with(former, Replica::resign);
+    // It steps down without a majority, and then hears of no leader for several election timeouts.
+    net.run(100 * TICK_MS);
+    assert_eq!(net.replica(former).raft.raft.state, StateRole::Follower);
+}
+
+#[test]
 fn a_voter_that_restarts_stands_for_election_once_it_knows_its_peers() {
     // One voter whose log has a learner, and three whose first snapshot has one voter.
     let mut alone = Net::new(1 << 20);
