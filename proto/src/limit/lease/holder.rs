@@ -74,6 +74,8 @@ struct LeaseTotals {
     reserved: u64,
     refunded: u64,
     others: u64,
+    /// What the ledger had left when its last grant was too small for the waiting calls. Used for one request.
+    withheld: u64,
     /// The newest generation that is known.
     generation: u64,
 }
@@ -645,6 +647,7 @@ impl Holder {
     /// How many units to request: those that are wanted, and those that are needed at least.
     fn amounts(&mut self, bucket: &Bucket, why: RequestReason, now: Now) -> (u64, u64) {
         let hold_ns = self.window_ns() / 5;
+        let withheld = std::mem::take(&mut self.totals.withheld);
         match why {
             RequestReason::Reconcile => (0, 0),
             RequestReason::Prefetch => {
@@ -659,9 +662,23 @@ impl Holder {
                     .fold(0u64, |sum, waiter| sum.saturating_add(waiter.amount));
                 let kept = self.totals.reserved;
                 let want = size.max(needed).saturating_sub(kept);
-                (want, amount.saturating_sub(kept))
+                match self.needed_within(withheld) {
+                    // Near the end of a limit the ledger grants little more than the minimum. One call for each round
+                    // trip would be too slow for a distant node.
+                    several if several > amount && kept == 0 => (want, several),
+                    _ => (want, amount.saturating_sub(kept)),
+                }
             }
         }
+    }
+
+    /// The units for as many waiting calls, in order of arrival, as fit into `available`.
+    fn needed_within(&self, available: u64) -> u64 {
+        let sums = self.waiting.iter().scan(0u64, |sum, waiter| {
+            *sum = sum.saturating_add(waiter.amount);
+            Some(*sum)
+        });
+        sums.take_while(|sum| *sum <= available).last().unwrap_or(0)
     }
 
     /// When the return is due: until it is confirmed or the window is over. A request on its way that contains the same
@@ -732,7 +749,10 @@ impl Holder {
             Ok(status) => self.lease_granted(bucket, reason, request, &status, response.at, now),
             Err(Refusal::Exhausted(status)) => {
                 let is_ours = self.adopt(bucket, request.sent_ns, &status, response.at, now);
-                if let (true, Some(RequestReason::Call(amount))) = (is_ours, reason) {
+                // What is too little for several calls may be enough for the first: then it is requested alone.
+                if let (true, Some(RequestReason::Call(amount))) = (is_ours, reason)
+                    && (request.request.min <= amount || status.remaining < amount)
+                {
                     self.quota_exhausted(bucket, amount, &status, now);
                 }
             }
@@ -757,6 +777,9 @@ impl Holder {
             return;
         }
         let brought = before.window != self.totals.window || before.granted < self.totals.granted;
+        if reason.is_some() && !self.waiting.is_empty() {
+            self.totals.withheld = status.remaining;
+        }
         match reason {
             // The earlier refusal is out of date.
             Some(RequestReason::Call(amount)) => {

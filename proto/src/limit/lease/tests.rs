@@ -464,3 +464,20 @@ fn what_is_spent_is_reported_once_and_again_after_a_refund_was_returned() {
     drop(node.admitted(1_201));
     assert_eq!(report(&mut node), Some((100, 4)));
 }
+
+#[test]
+fn calls_that_a_small_grant_left_waiting_are_requested_together() {
+    let mut node = Node::new();
+    for _ in 0..10 {
+        node.wait(1, 0);
+    }
+    let request = node.next_request(0);
+    node.receive(&request, Ok(status(1, 0, 6)), 2);
+    drop(node.admitted(2));
+    let request = node.next_request(2);
+    assert_eq!(request.request.min, 6);
+
+    // Another node was quicker. Nobody is denied while something is left.
+    node.receive(&request, Err(Refusal::Exhausted(status(1, 0, 4))), 4);
+    assert_eq!(node.next_request(4).request.min, 1);
+}
