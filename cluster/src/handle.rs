@@ -246,13 +246,8 @@ impl Handle {
     }
 
     /// How fresh [`Handle::control`] is.
-    pub fn freshness(&self) -> ControlFreshness {
-        // Reads the time before the version: a version stored in between can only be newer.
-        let asked_ns = self.shared.fresh_ns.load(Ordering::Acquire);
-        ControlFreshness {
-            version: self.shared.fresh_version.load(Ordering::Acquire),
-            asked_ns,
-        }
+    pub fn freshness(&self) -> watch::Receiver<ControlFreshness> {
+        self.shared.freshness.subscribe()
     }
 
     /// Counters in the ledger, and how many match in all; linearizable.

@@ -1,11 +1,11 @@
 //! Keeps this node's copy of the control plane up to date, and records how fresh it is.
 
 use crate::{
-    handle::Shared,
+    handle::{ControlFreshness, Shared},
     wire::{Request, Response},
 };
 use proto::{control::Control, time::Now};
-use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// How long one of the node's own requests is repeated.
 pub(crate) const REQUEST_TIMEOUT_NS: u64 = 1_000_000_000;
@@ -90,10 +90,11 @@ impl FreshnessPoller {
             // Pages are missing, so nothing can be said about the freshness of the whole yet.
             self.due_ns = now.boot_ns;
         } else {
-            // Stores the version before the time: a reader who sees the new time must also see its version.
             let version = self.reading.version();
-            shared.fresh_version.store(version, Ordering::Release);
-            shared.fresh_ns.store(sent.boot_ns, Ordering::Release);
+            shared.freshness.send_replace(ControlFreshness {
+                version,
+                asked_ns: sent.boot_ns,
+            });
             if self.latest_version > version {
                 self.due_ns = now.boot_ns;
             }

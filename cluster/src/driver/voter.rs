@@ -56,7 +56,12 @@ impl Voter {
             return 0;
         }
         let wanted_ns = self.replica.deadline_ns().unwrap_or(u64::MAX);
-        wanted_ns.min(self.next_tick_ns)
+        // A leader that is the only member sends no heartbeats. It ticks when something else has woken it.
+        let is_alone = self.replica.machine().members().nth(1).is_none();
+        match is_alone && self.replica.leader().is_some() {
+            true => wanted_ns,
+            false => wanted_ns.min(self.next_tick_ns),
+        }
     }
 
     /// Ticks at most once, however much time has passed, so that a node that was suspended does not start an election

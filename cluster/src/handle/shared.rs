@@ -1,6 +1,6 @@
 //! State shared by the driver and all handles.
 
-use super::{Failure, KnownMember, LedgerClock, LocalStatus, PUSHES_MAX};
+use super::{ControlFreshness, Failure, KnownMember, LedgerClock, LocalStatus, PUSHES_MAX};
 use crate::{
     lock::lock,
     settings::Clock,
@@ -18,10 +18,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     path::PathBuf,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU32, AtomicU64},
-    },
+    sync::{Arc, Mutex, atomic::AtomicU32},
 };
 use tokio::sync::{broadcast, oneshot, watch};
 
@@ -58,8 +55,7 @@ pub(crate) struct Shared {
     pub(crate) time: Mutex<LedgerClock>,
     pub(crate) session: watch::Sender<Option<NodeSession>>,
     pub(crate) control: watch::Sender<Arc<Control>>,
-    pub(crate) fresh_version: AtomicU64,
-    pub(crate) fresh_ns: AtomicU64,
+    pub(crate) freshness: watch::Sender<ControlFreshness>,
     pub(crate) pushes: broadcast::Sender<Push>,
     pub(crate) local: watch::Sender<LocalStatus>,
     pub(crate) failed: watch::Sender<Option<Failure>>,
@@ -76,8 +72,7 @@ impl Shared {
             time: Mutex::new(LedgerClock::new(now)),
             session: watch::Sender::new(None),
             control: watch::Sender::new(Arc::default()),
-            fresh_version: AtomicU64::new(0),
-            fresh_ns: AtomicU64::new(0),
+            freshness: watch::Sender::default(),
             pushes: broadcast::Sender::new(PUSHES_MAX),
             local: watch::Sender::new(LocalStatus::default()),
             failed: watch::Sender::new(None),

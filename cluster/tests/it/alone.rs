@@ -147,10 +147,10 @@ fn the_control_plane_survives_and_is_known_to_be_fresh() {
             .wait_for(|control| control.get(Kind::Grant, "g").is_some())
             .await
             .unwrap();
-        while handle.freshness().asked_ns < before.boot_ns {
+        while handle.freshness().borrow().asked_ns < before.boot_ns {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
-        assert_eq!(handle.freshness().version, 1);
+        assert_eq!(handle.freshness().borrow().version, 1);
         assert_eq!(handle.node(), handle.status().await.unwrap().leader);
     });
 }

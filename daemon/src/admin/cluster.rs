@@ -39,7 +39,7 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
     let handle = &state.cluster;
     let (members, status) = tokio::join!(handle.members(), quorum::status(handle));
     let local = handle.local();
-    let asked_ns = handle.freshness().asked_ns;
+    let asked_ns = handle.freshness().borrow().asked_ns;
     let age_ns = clock::now().boot_ns.saturating_sub(asked_ns);
     let mut known: Vec<_> = members.iter().map(known_member).collect();
     known.sort_by(|a, b| {

@@ -37,8 +37,8 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep_until, timeout},
 };
 
-/// How often the age of the cluster's part is updated.
-const AGE_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the age of the cluster's part is updated while nothing confirms it.
+const AGE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a view is tried again after the ledger could not be reached.
 const RETRY: Duration = Duration::from_secs(1);
 /// How long the start waits for a ledger before it serves without one: calls with limits are then unreachable.
@@ -183,6 +183,7 @@ impl ViewManager {
         self.seen.0 = seen;
         self.watch_cluster().await;
         let mut control = self.targets.cluster.control();
+        let mut freshness = self.targets.cluster.freshness();
         let mut age = interval(AGE_INTERVAL);
         age.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut not_before = Instant::now();
@@ -210,9 +211,10 @@ impl ViewManager {
                     if self.late.is_some_and(|since| since.elapsed() >= RETRY) {
                         self.try_again().await;
                     }
-                    self.confirm();
                 }
+                Ok(()) = freshness.changed() => {}
             }
+            self.confirm();
         }
     }
 
@@ -325,7 +327,7 @@ impl ViewManager {
     fn confirm(&self) {
         let cluster = &self.targets.cluster;
         let now = clock::now();
-        let fresh = cluster.freshness();
+        let fresh = *cluster.freshness().borrow();
         let view = self.targets.views.load();
         if fresh.asked_ns != 0 && view.is_some_and(|view| view.control >= fresh.version) {
             self.targets.freshness.confirm(fresh.asked_ns);

@@ -178,7 +178,7 @@ impl Writer<'_> {
         let asked_ns = clock::now().boot_ns;
         let until = Instant::now() + CATCH_UP_WAIT;
         while self.control().get(kind, name).is_none() {
-            let fresh = self.cluster.freshness();
+            let fresh = *self.cluster.freshness().borrow();
             let newest = fresh.asked_ns > asked_ns && self.control().version() >= fresh.version;
             if newest && self.control().get(kind, name).is_none() {
                 return Err(self.missing(kind, name).await);

@@ -35,7 +35,7 @@ pub fn open(settings: &Settings, metrics: &Metrics) -> anyhow::Result<Handle> {
 pub async fn wait_for_leader(handle: &Handle) {
     let answered = async {
         let _ = handle.wait_for_session(FIRST_WAIT).await;
-        while handle.freshness().asked_ns == 0 {
+        while handle.freshness().borrow().asked_ns == 0 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
