@@ -247,30 +247,14 @@ fn a_voter_whose_disk_is_full_ends_and_the_quorum_goes_on() {
                 ]));
                 fleet.nodes[victim].start();
                 pause(2_000);
-                // Everything that is left, in small steps: nothing but the log can grow now.
-                let _ = Command::new("dd")
-                    .args([
-                        "if=/dev/zero",
-                        &format!("of={}", ballast.display()),
-                        "bs=4k",
-                    ])
-                    .stderr(std::process::Stdio::null())
-                    .status();
-                // The log takes room in steps of some megabytes: large documents use up the step that it has.
-                let document = fleet.nodes[victim].dir().join("large.yaml");
-                let text = format!(
-                    "{{\"version\": \"1\", \"default\": \"allow\"}}{}",
-                    " ".repeat(900 << 10)
+                let (other, document) = (
+                    (victim + 1) % 3,
+                    fleet.nodes[victim].dir().join("large.yaml"),
                 );
-                std::fs::write(&document, text).unwrap();
-                let other = (victim + 1) % 3;
-                for number in 0..6 {
-                    let name = format!("large{number}");
-                    let put = ["policy", "put", &name, document.to_str().unwrap()];
-                    // It fails if the voter with the full disk happens to lead.
-                    let _ = fleet.nodes[other].command(&put).output();
-                }
-                let until = std::time::Instant::now() + Duration::from_secs(40);
+                let (until, mut padding) = (
+                    std::time::Instant::now() + Duration::from_secs(90),
+                    900 << 10,
+                );
                 let code = loop {
                     if let Some(code) = fleet.nodes[victim].ended() {
                         break code;
@@ -279,6 +263,20 @@ fn a_voter_whose_disk_is_full_ends_and_the_quorum_goes_on() {
                         std::time::Instant::now() < until,
                         "it goes on, on a full disk"
                     );
+                    // Everything that is left, also what a snapshot has freed since: nothing but the log can grow now.
+                    let file = std::fs::File::options()
+                        .create(true)
+                        .append(true)
+                        .open(&ballast);
+                    let _ = std::io::copy(&mut std::io::repeat(0), &mut file.unwrap());
+                    // The log takes room in steps of some megabytes: large documents use up the step that it has.
+                    padding += 1;
+                    let text =
+                        r#"{"version": "1", "default": "allow"}"#.to_owned() + &" ".repeat(padding);
+                    std::fs::write(&document, text).unwrap();
+                    // It fails if the voter with the full disk leads, or if a busy machine has no leader just now.
+                    let put = ["policy", "put", "large", document.to_str().unwrap()];
+                    let _ = fleet.nodes[other].command(&put).output();
                     pause(100);
                 };
                 assert_eq!(code, Some(74), "{}", fleet.nodes[victim].log());
