@@ -13,7 +13,7 @@ pub struct Bounds {
     pub buffers: usize,
     /// The same for one grant. Beyond: 429.
     pub buffers_grant: usize,
-    /// Largest request head, bytes (hyper's minimum is 8,192). Beyond: 431.
+    /// Largest request head, bytes. Beyond: 431.
     pub header_bytes: usize,
     /// Most header fields in a request. Beyond: 431.
     pub headers: usize,
@@ -124,6 +124,14 @@ impl Default for Bounds {
 }
 
 impl Bounds {
+    /// The part that the reader of HTTP/1.1 needs.
+    pub fn head(&self) -> proto::http1::HeadBounds {
+        proto::http1::HeadBounds {
+            bytes_max: self.header_bytes,
+            fields_max: self.headers,
+        }
+    }
+
     /// The part that the scanner needs.
     pub fn scan(&self) -> proto::scan::Bounds {
         proto::scan::Bounds {

@@ -1,9 +1,10 @@
 //! The one place that reads clocks and dice for the gateway.
 
 use proto::{id::RequestId, time::Now};
+use rustix::time::{ClockId, clock_gettime};
 use std::{
     cell::RefCell,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 pub fn now() -> Now {
@@ -12,6 +13,20 @@ pub fn now() -> Now {
         .map_or(0, |d| d.as_millis() as u64);
     let boot_ns = boot_ns();
     Now { unix_ms, boot_ns }
+}
+
+/// Calls `then` with the present time as HTTP writes it (RFC 9110 §5.6.7). It is formatted once a second.
+pub fn with_http_date(then: impl FnOnce(&str)) {
+    thread_local! {
+        static DATE: RefCell<(Option<u32>, String)> = const { RefCell::new((None, String::new())) };
+    }
+    let unix_s = clock_gettime(ClockId::RealtimeCoarse).tv_sec as u32;
+    DATE.with_borrow_mut(|(second, date)| {
+        if second.replace(unix_s) != Some(unix_s) {
+            *date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(unix_s.into()));
+        }
+        then(date);
+    });
 }
 
 /// Fills with random bytes from the system's generator.
@@ -23,7 +38,7 @@ pub fn random<const N: usize>() -> [u8; N] {
 
 /// Reads the boot clock alone, nanoseconds.
 pub fn boot_ns() -> u64 {
-    let boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let boot = clock_gettime(ClockId::Boottime);
     boot.tv_sec as u64 * 1_000_000_000 + boot.tv_nsec as u64
 }
 

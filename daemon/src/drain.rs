@@ -6,7 +6,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     task::{Context, Poll},
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, task::coop::unconstrained};
 
 /// How far a shutdown has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +96,10 @@ impl Future for Closing {
         let Self { phases, reached } = &mut *self;
         let reached = reached.get_or_insert_with(|| {
             let mut phases = phases.clone();
-            Box::pin(async move { Drain::reached(&mut phases, Phase::Closing).await })
+            // Without a budget left it would return before it has registered the waker.
+            Box::pin(unconstrained(async move {
+                Drain::reached(&mut phases, Phase::Closing).await
+            }))
         });
         reached.as_mut().poll(cx)
     }

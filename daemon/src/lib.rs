@@ -19,6 +19,7 @@ pub mod freshness;
 pub mod gateway;
 pub mod hash;
 pub mod http_client;
+pub mod http_io;
 pub mod limiter;
 pub mod logs;
 pub mod metrics;

@@ -1,5 +1,6 @@
 //! The composition root: puts the parts together, starts one single-thread runtime a worker, reloads, shuts down.
 
+mod allocator;
 mod leaders;
 pub mod node;
 mod observe;
@@ -301,6 +302,7 @@ impl Running {
                     warned.update(&shared);
                     self.connections.sweep();
                     shared.limiter.sweep(now);
+                    allocator::release_unused();
                 }
                 Some(ended) = join(&mut admin) => {
                     admin = None;
@@ -422,6 +424,7 @@ fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sock
             loop {
                 tokio::time::sleep(http_client::SWEEP).await;
                 worker.upstreams.http.sweep();
+                allocator::release_unused();
             }
         };
         tokio::select! {

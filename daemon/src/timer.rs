@@ -6,7 +6,10 @@ use std::{
     pin::Pin,
     task::{Context, Poll, ready},
 };
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::{
+    task::coop::unconstrained,
+    time::{Instant, Sleep, sleep_until},
+};
 
 #[derive(Debug, Default)]
 pub struct DeadlineTimer(Option<Pin<Box<Sleep>>>);
@@ -21,7 +24,8 @@ impl DeadlineTimer {
             if sleep.deadline() > deadline {
                 sleep.as_mut().reset(deadline);
             }
-            ready!(sleep.as_mut().poll(cx));
+            // A peer that never pauses uses up the task's budget each time, and would hide the deadline by that.
+            ready!(Pin::new(&mut unconstrained(sleep.as_mut())).poll(cx));
             if sleep.deadline() >= deadline {
                 return Poll::Ready(());
             }
@@ -34,6 +38,20 @@ impl DeadlineTimer {
 mod tests {
     use super::*;
     use std::{future::poll_fn, time::Duration};
+
+    #[tokio::test]
+    async fn a_task_that_always_uses_up_its_budget_sees_its_deadline() {
+        let (mut timer, began) = (DeadlineTimer::default(), Instant::now());
+        poll_fn(|cx| {
+            assert!(began.elapsed() < Duration::from_secs(30));
+            while std::pin::pin!(tokio::task::coop::consume_budget())
+                .poll(cx)
+                .is_ready()
+            {}
+            timer.poll(cx, began + Duration::from_millis(5))
+        })
+        .await;
+    }
 
     #[tokio::test]
     async fn an_alarm_that_was_set_for_a_later_or_an_earlier_deadline_goes_off_at_the_one_asked_for()

@@ -207,7 +207,7 @@ pub struct HttpTarget {
     pub path: Uri,
     pub served_at: ServedAt,
     /// The `Host` header.
-    pub host: HeaderValue,
+    pub host: String,
 }
 
 /// The path at which a server has replied, which may differ by a slash. It is no part of the configuration.
@@ -257,7 +257,7 @@ impl HttpTarget {
             pool: Arc::new(pool),
             path: path.parse().unwrap_or_else(|_| Uri::from_static("/")),
             served_at: ServedAt::default(),
-            host: HeaderValue::from_str(authority.as_str()).map_err(|e| e.to_string())?,
+            host: authority.to_string(),
             url,
         })
     }

@@ -15,6 +15,7 @@
 //! - `limit`: is there quota?
 //! - `mcp`: does this request follow its protocol version?
 //! - `scan`: what is this message?
+//! - `http1`: where does this HTTP/1.1 message end, and what does its head say?
 //! - `mcp_names`: which versions and methods does MCP have?
 //! - `doc`: what does this YAML or JSON document contain, and where?
 //! - `grant`: what does a token look like?
@@ -35,6 +36,7 @@ pub mod doc;
 pub mod faults;
 mod faulty;
 pub mod grant;
+pub mod http1;
 pub mod id;
 pub mod limit;
 pub mod location;

@@ -1,5 +1,7 @@
 //! Time is always an argument: one reading of the clocks serves a whole request.
 
+use jiff::fmt::temporal::DateTimePrinter;
+
 /// One reading of both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Now {
@@ -11,9 +13,20 @@ pub struct Now {
 
 /// Formats a wall-clock reading as RFC 3339 in UTC with milliseconds, e.g. `2026-07-28T09:30:00.125Z`.
 pub fn rfc3339(unix_ms: u64) -> String {
-    match jiff::Timestamp::from_millisecond(unix_ms.min(i64::MAX as u64) as i64) {
-        Ok(at) => format!("{at:.3}"),
-        Err(_) => unix_ms.to_string(),
+    let mut text = Vec::new();
+    write_rfc3339(unix_ms, &mut text);
+    text.into_iter().map(char::from).collect()
+}
+
+/// Appends the same.
+pub fn write_rfc3339(unix_ms: u64, out: &mut Vec<u8>) {
+    const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
+    let at = jiff::Timestamp::from_millisecond(unix_ms.min(i64::MAX as u64) as i64);
+    if at
+        .and_then(|at| PRINTER.print_timestamp(&at, &mut *out))
+        .is_err()
+    {
+        out.extend(unix_ms.to_string().bytes());
     }
 }
 

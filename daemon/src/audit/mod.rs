@@ -4,11 +4,12 @@
 //! slot ──► AuditPermit::write ──► queue ─┐
 //! rejected ──► suppress ──► queue ───────┴► writer (its own thread) ──► batch ──► sink: file | stdout | syslog
 //! ```
-//! A permit for the queue is acquired before a call is forwarded and released when the writer takes the record. The writer
+//! A permit for the queue is acquired before a call is forwarded and released when the writer takes the line. The writer
 //! keeps a line until the sink has it; while the sink fails, calls are refused.
 
 mod batch;
 mod file;
+mod queue;
 mod rotated;
 mod sink;
 mod suppress;
@@ -21,6 +22,7 @@ use proto::{
     admin::AuditStatus,
     audit::{Operation, Record, Rejection},
 };
+use queue::LineQueue;
 use std::{
     net::IpAddr,
     sync::{
@@ -31,11 +33,7 @@ use std::{
 };
 use suppress::Suppressor;
 use tokio::{
-    sync::{
-        Notify,
-        mpsc::{self, error::TrySendError},
-        oneshot,
-    },
+    sync::{Notify, mpsc, oneshot},
     time::timeout,
 };
 use writer::{CLOSE_WAIT, Command, Writer};
@@ -50,7 +48,6 @@ const COMMANDS: usize = 4;
 /// The handle that the gateway holds. The writer ends when it is closed or when every handle is gone.
 #[derive(Clone, Debug)]
 pub struct Audit {
-    records: mpsc::Sender<Box<Record>>,
     rejections: mpsc::Sender<Rejection>,
     operations: mpsc::Sender<Operation>,
     commands: mpsc::Sender<Command>,
@@ -59,7 +56,7 @@ pub struct Audit {
 
 /// Room in the queue, acquired before a call is forwarded, so that its line cannot be lost. Dropping it releases it.
 #[derive(Debug)]
-pub struct AuditPermit(mpsc::OwnedPermit<Box<Record>>);
+pub struct AuditPermit(Option<Arc<Shared>>);
 
 /// Room for the line of an operator's change, acquired before the change is tried. Dropping it releases it.
 #[derive(Debug)]
@@ -72,6 +69,7 @@ pub struct AuditFull;
 /// What handles and writer share.
 #[derive(Debug)]
 struct Shared {
+    queue: LineQueue,
     /// The sink accepts lines and has room for more calls.
     ready: AtomicBool,
     refused: AtomicU64,
@@ -99,11 +97,11 @@ impl Audit {
         queue: usize,
         now_ms: fn() -> u64,
     ) -> anyhow::Result<Self> {
-        let (records, records_taken) = mpsc::channel::<Box<Record>>(queue.max(1));
         let (rejections, rejections_taken) = mpsc::channel(REJECTIONS);
         let (operations, operations_taken) = mpsc::channel(OPERATIONS);
         let (commands, commands_taken) = mpsc::channel(COMMANDS);
         let shared = Arc::new(Shared {
+            queue: LineQueue::new(queue.max(1)),
             ready: AtomicBool::new(true),
             refused: AtomicU64::new(0),
             hurry: Notify::new(),
@@ -112,7 +110,6 @@ impl Audit {
         let writer = Writer {
             out,
             shared: shared.clone(),
-            records: records_taken,
             rejections: rejections_taken,
             operations: operations_taken,
             commands: commands_taken,
@@ -126,7 +123,6 @@ impl Audit {
             .spawn(move || runtime.block_on(writer.run()))
             .context("the audit writer's thread could not be started")?;
         Ok(Self {
-            records,
             rejections,
             operations,
             commands,
@@ -136,57 +132,57 @@ impl Audit {
 
     /// Queues the record of a stream that had no permit while it was open: it may have been open for hours. Waits in the
     /// background if the queue is full; there are never more such records than there were streams.
-    pub fn write_late(&self, record: Box<Record>) {
-        match self.records.clone().try_reserve_owned() {
-            Ok(permit) => drop(permit.send(record)),
-            Err(TrySendError::Full(records)) => drop(tokio::spawn(async move {
-                if records.send(record).await.is_err() {
-                    tracing::error!("audit: the record of a stream is lost: the queue was closed");
-                }
-            })),
-            Err(TrySendError::Closed(_)) => {
-                tracing::error!("audit: the record of a stream is lost: the queue is closed");
-            }
+    pub fn write_late(self, record: &Record) {
+        if let Some(permit) = self.try_acquire() {
+            return permit.write(record);
         }
+        let record = record.clone();
+        tokio::spawn(async move {
+            match self.acquire().await {
+                Some(permit) => permit.write(&record),
+                None => {
+                    tracing::error!("audit: the record of a stream is lost: the queue is closed")
+                }
+            }
+        });
     }
 
     /// Acquires a permit if there is one now.
     pub fn try_slot(&self) -> Option<AuditPermit> {
-        if !self.shared.ready.load(Relaxed) {
-            return None;
-        }
-        let permit = self.records.clone().try_reserve_owned().ok()?;
-        self.hurry_if_short();
-        Some(AuditPermit(permit))
-    }
-
-    /// The writer waits a little, so that it is woken for many lines at once; not when the queue is nearly full.
-    fn hurry_if_short(&self) {
-        if self.records.capacity() < self.records.max_capacity() / 4 {
-            self.shared.hurry.notify_one();
-        }
+        self.shared
+            .ready
+            .load(Relaxed)
+            .then(|| self.try_acquire())?
     }
 
     /// Acquires a permit; waits at most `wait` (the bound `audit_wait`).
     pub async fn slot(&self, wait: Duration) -> Result<AuditPermit, AuditFull> {
-        let slot = self.acquire(wait).await.map(AuditPermit);
-        if slot.is_none() {
-            self.shared.refused.fetch_add(1, Relaxed);
+        if self.shared.ready.load(Relaxed)
+            && let Ok(Some(permit)) = timeout(wait, self.acquire()).await
+        {
+            return Ok(permit);
         }
-        slot.ok_or(AuditFull)
+        self.shared.refused.fetch_add(1, Relaxed);
+        Err(AuditFull)
     }
 
-    async fn acquire(&self, wait: Duration) -> Option<mpsc::OwnedPermit<Box<Record>>> {
-        if !self.shared.ready.load(Relaxed) {
-            return None;
-        }
-        match self.records.clone().try_reserve_owned() {
-            Ok(permit) => Some(permit),
-            Err(TrySendError::Closed(_)) => None,
-            Err(TrySendError::Full(records)) => {
-                self.shared.hurry.notify_one();
-                timeout(wait, records.reserve_owned()).await.ok()?.ok()
-            }
+    fn try_acquire(&self) -> Option<AuditPermit> {
+        self.hurry_if_short();
+        self.shared.queue.room.try_acquire().ok()?.forget();
+        Some(AuditPermit(Some(self.shared.clone())))
+    }
+
+    async fn acquire(&self) -> Option<AuditPermit> {
+        self.hurry_if_short();
+        self.shared.queue.room.acquire().await.ok()?.forget();
+        Some(AuditPermit(Some(self.shared.clone())))
+    }
+
+    /// The writer waits a little, so that it is woken for many lines at once; not when the queue is nearly full.
+    fn hurry_if_short(&self) {
+        let queue = &self.shared.queue;
+        if queue.room.available_permits() <= queue.capacity / 4 {
+            self.shared.hurry.notify_one();
         }
     }
 
@@ -229,7 +225,7 @@ impl Audit {
         AuditStatus {
             ready: self.ready(),
             queued: self.queued(),
-            places: self.records.max_capacity(),
+            places: self.shared.queue.capacity,
             refused: self.refused(),
             suppressed: self.suppressed(),
         }
@@ -237,12 +233,12 @@ impl Audit {
 
     /// Whether calls can be recorded now (`/readyz`): the sink accepts lines and the queue has room.
     pub fn ready(&self) -> bool {
-        self.shared.ready.load(Relaxed) && self.records.capacity() > 0
+        self.shared.ready.load(Relaxed) && self.shared.queue.room.available_permits() > 0
     }
 
     /// Records that wait for the sink, and permits that were acquired.
     pub fn queued(&self) -> usize {
-        self.records.max_capacity() - self.records.capacity()
+        self.shared.queue.in_use()
     }
 
     /// Calls refused so far.
@@ -279,8 +275,18 @@ impl Audit {
 
 impl AuditPermit {
     /// Queues the record. Never waits, never fails.
-    pub fn write(self, record: Box<Record>) {
-        self.0.send(record);
+    pub fn write(mut self, record: &Record) {
+        if let Some(shared) = self.0.take() {
+            shared.queue.push(record);
+        }
+    }
+}
+
+impl Drop for AuditPermit {
+    fn drop(&mut self) {
+        if let Some(shared) = &self.0 {
+            shared.queue.room.add_permits(1);
+        }
     }
 }
 

@@ -137,7 +137,7 @@ async fn a_full_queue_refuses_after_the_wait_and_no_line_is_lost() {
         match audit.slot(SHORT).await {
             Ok(slot) => {
                 written.push(written.len() as u128);
-                slot.write(Box::new(record(written.len() as u128 - 1)));
+                slot.write(&record(written.len() as u128 - 1));
             }
             Err(AuditFull) => break start.elapsed(),
         }
@@ -148,7 +148,7 @@ async fn a_full_queue_refuses_after_the_wait_and_no_line_is_lost() {
     assert_eq!((audit.queued(), audit.refused()), (4, 1));
     sink.set(Behaviour::Works);
     // A permit is released while a call waits for it.
-    audit.slot(LONG).await.unwrap().write(Box::new(record(999)));
+    audit.slot(LONG).await.unwrap().write(&record(999));
     written.push(999);
     audit.close().await;
     assert_eq!(sink.requests(), written);
@@ -175,7 +175,7 @@ async fn a_sink_that_fails_makes_calls_refused_and_its_lines_are_written_when_it
     ];
     sink.set(Behaviour::Fails);
     for (n, slot) in slots.into_iter().enumerate() {
-        slot.write(Box::new(record(n as u128)));
+        slot.write(&record(n as u128));
     }
     until("not ready", || !audit.ready()).await;
     assert!(audit.slot(SHORT).await.is_err());
@@ -194,7 +194,7 @@ async fn a_sink_without_room_refuses_calls_but_takes_the_lines_of_those_that_wer
     sink.set(Behaviour::Short);
     until("not ready", || !audit.ready()).await;
     assert!(audit.slot(SHORT).await.is_err());
-    slot.write(Box::new(record(7)));
+    slot.write(&record(7));
     until("written", || sink.requests() == [7]).await;
     sink.set(Behaviour::Works);
     until("ready", || audit.ready()).await;
@@ -205,14 +205,14 @@ async fn closing_waits_for_calls_that_hold_a_place_and_syncs() {
     let sink = TestSink::new(Behaviour::Works);
     let audit = sink.start(16);
     let slot = audit.slot(SHORT).await.unwrap();
-    audit.slot(SHORT).await.unwrap().write(Box::new(record(1)));
+    audit.slot(SHORT).await.unwrap().write(&record(1));
     let closing = tokio::spawn({
         let audit = audit.clone();
         async move { audit.close().await }
     });
     until("closing", || !audit.ready()).await;
     assert!(audit.slot(SHORT).await.is_err());
-    slot.write(Box::new(record(2)));
+    slot.write(&record(2));
     closing.await.unwrap();
     assert_eq!(sink.requests(), [1, 2]);
     assert_eq!(sink.state().synced, 1);
@@ -226,7 +226,7 @@ async fn closing_while_the_sink_fails_tries_on_and_succeeds_when_it_works_in_tim
     let sink = TestSink::new(Behaviour::Fails);
     let audit = sink.start(16);
     for n in 0..3 {
-        audit.slot(SHORT).await.unwrap().write(Box::new(record(n)));
+        audit.slot(SHORT).await.unwrap().write(&record(n));
     }
     until("not ready", || !audit.ready()).await;
     let closing = tokio::spawn(async move { audit.close().await });
@@ -277,7 +277,7 @@ async fn lines_reach_a_file_and_closing_leaves_them_there() {
     });
     let audit = Audit::start(AuditSettings { sink, queue: 8 }).unwrap();
     for n in 0..100 {
-        audit.slot(LONG).await.unwrap().write(Box::new(record(n)));
+        audit.slot(LONG).await.unwrap().write(&record(n));
     }
     audit.close().await;
     let text = std::fs::read_to_string(&path).unwrap();

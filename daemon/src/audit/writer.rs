@@ -1,7 +1,7 @@
-//! The writer: one thread that formats lines and writes them, and keeps those that the sink does not accept.
+//! The writer: one thread that writes lines, and keeps those that the sink does not accept.
 
 use super::{Shared, batch::Batch, sink::Out};
-use proto::audit::{Operation, Record, Rejection};
+use proto::audit::{Operation, Rejection};
 use std::{
     io,
     pin::pin,
@@ -10,17 +10,14 @@ use std::{
 };
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout_at},
+    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout_at},
 };
 
-/// Records that the writer takes at once, beside those in the queue.
-const BATCH: usize = 1_024;
-/// How long lines are collected after some were written: a system call and a thread switch for each would cost more
-/// than making the lines, but too many waiting lines evict what requests need from the processor's caches. A single
-/// line is written at once.
-const GATHER: Duration = Duration::from_millis(2);
+/// How long lines are collected after some were written: a system call and a thread switch for each would cost more than
+/// making the lines. A single line is written at once.
+const GATHER: Duration = Duration::from_millis(5);
 /// How often the sink's housekeeping runs and suppressed counts are written.
-const TICK: Duration = Duration::from_millis(250);
+const TICK: Duration = Duration::from_millis(500);
 /// Pauses between tries of a sink that fails.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_LAST: Duration = Duration::from_secs(2);
@@ -39,7 +36,6 @@ pub(super) enum Command {
 pub(super) struct Writer {
     pub(super) out: Box<dyn Out>,
     pub(super) shared: Arc<Shared>,
-    pub(super) records: mpsc::Receiver<Box<Record>>,
     pub(super) rejections: mpsc::Receiver<Rejection>,
     pub(super) operations: mpsc::Receiver<Operation>,
     pub(super) commands: mpsc::Receiver<Command>,
@@ -61,8 +57,9 @@ impl Writer {
         self.shared.set_ready(false);
         let deadline = Instant::now() + CLOSE_WAIT;
         self.drain(&mut batch, deadline).await;
-        if !batch.is_empty() {
-            tracing::error!(lines = batch.len(), "audit: lines could not be written");
+        let lines = batch.len() + self.shared.queue.in_use();
+        if lines > 0 {
+            tracing::error!(lines, "audit: lines could not be written");
         }
         if let Err(error) = self.out.sync() {
             tracing::error!(%error, "audit: the sink could not be synced");
@@ -73,7 +70,6 @@ impl Writer {
     }
 
     async fn serve(&mut self, batch: &mut Batch) -> End {
-        let mut records = Vec::with_capacity(BATCH);
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut gathering = false;
@@ -94,10 +90,7 @@ impl Writer {
                 }
                 Some(rejection) = self.rejections.recv() => batch.push(|out| rejection.write_line(out)),
                 Some(operation) = self.operations.recv() => batch.push(|out| operation.write_line(out)),
-                n = self.records.recv_many(&mut records, BATCH), if !gathering => match n {
-                    0 => return End::Dropped,
-                    _ => push_records(batch, records.drain(..)),
-                },
+                () = self.shared.queue.filled.notified(), if !gathering => self.shared.queue.take(batch),
                 () = self.shared.hurry.notified(), if gathering => gathering = false,
                 () = gathered.as_mut(), if gathering => gathering = false,
             }
@@ -114,13 +107,13 @@ impl Writer {
 
     /// Takes what is still queued and what calls that hold a permit will write, until the deadline.
     async fn drain(&mut self, batch: &mut Batch, deadline: Instant) {
-        self.records.close();
+        self.shared.queue.room.close();
         self.rejections.close();
         self.operations.close();
-        let mut records = Vec::with_capacity(BATCH);
-        while let Ok(1..) = timeout_at(deadline, self.records.recv_many(&mut records, BATCH)).await
-        {
-            push_records(batch, records.drain(..));
+        self.write(batch, Some(deadline)).await;
+        while batch.is_empty() && self.shared.queue.in_use() > 0 && Instant::now() < deadline {
+            sleep(GATHER).await;
+            self.shared.queue.take(batch);
             self.write(batch, Some(deadline)).await;
         }
         while let Ok(Some(operation)) = timeout_at(deadline, self.operations.recv()).await {
@@ -191,11 +184,5 @@ impl Writer {
         for suppressed in due {
             batch.push(|out| suppressed.write_line(out));
         }
-    }
-}
-
-fn push_records(batch: &mut Batch, records: std::vec::Drain<'_, Box<Record>>) {
-    for record in records {
-        batch.push(|out| record.write_line(out));
     }
 }

@@ -1,7 +1,9 @@
-//! Clients: sockets, TLS and timeouts. What they send goes to the gateway; `http` speaks HTTP with them.
+//! Clients: sockets, TLS and timeouts. What they send goes to the gateway; `http1` and `http2` speak HTTP with them.
 
 mod browser;
 mod http;
+mod http1;
+mod http2;
 mod peer;
 mod proxied;
 mod timeout_io;
@@ -12,10 +14,12 @@ use crate::{
     attempts::source,
     drain::{Drain, Phase},
     gateway::{ConnectionInfo, SharedState, Worker},
+    http_io::ByteStream,
     permit::{Permit, Permits, PermitsBy},
     settings::Serve,
     tls::ListenerTls,
 };
+use http::ClientConnection;
 use ipnet::IpNet;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{SockFilter, SockRef};
@@ -203,6 +207,9 @@ fn reject(shared: &SharedState, peer: SocketAddr, bound: &str) {
 /// Why a connection ended early: a word for the audit trail, and detail for the log.
 type Failure = (&'static str, String);
 
+const SLOW_HEAD: &str = "the head came too slowly";
+const UNREAD_REPLY: &str = "nobody reads the reply";
+
 /// The connection's ends. Behind a load balancer with the PROXY protocol, the peer is the client that it names.
 async fn identify(
     shared: &SharedState,
@@ -229,28 +236,40 @@ async fn connection(
     listening: Listening,
 ) {
     let shared = worker.shared.clone();
-    // Cloned, because a reload waits for the lock and a handshake may be slow.
-    let config = listening.tls.as_ref().map(|tls| match tls.read() {
-        Ok(config) => Ok(config.clone()),
-        Err(_) => Err(()),
-    });
-    let served = match config {
-        None => http::serve(worker, tcp, info, listening.serve, false).await,
-        Some(Ok(config)) => {
-            let handshake = TlsAcceptor::from(config).accept(tcp);
-            match tokio::time::timeout(shared.bounds().header_timeout, handshake).await {
-                Ok(Ok(stream)) => {
-                    let h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-                    http::serve(worker, stream, info, listening.serve, h2).await
-                }
-                Ok(Err(error)) => Err(("tls", error.to_string())),
-                Err(_) => Err(("tls_timeout", "the handshake was too slow".into())),
-            }
-        }
-        Some(Err(_)) => Err(("tls", "no certificate is active".into())),
+    let connection = ClientConnection::new(worker, info, listening.serve);
+    // What few connections need, or only for a moment, is boxed: an idle connection costs as much as this future is large.
+    let opened = match &listening.tls {
+        None => Ok((Box::new(tcp) as Box<dyn ByteStream>, false)),
+        Some(tls) => Box::pin(handshake(tls, tcp, shared.bounds().header_timeout)).await,
+    };
+    let served = match opened {
+        Ok((stream, false)) => http1::serve(&connection, stream).await,
+        Ok((stream, true)) => Box::pin(http2::serve(connection, stream)).await,
+        Err(failure) => Err(failure),
     };
     if let Err(failure) = served {
         report(&shared, info.peer, failure);
+    }
+}
+
+/// The stream within TLS, and whether the client has chosen HTTP/2.
+async fn handshake(
+    tls: &ListenerTls,
+    tcp: TcpStream,
+    patience: Duration,
+) -> Result<(Box<dyn ByteStream>, bool), Failure> {
+    // Cloned, because a reload waits for the lock and a handshake may be slow.
+    let config = tls
+        .read()
+        .map_err(|_| ("tls", "no certificate is active".into()))?
+        .clone();
+    match tokio::time::timeout(patience, TlsAcceptor::from(config).accept(tcp)).await {
+        Ok(Ok(stream)) => {
+            let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+            Ok((Box::new(stream), is_h2))
+        }
+        Ok(Err(error)) => Err(("tls", error.to_string())),
+        Err(_) => Err(("tls_timeout", "the handshake was too slow".into())),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Requests that other nodes pass on. They are checked like those of any client.
 
-use super::{Connections, http};
+use super::{Connections, http::ClientConnection, http1};
 use crate::{
     drain::Phase,
     gateway::{ConnectionInfo, Via, Worker},
@@ -44,7 +44,11 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
                 }),
             };
             // The first node tells its client of a failure.
-            let _ = http::serve(worker, relayed.stream, info, ENDPOINTS_ONLY, false).await;
+            let _ = http1::serve(
+                &ClientConnection::new(worker, info, ENDPOINTS_ONLY),
+                Box::new(relayed.stream),
+            )
+            .await;
             // A shutdown waits for this: what is still on its way would end with the process.
             let _ = timeout(bounds.body_timeout, delivered).await;
             drop(permit);

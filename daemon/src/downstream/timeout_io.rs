@@ -1,7 +1,7 @@
-//! The pace of a connection: a head must come in time, an idle connection ends, a reply must be read.
+//! The pace of an HTTP/2 connection: its first request must come in time, an idle connection ends, a reply must be read.
 
+use super::{SLOW_HEAD, UNREAD_REPLY};
 use crate::timer::DeadlineTimer;
-use proto::scan::head::HeadLines;
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,
@@ -14,16 +14,14 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Instant, Sleep, sleep_until},
+    time::{Instant, Sleep, sleep},
 };
 
 /// The requests that a connection is serving, or since when it serves none.
 pub struct ConnectionActivity {
     open: Cell<usize>,
     idle_since: Cell<Instant>,
-    head: Cell<Head>,
-    /// When the reply that is being sent must be over.
-    until: Cell<Option<Instant>>,
+    has_served: Cell<bool>,
     /// HTTP/2 replies that wait for their client to read, by number, and since when.
     unread: RefCell<HashMap<u64, Instant>>,
     replies: Cell<u64>,
@@ -31,10 +29,6 @@ pub struct ConnectionActivity {
 }
 
 impl ConnectionActivity {
-    /// The client is to send further requests on another connection.
-    pub fn set_last(&self) {
-        self.last.set(true);
-    }
     pub fn is_last(&self) -> bool {
         self.last.get()
     }
@@ -45,9 +39,7 @@ impl Default for ConnectionActivity {
         Self {
             open: Cell::new(0),
             idle_since: Cell::new(Instant::now()),
-            // The first head must arrive in time from the start: nobody connects without a request.
-            head: Cell::new(Head::Since(Instant::now())),
-            until: Cell::new(None),
+            has_served: Cell::new(false),
             unread: RefCell::default(),
             replies: Cell::new(0),
             last: Cell::new(false),
@@ -89,16 +81,6 @@ impl Drop for ReplyReader {
     }
 }
 
-/// How far the next request's head is.
-#[derive(Clone, Copy, Debug)]
-enum Head {
-    None,
-    /// Bytes of it came. Most heads come whole, so that the clock need not be read for them.
-    Begun,
-    /// And more are waited for since then.
-    Since(Instant),
-}
-
 /// Held while a request is being served: a connection is not idle then, however quiet it is.
 pub struct ActiveRequest(Rc<ConnectionActivity>);
 
@@ -106,7 +88,7 @@ impl ActiveRequest {
     /// Counts one more request.
     pub fn new(requests: &Rc<ConnectionActivity>) -> Self {
         requests.open.set(requests.open.get() + 1);
-        requests.head.set(Head::None);
+        requests.has_served.set(true);
         Self(requests.clone())
     }
 
@@ -114,9 +96,9 @@ impl ActiveRequest {
         ReplyReader::new(&self.0)
     }
 
-    /// Breaks the connection off if the reply cannot be written by then (HTTP/1: one reply at a time).
-    pub fn reply_until(&self, deadline: Instant) {
-        self.0.until.set(Some(deadline));
+    /// The client is to send further requests on another connection.
+    pub fn set_last(&self) {
+        self.0.last.set(true);
     }
 }
 
@@ -127,15 +109,9 @@ impl Drop for ActiveRequest {
         if open == 0 {
             // The alarm of a busy connection goes on: when it goes off, this is what it finds.
             self.0.idle_since.set(Instant::now());
-            self.0.until.set(None);
         }
     }
 }
-
-/// How long, and for how many bytes, a client that is still sending may go on after a reply that did not wait for its body.
-/// If the connection were closed at once, the client would get a reset in place of the reply.
-const LINGER: Duration = Duration::from_secs(5);
-const LINGER_BYTES: usize = 64 << 20;
 
 /// A connection that is ended when a head takes too long, when there is no request, or when nobody reads a reply.
 pub struct TimeoutIo<T> {
@@ -143,38 +119,23 @@ pub struct TimeoutIo<T> {
     busy: Rc<ConnectionActivity>,
     head: Duration,
     idle: Duration,
-    /// HTTP/2: frames come at any time, and only the first head is on the clock.
-    framed: bool,
-    /// Of the head that is arriving.
-    lines: HeadLines,
     /// When a busy connection is looked at again.
     look: Option<Instant>,
     reading: DeadlineTimer,
     writing: Option<Pin<Box<Sleep>>>,
-    /// Since the end of what is sent: until when, and for how many bytes more, the client is read from.
-    lingering: Option<(Pin<Box<Sleep>>, usize)>,
 }
 
 impl<T> TimeoutIo<T> {
     /// Watches over a connection.
-    pub fn new(
-        io: T,
-        busy: Rc<ConnectionActivity>,
-        head: Duration,
-        idle: Duration,
-        framed: bool,
-    ) -> Self {
+    pub fn new(io: T, busy: Rc<ConnectionActivity>, head: Duration, idle: Duration) -> Self {
         Self {
             io,
             busy,
             head,
             idle,
-            framed,
-            lines: HeadLines::default(),
             look: None,
             reading: DeadlineTimer::default(),
             writing: None,
-            lingering: None,
         }
     }
 
@@ -190,42 +151,16 @@ impl<T> TimeoutIo<T> {
                 self.look = None;
                 let unread = self.busy.unread.borrow();
                 if unread.values().any(|since| since.elapsed() >= idle) {
-                    return Poll::Ready(Err(io::Error::new(
-                        io::ErrorKind::TimedOut,
-                        "nobody reads the reply",
-                    )));
+                    return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, UNREAD_REPLY)));
                 }
             }
         }
-        let began = match self.busy.head.get() {
-            Head::None => {
-                let since = self.busy.idle_since.get();
-                return self.reading.poll(cx, since + self.idle).map(Ok);
-            }
-            Head::Begun => Instant::now(),
-            Head::Since(began) => began,
-        };
-        self.busy.head.set(Head::Since(began));
-        ready!(self.reading.poll(cx, began + self.head));
-        Poll::Ready(Err(io::Error::new(
-            io::ErrorKind::TimedOut,
-            "the head came too slowly",
-        )))
-    }
-}
-
-impl<T> TimeoutIo<T> {
-    fn head_arrives(&mut self, bytes: &mut [u8]) {
-        if let Head::None = self.busy.head.get() {
-            self.busy.head.set(Head::Begun);
-            self.lines = HeadLines::default();
+        let since = self.busy.idle_since.get();
+        if self.busy.has_served.get() {
+            return self.reading.poll(cx, since + self.idle).map(Ok);
         }
-        if let Some(at) = self.lines.bare_line_feed(bytes)
-            && let Some(byte) = bytes.get_mut(at)
-        {
-            // No head may contain this byte: the HTTP library refuses it as it refuses every malformed head.
-            *byte = 0;
-        }
+        ready!(self.reading.poll(cx, since + self.head));
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, SLOW_HEAD)))
     }
 }
 
@@ -235,15 +170,10 @@ impl<T: AsyncRead + Unpin> AsyncRead for TimeoutIo<T> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        let before = buf.filled().len();
-        if let Poll::Ready(read) = Pin::new(&mut this.io).poll_read(cx, buf) {
-            if buf.filled().len() > before && !this.framed && this.busy.open.get() == 0 {
-                this.head_arrives(buf.filled_mut().get_mut(before..).unwrap_or_default());
-            }
-            return Poll::Ready(read);
+        match Pin::new(&mut self.io).poll_read(cx, buf) {
+            Poll::Pending => self.poll_patience(cx),
+            read => read,
         }
-        this.poll_patience(cx)
     }
 }
 
@@ -257,37 +187,11 @@ impl<T: AsyncWrite + Unpin> TimeoutIo<T> {
             self.writing = None;
             return done;
         }
-        let (idle, until) = (self.idle, self.busy.until.get());
-        let timer = self.writing.get_or_insert_with(|| {
-            let idle = Instant::now() + idle;
-            Box::pin(sleep_until(until.map_or(idle, |until| until.min(idle))))
-        });
+        let timer = self
+            .writing
+            .get_or_insert_with(|| Box::pin(sleep(self.idle)));
         ready!(timer.as_mut().poll(cx));
-        Poll::Ready(Err(match until {
-            // The reply has its record of that.
-            Some(until) if until <= Instant::now() => io::ErrorKind::ConnectionAborted.into(),
-            _ => io::Error::new(io::ErrorKind::TimedOut, "nobody reads the reply"),
-        }))
-    }
-}
-
-impl<T: AsyncRead + Unpin> TimeoutIo<T> {
-    /// Reads and drops what the client still sends, until it has read the reply and closes.
-    fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let (timer, left) = self
-            .lingering
-            .get_or_insert_with(|| (Box::pin(sleep_until(Instant::now() + LINGER)), LINGER_BYTES));
-        let mut dropped = [0; 8 << 10];
-        loop {
-            let mut buffer = ReadBuf::new(&mut dropped);
-            match Pin::new(&mut self.io).poll_read(cx, &mut buffer) {
-                Poll::Ready(Ok(())) if !buffer.filled().is_empty() && *left > 0 => {
-                    *left = left.saturating_sub(buffer.filled().len());
-                }
-                Poll::Ready(_) => return Poll::Ready(()),
-                Poll::Pending => return timer.as_mut().poll(cx),
-            }
-        }
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, UNREAD_REPLY)))
     }
 }
 
@@ -305,16 +209,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutIo<T> {
         self.written(cx, done)
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        if this.lingering.is_none() {
-            let done = Pin::new(&mut this.io).poll_shutdown(cx);
-            ready!(this.written(cx, done))?;
-            let replied = this.busy.open.get() > 0 || this.busy.idle_since.get().elapsed() < LINGER;
-            if this.framed || !replied {
-                return Poll::Ready(Ok(()));
-            }
-        }
-        this.poll_linger(cx).map(Ok)
+        let done = Pin::new(&mut self.io).poll_shutdown(cx);
+        self.written(cx, done)
     }
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
@@ -342,10 +238,7 @@ mod tests {
 
     fn connection(head: Duration, idle: Duration) -> (DuplexStream, TimeoutIo<DuplexStream>) {
         let (client, ours) = duplex(1024);
-        (
-            client,
-            TimeoutIo::new(ours, Rc::default(), head, idle, false),
-        )
+        (client, TimeoutIo::new(ours, Rc::default(), head, idle))
     }
 
     /// What reading more gives, `None` where it waits for the client.
@@ -361,19 +254,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_head_and_every_further_one_must_come_in_time() {
-        let slow = |read: Option<io::Result<usize>>| {
-            assert_eq!(read.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
-        };
+    async fn the_first_request_must_come_in_time() {
         let (_client, mut paced) = connection(SOON, NEVER);
-        slow(more(&mut paced).await);
-        let (mut client, mut paced) = connection(SOON, NEVER);
-        for _ in 0..2 {
-            serve(&mut client, &mut paced).await;
-        }
-        client.write_all(b"he").await.unwrap();
-        assert_eq!(more(&mut paced).await.unwrap().unwrap(), 2);
-        slow(more(&mut paced).await);
+        assert_eq!(
+            more(&mut paced).await.unwrap().unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
     }
 
     #[tokio::test]
@@ -400,7 +286,6 @@ mod tests {
     #[tokio::test]
     async fn frames_between_requests_of_http_2_are_no_slow_head() {
         let (mut client, mut paced) = connection(SOON, 20 * SOON);
-        paced.framed = true;
         serve(&mut client, &mut paced).await;
         client.write_all(b"ping").await.unwrap();
         assert_eq!(more(&mut paced).await.unwrap().unwrap(), 4);

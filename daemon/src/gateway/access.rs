@@ -8,8 +8,11 @@ use crate::{
     sessions::Profile,
     view::{AccessDenied, Credential, Grant, Server, View},
 };
-use http::{HeaderName, HeaderValue, header, request::Parts};
-use proto::id::ServerName;
+use http::Uri;
+use proto::{
+    http1::{FieldName, Fields},
+    id::ServerName,
+};
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 use zeroize::Zeroizing;
 
@@ -75,20 +78,17 @@ struct CachedCaller {
     view: Arc<View>,
     /// As it was received; wiped when it is forgotten.
     authorization: Zeroizing<Vec<u8>>,
-    host: HeaderValue,
+    host: String,
     caller: Rc<Caller>,
 }
 
 /// What of a head decides who calls, where it is simple enough to be compared: `Host` and `Authorization` once, and no
 /// `Origin`.
-fn plain(parts: &Parts) -> Option<(&HeaderValue, &HeaderValue)> {
-    let once = |name: HeaderName| {
-        let mut values = parts.headers.get_all(name).iter();
-        values.next().filter(|_| values.next().is_none())
-    };
-    let simple = parts.uri.authority().is_none() && !parts.headers.contains_key(header::ORIGIN);
-    let authorization = simple.then(|| once(header::AUTHORIZATION)).flatten()?;
-    Some((once(header::HOST)?, authorization))
+fn plain<'h>(uri: &Uri, headers: &'h Fields) -> Option<(&'h str, &'h str)> {
+    let once = |name| headers.get(name).filter(|_| !headers.is_repeated(name));
+    let simple = uri.authority().is_none() && !headers.contains(FieldName::Origin);
+    let authorization = simple.then(|| once(FieldName::Authorization)).flatten()?;
+    Some((once(FieldName::Host)?, authorization))
 }
 
 impl CallerCache {
@@ -97,11 +97,12 @@ impl CallerCache {
         &self,
         view: &Arc<View>,
         endpoint: &str,
-        parts: &Parts,
+        uri: &Uri,
+        headers: &Fields,
         at_ms: u64,
         identify: impl FnOnce() -> Result<Caller, LocalReply>,
     ) -> Result<Rc<Caller>, LocalReply> {
-        let plain = plain(parts);
+        let plain = plain(uri, headers);
         if let (Some((host, authorization)), Some(cached)) = (plain, &*self.0.borrow())
             && Arc::ptr_eq(&cached.view, view)
             && *cached.caller.endpoint == *endpoint
@@ -118,7 +119,7 @@ impl CallerCache {
             *self.0.borrow_mut() = Some(CachedCaller {
                 view: view.clone(),
                 authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
-                host: host.clone(),
+                host: host.into(),
                 caller: caller.clone(),
             });
         }

@@ -10,8 +10,9 @@ use super::{
     route::{self, request_id},
     state::{SharedState, Worker},
 };
+use crate::http_io::Response;
 use bytes::Bytes;
-use http::{Method, Response};
+use http::Method;
 use proto::scan::Envelope;
 use std::rc::Rc;
 

@@ -4,12 +4,13 @@ use super::{
     context::RequestContext,
     error::{self, LocalReply},
     exchange::{AfterClient, Exchange},
-    headers, inspect,
+    inspect,
     state::{Cut, EventSender},
     stream::KEEP_ALIVE,
 };
 use crate::{
     drain::{Drain, Phase},
+    http_io::Response,
     timer::DeadlineTimer,
     upstream::{
         Body, Error,
@@ -17,23 +18,24 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use futures_util::TryStreamExt;
-use http::{HeaderValue, Response, StatusCode, header};
-use http_body::{Frame, SizeHint};
-use http_body_util::BodyExt;
+use futures_util::future::LocalBoxFuture;
+use http::StatusCode;
 use proto::{
+    http1::FieldName,
     mcp,
     scan::{loose, reply::Reply},
 };
 use std::{
     cell::RefCell,
     future::poll_fn,
-    pin::Pin,
     rc::Rc,
     task::{Context, Poll, ready},
     time::Instant,
 };
-use tokio::sync::mpsc::{self, Receiver};
+use tokio::sync::{
+    mpsc::{self, Receiver},
+    watch,
+};
 
 const CHALLENGE: &str = "Bearer realm=\"tollgate\"";
 
@@ -47,8 +49,53 @@ pub enum ResponseBody {
     Full(Option<Bytes>),
     /// A server's JSON as it comes.
     Json(JsonBody),
-    /// Events from the task that relays them.
-    Events(Receiver<Result<Bytes, Cut>>),
+    /// Events, or the reply of another node.
+    Events(EventsBody),
+}
+
+pub struct EventsBody {
+    queue: Receiver<Result<Bytes, Cut>>,
+    length: Option<u64>,
+    /// What fills the queue, unless other tasks do. The task that writes to the client runs it, so that no other has to be
+    /// woken for an event.
+    relay: Option<(LocalBoxFuture<'static, ()>, watch::Receiver<Phase>)>,
+}
+
+impl EventsBody {
+    fn drive(&mut self, cx: &mut Context<'_>) {
+        self.relay
+            .take_if(|(relay, _)| relay.as_mut().poll(cx).is_ready());
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        if self.queue.is_empty() {
+            self.drive(cx);
+        }
+        match self.relay {
+            // The relay has registered what this task waits for.
+            Some(_) => self
+                .queue
+                .try_recv()
+                .map_or(Poll::Pending, |item| Poll::Ready(Some(item))),
+            None => self.queue.poll_recv(cx),
+        }
+    }
+
+    /// Gives the relay a task of its own, unless the worker is ending.
+    fn detach(&mut self) {
+        if let Some((relay, phases)) = self.relay.take()
+            && *phases.borrow() < Phase::Ended
+        {
+            tokio::task::spawn_local(relay);
+        }
+    }
+}
+
+impl Drop for EventsBody {
+    /// The relay finds its queue closed, and decides what becomes of the exchange.
+    fn drop(&mut self) {
+        self.detach();
+    }
 }
 
 impl ResponseBody {
@@ -57,8 +104,36 @@ impl ResponseBody {
     }
     /// A body for events, and where they go in.
     pub fn events() -> (EventSender, Self) {
-        let (sender, receiver) = mpsc::channel(EVENTS);
-        (sender, Self::Events(receiver))
+        let (sender, queue) = mpsc::channel(EVENTS);
+        (
+            sender,
+            Self::Events(EventsBody {
+                queue,
+                length: None,
+                relay: None,
+            }),
+        )
+    }
+    /// A body that this future fills, and nobody else.
+    pub fn relayed<F: Future<Output = ()> + 'static>(
+        phases: watch::Receiver<Phase>,
+        length: Option<u64>,
+        relay: impl FnOnce(EventSender) -> F,
+    ) -> Self {
+        let (sender, queue) = mpsc::channel(EVENTS);
+        Self::Events(EventsBody {
+            queue,
+            length,
+            relay: Some((Box::pin(relay(sender)), phases)),
+        })
+    }
+    /// Its length, if that is known before it is read.
+    pub fn length(&self) -> Option<u64> {
+        match self {
+            Self::Full(bytes) => Some(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            Self::Json(json) => json.length,
+            Self::Events(events) => events.length,
+        }
     }
     /// Whether nothing has to be waited for: neither the server nor a client that reads slowly.
     pub fn is_short(&self) -> bool {
@@ -74,37 +149,26 @@ impl ResponseBody {
             Self::Full(_) | Self::Events(_) => None,
         }
     }
-    /// Ends the exchange at its deadline even if nobody reads another byte, as may happen with an HTTP/2 client.
-    pub fn watch_deadline(&mut self) {
-        if let Self::Json(json) = self {
-            json.watch();
+    /// The next piece. Whoever cannot take one for a while calls [`Self::drive`] meanwhile, or [`Self::detach`] before.
+    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        match self {
+            Self::Full(bytes) => Poll::Ready(bytes.take().map(Ok)),
+            Self::Json(json) => json.poll(cx),
+            Self::Events(events) => events.poll(cx),
         }
     }
-}
-
-impl http_body::Body for ResponseBody {
-    type Data = Bytes;
-    type Error = Cut;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Cut>>> {
-        Poll::Ready(match self.get_mut() {
-            Self::Full(bytes) => bytes.take().map(|bytes| Ok(Frame::data(bytes))),
-            Self::Events(events) => ready!(events.poll_recv(cx)).map(|item| item.map(Frame::data)),
-            Self::Json(json) => ready!(json.poll(cx)).map(|item| item.map(Frame::data)),
-        })
+    /// Lets a stream notice its deadline, a shutdown and a revoked grant.
+    pub fn drive(&mut self, cx: &mut Context<'_>) {
+        if let Self::Events(events) = self {
+            events.drive(cx);
+        }
     }
-    fn is_end_stream(&self) -> bool {
-        matches!(self, Self::Full(None))
-    }
-    fn size_hint(&self) -> SizeHint {
+    /// Makes the exchange end in time even if nobody polls this again, as may happen with an HTTP/2 client.
+    pub fn detach(&mut self) {
         match self {
-            Self::Full(bytes) => {
-                SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
-            }
-            Self::Json(_) | Self::Events(_) => SizeHint::default(),
+            Self::Full(_) => {}
+            Self::Json(json) => json.watch(),
+            Self::Events(events) => events.detach(),
         }
     }
 }
@@ -112,48 +176,45 @@ impl http_body::Body for ResponseBody {
 /// The gateway's own reply as an HTTP response.
 pub fn respond(reply: LocalReply) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::full(reply.body));
-    *response.status_mut() = reply.status;
-    let headers = response.headers_mut();
+    response.status = reply.status;
+    let headers = &mut response.headers;
     if !matches!(reply.status, StatusCode::ACCEPTED | StatusCode::NO_CONTENT) {
-        let json = HeaderValue::from_static("application/json");
-        headers.insert(header::CONTENT_TYPE, json);
+        headers.insert(FieldName::ContentType, "application/json");
     }
     if let Some(seconds) = reply.retry_after_s {
-        headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+        headers.insert(FieldName::RetryAfter, &seconds.to_string());
     }
     if let Some(allow) = reply.allow {
-        headers.insert(header::ALLOW, HeaderValue::from_static(allow));
+        headers.insert(FieldName::Allow, allow);
     }
     if reply.authenticate {
-        let challenge = HeaderValue::from_static(CHALLENGE);
-        headers.insert(header::WWW_AUTHENTICATE, challenge);
+        headers.insert(FieldName::WwwAuthenticate, CHALLENGE);
     }
     if reply.closes {
-        headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        headers.insert(FieldName::Connection, "close");
     }
     response
 }
 
 pub fn event_stream(events: ResponseBody) -> Response<ResponseBody> {
     let mut response = Response::new(events);
-    let headers = response.headers_mut();
-    headers.insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("text/event-stream"),
-    );
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    headers.insert(&headers::X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
+    let headers = &mut response.headers;
+    headers.insert(FieldName::ContentType, "text/event-stream");
+    headers.insert(FieldName::CacheControl, "no-cache");
+    headers.insert(FieldName::XAccelBuffering, "no");
     response
 }
 
 /// The messages of a reply that the gateway reads in the place of the client.
 pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Messages {
-    let ((head, body), bounds) = (reply.into_parts(), &context.view.bounds);
-    let chunks = body
-        .into_data_stream()
-        .map_err(|Cut| Error::broken(error::PROTOCOL.message));
+    let (mut body, bounds) = (reply.body, &context.view.bounds);
+    body.detach();
+    let chunks = futures_util::stream::poll_fn(move |cx| {
+        body.poll_data(cx)
+            .map_err(|Cut| Error::broken(error::PROTOCOL.message))
+    });
     Messages::new(
-        &head.headers,
+        &reply.headers,
         chunks,
         bounds.reply_bytes,
         Some((context.caller.bytes.hold(), bounds.clone())),
@@ -167,7 +228,7 @@ pub async fn pipe(
     context: &RequestContext,
     out: &EventSender,
 ) {
-    let (status, mut messages) = (reply.status(), messages(reply, context));
+    let (status, mut messages) = (reply.status, messages(reply, context));
     let send = async |mut message: Vec<u8>| {
         // Line breaks are white space between tokens, and some clients read only one line of an event.
         message
@@ -208,6 +269,7 @@ pub async fn pipe(
 /// A JSON reply that is read for the settlement as it passes.
 pub struct JsonBody {
     state: Rc<RefCell<State>>,
+    length: Option<u64>,
     deadline: Instant,
     /// For transports without a timer of their own.
     timer: DeadlineTimer,
@@ -245,7 +307,7 @@ impl JsonBody {
         succeeded: bool,
         exchange: Exchange,
     ) -> Result<ResponseBody, (Exchange, String)> {
-        let deadline = exchange.terms.deadline;
+        let (length, deadline) = (body.remaining(), exchange.terms.deadline);
         let mut passing = Passing {
             body,
             first: None,
@@ -267,6 +329,7 @@ impl JsonBody {
         }
         Ok(ResponseBody::Json(Self {
             state: Rc::new(RefCell::new(State::Passing(passing))),
+            length,
             deadline,
             timer: DeadlineTimer::default(),
             watch: None,

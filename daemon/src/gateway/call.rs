@@ -19,10 +19,11 @@ use crate::{
     budget::UNCOUNTED_BYTES,
     clock,
     drain::{Drain, Phase},
+    http_io::Response,
     sessions::Found,
 };
 use bytes::Bytes;
-use http::{Method, Response};
+use http::Method;
 use proto::{
     audit::Rejection,
     id::NodeId,

@@ -2,8 +2,7 @@
 
 use super::access::Caller;
 use crate::{clock, permit::Permit, view::View};
-use http::HeaderMap;
-use proto::{id::NodeId, time::Now};
+use proto::{http1::Fields, id::NodeId, time::Now};
 use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// The two addresses of a client's connection.
@@ -25,7 +24,7 @@ pub struct Via {
 /// A request whose caller is identified.
 pub struct RequestContext {
     pub caller: Rc<Caller>,
-    pub headers: HeaderMap,
+    pub headers: Fields,
     pub connection: ConnectionInfo,
     /// The view that identified the caller.
     pub view: Arc<View>,

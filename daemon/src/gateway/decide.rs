@@ -22,6 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use proto::{
+    http1::FieldName,
     limit::Outcome,
     mcp::{
         self, Capabilities, Era,
@@ -255,7 +256,7 @@ pub fn decide_stream(
     let mut headers = headers::up(&context.headers, Era::Legacy, version, None);
     if matches!(&target, Target::Server(way) if way.is_restarted) {
         // That event was one of the lost session.
-        headers.remove(&headers::LAST_EVENT_ID);
+        headers.remove(FieldName::LastEventId);
     }
     terms.target = Some(target);
     terms.outgoing = Some(match requester(&terms, &dialect, None) {

@@ -11,8 +11,8 @@ use crate::{
     view::{Binding, View},
 };
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue};
 use proto::{
+    http1::Fields,
     id::ServerName,
     limit::Outcome,
     mcp::Era,
@@ -138,7 +138,7 @@ pub struct Terms {
     pub calls_tool: bool,
     pub session: Option<Session>,
     /// For the reply that begins a session.
-    pub session_id: Option<HeaderValue>,
+    pub session_id: Option<Arc<str>>,
     pub policy: Option<Arc<Policy>>,
     /// The server whose list of tools this is, if the policy names tools or needs the types that they declare.
     pub declares: Option<ServerName>,
@@ -162,7 +162,7 @@ pub struct Terms {
 pub enum Outgoing {
     Call(Call),
     /// Opens the session's stream.
-    Stream(HeaderMap),
+    Stream(Fields),
     Bridged(Box<(Call, Requester)>),
 }
 

@@ -119,7 +119,7 @@ async fn send(
         }
         Some(Outgoing::Bridged(_)) | None => return Err(error::INTERNAL.reply(None).into()),
     };
-    let status = reply.status();
+    let status = reply.status;
     if may_be_mismatch(status)
         && Box::pin(is_mismatch(worker, terms, connection, status, bounds)).await
     {
@@ -238,13 +238,13 @@ async fn end(access: &Access<'_>, terms: &Terms, way: Option<Way>) -> Option<Sta
             access.bounds,
         )
         .await;
-    Some(closed.ok()?.status())
+    Some(closed.ok()?.status)
 }
 
 fn acknowledge(id: Option<&[u8]>) -> Reply {
     let Some(id) = id else {
         let mut accepted = Reply::new(Body::Full(None));
-        *accepted.status_mut() = StatusCode::ACCEPTED;
+        accepted.status = StatusCode::ACCEPTED;
         return accepted;
     };
     duplex::json(StatusCode::OK, mcp::result(id, "{}").into())

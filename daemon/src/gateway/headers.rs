@@ -2,25 +2,15 @@
 
 use super::error::{self, LocalReply, Rejection};
 use crate::bounds::Bounds;
-use http::{HeaderMap, HeaderName, HeaderValue, header};
 use proto::{
     grant::is_token_shaped,
+    http1::{Field, FieldName, Fields},
     mcp::{Era, Headers, MODERN, encode_header, names_argument, repeats},
     scan::Value,
 };
 
-/// MCP's names (docs/src/protocol.md#headers), and others that `http` has no constant for: made once, compared as they are.
-pub static MCP_SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
-/// See [`MCP_SESSION_ID`].
-pub static X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
-static MCP_PROTOCOL_VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
-static MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
-static MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
-static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
-static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
-pub static LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Between nodes alone: the server that was chosen at an endpoint for several.
-pub static MEMBER: HeaderName = HeaderName::from_static("tollgate-server");
+pub const MEMBER: &str = "tollgate-server";
 
 /// What the names of headers begin with that repeat an argument.
 const PARAM: &str = "mcp-param-";
@@ -29,81 +19,67 @@ const PARAM: &str = "mcp-param-";
 const ACCEPT: &str = "application/json, text/event-stream";
 
 /// Headers of a request, size and number.
-pub fn check_size(headers: &HeaderMap, bounds: &Bounds) -> Result<(), LocalReply> {
-    let bytes: usize = headers
-        .iter()
-        .map(|(name, value)| name.as_str().len() + value.len() + 4)
-        .sum();
-    if headers.len() > bounds.headers || bytes > bounds.header_bytes {
+pub fn check_size(headers: &Fields, bounds: &Bounds) -> Result<(), LocalReply> {
+    if headers.iter().len() > bounds.headers || headers.as_str().len() > bounds.header_bytes {
         return Err(error::HEADER_BYTES.reply(None));
     }
     Ok(())
 }
 
 /// A header that may come once at most, as text.
-pub fn single<'h>(
-    headers: &'h HeaderMap,
-    name: &HeaderName,
-) -> Result<Option<&'h str>, LocalReply> {
-    let mut values = headers.get_all(name).iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    let text = value.to_str();
-    if values.next().is_some() || text.is_err() {
-        return Err(not_single(name));
+pub fn single(headers: &Fields, name: FieldName) -> Result<Option<&str>, LocalReply> {
+    match headers.get(name) {
+        Some(value) if headers.is_repeated(name) || !value.is_ascii() => {
+            Err(not_single(name.as_str()))
+        }
+        value => Ok(value),
     }
-    Ok(text.ok())
 }
 
-fn not_single(name: &HeaderName) -> LocalReply {
+fn not_single(name: &str) -> LocalReply {
     let message = format!("The header {name} must come once, in visible ASCII");
     error::HEADER_REPEATED.explain(None, &message)
 }
 
 /// Headers that must not come twice, `Mcp-Param-*` among them (docs/src/protocol.md#headers).
 fn comes_once(name: &str) -> bool {
-    matches!(
-        name,
-        "content-type" | "content-length" | "content-encoding" | "last-event-id"
-    ) || name.starts_with("mcp-")
+    matches!(name, "content-type" | "content-encoding" | "last-event-id")
+        || name.starts_with("mcp-")
 }
 
 /// Checks every header that may come once.
-pub fn check(headers: &HeaderMap) -> Result<(), LocalReply> {
-    // Mostly none comes twice, which the map knows.
-    let each_once = headers.len() == headers.keys_len();
-    for (name, value) in headers {
-        if !comes_once(name.as_str()) {
+pub fn check(headers: &Fields) -> Result<(), LocalReply> {
+    let is_ascii = headers.as_str().is_ascii();
+    for field in headers.iter() {
+        let is_usual = is_ascii && field.known().is_some_and(|name| !headers.is_repeated(name));
+        if is_usual || !comes_once(field.name()) {
             continue;
         }
-        if value.to_str().is_err() || !each_once && headers.get_all(name).iter().count() > 1 {
-            return Err(not_single(name));
+        let same = headers.iter().filter(|other| other.name() == field.name());
+        if !field.value().is_ascii() || same.count() > 1 {
+            return Err(not_single(field.name()));
         }
     }
     Ok(())
 }
 
-/// A POST's media types: what it sends is JSON in UTF-8, what it takes is JSON and events (M4, §5).
-pub fn check_media(headers: &HeaderMap) -> Result<(), LocalReply> {
-    let encoding = headers.get(header::CONTENT_ENCODING);
+/// A POST's media types: what it sends is JSON in UTF-8, what it takes is JSON and events.
+pub fn check_media(headers: &Fields) -> Result<(), LocalReply> {
+    let encoding = headers.get(FieldName::ContentEncoding);
     if encoding.is_some_and(|encoding| encoding != "identity") {
         return Err(error::CONTENT_ENCODING.reply(None));
     }
-    let content_type = single(headers, &header::CONTENT_TYPE)?.unwrap_or_default();
-    if !is_json(content_type) {
+    let content_type = single(headers, FieldName::ContentType)?.unwrap_or_default();
+    if content_type != "application/json" && !is_json(content_type) {
         return Err(error::CONTENT_TYPE.reply(None));
     }
-    let usual = |accept: &HeaderValue| accept == ACCEPT;
     if headers
-        .get(header::ACCEPT)
-        .is_some_and(|accept| !usual(accept))
+        .get(FieldName::Accept)
+        .is_some_and(|accept| accept != ACCEPT)
     {
         let takes = |kind: &str| {
             headers
-                .get_all(header::ACCEPT)
-                .iter()
-                .filter_map(|v| v.to_str().ok())
+                .all(FieldName::Accept)
                 .flat_map(|v| v.split(','))
                 .any(|part| {
                     let media = part.split(';').next().unwrap_or_default().trim();
@@ -139,10 +115,12 @@ fn is_json(content_type: &str) -> bool {
 }
 
 /// The caller's token.
-pub fn bearer(headers: &HeaderMap) -> Result<&[u8], Rejection> {
-    let mut values = headers.get_all(header::AUTHORIZATION).iter();
-    let value = values.next().ok_or(error::TOKEN_MISSING)?.as_bytes();
-    if values.next().is_some() {
+pub fn bearer(headers: &Fields) -> Result<&[u8], Rejection> {
+    let value = headers
+        .get(FieldName::Authorization)
+        .ok_or(error::TOKEN_MISSING)?
+        .as_bytes();
+    if headers.is_repeated(FieldName::Authorization) {
         return Err(error::TOKEN_REPEATED);
     }
     let (scheme, token) = value.split_at_checked(7).ok_or(error::TOKEN_MALFORMED)?;
@@ -154,131 +132,101 @@ pub fn bearer(headers: &HeaderMap) -> Result<&[u8], Rejection> {
 }
 
 /// The headers of a request that is passed on. Its `Host`, `Origin` and media types have been checked.
-pub fn between_nodes(client: &HeaderMap) -> HeaderMap {
-    let kept = client.iter().filter(|(name, _)| {
-        *name == header::AUTHORIZATION
-            || name.as_str().starts_with("mcp-")
-            || travelling(name, Era::Legacy).is_some()
+pub fn between_nodes(client: &Fields) -> Fields {
+    let kept = client.iter().filter(|field| {
+        field.known() == Some(FieldName::Authorization)
+            || field.name().starts_with("mcp-")
+            || travels(*field, Era::Legacy)
     });
-    let mut headers: HeaderMap = kept
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect();
-    headers.insert(header::HOST, HeaderValue::from_static("localhost"));
-    headers.insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("application/json"),
-    );
+    let mut headers: Fields = kept.collect();
+    headers.insert(FieldName::Host, "localhost");
+    headers.insert(FieldName::ContentType, "application/json");
     headers
 }
 
 /// Changes `Mcp-Name` with the body, if the request has that header.
-pub fn rename(headers: &mut HeaderMap, name: Option<&str>) {
-    if let (Some(header), Some(name)) = (headers.get_mut(&MCP_NAME), name)
-        && let Ok(name) = HeaderValue::from_str(&encode_header(name))
-    {
-        *header = name;
+pub fn rename(headers: &mut Fields, name: Option<&str>) {
+    if let Some(name) = name.filter(|_| headers.contains(FieldName::McpName)) {
+        headers.insert(FieldName::McpName, &encode_header(name));
     }
 }
 
 /// Makes them the headers of a Modern request with this method.
-pub fn make_modern(headers: &mut HeaderMap, method: &'static str) {
-    headers.insert(&MCP_PROTOCOL_VERSION, HeaderValue::from_static(MODERN[0]));
-    headers.insert(&MCP_METHOD, HeaderValue::from_static(method));
-    headers.remove(&MCP_NAME);
+pub fn make_modern(headers: &mut Fields, method: &'static str) {
+    headers.insert(FieldName::McpProtocolVersion, MODERN[0]);
+    headers.insert(FieldName::McpMethod, method);
+    headers.remove(FieldName::McpName);
 }
 
 /// The headers that the rules read.
-pub fn for_rules(headers: &HeaderMap) -> Headers<'_> {
-    let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
+pub fn for_rules(headers: &Fields) -> Headers<'_> {
     Headers {
-        protocol_version: text(&MCP_PROTOCOL_VERSION),
-        method: text(&MCP_METHOD),
-        name: text(&MCP_NAME),
+        protocol_version: headers.get(FieldName::McpProtocolVersion),
+        method: headers.get(FieldName::McpMethod),
+        name: headers.get(FieldName::McpName),
     }
 }
 
 /// The few headers that travel to the server: everything else, the client's credentials above all, stays here. `version` is
 /// what a session negotiated, for clients that do not name it.
-pub fn up(
-    client: &HeaderMap,
-    era: Era,
-    version: Option<&str>,
-    arguments: Option<&[u8]>,
-) -> HeaderMap {
-    // With room for those that the transport adds.
-    let mut headers = HeaderMap::with_capacity(12);
-    let mut has_params = false;
-    headers.insert(header::ACCEPT, HeaderValue::from_static(ACCEPT));
-    for (name, value) in client {
-        if let Some(name) = travelling(name, era) {
-            headers.append(name, value.clone());
-        } else {
-            has_params |= name.as_str().starts_with(PARAM);
+pub fn up(client: &Fields, era: Era, version: Option<&str>, arguments: Option<&[u8]>) -> Fields {
+    let (mut headers, mut has_params) = (Fields::default(), false);
+    headers.insert(FieldName::Accept, ACCEPT);
+    for field in client.iter() {
+        if travels(field, era) {
+            headers.append(field);
         }
+        has_params |= field.known().is_none() && field.name().starts_with(PARAM);
     }
     if has_params && era == Era::Modern {
         add_params(&mut headers, client, arguments);
     }
     if let Some(version) = version
-        && !headers.contains_key(&MCP_PROTOCOL_VERSION)
-        && let Ok(version) = HeaderValue::from_str(version)
+        && !headers.contains(FieldName::McpProtocolVersion)
     {
-        headers.insert(&MCP_PROTOCOL_VERSION, version);
+        headers.insert(FieldName::McpProtocolVersion, version);
     }
     headers
 }
 
 /// Adds the headers that repeat an argument, except those that repeat it wrongly: what is behind the gateway may route by the
 /// header, while the policy was evaluated on the body.
-fn add_params(headers: &mut HeaderMap, client: &HeaderMap, arguments: Option<&[u8]>) {
-    let param = |name: &HeaderName| name.as_str().strip_prefix(PARAM).map(str::to_owned);
+fn add_params(headers: &mut Fields, client: &Fields, arguments: Option<&[u8]>) {
     let mut params: Vec<_> = client
         .iter()
-        .filter_map(|(name, value)| Some((param(name)?, name, value)))
+        .filter_map(|field| Some((field.name().strip_prefix(PARAM)?, field)))
         .collect();
     for (key, argument) in arguments.map(Value::new).iter().flat_map(Value::members) {
-        params.retain(|(param, _, value)| {
-            !names_argument(param, &key) || value.to_str().is_ok_and(|v| repeats(v, &argument))
+        params.retain(|(param, field)| {
+            !names_argument(param, &key) || repeats(field.value(), &argument)
         });
     }
-    for (_, name, value) in params {
-        headers.append(name, value.clone());
+    for (_, field) in params {
+        headers.append(field);
     }
 }
 
-/// The name, if the header travels to the server. Where there is a constant for it, a copy allocates nothing.
-fn travelling(name: &HeaderName, era: Era) -> Option<&'static HeaderName> {
-    let (known, eras) = match name.as_str() {
-        "mcp-protocol-version" => return Some(&MCP_PROTOCOL_VERSION),
-        "traceparent" => return Some(&TRACEPARENT),
-        "tracestate" => return Some(&TRACESTATE),
-        "mcp-method" => (&MCP_METHOD, Era::Modern),
-        "mcp-name" => (&MCP_NAME, Era::Modern),
-        "last-event-id" => (&LAST_EVENT_ID, Era::Legacy),
-        _ => return None,
-    };
-    (era == eras).then_some(known)
+/// Whether the header travels to the server.
+fn travels(field: Field<'_>, era: Era) -> bool {
+    match field.known() {
+        Some(FieldName::McpProtocolVersion | FieldName::Traceparent | FieldName::Tracestate) => {
+            true
+        }
+        Some(FieldName::McpMethod | FieldName::McpName) => era == Era::Modern,
+        Some(FieldName::LastEventId) => era == Era::Legacy,
+        Some(_) | None => false,
+    }
 }
 
 /// Of the upstream's headers these few reach the client; cookies, challenges and hop-by-hop headers do not.
-pub fn down(theirs: &HeaderMap) -> HeaderMap {
-    let mut ours = HeaderMap::with_capacity(6);
-    for (name, value) in theirs {
-        let pass = [
-            header::CONTENT_TYPE,
-            header::CONTENT_LENGTH,
-            header::CONTENT_ENCODING,
-            header::CACHE_CONTROL,
-        ]
-        .contains(name)
-            || *name == header::RETRY_AFTER
-            || *name == header::ALLOW
-            || (name.as_str().starts_with("mcp-") && *name != MCP_SESSION_ID);
-        if pass {
-            ours.append(name.clone(), value.clone());
-        }
-    }
-    ours
+pub fn down(theirs: &Fields, is_stream: bool) -> Fields {
+    let passes = |field: &Field<'_>| match field.known() {
+        Some(FieldName::ContentType | FieldName::RetryAfter | FieldName::Allow) => true,
+        Some(FieldName::ContentEncoding | FieldName::CacheControl) => !is_stream,
+        Some(FieldName::McpSessionId) => false,
+        Some(_) | None => field.name().starts_with("mcp-"),
+    };
+    theirs.iter().filter(passes).collect()
 }
 
 #[cfg(test)]
@@ -305,18 +253,14 @@ mod tests {
         }
     }
 
-    fn map(pairs: &[(&str, &str)]) -> HeaderMap {
-        let mut map = HeaderMap::new();
-        for (name, value) in pairs {
-            let name: HeaderName = name.parse().unwrap();
-            map.append(name, value.parse().unwrap());
-        }
-        map
+    fn map(pairs: &[(&str, &str)]) -> Fields {
+        pairs.iter().copied().collect()
     }
 
-    fn names(headers: &HeaderMap) -> Vec<&str> {
-        let mut names: Vec<_> = headers.keys().map(HeaderName::as_str).collect();
+    fn names(headers: &Fields) -> Vec<&str> {
+        let mut names: Vec<_> = headers.iter().map(Field::name).collect();
         names.sort_unstable();
+        names.dedup();
         names
     }
 
@@ -352,7 +296,7 @@ mod tests {
             ],
         );
         // W3C Trace Context section 3.3.1: a list that may come in several lines.
-        assert_eq!(modern.get_all("tracestate").iter().count(), 2);
+        assert_eq!(modern.all(FieldName::Tracestate).count(), 2);
         let legacy = up(&client, Era::Legacy, None, None);
         assert_eq!(
             names(&legacy),
@@ -387,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_reply_its_kind_and_length_come_back_and_what_mcp_names() {
+    fn of_a_reply_its_kind_comes_back_and_what_mcp_names() {
         let theirs = map(&[
             ("content-type", "application/json"),
             ("content-length", "12"),
@@ -400,13 +344,8 @@ mod tests {
             ("transfer-encoding", "chunked"),
         ]);
         assert_eq!(
-            names(&down(&theirs)),
-            [
-                "content-length",
-                "content-type",
-                "mcp-protocol-version",
-                "retry-after"
-            ],
+            names(&down(&theirs, false)),
+            ["content-type", "mcp-protocol-version", "retry-after"],
         );
     }
 
@@ -426,7 +365,7 @@ mod tests {
             assert_eq!(check(&map(&again)).is_err(), refused, "{twice}");
         }
         let mut hidden = map(&[("mcp-name", "add")]);
-        hidden.insert("mcp-method", HeaderValue::from_bytes(b"a\xff").unwrap());
+        hidden.insert(FieldName::McpMethod, "aÿ");
         assert!(check(&hidden).is_err());
     }
 }

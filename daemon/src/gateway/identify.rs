@@ -14,8 +14,13 @@ use crate::{
     metrics::Stage,
     view::{Credential, View},
 };
-use http::{HeaderMap, Uri, header, request::Parts};
-use proto::{grant::TokenHash, id::GrantId, time::Now};
+use http::Uri;
+use proto::{
+    grant::TokenHash,
+    http1::{FieldName, Fields},
+    id::GrantId,
+    time::Now,
+};
 use std::net::{IpAddr, SocketAddr};
 
 /// Identifies who sent this head, and takes its headers.
@@ -23,22 +28,21 @@ pub fn identify(
     shared: &SharedState,
     connection: ConnectionInfo,
     cache: &CallerCache,
-    parts: &mut Parts,
+    endpoint: &str,
+    uri: &Uri,
+    headers: &mut Fields,
 ) -> Result<Box<RequestContext>, LocalReply> {
     let now = clock::now();
     let view = shared
         .views
         .load()
         .ok_or_else(|| error::NO_VIEW.reply(None))?;
-    headers::check_size(&parts.headers, &view.bounds)?;
+    headers::check_size(headers, &view.bounds)?;
     let at_ms = shared.freshness.expiry_ms(now);
-    let (endpoint, _) = super::endpoint(parts.uri.path()).unwrap_or_default();
-    let caller = cache.caller(&view, endpoint, parts, at_ms, || {
-        check_origin_by(&view, &parts.uri, &parts.headers, connection.local)?;
-        let member = connection
-            .via
-            .and_then(|_| parts.headers.get(&headers::MEMBER)?.to_str().ok());
-        let found = bearer(&parts.headers).and_then(|hash| {
+    let caller = cache.caller(&view, endpoint, uri, headers, at_ms, || {
+        check_origin_by(&view, uri, headers, connection.local)?;
+        let member = connection.via.and_then(|_| headers.named(headers::MEMBER));
+        let found = bearer(headers).and_then(|hash| {
             caller(
                 shared,
                 &view,
@@ -57,7 +61,7 @@ pub fn identify(
         .stage(Stage::Identify, read_ns.saturating_sub(now.boot_ns));
     Ok(Box::new(RequestContext {
         caller,
-        headers: std::mem::take(&mut parts.headers),
+        headers: std::mem::take(headers),
         connection,
         view,
         arrived: now,
@@ -153,7 +157,7 @@ fn identify_again(
 }
 
 /// The grant that a token belongs to, whether it is accepted or not.
-pub fn owner(shared: &SharedState, headers: &HeaderMap) -> Option<GrantId> {
+pub fn owner(shared: &SharedState, headers: &Fields) -> Option<GrantId> {
     let hash = bearer(headers).ok()?;
     let view = shared.views.load()?;
     view.grants.get(&hash).map(|grant| grant.id.clone())
@@ -180,7 +184,7 @@ fn reject(
     row.reply(None).closing()
 }
 
-fn bearer(headers: &HeaderMap) -> Result<TokenHash, Rejection> {
+fn bearer(headers: &Fields) -> Result<TokenHash, Rejection> {
     headers::bearer(headers).map(hash_token)
 }
 
@@ -189,7 +193,7 @@ fn bearer(headers: &HeaderMap) -> Result<TokenHash, Rejection> {
 pub fn check_origin(
     shared: &SharedState,
     uri: &Uri,
-    headers: &HeaderMap,
+    headers: &Fields,
     local: SocketAddr,
 ) -> Result<(), LocalReply> {
     let view = shared.views.load();
@@ -200,18 +204,18 @@ pub fn check_origin(
 fn check_origin_by(
     view: &View,
     uri: &Uri,
-    headers: &HeaderMap,
+    headers: &Fields,
     local: SocketAddr,
 ) -> Result<(), LocalReply> {
     let host = match uri.authority() {
         Some(authority) => Some(authority.as_str()),
-        None => headers::single(headers, &header::HOST)?,
+        None => headers::single(headers, FieldName::Host)?,
     };
     let host = host.ok_or_else(|| error::HOST_MISSING.reply(None))?;
     if !host_allowed(view, host, local) {
         return Err(error::HOST.reply(None));
     }
-    let Some(origin) = headers::single(headers, &header::ORIGIN)? else {
+    let Some(origin) = headers::single(headers, FieldName::Origin)? else {
         return Ok(());
     };
     let authority = origin

@@ -59,7 +59,7 @@ pub async fn initialize(
         let is_doubtful = match &tried {
             Ok(reply) => {
                 session.location.is_none()
-                    && (reply.status() == StatusCode::OK || may_be_mismatch(reply.status()))
+                    && (reply.status == StatusCode::OK || may_be_mismatch(reply.status))
             }
             Err(_) => was_sse,
         };
@@ -96,7 +96,7 @@ async fn at_server(
         .connection
         .call(access.upstreams, call, access.bounds, &mut false)
         .await?;
-    if reply.status() != StatusCode::OK {
+    if reply.status != StatusCode::OK {
         return Ok(reply);
     }
     // The id contains the version, so the head of the reply must wait for the result.

@@ -72,6 +72,10 @@ fn note_reply(
 
 /// Reads one message of a reply: settles, and filters the list. `Some` = forward these bytes instead.
 pub fn message(bytes: &[u8], exchange: &mut Exchange) -> Result<Option<Bytes>, String> {
+    if !exchange.terms.reads_lists() && loose::begins_as_progress(bytes) {
+        exchange.terms.renew_deadline();
+        return Ok(None);
+    }
     let read = scan::read(bytes, &exchange.terms.scan, Sender::Server);
     let message = match read {
         Ok(Body::One(message)) => message,

@@ -43,14 +43,17 @@ pub use body::{ResponseBody, respond};
 pub use context::{ConnectionInfo, Via};
 pub use error::{LocalReply, NO_PATH};
 pub use identify::check_origin;
-pub use state::{SharedState, Worker};
+pub use state::{Cut, SharedState, Worker};
 
-use crate::view::ALL_SERVERS;
+use crate::{http_io::Response, view::ALL_SERVERS};
 use bytes::Bytes;
 use context::RequestContext;
-use http::{Method, Request, Response};
+use http::Method;
 use http_body::Body as HttpBody;
-use proto::scan::Body;
+use proto::{
+    http1::{FieldName, RequestHead},
+    scan::Body,
+};
 use record::Recorder;
 use std::rc::Rc;
 
@@ -67,7 +70,8 @@ pub fn endpoint(path: &str) -> Option<(&str, bool)> {
         return (path == "/mcp").then_some((ALL_SERVERS, false));
     };
     let name = rest.strip_suffix(SSE).unwrap_or(rest);
-    (!name.is_empty() && !name.contains('/')).then_some((name, name.len() < rest.len()))
+    (!name.is_empty() && !name.bytes().any(|byte| byte == b'/'))
+        .then_some((name, name.len() < rest.len()))
 }
 
 /// A request for `/mcp/<endpoint>`, from its head to its reply.
@@ -75,47 +79,47 @@ pub async fn handle<B>(
     worker: &Rc<Worker>,
     connection: ConnectionInfo,
     cache: &CallerCache,
-    request: Request<B>,
+    head: &mut RequestHead,
+    incoming: B,
 ) -> Response<ResponseBody>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
     let shared = &worker.shared;
-    let (mut parts, incoming) = request.into_parts();
-    let identified = identify::identify(shared, connection, cache, &mut parts);
+    let (name, is_sse) = endpoint(head.uri.path()).unwrap_or_default();
+    let identified = identify::identify(
+        shared,
+        connection,
+        cache,
+        name,
+        &head.uri,
+        &mut head.headers,
+    );
     let mut context = match identified {
         Ok(context) => context,
         Err(reply) => {
-            let grant = identify::owner(shared, &parts.headers);
-            record::reject_unidentified(shared, connection, &parts, &reply, grant);
+            let grant = identify::owner(shared, &head.headers);
+            record::reject_unidentified(shared, connection, head.uri.path(), &reply, grant);
             return respond(reply);
         }
     };
-    let is_sse = endpoint(parts.uri.path()).is_some_and(|(_, is_sse)| is_sse);
-    if parts.method == Method::POST {
+    if head.method == Method::POST {
         if is_sse {
             // The reply comes on the stream, whatever this request accepts.
-            context.headers.remove(http::header::ACCEPT);
+            context.headers.remove(FieldName::Accept);
         }
         let body = scan::body(&mut context, incoming).await;
-        let recorder = Recorder::begin(shared, &mut context, &parts.method).await;
+        let recorder = Recorder::begin(shared, &mut context, &head.method).await;
         return match body {
             Ok(body) if is_sse => {
-                Box::pin(sse::post(
-                    worker,
-                    context,
-                    parts.uri.query(),
-                    body,
-                    recorder,
-                ))
-                .await
+                Box::pin(sse::post(worker, context, head.uri.query(), body, recorder)).await
             }
             Ok(body) => post(worker, context, body, recorder).await,
             Err(reply) => call::reject(shared, &context, recorder, reply),
         };
     }
-    let recorder = Recorder::begin(shared, &mut context, &parts.method).await;
-    match (parts.method, is_sse) {
+    let recorder = Recorder::begin(shared, &mut context, &head.method).await;
+    match (head.method.clone(), is_sse) {
         (Method::GET, true) => sse::open(worker, &context, recorder),
         (verb @ (Method::GET | Method::DELETE), false) => {
             merge::run(worker, &mut context, call::Request::Stream(verb), recorder).await

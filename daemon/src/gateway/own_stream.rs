@@ -9,9 +9,11 @@ use super::{
     state::{EventSender, SharedState},
     stream::KEEP_ALIVE,
 };
-use crate::drain::{Drain, Phase};
+use crate::{
+    drain::{Drain, Phase},
+    http_io::Response,
+};
 use bytes::Bytes;
-use http::Response;
 use std::sync::Arc;
 use tokio::time::sleep;
 

@@ -10,15 +10,19 @@ use super::{
 use crate::{
     drain::{Drain, Phase},
     http_client::{HttpBody, send_over},
+    http_io::Response,
     peers::{Preface, Unreached},
     permit::Permit,
     upstream::messages::{event, is_media},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
-use http::{HeaderValue, Method, Request, Response, header};
-use http_body_util::Full;
-use proto::{id::NodeId, mcp};
+use http::Method;
+use proto::{
+    http1::{FieldName, RequestHead},
+    id::NodeId,
+    mcp,
+};
 use std::{future::poll_fn, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,6 +32,13 @@ const HOPS_MAX: u8 = 2;
 const DOUBT_AFTER: Duration = Duration::from_millis(500);
 /// How long a message for all nodes waits for the slowest.
 const ALL_NODES_WAIT: Duration = Duration::from_secs(1);
+/// Headers of the other node's reply that this node writes itself.
+const HOP_BY_HOP: [FieldName; 4] = [
+    FieldName::Connection,
+    FieldName::ContentLength,
+    FieldName::TransferEncoding,
+    FieldName::Date,
+];
 
 /// A request as it came.
 pub struct Passed<'a> {
@@ -60,17 +71,21 @@ impl Passed<'_> {
         }
     }
 
-    fn request(&self, context: &RequestContext) -> Request<Full<Bytes>> {
-        let mut request = Request::new(Full::new(self.body.clone()));
-        *request.method_mut() = self.verb.clone();
-        *request.uri_mut() = self.path.parse().unwrap_or_default();
-        *request.headers_mut() = headers::between_nodes(&context.headers);
-        if context.caller.is_member
-            && let Ok(server) = HeaderValue::from_str(&context.caller.server)
-        {
-            request.headers_mut().insert(&headers::MEMBER, server);
+    fn request(&self, context: &RequestContext) -> (RequestHead, Bytes) {
+        let mut headers = headers::between_nodes(&context.headers);
+        if context.caller.is_member {
+            headers.append_named(headers::MEMBER, &context.caller.server);
         }
-        request
+        let (method, uri) = (self.verb.clone(), self.path.parse().unwrap_or_default());
+        (
+            RequestHead {
+                method,
+                uri,
+                headers,
+                ..RequestHead::default()
+            },
+            self.body.clone(),
+        )
     }
 }
 
@@ -108,16 +123,20 @@ pub async fn to_node(
         &bounds,
     )
     .await;
-    let (mut head, mut body) = sent
-        .map_err(|_| PassError::Failed(error::NODE_LOST))?
-        .into_parts();
-    for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
-        head.headers.remove(name);
+    let Response {
+        status,
+        mut headers,
+        mut body,
+    } = sent.map_err(|_| PassError::Failed(error::NODE_LOST))?;
+    headers.retain(|field| field.known().is_none_or(|name| !HOP_BY_HOP.contains(&name)));
+    let (length, share) = (body.remaining(), context.caller.bytes.clone());
+    if length == Some(0) {
+        return Ok(Response {
+            status,
+            headers,
+            body: ResponseBody::Full(None),
+        });
     }
-    if body.is_end() {
-        return Ok(Response::from_parts(head, ResponseBody::Full(None)));
-    }
-    let ((out, relayed), share) = (ResponseBody::events(), context.caller.bytes.clone());
     let (mut phases, last_phase) = (
         shared.drain.subscribe(),
         if passed.is_endless {
@@ -129,7 +148,7 @@ pub async fn to_node(
     // Clients take a stream that breaks off for one that they can resume, and wait. The empty line ends half an event.
     let id = passed
         .id
-        .filter(|_| is_media(&head.headers, "text/event-stream"));
+        .filter(|_| is_media(&headers, "text/event-stream"));
     let last_event = move |cut| {
         let error = mcp::error(
             Some(id.as_deref().ok_or(cut)?),
@@ -139,7 +158,7 @@ pub async fn to_node(
         );
         Ok([b"\n\n", &event(&error)[..]].concat().into())
     };
-    tokio::task::spawn_local(async move {
+    let body = ResponseBody::relayed(shared.drain.subscribe(), length, |out| async move {
         let copying = async {
             while let Some(chunk) = next(&mut body).await {
                 let (is_cut, chunk) = (
@@ -159,7 +178,11 @@ pub async fn to_node(
         }
         drop(permit);
     });
-    Ok(Response::from_parts(head, relayed))
+    Ok(Response {
+        status,
+        headers,
+        body,
+    })
 }
 
 async fn next(body: &mut HttpBody) -> Option<Result<Bytes, Cut>> {

@@ -13,7 +13,7 @@ use crate::{
     metrics::{Metrics, ServerMetrics, Stage},
     sessions::Session,
 };
-use http::{Method, request::Parts};
+use http::Method;
 use proto::{
     audit::{ArgumentKeys, LimitLine, Record, Rejection, bounded_tool},
     id::{GrantId, RequestId},
@@ -29,8 +29,9 @@ use std::sync::Arc;
 /// Boxed, since every stage hands it to the next: moved by value it would be copied each time.
 #[derive(Debug)]
 pub struct Recorder {
-    /// There until it is written.
-    record: Option<Box<Record>>,
+    record: Record,
+    /// Another node records it.
+    is_passed_on: bool,
     permit: Option<AuditPermit>,
     /// For a record that gets its permit at its end.
     late: Option<Audit>,
@@ -55,11 +56,13 @@ impl Recorder {
     ) -> Box<Self> {
         let mut permit = shared.audit.try_slot();
         if permit.is_none() {
-            permit = shared.audit.slot(context.view.bounds.audit_wait).await.ok();
+            permit = Box::pin(shared.audit.slot(context.view.bounds.audit_wait))
+                .await
+                .ok();
             context.set_now(clock::now());
         }
         let (caller, arrived) = (&context.caller, context.arrived);
-        let record = Box::new(Record {
+        let record = Record {
             request: clock::request_id(),
             unix_ms: arrived.unix_ms,
             source: Some(context.connection.peer.ip()),
@@ -92,9 +95,10 @@ impl Recorder {
             bytes_in: 0,
             bytes_out: 0,
             limits: Vec::new(),
-        });
+        };
         Box::new(Self {
-            record: Some(record),
+            record,
+            is_passed_on: false,
             permit,
             late: None,
             metrics: shared.metrics.clone(),
@@ -108,12 +112,8 @@ impl Recorder {
         })
     }
 
-    fn line(&mut self) -> &mut Record {
-        let record = self.record.as_deref_mut();
-        record.expect("invariant: the record is there until it is written or passed on")
-    }
     pub fn request(&self) -> RequestId {
-        self.record.as_ref().map_or(RequestId(0), |r| r.request)
+        self.record.request
     }
     /// Whether the line has its place in the queue.
     pub fn has_permit(&self) -> bool {
@@ -121,7 +121,7 @@ impl Recorder {
     }
     /// Notes the message of the body.
     pub fn message(&mut self, message: &Envelope<'_>, batch_index: Option<u32>) {
-        let record = self.line();
+        let record = &mut self.record;
         record.bytes_in = message.raw.len() as u64;
         record.batch_index = batch_index;
         record.method = match message.method {
@@ -135,7 +135,7 @@ impl Recorder {
         }
     }
     pub fn dialect(&mut self, era: Era, session: Option<&Session>) {
-        let record = self.line();
+        let record = &mut self.record;
         record.era = Some(era);
         if let Some(session) = session {
             record.session = Some(session.name.to_string());
@@ -143,7 +143,7 @@ impl Recorder {
     }
     /// Notes the server that was chosen at an endpoint for several.
     pub fn server(&mut self, caller: &Caller) {
-        self.line().server = caller.server.clone();
+        self.record.server = caller.server.clone();
         self.server = caller.metrics.clone();
     }
     /// Waits while the request is passed on. The other node records it, unless that fails.
@@ -151,9 +151,9 @@ impl Recorder {
         mut self: Box<Self>,
         passing: impl Future<Output = Result<T, E>>,
     ) -> Result<T, (E, Box<Self>)> {
-        let record = self.record.take();
+        self.is_passed_on = true;
         passing.await.map_err(|error| {
-            self.record = record;
+            self.is_passed_on = false;
             (error, self)
         })
     }
@@ -165,18 +165,18 @@ impl Recorder {
     }
     /// Notes the policy that is evaluated.
     pub fn policy(&mut self, policy: &Policy) {
-        self.line().policy = Some((policy.name.clone(), policy.revision.clone()));
+        self.record.policy = Some((policy.name.clone(), policy.revision.clone()));
     }
     /// Notes the denial that shadow mode does not enforce.
     pub fn shadow(&mut self, denial: &Denial<'_>) {
-        self.line().decision = "shadow";
-        self.line().code = Some(denial.code.as_str());
-        self.line().rule = Some(denial.rule.to_string());
+        self.record.decision = "shadow";
+        self.record.code = Some(denial.code.as_str());
+        self.record.rule = Some(denial.rule.to_string());
     }
     /// Notes when the decision was made and returns that time, nanoseconds of the boot clock.
     pub fn decided(&mut self) -> u64 {
         self.read_ns = clock::boot_ns();
-        self.line().decide_us = self.read_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
+        self.record.decide_us = self.read_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
         self.read_ns
     }
     /// The same for when the server replied or failed.
@@ -195,7 +195,7 @@ impl Recorder {
     }
     /// Notes the gateway's own answer, which ends the request.
     pub fn answered(&mut self, reply: &LocalReply) {
-        let record = self.line();
+        let record = &mut self.record;
         record.decision = reply.decision;
         record.code = Some(reply.label).filter(|label| !label.is_empty());
         record.rule = reply.rule.clone();
@@ -221,32 +221,29 @@ impl Recorder {
     /// Notes an upstream's failure in the middle of its reply.
     pub fn failed(&mut self, code: &'static str, end: &'static str) {
         self.server.upstream_error(code);
-        self.line().decision = "error";
-        self.line().code = Some(code);
-        self.line().side = Some("upstream");
-        self.line().end = end;
+        self.record.decision = "error";
+        self.record.code = Some(code);
+        self.record.side = Some("upstream");
+        self.record.end = end;
     }
     /// Notes the statuses of a reply.
     pub fn status(&mut self, sent: u16, upstream: u16) {
-        self.line().status = sent;
-        self.line().upstream_status = (upstream != 0).then_some(upstream);
+        self.record.status = sent;
+        self.record.upstream_status = (upstream != 0).then_some(upstream);
         self.relayed_ns.get_or_insert(self.read_ns);
     }
     /// The upstream's status, 0 when there was none.
     pub fn upstream_status(&self) -> u16 {
-        self.record
-            .as_ref()
-            .and_then(|r| r.upstream_status)
-            .unwrap_or(0)
+        self.record.upstream_status.unwrap_or(0)
     }
     /// Counts bytes of the reply.
     pub fn sent(&mut self, bytes: usize) {
-        self.line().bytes_out += bytes as u64;
+        self.record.bytes_out += bytes as u64;
     }
     /// The reply came to its proper end.
     pub fn complete(&mut self) {
         let left = self.left_ns.is_some();
-        let record = self.line();
+        let record = &mut self.record;
         if record.end == "cancelled" && !left {
             record.end = "complete";
         }
@@ -255,11 +252,11 @@ impl Recorder {
     pub fn client_left(&mut self) {
         let now_ns = clock::boot_ns();
         self.left_ns.get_or_insert(now_ns);
-        self.line().end = "cancelled";
+        self.record.end = "cancelled";
     }
     /// The gateway ended the reply before its answer: a drain, a session or a grant that is over.
     pub fn cut(&mut self) {
-        self.line().end = "cut";
+        self.record.end = "cut";
     }
     /// Keeps the reservation of a forwarded call.
     pub fn hold(&mut self, reservation: Reservation) {
@@ -282,7 +279,7 @@ impl Recorder {
         if lines.iter().any(|line| line.settled == Settled::Refunded) {
             self.server.refunded();
         }
-        self.line().limits = lines
+        self.record.limits = lines
             .into_iter()
             .map(
                 |Charged {
@@ -306,14 +303,14 @@ impl Recorder {
 pub fn reject_unidentified(
     shared: &SharedState,
     connection: ConnectionInfo,
-    parts: &Parts,
+    path: &str,
     reply: &LocalReply,
     grant: Option<GrantId>,
 ) {
     shared.metrics.identify_failed(reply.label);
     let (source, status) = (connection.peer.ip(), reply.status.as_u16());
     let unix_ms = clock::now().unix_ms;
-    let mut rejection = Rejection::new(unix_ms, reply.label, source, parts.uri.path(), status);
+    let mut rejection = Rejection::new(unix_ms, reply.label, source, path, status);
     rejection.grant = grant;
     shared.audit.count_rejection(rejection);
 }
@@ -321,9 +318,10 @@ pub fn reject_unidentified(
 impl Drop for Recorder {
     fn drop(&mut self) {
         self.settle(Outcome::Acted);
-        let Some(mut record) = self.record.take() else {
+        if self.is_passed_on {
             return;
-        };
+        }
+        let record = &mut self.record;
         let now_ns = self.left_ns.unwrap_or_else(clock::boot_ns);
         record.latency_us = now_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
         if self.forwarded {

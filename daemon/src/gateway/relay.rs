@@ -9,16 +9,24 @@ use super::{
 use crate::{
     bounds::Bounds,
     budget::HeldBytes,
+    http_io::Response,
     upstream::{self, Body, decode::Decoder, messages::is_media},
 };
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use proto::{mcp, replies::outcome_of_status};
+use http::StatusCode;
+use proto::{
+    http1::{FieldName, Fields},
+    mcp,
+    replies::outcome_of_status,
+};
 use std::pin::pin;
 
 pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<ResponseBody> {
-    let (parts, body) = reply.into_parts();
-    let status = parts.status;
+    let Response {
+        status,
+        headers: theirs,
+        body,
+    } = reply;
     exchange.recorder.status(status.as_u16(), status.as_u16());
     if let Some(outcome) = outcome_of_status(status.as_u16()) {
         exchange.recorder.settle(outcome);
@@ -29,15 +37,14 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         StatusCode::UNAUTHORIZED | StatusCode::PROXY_AUTHENTICATION_REQUIRED => true,
         // With a message and without a challenge it is about the call, not about who sends it.
         StatusCode::FORBIDDEN => {
-            parts.headers.contains_key(header::WWW_AUTHENTICATE)
-                || !is_media(&parts.headers, "application/json")
+            theirs.contains(FieldName::WwwAuthenticate) || !is_media(&theirs, "application/json")
         }
         _ => false,
     };
     if refuses_credentials {
         return reject(exchange, error::CREDENTIALS);
     }
-    let events = is_media(&parts.headers, "text/event-stream");
+    let events = is_media(&theirs, "text/event-stream");
     let inspected = match status.is_success() {
         true => {
             let lists = terms.filter().is_some() || terms.declares.is_some();
@@ -46,7 +53,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         // A list is a list under any status.
         false => matches!(terms.kind, ExchangeKind::List) && terms.filter().is_some(),
     };
-    let decoder = match Decoder::of(&parts.headers) {
+    let decoder = match Decoder::of(&theirs) {
         Ok(decoder) => decoder,
         Err(_) if !inspected && !events => None,
         Err(encoding) => {
@@ -54,17 +61,18 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
             return refuse(exchange, &detail);
         }
     };
-    let mut head = headers::down(&parts.headers);
+    let is_stream = events && status.is_success();
+    let mut head = headers::down(&theirs, is_stream);
     if let Some(id) = &terms.session_id {
-        head.insert(&headers::MCP_SESSION_ID, id.clone());
+        head.insert(FieldName::McpSessionId, id);
     }
-    if events && status.is_success() {
-        head.remove(header::CONTENT_LENGTH);
-        head.remove(header::CONTENT_ENCODING);
-        head.insert(&headers::X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
-        head.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        let (sender, out) = ResponseBody::events();
-        tokio::task::spawn_local(stream::run(body, decoder, exchange, sender));
+    if is_stream {
+        head.insert(FieldName::XAccelBuffering, "no");
+        head.insert(FieldName::CacheControl, "no-cache");
+        let phases = terms.shared.drain.subscribe();
+        let out = ResponseBody::relayed(phases, None, |out| {
+            stream::run(body, decoder, exchange, out)
+        });
         return response(status, head, out);
     }
     if body.is_end() {
@@ -84,7 +92,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
 /// Holds a JSON reply whole, checks it, and only then lets it go.
 async fn hold(
     status: StatusCode,
-    mut head: HeaderMap,
+    mut head: Fields,
     mut body: Body,
     decoder: Option<Decoder>,
     mut exchange: Exchange,
@@ -120,8 +128,7 @@ async fn hold(
         Err(_) if !status.is_success() => {
             // The status is what matters; the body with it may be anything.
             exchange.recorder.failed(error::REPLY.label, "complete");
-            let json = HeaderValue::from_static("application/json");
-            head.insert(header::CONTENT_TYPE, json);
+            head.insert(FieldName::ContentType, "application/json");
             let id = exchange.terms.id.as_deref();
             mcp::error(id, -32603, error::REPLY.message, None).into()
         }
@@ -130,8 +137,7 @@ async fn hold(
             return refuse(exchange, &detail);
         }
     };
-    head.remove(header::CONTENT_LENGTH);
-    head.remove(header::CONTENT_ENCODING);
+    head.remove(FieldName::ContentEncoding);
     response(status, head, ResponseBody::full(exchange.finish(bytes)))
 }
 
@@ -173,9 +179,10 @@ fn refuse(exchange: Exchange, detail: &str) -> Response<ResponseBody> {
     reject(exchange, error::REPLY)
 }
 
-fn response(status: StatusCode, headers: HeaderMap, body: ResponseBody) -> Response<ResponseBody> {
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    *response.headers_mut() = headers;
-    response
+fn response(status: StatusCode, headers: Fields, body: ResponseBody) -> Response<ResponseBody> {
+    Response {
+        status,
+        headers,
+        body,
+    }
 }

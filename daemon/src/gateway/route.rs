@@ -16,6 +16,7 @@ use crate::{
 };
 use http::Method;
 use proto::{
+    http1::FieldName,
     id::NodeId,
     mcp::{self, Capabilities, Era, bridge::LogLevel},
     scan::{Envelope, Kind, Value},
@@ -67,7 +68,7 @@ pub fn session(
     context: &RequestContext,
     id: Option<&[u8]>,
 ) -> Result<Option<Session>, LocalReply> {
-    let Some(sealed) = context.headers.get(&headers::MCP_SESSION_ID) else {
+    let Some(sealed) = context.headers.get(FieldName::McpSessionId) else {
         return Ok(None);
     };
     let session = Session::open(sealed, shared.holder(&context.caller, context.now));

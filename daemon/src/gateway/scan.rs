@@ -120,6 +120,7 @@ where
             return Err(too_large(bounds));
         }
         if first.is_empty() && rest.is_empty() {
+            held.set(length, bounds).map_err(too_much)?;
             first = data;
             continue;
         }
@@ -130,12 +131,12 @@ where
         if rest.is_empty() {
             rest.reserve(room);
             rest.extend_from_slice(&first);
-            first.clear();
+            first = Bytes::new();
         }
         rest.extend_from_slice(&data);
     }
     Ok(match rest.is_empty() {
-        true => first,
+        true => held.with(first),
         false => held.with(rest.freeze()),
     })
 }

@@ -7,7 +7,6 @@ use super::{
     call::{Request, reject},
     context::RequestContext,
     error::{self, LocalReply},
-    headers::MCP_SESSION_ID,
     merge, own_stream,
     pass::{self, PassError, Passed},
     record::Recorder,
@@ -15,10 +14,11 @@ use super::{
     scan,
     state::{EventSender, SseClient, Worker},
 };
-use crate::{clock, sessions::Ticket};
+use crate::{clock, http_io::Response, sessions::Ticket};
 use bytes::Bytes;
-use http::{HeaderValue, Method, Response, StatusCode};
-use std::{rc::Rc, time::Duration};
+use http::{Method, StatusCode};
+use proto::http1::FieldName;
+use std::{rc::Rc, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_local, time::sleep};
 
 /// Before the session's own stream is opened again.
@@ -29,7 +29,7 @@ struct Connected {
     worker: Rc<Worker>,
     context: Box<RequestContext>,
     key: u128,
-    session: watch::Receiver<Option<HeaderValue>>,
+    session: watch::Receiver<Option<Arc<str>>>,
 }
 
 impl Connected {
@@ -38,7 +38,7 @@ impl Connected {
         let (worker, mut context) = (self.worker.clone(), self.context.another());
         context
             .headers
-            .insert(&MCP_SESSION_ID, self.session.borrow().clone()?);
+            .insert(FieldName::McpSessionId, self.session.borrow().as_ref()?);
         Some(async move {
             let recorder = Recorder::begin(&worker.shared, &mut context, &verb).await;
             merge::run(&worker, &mut context, Request::Stream(verb), recorder).await
@@ -50,7 +50,7 @@ impl Connected {
         let _ = self.session.wait_for(Option::is_some).await;
         while let Some(opening) = self.send(Method::GET) {
             let reply = opening.await;
-            match reply.status() {
+            match reply.status {
                 StatusCode::OK => pipe(reply, None, &self.context, &out).await,
                 // The server has no such stream.
                 StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_FOUND => {
@@ -181,22 +181,18 @@ pub async fn post(
             error::CALLS_GRANT.reply(id.as_deref()),
         );
     };
-    context.headers.remove(&MCP_SESSION_ID);
-    context.headers.extend(
-        client
-            .session
-            .borrow()
-            .clone()
-            .map(|id| (MCP_SESSION_ID.clone(), id)),
-    );
+    context.headers.remove(FieldName::McpSessionId);
+    if let Some(session) = &*client.session.borrow() {
+        context.headers.insert(FieldName::McpSessionId, session);
+    }
     let (worker, request) = (worker.clone(), Request::Message(body));
     if id.is_none() {
         return merge::run(&worker, &mut context, request, recorder).await;
     }
     spawn_local(async move {
         let reply = merge::run(&worker, &mut context, request, recorder).await;
-        if let Some(id) = reply.headers().get(&MCP_SESSION_ID) {
-            client.session.send_replace(Some(id.clone()));
+        if let Some(id) = reply.headers.get(FieldName::McpSessionId) {
+            client.session.send_replace(Some(id.into()));
         }
         pipe(reply, id.as_deref(), &context, &client.out).await;
         drop(permit);

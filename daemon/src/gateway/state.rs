@@ -23,7 +23,6 @@ use crate::{
 };
 use bytes::Bytes;
 use dashmap::DashMap;
-use http::HeaderValue;
 use proto::{
     id::{GrantId, ServerName},
     time::Now,
@@ -68,7 +67,7 @@ pub type EventSender = Sender<Result<Bytes, Cut>>;
 #[derive(Clone)]
 pub struct SseClient {
     pub out: EventSender,
-    pub session: watch::Sender<Option<HeaderValue>>,
+    pub session: watch::Sender<Option<Arc<str>>>,
 }
 
 /// Calls and streams in flight.

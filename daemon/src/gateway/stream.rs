@@ -1,5 +1,7 @@
 //! Event streams: each event goes on as soon as it is complete, checked by the active view.
 
+mod changes;
+
 use super::{
     error,
     exchange::{Exchange, ExchangeKind, Terms},
@@ -8,23 +10,20 @@ use super::{
 };
 use crate::{
     budget::{BUDGET_POLL, HeldBytes, UNCOUNTED_BYTES},
-    clock,
     drain::{Drain, Phase},
     upstream::{
         Body, Error,
         decode::Decoder,
         messages::{EVENTS_AT_ONCE_MAX, event},
     },
-    view::DefinedIn,
 };
 use bytes::Bytes;
+use changes::{Reevaluation, graceful_end, reevaluate, reevaluate_if_stale};
 use proto::{
     limit::Outcome,
     mcp::{self, Era},
-    policy::Policy,
     scan::sse::{self, Event, EventSplitter},
 };
-use smallvec::SmallVec;
 use std::{
     future::{Future, poll_fn},
     pin::{Pin, pin},
@@ -33,6 +32,7 @@ use std::{
 };
 use tokio::{
     sync::{mpsc::error::TrySendError, watch},
+    task::coop::consume_budget,
     time::{
         Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until, timeout, timeout_at,
     },
@@ -43,7 +43,11 @@ pub const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// For the event that ends a stream, where the client may not be reading.
 const FINAL_ERROR_WAIT: Duration = Duration::from_secs(1);
 /// Pieces that pass before interrupts are looked for again.
-const PIECES_MAX: u32 = 32;
+const PIECES_MAX: u32 = 8;
+/// Of a compressed stream so much is decoded at a time. Bounds apply to that, and not to all that has come together.
+const COMPRESSED_SLICE_BYTES: usize = 512;
+/// So many events take about as long as one read.
+const EVENTS_AS_ONE_READ: usize = 4;
 
 const GONE: &str = "The grant or its access to this server ended before the answer";
 
@@ -206,6 +210,18 @@ struct Relay {
 
 impl Relay {
     async fn pump(&mut self, body: &mut Body) -> End {
+        // Many streams have come whole with their head, and need no timers.
+        if !self.out.is_closed()
+            && let Poll::Ready(chunk) = poll_fn(|cx| Poll::Ready(body.poll_data(cx))).await
+            && let Err(end) = self.pass(chunk).await
+        {
+            return end;
+        }
+        if body.is_end()
+            && let Err(end) = self.pass(None).await
+        {
+            return end;
+        }
         let mut interrupts = Interrupts::new(&self.exchange.terms, &self.out);
         loop {
             let interrupt = {
@@ -314,6 +330,24 @@ impl Relay {
                 );
             }
         };
+        let slice_bytes = match self.decoder {
+            Some(_) => COMPRESSED_SLICE_BYTES,
+            // Whole messages that are in memory already must not wait for room as unfinished ones.
+            None if self.is_assembled => usize::MAX,
+            None => UNCOUNTED_BYTES,
+        };
+        for slice in chunk.chunks(slice_bytes) {
+            // The runtime counts reads, but one read may have thousands of events: other connections get their turn too.
+            for _ in 0..=self.pass_slice(slice).await? / EVENTS_AS_ONE_READ {
+                consume_budget().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many events the slice has completed.
+    async fn pass_slice(&mut self, chunk: &[u8]) -> Result<usize, End> {
+        let terms = &mut self.exchange.terms;
         if std::time::Instant::now() >= terms.deadline {
             return Err(End::too_late());
         }
@@ -324,16 +358,16 @@ impl Relay {
         }
         let mut decoded = Vec::new();
         let bytes = match &mut self.decoder {
-            None => &chunk[..],
+            None => chunk,
             Some(decoder) => {
                 let room = self.exchange.terms.reply_bytes;
                 decoder
-                    .push(&chunk, room, &mut decoded)
+                    .push(chunk, room, &mut decoded)
                     .map_err(End::broken)?;
                 &decoded[..]
             }
         };
-        let mut events = SmallVec::<[Event; 2]>::new();
+        let mut events = Vec::new();
         let whole = self.splitter.push(bytes, |event| {
             if events.len() < EVENTS_AT_ONCE_MAX {
                 events.push(event);
@@ -342,7 +376,7 @@ impl Relay {
         if events.len() == EVENTS_AT_ONCE_MAX {
             return Err(End::broken("too many events at once".into()));
         }
-        let answered = self.exchange.terms.answered;
+        let (count, answered) = (events.len(), self.exchange.terms.answered);
         let (mut checked, mut refused) = (Vec::new(), None);
         for event in events {
             match check(event, &mut self.exchange) {
@@ -369,10 +403,10 @@ impl Relay {
             (None, Ok(())) => {}
         }
         let unfinished = self.splitter.rest().len();
-        if unfinished <= UNCOUNTED_BYTES && self.unfinished.is_empty() {
-            return Ok(());
+        if unfinished > UNCOUNTED_BYTES || !self.unfinished.is_empty() {
+            hold(&self.exchange.terms, &mut self.unfinished, unfinished).await?;
         }
-        hold(&self.exchange.terms, &mut self.unfinished, unfinished).await
+        Ok(count)
     }
 
     /// Sends on, unless the client has left or has read nothing for too long.
@@ -438,7 +472,7 @@ async fn hold(terms: &Terms, held: &mut HeldBytes, bytes: usize) -> Result<(), E
 
 fn check(event: Event, exchange: &mut Exchange) -> Result<Vec<u8>, String> {
     let terms = &mut exchange.terms;
-    if terms.era == Era::Legacy && has_id(&event.raw) {
+    if terms.era == Era::Legacy && !terms.resumable && event.has_id() {
         terms.resumable = true;
     }
     let Some(data) = event.data.as_ref().filter(|data| !data.is_empty()) else {
@@ -461,82 +495,5 @@ fn check(event: Event, exchange: &mut Exchange) -> Result<Vec<u8>, String> {
             Ok(Vec::new())
         }
         Err(detail) => Err(detail),
-    }
-}
-
-fn has_id(raw: &[u8]) -> bool {
-    raw.split(|byte| matches!(byte, b'\n' | b'\r'))
-        .any(|line| line == b"id" || line.starts_with(b"id:"))
-}
-
-fn subscription_id(terms: &Terms) -> String {
-    let id = terms.id.as_deref().map(String::from_utf8_lossy);
-    let id = id.unwrap_or_default();
-    format!(r#""_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}"#)
-}
-
-/// The result that ends a subscription in order (MCP 2026-07-28, subscriptions, "Graceful Closure").
-fn graceful_end(terms: &Terms) -> Vec<u8> {
-    let id = terms.id.as_deref().map(String::from_utf8_lossy);
-    let (id, meta) = (id.unwrap_or_default(), subscription_id(terms));
-    let result = format!(r#"{{"resultType":"complete",{meta}}}"#);
-    event(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#).as_bytes())
-}
-
-enum Reevaluation {
-    Same,
-    Gone,
-    ListChanged(Vec<u8>),
-}
-
-fn reevaluate_if_stale(terms: &mut Terms) -> Reevaluation {
-    match terms.shared.views.is_active(terms.view) {
-        true => Reevaluation::Same,
-        false => reevaluate(terms),
-    }
-}
-
-/// By the active view: is the stream's grant still good, and do its lists look different now?
-fn reevaluate(terms: &mut Terms) -> Reevaluation {
-    let Some(view) = terms.shared.views.load() else {
-        return Reevaluation::Same;
-    };
-    terms.view = view.revision;
-    let now = clock::now();
-    let freshness = &terms.shared.freshness;
-    let at_ms = freshness.expiry_ms(now);
-    let (credential, server) = (&terms.caller.credential, &terms.caller.server);
-    let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
-        return Reevaluation::Gone;
-    };
-    // A reply that was paid for is still relayed; a stream without an end is not.
-    let is_stale = grant.origin == DefinedIn::Cluster && !freshness.is_fresh(now);
-    let mut began_at = terms.caller.upstream.iter();
-    let has_moved =
-        began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));
-    if terms.kind.is_endless() && (is_stale || has_moved) {
-        return Reevaluation::Gone;
-    }
-    let list = |policy: Option<&Policy>| policy.map(Policy::list_revision);
-    let changed = list(terms.policy.as_deref()) != list(binding.policy.as_deref());
-    terms.policy.clone_from(&binding.policy);
-    let params = match &terms.kind {
-        ExchangeKind::Stream => String::new(),
-        ExchangeKind::Listen { tools: true } => {
-            format!(r#","params":{{{}}}"#, subscription_id(terms))
-        }
-        ExchangeKind::Listen { tools: false }
-        | ExchangeKind::Initialize
-        | ExchangeKind::List
-        | ExchangeKind::Close
-        | ExchangeKind::Request
-        | ExchangeKind::Other => return Reevaluation::Same,
-    };
-    match changed {
-        false => Reevaluation::Same,
-        true => Reevaluation::ListChanged(event(
-            format!(r#"{{"jsonrpc":"2.0","method":"notifications/tools/list_changed"{params}}}"#)
-                .as_bytes(),
-        )),
     }
 }

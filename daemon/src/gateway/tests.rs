@@ -9,9 +9,10 @@ use crate::{
     metrics::Metrics,
     upstream::{Upstreams, stdio},
 };
-use http::{StatusCode, header};
+use http::StatusCode;
 use http_body::Frame;
-use http_body_util::{BodyExt, Full};
+use http_body_util::Full;
+use proto::http1::{FieldName, Fields, RequestHead};
 use std::{
     convert::Infallible,
     path::Path,
@@ -80,16 +81,22 @@ fn worker(bounds: &str) -> Rc<Worker> {
     })
 }
 
-fn request<B>(token: &str, body: B) -> Request<B> {
-    Request::post("/mcp/s")
-        .header(header::HOST, "localhost")
-        .header(header::AUTHORIZATION, format!("Bearer {token}"))
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(body)
-        .unwrap()
+fn request<B>(token: &str, body: B) -> (RequestHead, B) {
+    let bearer = format!("Bearer {token}");
+    let head = RequestHead {
+        method: Method::POST,
+        uri: "/mcp/s".parse().unwrap(),
+        headers: Fields::from_iter([
+            ("host", "localhost"),
+            ("authorization", &bearer),
+            ("content-type", "application/json"),
+        ]),
+        ..RequestHead::default()
+    };
+    (head, body)
 }
 
-async fn send<B>(worker: &Rc<Worker>, request: Request<B>) -> Response<ResponseBody>
+async fn send<B>(worker: &Rc<Worker>, (mut head, body): (RequestHead, B)) -> Response<ResponseBody>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
@@ -99,7 +106,7 @@ where
         local: address,
         via: None,
     };
-    handle(worker, info, &CallerCache::default(), request).await
+    handle(worker, info, &CallerCache::default(), &mut head, body).await
 }
 
 fn run<T>(test: impl Future<Output = T>) -> T {
@@ -116,9 +123,9 @@ fn a_wrong_token_is_refused_before_a_byte_of_the_body_is_read() {
         let wrong = format!("{}1", &TOKEN[..TOKEN.len() - 1]);
         let never = HalfSent { bytes: 0 };
         let response = send(&worker(""), request(&wrong, never)).await;
-        assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
-        let challenge = &response.headers()[header::WWW_AUTHENTICATE];
-        assert!(challenge.to_str().unwrap().starts_with("Bearer"));
+        assert_eq!(response.status, StatusCode::UNAUTHORIZED);
+        let challenge = response.headers.get(FieldName::WwwAuthenticate);
+        assert!(challenge.unwrap().starts_with("Bearer"));
     });
 }
 
@@ -130,7 +137,7 @@ fn half_sent_bodies_stay_within_the_budget_and_others_are_served() {
         let mut sending = Vec::new();
         for _ in 0..256 {
             let (worker, body) = (worker.clone(), HalfSent { bytes: 1 << 20 });
-            let sent = async move { send(&worker, request(TOKEN, body)).await.status() };
+            let sent = async move { send(&worker, request(TOKEN, body)).await.status };
             sending.push(tokio::task::spawn_local(sent));
         }
         for _ in 0..100 {
@@ -158,12 +165,11 @@ fn without_a_permit_a_short_request_has_an_answer_and_a_slow_one_is_not_waited_f
         };
         tokio::task::yield_now().await;
         let slow = send(&worker, request(TOKEN, HalfSent { bytes: 10 })).await;
-        assert_eq!(slow.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(slow.status, StatusCode::SERVICE_UNAVAILABLE);
         let short = send(&worker, request(TOKEN, Full::new(Bytes::from(PING)))).await;
-        let body = short.into_body().collect().await;
-        let body = body
-            .unwrap_or_else(|_| panic!("the reply is whole"))
-            .to_bytes();
+        let ResponseBody::Full(Some(body)) = short.body else {
+            panic!("the reply is whole")
+        };
         let text = std::str::from_utf8(&body).unwrap();
         assert!(
             text.contains("\"id\":1") || text.contains("Mcp-Session-Id"),

@@ -1,193 +1,216 @@
-//! One connection to a server. The task that waits for the reply polls the connection itself: there is no second task that
-//! would have to be woken.
+//! One connection to a server. The task that waits for the reply reads and writes it: no other has to be woken.
 
-use super::{HttpError, HttpErrorKind, IdleConnections};
-use crate::{timer::DeadlineTimer, view::PoolKey};
+use super::{HttpError, HttpErrorKind};
+use crate::{
+    bounds::Bounds,
+    budget::UNCOUNTED_BYTES,
+    http_io::{ByteStream, HttpIo, READ_BYTES_MAX, ReadError, Response},
+    lock,
+    timer::DeadlineTimer,
+};
 use bytes::Bytes;
-use http_body::Body as _;
-use http_body_util::Full;
-use hyper::{
-    body::Incoming,
-    client::conn::{TrySendError, http1::SendRequest},
+use http::StatusCode;
+use proto::http1::{
+    BodyDecoder, FieldName, Framing, HeadBounds, Malformed, Parsed, RequestHead, ResponseHead,
 };
 use std::{
-    future::{Future, poll_fn},
-    pin::{Pin, pin},
-    sync::{Arc, Mutex, Weak},
-    task::{Context, Poll, Waker},
+    future::poll_fn,
+    pin::pin,
+    sync::{Mutex, Weak},
+    task::{Context, Poll, Waker, ready},
 };
-use tokio::time::Instant;
+use tokio::{task::coop::unconstrained, time::Instant};
 
-/// The half that reads and writes.
-pub(super) type Driver = Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>;
-type Outgoing = http::Request<Full<Bytes>>;
+/// Most interim replies (1xx) before the final one: `102 Processing` may come every few seconds.
+const INTERIM_REPLIES_MAX: usize = 1_024;
+/// The head of a reply may be this many times as long as that of a request.
+const REPLY_HEAD_FACTOR: usize = 4;
+
+/// The idle connections to one server. Only their thread takes the lock. A reply must be `Send` all the same: those of commands
+/// cross threads.
+pub(super) type IdleConnections = Mutex<Vec<Box<PooledConnection>>>;
 
 pub(super) struct PooledConnection {
-    sender: SendRequest<Full<Bytes>>,
-    /// `None`: it has ended.
-    driver: Option<Driver>,
+    io: HttpIo,
     timer: DeadlineTimer,
+    body: BodyDecoder,
+    /// Nothing so far speaks against another request.
+    is_reusable: bool,
+    /// Where it goes when it is idle, and how many may be there.
+    pool: Weak<IdleConnections>,
+    idle_max: usize,
+    pub(super) idle_sweeps: u32,
 }
 
 impl PooledConnection {
-    pub(super) fn new(sender: SendRequest<Full<Bytes>>, driver: Driver) -> Self {
-        Self {
-            sender,
-            driver: Some(driver),
+    pub(super) fn new(stream: Box<dyn ByteStream>, pool: Weak<IdleConnections>) -> Box<Self> {
+        Box::new(Self {
+            io: HttpIo::new(stream, READ_BYTES_MAX),
             timer: DeadlineTimer::default(),
-        }
-    }
-
-    /// Reads and writes what can be read and written now. Whatever comes of it (a reply, a piece of a body) is there when
-    /// this returns, so whoever takes it needs no waker.
-    fn drive(&mut self, cx: &mut Context<'_>) {
-        if let Some(driver) = &mut self.driver
-            && let Poll::Ready(ended) = driver.as_mut().poll(cx)
-        {
-            if let Err(error) = ended {
-                tracing::debug!(%error, "connection to a server ended");
-            }
-            self.driver = None;
-        }
-    }
-
-    /// Whether it can take a request, as far as is known without a round trip.
-    pub(super) fn is_ready(&mut self, cx: &mut Context<'_>) -> bool {
-        self.drive(cx);
-        self.driver.is_some() && !self.sender.is_closed() && self.sender.is_ready()
-    }
-
-    /// Sends, and waits for the head of the reply; `None`: the deadline has passed.
-    pub(super) async fn send(
-        &mut self,
-        outgoing: Outgoing,
-        deadline: Instant,
-    ) -> Option<Result<http::Response<Incoming>, TrySendError<Outgoing>>> {
-        let mut reply = pin!(self.sender.try_send_request(outgoing));
-        let (driver, timer) = (&mut self.driver, &mut self.timer);
-        poll_fn(|cx| {
-            if let Some(running) = driver
-                && running.as_mut().poll(cx).is_ready()
-            {
-                *driver = None;
-            }
-            let mut unwoken = Context::from_waker(Waker::noop());
-            if let Poll::Ready(reply) = reply.as_mut().poll(&mut unwoken) {
-                return Poll::Ready(Some(reply));
-            }
-            timer.poll(cx, deadline).map(|()| None)
+            body: BodyDecoder::new(Framing::Length(0)),
+            is_reusable: true,
+            pool,
+            idle_max: 0,
+            idle_sweeps: 0,
         })
-        .await
+    }
+
+    /// Whether the server has neither closed the idle connection nor sent anything, as far as the runtime has noticed. What it
+    /// sent would be taken for the next reply.
+    pub(super) fn is_ready(&mut self) -> bool {
+        let receiving = pin!(unconstrained(poll_fn(|cx| self.io.poll_receive(cx))));
+        receiving
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_pending()
+    }
+
+    /// Sends a request, and waits for the head of the reply. If the body is short, it waits for that too: then both go on in
+    /// one write, and a reply that breaks off can be replaced by an error.
+    pub(super) async fn send(
+        mut self: Box<Self>,
+        request: &mut RequestHead,
+        body: Bytes,
+        deadline: Instant,
+        bounds: &Bounds,
+    ) -> Result<Response<HttpBody>, HttpError> {
+        request.write(body.len(), self.io.head_buffer());
+        self.io.queue(body);
+        (self.idle_max, self.idle_sweeps) = (bounds.upstream_idle, 0);
+        let (mut bounds, mut interim) = (bounds.head(), 0);
+        bounds.bytes_max *= REPLY_HEAD_FACTOR;
+        let head = self
+            .until(deadline, |this, cx| {
+                this.poll_head(cx, bounds, &mut interim)
+            })
+            .await?;
+        while self
+            .body
+            .remaining()
+            .is_some_and(|bytes| bytes > self.io.received() as u64 && is_awaited(&head, bytes))
+        {
+            self.until(deadline, |this, cx| this.io.poll_receive(cx))
+                .await?;
+        }
+        Ok(Response {
+            status: head.status,
+            headers: head.headers,
+            body: HttpBody(Some(self)),
+        })
+    }
+
+    fn until<T>(
+        &mut self,
+        deadline: Instant,
+        mut read: impl FnMut(&mut Self, &mut Context<'_>) -> Poll<Result<T, ReadError>>,
+    ) -> impl Future<Output = Result<T, HttpError>> {
+        poll_fn(move |cx| {
+            self.write(cx);
+            match read(self, cx)? {
+                Poll::Ready(read) => Poll::Ready(Ok(read)),
+                Poll::Pending => self
+                    .timer
+                    .poll(cx, deadline)
+                    .map(|()| Err(HttpError::timeout(false))),
+            }
+        })
+    }
+
+    /// Writes as much of the request as is possible now. A server may reply before it has read all of it, and close: so it is
+    /// reading that finds out whether the exchange has failed.
+    fn write(&mut self, cx: &mut Context<'_>) {
+        if let Poll::Ready(Err(_)) = self.io.poll_flush(cx) {
+            self.io.clear_queue();
+            self.is_reusable = false;
+        }
+    }
+
+    fn poll_head(
+        &mut self,
+        cx: &mut Context<'_>,
+        bounds: HeadBounds,
+        interim: &mut usize,
+    ) -> Poll<Result<ResponseHead, ReadError>> {
+        while *interim <= INTERIM_REPLIES_MAX {
+            let Parsed {
+                head,
+                framing,
+                keep_alive,
+            } = ready!(self.io.poll_head(cx, bounds, ResponseHead::parse))?;
+            if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
+                self.body = BodyDecoder::new(framing);
+                self.is_reusable &= keep_alive;
+                return Poll::Ready(Ok(head));
+            }
+            *interim += 1;
+        }
+        Poll::Ready(Err(Malformed::TooLarge.into()))
+    }
+}
+
+/// Whether a body of this length is waited for. Of an error the status matters, and events never wait for each other.
+fn is_awaited(head: &ResponseHead, bytes: u64) -> bool {
+    let media = head.headers.get(FieldName::ContentType).unwrap_or_default();
+    bytes <= UNCOUNTED_BYTES as u64
+        && head.status.is_success()
+        && media.starts_with("application/json")
+}
+
+impl From<ReadError> for HttpError {
+    fn from(error: ReadError) -> Self {
+        Self {
+            kind: HttpErrorKind::Broken,
+            unsent: false,
+            detail: error.to_string(),
+        }
     }
 }
 
 /// A reply's body and the connection that it comes on. If the body was read to its end, the connection goes back to its pool
 /// when the body is dropped, so that whoever refuses the reply can still close it.
-pub struct HttpBody {
-    incoming: Incoming,
-    /// Read to its end.
-    over: bool,
-    connection: Option<PooledConnection>,
-    pool: Pool,
-}
-
-/// Where the connection goes when it is idle.
-#[derive(Default)]
-pub(super) struct Pool {
-    pub(super) key: Arc<PoolKey>,
-    pub(super) idle: Weak<Mutex<IdleConnections>>,
-    pub(super) idle_max: usize,
-}
+pub struct HttpBody(Option<Box<PooledConnection>>);
 
 impl HttpBody {
-    pub(super) fn new(incoming: Incoming, connection: PooledConnection, pool: Pool) -> Self {
-        Self {
-            incoming,
-            over: false,
-            connection: Some(connection),
-            pool,
-        }
-    }
-
     /// Closes the connection. It may carry the reply to another request.
     pub fn close(&mut self) {
-        self.connection = None;
+        self.0 = None;
     }
 
-    /// Whether nothing more will come, as far as that is known before asking.
-    pub fn is_end(&self) -> bool {
-        self.incoming.is_end_stream()
+    /// How many bytes are still to come, if that is known.
+    pub fn remaining(&self) -> Option<u64> {
+        self.0.as_ref()?.body.remaining()
     }
 
     /// Ready once the deadline has passed; uses the connection's own timer.
     pub fn poll_deadline(&mut self, cx: &mut Context<'_>, deadline: Instant) -> Poll<()> {
-        match &mut self.connection {
+        match &mut self.0 {
             Some(connection) => connection.timer.poll(cx, deadline),
             None => Poll::Pending,
         }
     }
 
-    /// The next chunk of data; `None` at the proper end, an error at any other.
+    /// The data that has come; `None` at the proper end, an error at any other.
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, HttpError>>> {
-        let mut unwoken = Context::from_waker(Waker::noop());
-        let mut driven = false;
-        loop {
-            match Pin::new(&mut self.incoming).poll_frame(&mut unwoken) {
-                Poll::Ready(None) => {
-                    self.over = true;
-                    return Poll::Ready(None);
-                }
-                Poll::Ready(Some(Ok(frame))) => {
-                    // Trailers are not passed on.
-                    let Ok(data) = frame.into_data() else {
-                        continue;
-                    };
-                    return Poll::Ready(Some(Ok(data)));
-                }
-                Poll::Ready(Some(Err(error))) => {
-                    return Poll::Ready(Some(Err(HttpError {
-                        kind: HttpErrorKind::Broken,
-                        unsent: false,
-                        detail: error.to_string(),
-                    })));
-                }
-                Poll::Pending => {}
-            }
-            match &mut self.connection {
-                Some(connection) if !driven => connection.drive(cx),
-                _ => return Poll::Pending,
-            }
-            driven = true;
-        }
-    }
-
-    /// The reply is over: the connection is free again.
-    fn give_back(&mut self) {
-        let (Some(mut connection), Some(idle)) = (self.connection.take(), self.pool.idle.upgrade())
-        else {
-            return;
-        };
-        // Lets it see that the body is over; nobody is to be woken for it from here on.
-        if !connection.is_ready(&mut Context::from_waker(Waker::noop())) {
-            return;
-        }
-        let Ok(mut idle) = idle.lock() else { return };
-        if !idle.contains_key(&*self.pool.key) {
-            idle.insert(self.pool.key.clone(), Vec::new());
-        }
-        if let Some(list) = idle.get_mut(&*self.pool.key)
-            && list.len() < self.pool.idle_max
-        {
-            list.push((connection, 0));
-        }
+        let connection = self.0.as_mut().ok_or(ReadError::Closed)?;
+        connection.write(cx);
+        connection
+            .io
+            .poll_data(cx, &mut connection.body)
+            .map_err(HttpError::from)
     }
 }
 
 impl Drop for HttpBody {
     fn drop(&mut self) {
-        // With a Content-Length the caller may not poll again after the last byte.
-        if self.over || self.incoming.is_end_stream() {
-            self.give_back();
+        if let Some(connection) = self.0.take()
+            && connection.is_reusable
+            && connection.body.is_end()
+            && connection.io.is_flushed()
+            && connection.io.received() == 0
+            && let Some(pool) = connection.pool.upgrade()
+            && let mut idle = lock(&pool)
+            && idle.len() < connection.idle_max
+        {
+            idle.push(connection);
         }
     }
 }

@@ -4,14 +4,16 @@ mod connection;
 
 pub use connection::HttpBody;
 
-use crate::{bounds::Bounds, view::PoolKey};
+use crate::{
+    bounds::Bounds,
+    http_io::{ByteStream, Response, end_of_turn},
+    lock,
+    view::PoolKey,
+};
 use bytes::Bytes;
-use connection::{Pool, PooledConnection};
+use connection::{IdleConnections, PooledConnection};
 use foldhash::fast::RandomState;
-use http::{Request, Response};
-use http_body_util::Full;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use proto::http1::RequestHead;
 use rustls::{
     ClientConfig, RootCertStore, pki_types::ServerName as TlsName, pki_types::pem::PemObject,
 };
@@ -19,8 +21,7 @@ use std::{
     cell::RefCell,
     collections::HashMap,
     path::PathBuf,
-    sync::{Arc, Mutex},
-    task::{Context, Waker},
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::{
@@ -39,9 +40,6 @@ const SWEEPS_MAX: u32 = 10;
 /// A replaced CA file counts after this time.
 const TRUST_LIFE: Duration = Duration::from_secs(60);
 
-/// Idle connections and how many sweeps each has been idle for.
-type IdleConnections = HashMap<Arc<PoolKey>, Vec<(PooledConnection, u32)>, RandomState>;
-
 /// A request that got no reply.
 #[derive(Debug)]
 pub struct HttpError {
@@ -50,6 +48,16 @@ pub struct HttpError {
     pub unsent: bool,
     /// For log messages.
     pub detail: String,
+}
+
+impl HttpError {
+    fn timeout(unsent: bool) -> Self {
+        Self {
+            kind: HttpErrorKind::Timeout,
+            unsent,
+            detail: "no reply in time".into(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,8 +74,7 @@ type TlsConfigs = HashMap<Option<PathBuf>, (Instant, Arc<ClientConfig>)>;
 /// The connections of one thread.
 #[derive(Default)]
 pub struct HttpClient {
-    /// Only this thread takes the lock. A reply must be `Send` all the same: those of commands cross threads.
-    idle: Arc<Mutex<IdleConnections>>,
+    pools: RefCell<HashMap<Arc<PoolKey>, Arc<IdleConnections>, RandomState>>,
     tls: RefCell<TlsConfigs>,
 }
 
@@ -77,91 +84,59 @@ impl HttpClient {
     pub async fn send(
         &self,
         to: &Arc<PoolKey>,
-        mut request: Request<Full<Bytes>>,
+        request: &mut RequestHead,
+        body: Bytes,
         deadline: Instant,
         bounds: &Bounds,
         sent: &mut bool,
     ) -> Result<Response<HttpBody>, HttpError> {
-        let timeout = || HttpError {
-            kind: HttpErrorKind::Timeout,
-            unsent: false,
-            detail: "no reply in time".into(),
-        };
-        loop {
-            let reused = self.take(to);
-            let fresh = reused.is_none();
-            let mut connection = match reused {
-                Some(connection) => connection,
-                None => timeout_at(deadline, Box::pin(self.connect(to, bounds)))
-                    .await
-                    .map_err(|_| HttpError {
-                        unsent: true,
-                        ..timeout()
-                    })??,
-            };
-            *sent = true;
-            let reply = connection.send(request, deadline).await;
-            let mut failed = match reply.ok_or_else(timeout)? {
-                Ok(reply) => {
-                    let pool = Pool {
-                        key: to.clone(),
-                        idle: Arc::downgrade(&self.idle),
-                        idle_max: bounds.upstream_idle,
-                    };
-                    return Ok(reply.map(|incoming| HttpBody::new(incoming, connection, pool)));
-                }
-                Err(failed) => failed,
-            };
-            match failed.take_message() {
-                // The server had closed the idle connection: nothing was sent, another connection may be tried.
-                Some(message) if !fresh => {
-                    *sent = false;
-                    request = message;
-                }
-                message => {
-                    let unsent = message.is_some();
-                    return Err(HttpError {
-                        kind: match unsent {
-                            true => HttpErrorKind::Connect,
-                            false => HttpErrorKind::Broken,
-                        },
-                        unsent,
-                        detail: failed.into_error().to_string(),
-                    });
-                }
+        end_of_turn().await;
+        let connection = match self.take(to) {
+            Some(connection) => connection,
+            None => {
+                let connected = Box::pin(timeout_at(deadline, self.connect(to, bounds))).await;
+                let stream = connected.map_err(|_| HttpError::timeout(true))??;
+                PooledConnection::new(
+                    stream,
+                    Arc::downgrade(self.pools.borrow_mut().entry(to.clone()).or_default()),
+                )
             }
-        }
-    }
-
-    /// An idle connection. One that the server has closed meanwhile fails before anything is sent on it.
-    fn take(&self, key: &PoolKey) -> Option<PooledConnection> {
-        let mut idle = self.idle.lock().ok()?;
-        idle.get_mut(key)?.pop().map(|(connection, _)| connection)
-    }
-
-    /// Drops connections that were idle for too long or that the server has closed.
-    pub fn sweep(&self) {
-        let Ok(mut idle) = self.idle.lock() else {
-            return;
         };
-        let mut unwoken = Context::from_waker(Waker::noop());
-        idle.retain(|_, list| {
-            list.retain_mut(|(connection, sweeps)| {
-                *sweeps += 1;
-                *sweeps < SWEEPS_MAX && connection.is_ready(&mut unwoken)
+        *sent = true;
+        connection.send(request, body, deadline, bounds).await
+    }
+
+    /// The idle connection that was used last.
+    fn take(&self, key: &Arc<PoolKey>) -> Option<Box<PooledConnection>> {
+        let pools = self.pools.borrow();
+        let mut idle = lock(pools.get(key)?);
+        std::iter::from_fn(|| idle.pop())
+            .find_map(|mut connection| connection.is_ready().then_some(connection))
+    }
+
+    /// Drops connections that were idle for too long or that the server has closed, and pools without any connection.
+    pub fn sweep(&self) {
+        self.pools.borrow_mut().retain(|_, pool| {
+            lock(pool).retain_mut(|connection| {
+                connection.idle_sweeps += 1;
+                connection.idle_sweeps < SWEEPS_MAX && connection.is_ready()
             });
-            !list.is_empty()
+            Arc::weak_count(pool) > 0
         });
     }
 
-    async fn connect(&self, to: &PoolKey, bounds: &Bounds) -> Result<PooledConnection, HttpError> {
+    async fn connect(
+        &self,
+        to: &PoolKey,
+        bounds: &Bounds,
+    ) -> Result<Box<dyn ByteStream>, HttpError> {
         let connecting = async {
             let tcp = TcpStream::connect((to.host.as_str(), to.port))
                 .await
                 .map_err(|e| e.to_string())?;
             let _ = tcp.set_nodelay(true);
             if !to.tls {
-                return handshake(tcp, bounds).await;
+                return Ok(Box::new(tcp) as Box<dyn ByteStream>);
             }
             let name = TlsName::try_from(to.host.clone()).map_err(|e| e.to_string())?;
             let config = self.tls_config(to.ca_file.as_ref())?;
@@ -169,7 +144,7 @@ impl HttpClient {
                 .connect(name, tcp)
                 .await
                 .map_err(|e| e.to_string())?;
-            handshake(tls, bounds).await
+            Ok(Box::new(tls))
         };
         let failed = |detail: String| HttpError {
             kind: HttpErrorKind::Connect,
@@ -219,35 +194,13 @@ impl HttpClient {
 }
 
 /// Sends one request over a stream of its own, which ends with the reply.
-pub async fn send_over<T>(
-    io: T,
-    request: Request<Full<Bytes>>,
+pub async fn send_over(
+    stream: impl ByteStream + 'static,
+    (mut request, body): (RequestHead, Bytes),
     deadline: Instant,
     bounds: &Bounds,
-) -> Result<Response<HttpBody>, String>
-where
-    T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
-{
-    let mut connection = handshake(io, bounds).await?;
-    let reply = connection
-        .send(request, deadline)
+) -> Result<Response<HttpBody>, HttpError> {
+    PooledConnection::new(Box::new(stream), Weak::new())
+        .send(&mut request, body, deadline, bounds)
         .await
-        .ok_or("no reply in time")?;
-    let reply = reply.map_err(|failed| failed.into_error().to_string())?;
-    Ok(reply.map(|incoming| HttpBody::new(incoming, connection, Pool::default())))
-}
-
-async fn handshake<T>(io: T, bounds: &Bounds) -> Result<PooledConnection, String>
-where
-    T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
-{
-    let mut builder = http1::Builder::new();
-    builder
-        .max_headers(bounds.headers)
-        .max_buf_size(bounds.header_bytes.max(8_192) * 4);
-    let (sender, connection) = builder
-        .handshake(TokioIo::new(io))
-        .await
-        .map_err(|e| e.to_string())?;
-    Ok(PooledConnection::new(sender, Box::pin(connection)))
 }

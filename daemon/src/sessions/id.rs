@@ -4,7 +4,6 @@ use crate::{
     clock,
     seal::{PLAIN_MAX, Sealer},
 };
-use http::HeaderValue;
 use proto::{
     id::NodeId,
     mcp::{Capabilities, VERSIONS},
@@ -46,9 +45,9 @@ impl fmt::Debug for SessionName {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Location {
     /// Under this id, if it gave one. Every node reaches it.
-    Server(Option<HeaderValue>),
+    Server(Option<Arc<str>>),
     /// Behind a connection of this node. With the server's id, another node can take it over.
-    Node(NodeId, Option<HeaderValue>),
+    Node(NodeId, Option<Arc<str>>),
     /// Too long for a session id: the ledger has it.
     Ledger,
     Ended,
@@ -111,16 +110,15 @@ impl Session {
         !matches!(self.location, None | Some(Location::Server(None)))
     }
 
-    pub fn seal(&self, holder: Holder<'_>) -> HeaderValue {
+    pub fn seal(&self, holder: Holder<'_>) -> Arc<str> {
         let version = VERSIONS.iter().position(|known| *known == self.version);
         let mut plain = [self.key.to_le_bytes(), self.name.0.to_le_bytes()].concat();
         plain.extend([version.unwrap_or_default() as u8, self.capabilities.0]);
         plain.extend(self.location.iter().flat_map(Location::encode));
-        HeaderValue::try_from(holder.seal(&plain, b"session"))
-            .expect("invariant: base64 is visible ASCII")
+        holder.seal(&plain, b"session").into()
     }
 
-    pub fn open(id: &HeaderValue, holder: Holder<'_>) -> Option<Self> {
+    pub fn open(id: &str, holder: Holder<'_>) -> Option<Self> {
         let plain = holder.open(id.as_bytes(), b"session")?;
         let (key, rest) = plain.split_first_chunk()?;
         let (name, rest) = rest.split_first_chunk()?;
@@ -147,15 +145,16 @@ impl Location {
             Self::Ledger => (vec![2], &None),
             Self::Ended => (vec![3], &None),
         };
-        bytes.extend(id.iter().flat_map(HeaderValue::as_bytes));
+        bytes.extend(id.iter().flat_map(|id| id.bytes()));
         bytes
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let id = |bytes| {
-            HeaderValue::from_bytes(bytes)
+            str::from_utf8(bytes)
                 .ok()
                 .filter(|id| !id.is_empty())
+                .map(Arc::from)
         };
         match bytes.split_first()? {
             (0, rest) => Some(Self::Server(id(rest))),
@@ -244,12 +243,12 @@ mod tests {
             endpoint: "e",
             unix_ms: 0,
         };
-        let longest = HeaderValue::try_from("x".repeat(PLAIN_MAX - FIXED_BYTES - 1)).ok();
+        let longest = Some("x".repeat(PLAIN_MAX - FIXED_BYTES - 1).into());
         assert!(!Location::Node(NodeId(1), longest.clone()).fits_id());
         for location in [
             Location::Server(None),
             Location::Server(longest),
-            Location::Node(NodeId(7), Some(HeaderValue::from_static("id"))),
+            Location::Node(NodeId(7), Some("id".into())),
             Location::Ledger,
             Location::Ended,
         ] {
@@ -262,7 +261,7 @@ mod tests {
             };
             let id = session.seal(holder);
             assert_eq!(Session::open(&id, holder), Some(session));
-            assert!(Ticket::open(id.to_str().unwrap(), holder, b"").is_none());
+            assert!(Ticket::open(&id, holder, b"").is_none());
         }
     }
 }

@@ -210,7 +210,7 @@ impl Client {
         }
         let requesting = async {
             let reply = self.send(self.call(&request, context)?, context).await?;
-            let status = reply.status();
+            let status = reply.status;
             let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
             let response = messages.response().await?.unwrap_or_default();
             let response = Object::read(&response).unwrap_or_default();

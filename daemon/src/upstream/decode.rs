@@ -1,7 +1,7 @@
 //! Compressed replies, decoded in pieces and within bounds. The gateway requests none, but some servers compress all the same.
 
 use flate2::write::{GzDecoder, ZlibDecoder};
-use http::{HeaderMap, header};
+use proto::http1::{FieldName, Fields};
 use std::io::Write;
 
 /// Bytes of input at a time.
@@ -39,28 +39,29 @@ impl Write for Decoded {
 /// A decoder for one reply.
 pub enum Decoder {
     /// `gzip`
-    Gzip(GzDecoder<Decoded>),
+    Gzip(Box<GzDecoder<Decoded>>),
     /// `deflate` (zlib, RFC 9110 §8.4.1.2)
-    Deflate(ZlibDecoder<Decoded>),
+    Deflate(Box<ZlibDecoder<Decoded>>),
     /// `br`
     Brotli(Box<brotli_decompressor::DecompressorWriter<Decoded>>),
 }
 
 impl Decoder {
     /// The decoder that these headers call for; an encoding that is not known comes back as the error.
-    pub fn of(headers: &HeaderMap) -> Result<Option<Self>, String> {
-        let mut values = headers.get_all(header::CONTENT_ENCODING).iter();
-        let Some(value) = values.next() else {
+    pub fn of(headers: &Fields) -> Result<Option<Self>, String> {
+        let Some(value) = headers.get(FieldName::ContentEncoding) else {
             return Ok(None);
         };
-        let name = value.to_str().unwrap_or("?").trim().to_ascii_lowercase();
-        if values.next().is_some() {
+        let name = value.to_ascii_lowercase();
+        if headers.is_repeated(FieldName::ContentEncoding) {
             return Err("several encodings".into());
         }
         match name.as_str() {
             "" | "identity" => Ok(None),
-            "gzip" | "x-gzip" => Ok(Some(Self::Gzip(GzDecoder::new(Decoded::default())))),
-            "deflate" => Ok(Some(Self::Deflate(ZlibDecoder::new(Decoded::default())))),
+            "gzip" | "x-gzip" => Ok(Some(Self::Gzip(GzDecoder::new(Decoded::default()).into()))),
+            "deflate" => Ok(Some(Self::Deflate(
+                ZlibDecoder::new(Decoded::default()).into(),
+            ))),
             "br" => Ok(Some(Self::Brotli(Box::new(
                 brotli_decompressor::DecompressorWriter::new(Decoded::default(), 4096),
             )))),
@@ -123,8 +124,8 @@ mod tests {
     }
 
     fn decode(coded: &[u8], piece: usize, room: usize) -> Result<Vec<u8>, String> {
-        let mut headers = HeaderMap::new();
-        headers.insert(header::CONTENT_ENCODING, "gzip".parse().unwrap());
+        let mut headers = Fields::default();
+        headers.insert(FieldName::ContentEncoding, "gzip");
         let mut decoder = Decoder::of(&headers).unwrap().unwrap();
         let mut out = Vec::new();
         for part in coded.chunks(piece) {

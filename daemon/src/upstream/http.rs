@@ -4,21 +4,19 @@ use super::{Body, Call, Error, ErrorKind, Reply};
 use crate::{
     bounds::Bounds,
     http_client::{HttpBody, HttpClient},
+    http_io::Response,
     view::HttpTarget,
 };
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use http_body_util::Full;
-use std::sync::OnceLock;
+use http::Method;
+use proto::http1::{FieldName, Fields, RequestHead};
+use std::sync::{Arc, OnceLock};
 use tokio::time::Instant;
 
-static MCP_SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
-static JSON: HeaderValue = HeaderValue::from_static("application/json");
-static USER_AGENT: HeaderValue =
-    HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
+const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
 
 /// The id by which a server knows its session.
-pub type SessionId = OnceLock<HeaderValue>;
+pub type SessionId = OnceLock<Arc<str>>;
 
 pub async fn call(
     client: &HttpClient,
@@ -30,12 +28,19 @@ pub async fn call(
 ) -> Result<Reply, Error> {
     let deadline = call.deadline.map(Instant::from_std);
     let opens = call.expects.as_ref().is_some_and(|e| e.is_initialize);
-    let mut headers = call.headers;
-    headers.insert(header::CONTENT_TYPE, JSON.clone());
-    let request = request(Method::POST, headers, session, call.body);
-    let reply = send(client, target, request, deadline, bounds, sent).await?;
-    if opens && let Some(id) = reply.headers().get(&MCP_SESSION_ID) {
-        let _ = session.set(id.clone());
+    let mut request = request(Method::POST, call.headers, target, session);
+    let reply = send(
+        client,
+        target,
+        &mut request,
+        call.body,
+        deadline,
+        bounds,
+        sent,
+    )
+    .await?;
+    if opens && let Some(id) = reply.headers.get(FieldName::McpSessionId) {
+        let _ = session.set(id.into());
     }
     Ok(reply)
 }
@@ -47,73 +52,99 @@ pub async fn post(
     body: Bytes,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, JSON.clone())]);
-    let request = request(Method::POST, headers, &SessionId::new(), body);
-    send(client, target, request, None, bounds, &mut false).await
+    let mut request = request(Method::POST, Fields::default(), target, &SessionId::new());
+    send(client, target, &mut request, body, None, bounds, &mut false).await
 }
 
 pub async fn stream(
     client: &HttpClient,
     target: &HttpTarget,
     session: &SessionId,
-    headers: HeaderMap,
+    headers: Fields,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let request = request(Method::GET, headers, session, Bytes::new());
-    send(client, target, request, None, bounds, &mut false).await
+    let mut request = request(Method::GET, headers, target, session);
+    send(
+        client,
+        target,
+        &mut request,
+        Bytes::new(),
+        None,
+        bounds,
+        &mut false,
+    )
+    .await
 }
 
 pub async fn close(
     client: &HttpClient,
     target: &HttpTarget,
     session: &SessionId,
-    headers: HeaderMap,
+    headers: Fields,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let request = request(Method::DELETE, headers, session, Bytes::new());
-    send(client, target, request, None, bounds, &mut false).await
+    let mut request = request(Method::DELETE, headers, target, session);
+    send(
+        client,
+        target,
+        &mut request,
+        Bytes::new(),
+        None,
+        bounds,
+        &mut false,
+    )
+    .await
 }
 
 fn request(
     method: Method,
-    headers: HeaderMap,
+    mut headers: Fields,
+    target: &HttpTarget,
     session: &SessionId,
-    body: Bytes,
-) -> http::Request<Full<Bytes>> {
-    let mut request = http::Request::new(Full::new(body));
-    *request.method_mut() = method;
-    *request.headers_mut() = headers;
-    if let Some(id) = session.get() {
-        request.headers_mut().insert(&MCP_SESSION_ID, id.clone());
+) -> RequestHead {
+    if method == Method::POST {
+        headers.insert(FieldName::ContentType, "application/json");
     }
-    request
+    if let Some(id) = session.get() {
+        headers.insert(FieldName::McpSessionId, id);
+    }
+    headers.insert(FieldName::Host, &target.host);
+    headers.insert(FieldName::UserAgent, USER_AGENT);
+    for (name, value) in &target.headers {
+        headers.insert_named(name.as_str(), &String::from_utf8_lossy(value.as_bytes()));
+    }
+    RequestHead {
+        method,
+        headers,
+        ..RequestHead::default()
+    }
 }
 
 async fn send(
     client: &HttpClient,
     target: &HttpTarget,
-    mut request: http::Request<Full<Bytes>>,
+    request: &mut RequestHead,
+    body: Bytes,
     deadline: Option<Instant>,
     bounds: &Bounds,
     sent: &mut bool,
 ) -> Result<Reply, Error> {
-    let headers = request.headers_mut();
-    headers.insert(header::HOST, target.host.clone());
-    headers.insert(header::USER_AGENT, USER_AGENT.clone());
-    for (name, value) in &target.headers {
-        headers.insert(name.clone(), value.clone());
-    }
     let deadline = deadline.unwrap_or_else(|| Instant::now() + bounds.upstream_timeout);
     let reply = match target.served_at.0.get() {
         Some(path) => {
-            *request.uri_mut() = path.clone();
+            request.uri = path.clone();
             client
-                .send(&target.pool, request, deadline, bounds, sent)
+                .send(&target.pool, request, body, deadline, bounds, sent)
                 .await?
         }
-        None => Box::pin(find_path(client, target, request, deadline, bounds, sent)).await?,
+        None => {
+            Box::pin(find_path(
+                client, target, request, body, deadline, bounds, sent,
+            ))
+            .await?
+        }
     };
-    let status = reply.status();
+    let status = reply.status;
     if status.is_redirection() || status.is_informational() {
         let kind = match status.is_redirection() {
             true => ErrorKind::Redirect,
@@ -130,21 +161,22 @@ async fn send(
             },
         });
     }
-    Ok(reply.map(|body| Body::Http(Box::new(body))))
+    Ok(reply.map(Body::Http))
 }
 
 /// Many servers redirect to their path with or without a slash at its end. That redirect alone is followed, and remembered.
 async fn find_path(
     client: &HttpClient,
     target: &HttpTarget,
-    mut request: http::Request<Full<Bytes>>,
+    request: &mut RequestHead,
+    body: Bytes,
     deadline: Instant,
     bounds: &Bounds,
     sent: &mut bool,
-) -> Result<http::Response<HttpBody>, Error> {
-    *request.uri_mut() = target.path.clone();
+) -> Result<Response<HttpBody>, Error> {
+    request.uri = target.path.clone();
     let mut reply = client
-        .send(&target.pool, request.clone(), deadline, bounds, sent)
+        .send(&target.pool, request, body.clone(), deadline, bounds, sent)
         .await?;
     let path = target.path.path();
     let other = path
@@ -152,7 +184,7 @@ async fn find_path(
         .map_or_else(|| format!("{path}/"), str::to_owned);
     let query = target.path.query().map(|query| format!("?{query}"));
     let to = location(&reply).and_then(|to| to.parse::<http::Uri>().ok());
-    if matches!(reply.status().as_u16(), 307 | 308)
+    if matches!(reply.status.as_u16(), 307 | 308)
         && to.is_some_and(|to| {
             to.path() == other
                 && to
@@ -161,24 +193,18 @@ async fn find_path(
         })
         && let Ok(other) = (other + &query.unwrap_or_default()).parse()
     {
-        *request.uri_mut() = other;
+        request.uri = other;
         reply = client
-            .send(&target.pool, request.clone(), deadline, bounds, sent)
+            .send(&target.pool, request, body, deadline, bounds, sent)
             .await?;
     }
-    if reply.status().is_success() {
-        let _ = target.served_at.0.set(request.uri().clone());
+    if reply.status.is_success() {
+        let _ = target.served_at.0.set(request.uri.clone());
     }
     Ok(reply)
 }
 
 /// Where a reply redirects to, without the query: that may be a secret.
-fn location(reply: &http::Response<HttpBody>) -> Option<&str> {
-    reply
-        .headers()
-        .get(header::LOCATION)?
-        .to_str()
-        .ok()?
-        .split('?')
-        .next()
+fn location(reply: &Response<HttpBody>) -> Option<&str> {
+    reply.headers.get(FieldName::Location)?.split('?').next()
 }

@@ -7,8 +7,8 @@ use futures_util::{
     StreamExt,
     stream::{self, LocalBoxStream},
 };
-use http::{HeaderMap, HeaderValue, header};
 use proto::{
+    http1::{FieldName, Fields},
     mcp,
     scan::{
         Envelope, Kind, Object,
@@ -25,10 +25,9 @@ use std::{
 pub const EVENTS_AT_ONCE_MAX: usize = 65_536;
 
 /// The headers of every request in this protocol version.
-pub fn headers(version: Option<&str>) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    let accept = HeaderValue::from_static("application/json, text/event-stream");
-    headers.insert(header::ACCEPT, accept);
+pub fn headers(version: Option<&str>) -> Fields {
+    let mut headers = Fields::default();
+    headers.insert(FieldName::Accept, "application/json, text/event-stream");
     if let Some(version) = version {
         add_header(&mut headers, "mcp-protocol-version", version);
     }
@@ -36,11 +35,8 @@ pub fn headers(version: Option<&str>) -> HeaderMap {
 }
 
 /// Adds a header that repeats a part of the body, unless its name cannot be a header's.
-pub fn add_header(headers: &mut HeaderMap, name: &str, value: &str) {
-    let value = HeaderValue::from_str(&mcp::encode_header(value));
-    if let (Ok(name), Ok(value)) = (name.parse::<http::HeaderName>(), value) {
-        headers.insert(name, value);
-    }
+pub fn add_header(headers: &mut Fields, name: &str, value: &str) {
+    headers.insert_named(name, &mcp::encode_header(value));
 }
 
 /// A message with its headers. `negotiated` is the version of its session, if it has one.
@@ -89,11 +85,14 @@ pub fn event(message: &[u8]) -> Vec<u8> {
     event
 }
 
-pub fn is_media(headers: &HeaderMap, kind: &str) -> bool {
-    let media = headers.get(header::CONTENT_TYPE);
-    let media = media.and_then(|v| v.to_str().ok()).unwrap_or_default();
-    let media = media.split(';').next().unwrap_or_default();
-    media.trim().eq_ignore_ascii_case(kind)
+pub fn is_media(headers: &Fields, kind: &str) -> bool {
+    let media = headers.get(FieldName::ContentType).unwrap_or_default();
+    media
+        .split_at_checked(kind.len())
+        .is_some_and(|(named, rest)| {
+            named.eq_ignore_ascii_case(kind)
+                && matches!(rest.trim_ascii_start().as_bytes(), [] | [b';', ..])
+        })
 }
 
 /// Where the memory for a message is counted, and how much there is.
@@ -114,13 +113,13 @@ pub struct Messages {
 
 impl Messages {
     pub fn of(reply: Reply, bytes_max: usize, budget: Budget) -> Self {
-        let (head, mut body) = reply.into_parts();
+        let mut body = reply.body;
         let chunks = stream::poll_fn(move |cx| body.poll_data(cx));
-        Self::new(&head.headers, chunks, bytes_max, budget)
+        Self::new(&reply.headers, chunks, bytes_max, budget)
     }
 
     pub fn new(
-        headers: &HeaderMap,
+        headers: &Fields,
         chunks: impl stream::Stream<Item = Result<Bytes, Error>> + 'static,
         bytes_max: usize,
         budget: Budget,

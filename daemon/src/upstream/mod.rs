@@ -16,11 +16,12 @@ use crate::{
     bounds::Bounds,
     budget::ByteShare,
     http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind},
+    http_io::Response,
     timer::DeadlineTimer,
     view::{HttpTarget, Server, Transport},
 };
-use ::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use proto::http1::Fields;
 use std::{
     rc::Rc,
     sync::{Arc, OnceLock},
@@ -36,7 +37,7 @@ pub struct Call {
     /// For requests: what identifies the reply.
     pub expects: Option<ExpectedReply>,
     /// The few headers of the client that travel.
-    pub headers: HeaderMap,
+    pub headers: Fields,
     /// When the call is given up; `None` for streams without an end.
     pub deadline: Option<Instant>,
     /// Progress gives a call this much more time, up to `latest`.
@@ -87,14 +88,14 @@ impl Context {
 #[derive(Clone, Debug)]
 pub enum Connection {
     /// With the server's session id, once it gave one. Requests travel over any pooled connection.
-    Http(Arc<HttpTarget>, OnceLock<HeaderValue>),
+    Http(Arc<HttpTarget>, OnceLock<Arc<str>>),
     Sse(Arc<sse::SseSession>),
     Stdio(Arc<stdio::Process>),
 }
 
 impl Connection {
     /// For one call outside of sessions, or in the session that the server knows by this id. `None`: it is a command.
-    pub fn direct(server: &Server, id: Option<HeaderValue>) -> Option<Self> {
+    pub fn direct(server: &Server, id: Option<Arc<str>>) -> Option<Self> {
         match &server.transport {
             Transport::Http(target) => Some(Self::Http(
                 target.clone(),
@@ -151,7 +152,7 @@ impl Connection {
     }
 
     /// The id with which any node reaches the session.
-    pub fn session_id(&self) -> Option<&HeaderValue> {
+    pub fn session_id(&self) -> Option<&Arc<str>> {
         match self {
             Self::Http(_, id) => id.get(),
             Self::Sse(_) | Self::Stdio(_) => None,
@@ -186,7 +187,7 @@ impl Connection {
     pub async fn stream(
         &self,
         upstreams: &Upstreams,
-        headers: HeaderMap,
+        headers: Fields,
         bounds: &Bounds,
     ) -> Result<Reply, Error> {
         match self {
@@ -202,7 +203,7 @@ impl Connection {
     pub async fn close(
         &self,
         upstreams: &Upstreams,
-        headers: HeaderMap,
+        headers: Fields,
         bounds: &Bounds,
     ) -> Result<Reply, Error> {
         match self {
@@ -320,10 +321,10 @@ impl From<HttpError> for Error {
 }
 
 /// A server's reply: status, headers, and JSON or events.
-pub type Reply = ::http::Response<Body>;
+pub type Reply = Response<Body>;
 
 pub enum Body {
-    Http(Box<HttpBody>),
+    Http(HttpBody),
     /// Chunks that are ready to be sent (JSON, or events) through a bounded channel.
     Channel(tokio::sync::mpsc::Receiver<Result<Bytes, Error>>),
     Full(Option<Bytes>),
@@ -342,10 +343,14 @@ impl std::fmt::Debug for Body {
 impl Body {
     /// Whether nothing more will come, as far as that is known before reading.
     pub fn is_end(&self) -> bool {
+        self.remaining() == Some(0)
+    }
+    /// How many bytes are still to come, if that is known.
+    pub fn remaining(&self) -> Option<u64> {
         match self {
-            Body::Full(bytes) => bytes.is_none(),
-            Body::Http(body) => body.is_end(),
-            Body::Channel(_) => false,
+            Body::Full(bytes) => Some(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            Body::Http(body) => body.remaining(),
+            Body::Channel(_) => None,
         }
     }
     /// Whether the gateway has made it of single messages: those of a command, for example.

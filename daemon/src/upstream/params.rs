@@ -2,8 +2,8 @@
 //! nor one on standard input sends them.
 
 use crate::upstream::messages::add_header;
-use http::HeaderMap;
 use proto::{
+    http1::Fields,
     mcp::repeats,
     scan::{Envelope, Value, value::Type},
 };
@@ -74,7 +74,7 @@ impl ParamHeaders {
             })
     }
 
-    pub fn add(&self, call: &Envelope<'_>, headers: &mut HeaderMap) {
+    pub fn add(&self, call: &Envelope<'_>, headers: &mut Fields) {
         for (name, value) in self.of(call) {
             let text = value
                 .as_str()
@@ -84,9 +84,8 @@ impl ParamHeaders {
     }
 
     /// The first that is missing or differs from its argument.
-    pub fn wrong(&self, call: &Envelope<'_>, headers: &HeaderMap) -> Option<&str> {
-        let is_right =
-            |name: &str, value: &Value<'_>| Some(repeats(headers.get(name)?.to_str().ok()?, value));
+    pub fn wrong(&self, call: &Envelope<'_>, headers: &Fields) -> Option<&str> {
+        let is_right = |name: &str, value: &Value<'_>| Some(repeats(headers.named(name)?, value));
         self.of(call)
             .find(|(name, value)| is_right(name, value) != Some(true))
             .map(|(name, _)| name)
@@ -147,11 +146,12 @@ mod tests {
             "at":{"properties":{"zone":{"x-mcp-header":"Zone"}}}}}}]}}"#;
         let call = r#"{"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"t",
             "arguments":{"city":"ü","bad":1,"other":2,"at":{"zone":3}}}}"#;
-        let (mut params, mut headers) = (ParamHeaders::default(), HeaderMap::new());
+        let (mut params, mut headers) = (ParamHeaders::default(), Fields::default());
         params.note(&read(list, Sender::Server));
         params.add(&read(call, Sender::Client), &mut headers);
-        assert_eq!(headers.len(), 2);
-        assert_eq!(headers["mcp-param-city"], "=?base64?w7w=?=");
-        assert_eq!(headers["mcp-param-zone"], "3");
+        assert_eq!(
+            headers.as_str(),
+            "mcp-param-city: =?base64?w7w=?=\r\nmcp-param-zone: 3\r\n"
+        );
     }
 }

@@ -122,7 +122,7 @@ async fn write(
                 line.not_written();
             }
         })?;
-        let status = reply.status();
+        let status = reply.status;
         if status == StatusCode::NOT_FOUND {
             return Err(Error::broken("it does not know its session"));
         }

@@ -181,8 +181,8 @@ impl Remote {
             return Ok((restarted(id), Some(Outcome::Unsent)));
         }
         let mut reply = self.post(message, &session).await?;
-        if self.is_lost(&session, reply.status()).await {
-            let outcome = outcome_of_status(reply.status().as_u16()).unwrap_or(Outcome::Acted);
+        if self.is_lost(&session, reply.status).await {
+            let outcome = outcome_of_status(reply.status.as_u16()).unwrap_or(Outcome::Acted);
             let renewed = self.renew(&session).await;
             let session = renewed.map_err(|failure| Failure { outcome, ..failure })?;
             if is_call {
@@ -240,7 +240,7 @@ impl Remote {
 
     /// Reads a reply up to the response. What the server sends before it goes to the client at once.
     async fn response(&self, reply: Reply, id: &[u8]) -> Result<Response, Failure> {
-        let (status, mut response) = (reply.status(), None);
+        let (status, mut response) = (reply.status, None);
         let read = messages::read(reply, MESSAGE_BYTES_MAX, |message| {
             match loose::read(message) {
                 // Errors of the transport, such as a wrong token, name no request.
@@ -304,7 +304,7 @@ impl Remote {
             (Some(_), StatusCode::BAD_REQUEST, Ok(ping)) => self
                 .post(&ping, session)
                 .await
-                .is_ok_and(|reply| reply.status() == status),
+                .is_ok_and(|reply| reply.status == status),
             _ => false,
         }
     }
@@ -335,7 +335,7 @@ impl Remote {
         loop {
             let headers = messages::headers(session.version.as_deref());
             match http::stream(&self.http, &self.target, &session.id, headers, &self.bounds).await {
-                Ok(reply) if is_final(reply.status()) => return,
+                Ok(reply) if is_final(reply.status) => return,
                 Ok(reply) => {
                     let each = |message: &[u8]| {
                         self.relay(message);

@@ -175,7 +175,8 @@ fn progress_streams_as_it_comes() {
         }
         let text = seen.concat();
         assert_eq!(text.matches("notifications/progress").count(), 3, "{text}");
-        assert!(seen.len() >= 4, "buffered: {seen:?}");
+        // Events that come together leave together.
+        assert!(!seen[0].contains("p-1"), "buffered: {seen:?}");
         assert!(text.contains(r#""id":"p-1""#), "{text}");
     });
 }

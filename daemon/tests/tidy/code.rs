@@ -2,8 +2,8 @@
 
 use super::{files_ending, none, read, root};
 
-/// Files that may hold `unsafe`: the vectorised part of the scanner alone.
-const UNSAFE: &[&str] = &["proto/src/scan/simd.rs"];
+/// Files that may hold `unsafe`: the vectorised part of the scanner, and one call of the allocator.
+const UNSAFE: &[&str] = &["proto/src/scan/simd.rs", "daemon/src/server/allocator.rs"];
 
 /// Longest Rust file, lines, the tests at its foot not counted.
 const LINES_MAX: usize = 500;
@@ -20,9 +20,7 @@ const LONG: &[(&str, usize)] = &[
     ("cluster/src/replica.rs", 900),
     ("cluster/src/replica/leader.rs", 670),
     // What a node holds of one counter: its lease, its requests and whoever waits.
-    ("proto/src/limit/lease/holder.rs", 1_020),
-    // An event stream, with everything that interrupts it.
-    ("daemon/src/gateway/stream.rs", 560),
+    ("proto/src/limit/lease/holder.rs", 1_040),
 ];
 
 /// A Rust file's code without comments and without what stands in quotes, so that only names are left.

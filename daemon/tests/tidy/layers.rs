@@ -33,6 +33,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("audit", &[]),
     ("config", &[]),
     ("http_client", &["mcp", "scan"]),
+    ("http_io", &["mcp", "scan"]),
     ("seal", &[]),
     ("hash", &[]),
     ("permit", &[]),

@@ -29,7 +29,6 @@ const NOT_IN_PROTO: &[&str] = &[
     "socket2",
     "hyper",
     "hyper-util",
-    "http",
     "rustls",
     "aws-lc-rs",
     "getrandom",

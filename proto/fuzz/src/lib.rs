@@ -1,10 +1,11 @@
 //! Fuzz targets: each is a function from bytes to nothing that panics when a promise of the crate is broken.
 //!
-//! scan, jsonrpc, sse and lines read what peers send; native, intercept and catalogue read policies and evaluate calls
+//! http1, scan, jsonrpc, sse and lines read what peers send; native, intercept and catalogue read policies and evaluate calls
 //! by them; readings evaluates calls as different servers read them.
 //! `cargo fuzz run --fuzz-dir proto/fuzz jsonrpc proto/fuzz/seeds/jsonrpc` fuzzes one; plain
 //! `cargo run -p tollgate-proto-fuzz --bin jsonrpc` replays its seeds (or the files named) on a stable compiler.
 
+mod http1;
 mod jsonrpc;
 mod lines;
 mod oracle;
@@ -16,6 +17,7 @@ mod sse;
 #[cfg(fuzzing)]
 pub use libfuzzer_sys;
 
+pub use http1::http1;
 pub use jsonrpc::jsonrpc;
 pub use lines::lines;
 pub use policy::{catalogue, intercept, native};
@@ -167,6 +169,7 @@ mod tests {
     /// Every target by its name.
     const TARGETS: &[Target] = &[
         ("catalogue", catalogue),
+        ("http1", http1),
         ("intercept", intercept),
         ("jsonrpc", jsonrpc),
         ("lines", lines),
@@ -201,6 +204,13 @@ mod tests {
             seed in any::<usize>(), changes in proptest::collection::vec(change(), 0..4),
         ) {
             all_hold("scan", scan, seed, &changes);
+        }
+
+        #[test]
+        fn mutated_http_is_refused_or_means_the_same_to_hyper(
+            seed in any::<usize>(), changes in proptest::collection::vec(change(), 0..4),
+        ) {
+            all_hold("http1", http1, seed, &changes);
         }
 
         #[test]

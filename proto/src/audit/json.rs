@@ -1,6 +1,7 @@
 //! Appends values as JSON (RFC 8259). Every call has an audit line, and most of its texts need no escaping: those are
 //! copied. The others are written by `serde_json`.
 
+use crate::time::write_rfc3339;
 use std::{borrow::Cow, io::Write as _, net::IpAddr};
 
 pub trait Value {
@@ -9,10 +10,18 @@ pub trait Value {
 
 impl Value for str {
     fn write(&self, out: &mut Vec<u8>) {
-        // Without an early exit the compiler uses vector instructions.
+        // Most texts are too short for vector instructions.
+        static ESCAPED: [bool; 256] = {
+            let (mut table, mut byte) = ([false; 256], 0);
+            while byte < table.len() {
+                table[byte] = must_be_escaped(byte as u8);
+                byte += 1;
+            }
+            table
+        };
         let escape = self
             .bytes()
-            .fold(false, |any, byte| any | must_be_escaped(byte));
+            .fold(false, |any, byte| any | ESCAPED[usize::from(byte)]);
         if escape {
             return serde_json::to_writer(out, self)
                 .expect("invariant: a text is written to memory");
@@ -46,7 +55,26 @@ impl Value for u64 {
 
 impl Value for IpAddr {
     fn write(&self, out: &mut Vec<u8>) {
-        write!(out, "\"{self}\"").expect("invariant: memory takes what is written");
+        let IpAddr::V4(address) = self else {
+            return write!(out, "\"{self}\"").expect("invariant: memory takes what is written");
+        };
+        for (before, octet) in b"\"...".iter().zip(address.octets()) {
+            out.push(*before);
+            out.extend_from_slice(itoa::Buffer::new().format(octet).as_bytes());
+        }
+        out.push(b'"');
+    }
+}
+
+/// Milliseconds since 1970, written as RFC 3339.
+#[derive(Clone, Copy, Debug)]
+pub struct Time(pub u64);
+
+impl Value for Time {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.push(b'"');
+        write_rfc3339(self.0, out);
+        out.push(b'"');
     }
 }
 
@@ -63,8 +91,10 @@ impl Value for Hex128 {
             .iter_mut()
             .zip(self.0.to_be_bytes())
         {
-            *pair = [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
+            *pair = [byte >> 4, byte & 15];
         }
+        // Without a table the compiler uses vector instructions.
+        let digits = digits.map(|digit| digit + if digit < 10 { b'0' } else { b'a' - 10 });
         quoted(out, &digits);
     }
 }
@@ -80,6 +110,7 @@ pub fn list<T>(out: &mut Vec<u8>, items: &[T], write: impl Fn(&T, &mut Vec<u8>))
     out.push(b']');
 }
 
+#[inline]
 fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
     out.reserve(bytes.len() + 2);
     out.push(b'"');
@@ -88,7 +119,7 @@ fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// RFC 8259 section 7.
-fn must_be_escaped(byte: u8) -> bool {
+const fn must_be_escaped(byte: u8) -> bool {
     byte < b' ' || byte == b'"' || byte == b'\\'
 }
 

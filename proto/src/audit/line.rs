@@ -2,9 +2,9 @@
 
 use super::{
     LimitLine, Operation, Record, Rejection, Suppressed, TEXT_BYTES, bounded, bounded_again,
-    json::{self, Hex128, Word},
+    json::{self, Hex128, Time, Word},
 };
-use crate::{limit::Settled, mcp::Era, time::rfc3339};
+use crate::{limit::Settled, mcp::Era};
 use std::borrow::Cow;
 
 /// Appends a field, or with `if` one that may be absent. The key is a literal that needs no escaping.
@@ -24,7 +24,7 @@ macro_rules! field {
 macro_rules! begin {
     ($out:ident, $event:literal, $unix_ms:expr) => {{
         $out.extend_from_slice(concat!("{\"event\":\"", $event, "\"").as_bytes());
-        field!($out, "time", *rfc3339($unix_ms));
+        field!($out, "time", Time($unix_ms));
     }};
 }
 

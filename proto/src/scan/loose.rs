@@ -62,6 +62,13 @@ pub fn read(message: &[u8]) -> Option<LooseReply<'_>> {
     })
 }
 
+/// Whether a message begins as the SDKs begin a report of progress. It has a `method` then, so that it is no reply, whatever
+/// follows.
+pub fn begins_as_progress(message: &[u8]) -> bool {
+    message.starts_with(br#"{"jsonrpc":"2.0","method":"notifications/progress","#)
+        || message.starts_with(br#"{"method":"notifications/progress","#)
+}
+
 /// The same reply with another id (JSON text); read again.
 pub fn with_id(message: &[u8], id: &[u8]) -> Result<Vec<u8>, Refusal> {
     let refused = || Refusal::new(Reason::Shape, 0);

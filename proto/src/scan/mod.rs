@@ -8,7 +8,6 @@
 
 mod envelope;
 mod grammar;
-pub mod head;
 pub mod jsonrpc;
 mod keys;
 pub mod lines;

@@ -12,6 +12,13 @@ pub struct Event {
     pub event: Option<String>,
 }
 
+impl Event {
+    /// Whether a client can resume the stream after it.
+    pub fn has_id(&self) -> bool {
+        lines(&self.raw).any(|line| line == b"id" || line.starts_with(b"id:"))
+    }
+}
+
 /// An event was larger than the bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventTooLong;
@@ -85,7 +92,10 @@ impl EventSplitter {
             each(parse(raw));
             event = self.line;
         }
-        self.held.drain(..event);
+        if event > 0 {
+            // A stream that waits keeps no room for the events that have passed.
+            self.held = self.held.get(event..).unwrap_or_default().to_vec();
+        }
         self.line -= event;
         self.searched -= event;
         Ok(())

@@ -11,11 +11,11 @@ use crate::{
         route::Dialect,
         state::{EventSender, Worker},
     },
+    http_io::Response,
     upstream::messages::event,
     view::Binding,
 };
 use futures_util::future::join_all;
-use http::Response;
 use proto::{
     mcp::{
         self,

@@ -18,11 +18,12 @@ use super::{
     scan,
     state::Worker,
 };
-use crate::{catalog::ListKind, sessions::Session};
+use crate::{catalog::ListKind, http_io::Response, sessions::Session};
 use bytes::Bytes;
-use http::{Method, Response};
+use http::Method;
 use members::Members;
 use proto::{
+    http1::FieldName,
     mcp::{self, Capabilities, Era, bridge::with_params},
     scan::{Envelope, Object},
 };
@@ -123,7 +124,7 @@ async fn message(
     let mut response = respond(reply);
     if let Some(session) = session {
         let id = session.seal(shared.holder(&context.caller, context.now));
-        response.headers_mut().insert(&headers::MCP_SESSION_ID, id);
+        response.headers.insert(FieldName::McpSessionId, &id);
     }
     response
 }

@@ -348,10 +348,10 @@ impl BridgedCall {
         )?;
         call.deadline = Some(original.latest.min(Instant::now() + original.timeout));
         (call.timeout, call.latest) = (original.timeout, original.latest);
-        for (name, value) in &original.headers {
-            let is_param = name.as_str().starts_with("mcp-param-") && client.era() == Era::Modern;
-            if is_param || name.as_str().starts_with("trace") {
-                call.headers.append(name, value.clone());
+        for field in original.headers.iter() {
+            let is_param = field.name().starts_with("mcp-param-") && client.era() == Era::Modern;
+            if is_param || field.name().starts_with("trace") {
+                call.headers.append(field);
             }
         }
         // Behind `call_tool` a Modern client cannot know them either.
@@ -472,7 +472,7 @@ pub(super) async fn send(
     context: &Context,
 ) -> Result<(StatusCode, Messages), Error> {
     let reply = bridge.client.send(call, context).await?;
-    let status = reply.status();
+    let status = reply.status;
     if may_be_mismatch(status) && bridge.client.is_lost(status, context).await {
         bridge.release();
         return Err(Error::unsent(

@@ -231,7 +231,7 @@ async fn read_stream(
             .await;
         drop(opening.take());
         match opened {
-            Ok(reply) if reply.status().is_success() => {
+            Ok(reply) if reply.status.is_success() => {
                 // A process waits for memory by itself, and must not end for lack of it.
                 let budget = context.budget().filter(|_| !client.connection.is_held());
                 let (mut messages, began) = (
@@ -247,8 +247,8 @@ async fn read_stream(
                     pause = STREAM_PAUSES[0];
                 }
             }
-            Ok(reply) if may_be_mismatch(reply.status()) => {
-                match client.is_lost(reply.status(), &context).await {
+            Ok(reply) if may_be_mismatch(reply.status) => {
+                match client.is_lost(reply.status, &context).await {
                     true => break,
                     // It has no such stream.
                     false => return,

@@ -2,8 +2,8 @@
 
 use crate::upstream::{Body, Call, Context, Error, Reply, duplex, messages::event};
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
-use proto::{mcp::bridge, scan::Object};
+use http::StatusCode;
+use proto::{http1::FieldName, mcp::bridge, scan::Object};
 use std::time::Duration;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -50,8 +50,9 @@ impl Responder {
     pub fn stream(&mut self) {
         if let Some((head, body)) = self.head.take() {
             let mut reply = Reply::new(body);
-            let media = HeaderValue::from_static("text/event-stream");
-            reply.headers_mut().insert(header::CONTENT_TYPE, media);
+            reply
+                .headers
+                .insert(FieldName::ContentType, "text/event-stream");
             let _ = head.send(Ok(reply));
         }
     }

@@ -91,7 +91,7 @@ impl Channel {
         let Some(expects) = request.expects else {
             place.send(Outgoing::new(&self.notification(&request.body)));
             let mut response = Reply::new(Body::Full(None));
-            *response.status_mut() = StatusCode::ACCEPTED;
+            response.status = StatusCode::ACCEPTED;
             return Ok(response);
         };
         let private = RequestKey::private();

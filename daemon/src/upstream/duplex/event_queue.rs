@@ -9,7 +9,7 @@
 use super::{KEEP_ALIVE, STALL, STREAM_BYTES, lock};
 use crate::upstream::{Body, Error, ErrorKind, Reply, messages::event};
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use proto::http1::FieldName;
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex},
@@ -91,10 +91,9 @@ impl EventQueue {
         // One place for data, one kept for the error that ends a cut stream.
         let (sender, receiver) = mpsc::channel(2);
         let mut response = Reply::new(Body::Channel(receiver));
-        let headers = response.headers_mut();
-        let event_stream = HeaderValue::from_static("text/event-stream");
-        headers.insert(header::CONTENT_TYPE, event_stream);
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        let headers = &mut response.headers;
+        headers.insert(FieldName::ContentType, "text/event-stream");
+        headers.insert(FieldName::CacheControl, "no-cache");
         let pump = queue.clone().pump(sender);
         (queue, response, pump)
     }

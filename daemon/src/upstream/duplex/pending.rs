@@ -3,7 +3,8 @@
 use super::{event_queue::EventQueue, message::RequestKey, outgoing::Outgoing};
 use crate::upstream::{Body, Error, ErrorKind, ExpectedReply, Reply};
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
+use http::StatusCode;
+use proto::http1::FieldName;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -74,10 +75,9 @@ impl PendingCall {
             PendingReply::Streaming(queue) => queue.finish(),
             PendingReply::Waiting(sender) => {
                 let mut response = Reply::new(Body::Full(None));
-                let event_stream = HeaderValue::from_static("text/event-stream");
                 response
-                    .headers_mut()
-                    .insert(header::CONTENT_TYPE, event_stream);
+                    .headers
+                    .insert(FieldName::ContentType, "text/event-stream");
                 drop(sender.send(Ok(response)));
             }
         }
@@ -112,8 +112,9 @@ pub fn whole(message: &Bytes) -> Reply {
 /// A JSON body with a status.
 pub fn json(status: StatusCode, body: Bytes) -> Reply {
     let mut response = Reply::new(Body::Full(Some(body)));
-    *response.status_mut() = status;
-    let json = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    response.status = status;
+    response
+        .headers
+        .insert(FieldName::ContentType, "application/json");
     response
 }

@@ -97,7 +97,7 @@ fn request(id: Value, method: &str, params: Value, ms: u64) -> Call {
             is_initialize: method == "initialize",
             is_list: method == "tools/list",
         }),
-        headers: http::HeaderMap::new(),
+        headers: Default::default(),
         deadline: Some(Instant::now() + Duration::from_millis(ms)),
         timeout: Duration::from_millis(ms),
         latest: Instant::now() + Duration::from_millis(10 * ms),
@@ -128,11 +128,11 @@ async fn result(process: &Process, id: u64, method: &str) -> Value {
 }
 
 fn is_stream(response: &Reply) -> bool {
-    response.headers()["content-type"] == "text/event-stream"
+    response.headers.named("content-type") == Some("text/event-stream")
 }
 
 async fn chunk(response: &mut Reply) -> Option<Result<Bytes, Error>> {
-    std::future::poll_fn(|cx| response.body_mut().poll_data(cx)).await
+    std::future::poll_fn(|cx| response.body.poll_data(cx)).await
 }
 
 /// The next message of a body, whole or in events.

@@ -29,7 +29,10 @@ async fn a_message_is_one_line_whatever_white_space_it_has() {
     let reply = next(&mut response).await.unwrap().unwrap();
     assert_eq!(reply["result"]["it"], json!({"a": "b"}));
     let quick = call(&process, 2, "echo").await.unwrap();
-    assert_eq!(quick.headers()["content-type"], "application/json");
+    assert_eq!(
+        quick.headers.named("content-type"),
+        Some("application/json")
+    );
 }
 
 #[tokio::test]
@@ -123,14 +126,14 @@ def handle(m):
         let messages = if let Some(get) = &mut get {
             let asked = within(5, next(get)).await.unwrap().unwrap();
             assert_eq!(asked["id"], "s1");
-            assert_eq!(process.channel.post(answer()).await.unwrap().status(), 202);
+            assert_eq!(process.channel.post(answer()).await.unwrap().status, 202);
             all(post.await.unwrap().unwrap()).await
         } else {
             let mut response = within(5, post).await.unwrap().unwrap();
             assert!(is_stream(&response));
             let asked = next(&mut response).await.unwrap().unwrap();
             assert_eq!(asked["id"], "s1");
-            assert_eq!(process.channel.post(answer()).await.unwrap().status(), 202);
+            assert_eq!(process.channel.post(answer()).await.unwrap().status, 202);
             all(response).await
         };
         assert_eq!(messages.len(), 1);
@@ -275,7 +278,7 @@ async fn a_request_that_its_client_cancels_ends_without_a_reply() {
     let post = tokio::spawn(async move { call(&poster, 1, "hang").await });
     tokio::time::sleep(Duration::from_millis(100)).await;
     let cancel = notification("notifications/cancelled", json!({"requestId": 1}));
-    assert_eq!(process.channel.post(cancel).await.unwrap().status(), 202);
+    assert_eq!(process.channel.post(cancel).await.unwrap().status, 202);
     let response = within(8, post).await.unwrap().unwrap();
     assert!(is_stream(&response));
     assert_eq!(within(8, all(response)).await, Vec::<Value>::new());

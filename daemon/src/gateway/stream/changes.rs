@@ -1,0 +1,81 @@
+//! What a new view or a shutdown means for an open stream, and the events that tell its client.
+
+use crate::{
+    clock,
+    gateway::exchange::{ExchangeKind, Terms},
+    upstream::messages::event,
+    view::DefinedIn,
+};
+use proto::policy::Policy;
+
+fn subscription_id(terms: &Terms) -> String {
+    let id = terms.id.as_deref().map(String::from_utf8_lossy);
+    let id = id.unwrap_or_default();
+    format!(r#""_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}"#)
+}
+
+/// The result that ends a subscription in order (MCP 2026-07-28, subscriptions, "Graceful Closure").
+pub fn graceful_end(terms: &Terms) -> Vec<u8> {
+    let id = terms.id.as_deref().map(String::from_utf8_lossy);
+    let (id, meta) = (id.unwrap_or_default(), subscription_id(terms));
+    let result = format!(r#"{{"resultType":"complete",{meta}}}"#);
+    event(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#).as_bytes())
+}
+
+pub enum Reevaluation {
+    Same,
+    Gone,
+    ListChanged(Vec<u8>),
+}
+
+pub fn reevaluate_if_stale(terms: &mut Terms) -> Reevaluation {
+    match terms.shared.views.is_active(terms.view) {
+        true => Reevaluation::Same,
+        false => reevaluate(terms),
+    }
+}
+
+/// By the active view: is the stream's grant still good, and do its lists look different now?
+pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
+    let Some(view) = terms.shared.views.load() else {
+        return Reevaluation::Same;
+    };
+    terms.view = view.revision;
+    let now = clock::now();
+    let freshness = &terms.shared.freshness;
+    let at_ms = freshness.expiry_ms(now);
+    let (credential, server) = (&terms.caller.credential, &terms.caller.server);
+    let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
+        return Reevaluation::Gone;
+    };
+    // A reply that was paid for is still relayed; a stream without an end is not.
+    let is_stale = grant.origin == DefinedIn::Cluster && !freshness.is_fresh(now);
+    let mut began_at = terms.caller.upstream.iter();
+    let has_moved =
+        began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));
+    if terms.kind.is_endless() && (is_stale || has_moved) {
+        return Reevaluation::Gone;
+    }
+    let list = |policy: Option<&Policy>| policy.map(Policy::list_revision);
+    let changed = list(terms.policy.as_deref()) != list(binding.policy.as_deref());
+    terms.policy.clone_from(&binding.policy);
+    let params = match &terms.kind {
+        ExchangeKind::Stream => String::new(),
+        ExchangeKind::Listen { tools: true } => {
+            format!(r#","params":{{{}}}"#, subscription_id(terms))
+        }
+        ExchangeKind::Listen { tools: false }
+        | ExchangeKind::Initialize
+        | ExchangeKind::List
+        | ExchangeKind::Close
+        | ExchangeKind::Request
+        | ExchangeKind::Other => return Reevaluation::Same,
+    };
+    match changed {
+        false => Reevaluation::Same,
+        true => Reevaluation::ListChanged(event(
+            format!(r#"{{"jsonrpc":"2.0","method":"notifications/tools/list_changed"{params}}}"#)
+                .as_bytes(),
+        )),
+    }
+}

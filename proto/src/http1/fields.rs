@@ -1,0 +1,359 @@
+//! The header fields of a message, kept as the lines that are sent. Names are recognised once, and values are borrowed.
+
+use super::Malformed;
+use std::{fmt, ops::Range};
+
+macro_rules! field_names {
+    ($($variant:ident = $text:literal,)*) => {
+        /// The fields that the gateway reads or writes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum FieldName {
+            $($variant,)*
+        }
+
+        impl FieldName {
+            #[inline]
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $text,)*
+                }
+            }
+
+            fn of(lower_case: &[u8]) -> Option<Self> {
+                $(if lower_case == $text.as_bytes() {
+                    return Some(Self::$variant);
+                })*
+                None
+            }
+        }
+
+        const _: () = assert!([$($text),*].len() <= u32::BITS as usize, "each name has a bit");
+    };
+}
+
+field_names! {
+    Accept = "accept",
+    Allow = "allow",
+    Authorization = "authorization",
+    CacheControl = "cache-control",
+    Connection = "connection",
+    ContentEncoding = "content-encoding",
+    ContentLength = "content-length",
+    ContentType = "content-type",
+    Date = "date",
+    Expect = "expect",
+    Host = "host",
+    LastEventId = "last-event-id",
+    Location = "location",
+    McpMethod = "mcp-method",
+    McpName = "mcp-name",
+    McpProtocolVersion = "mcp-protocol-version",
+    McpSessionId = "mcp-session-id",
+    Origin = "origin",
+    RetryAfter = "retry-after",
+    Traceparent = "traceparent",
+    Tracestate = "tracestate",
+    TransferEncoding = "transfer-encoding",
+    UserAgent = "user-agent",
+    WwwAuthenticate = "www-authenticate",
+    XAccelBuffering = "x-accel-buffering",
+    XContentTypeOptions = "x-content-type-options",
+}
+
+impl FieldName {
+    const fn bit(self) -> u32 {
+        1 << self as u32
+    }
+}
+
+/// Room for the fields of most messages, and for their bytes.
+const USUAL: (usize, usize) = (12, 384);
+
+/// Names are in lower case, and no value has a control character other than the tab: no line can be injected. Bytes that are
+/// not UTF-8 are replaced.
+#[derive(Clone, Default)]
+pub struct Fields {
+    lines: String,
+    spans: Vec<Span>,
+    /// A bit for each known name that occurs, and for each that occurs again.
+    present: u32,
+    repeated: u32,
+}
+
+/// Where a line and its parts are.
+#[derive(Clone)]
+struct Span {
+    known: Option<FieldName>,
+    start: usize,
+    colon: usize,
+    value: Range<usize>,
+}
+
+/// One line of [`Fields`].
+#[derive(Clone, Copy)]
+pub struct Field<'a> {
+    lines: &'a str,
+    span: &'a Span,
+}
+
+impl<'a> Field<'a> {
+    #[inline]
+    pub fn known(self) -> Option<FieldName> {
+        self.span.known
+    }
+    #[inline]
+    pub fn name(self) -> &'a str {
+        &self.lines[self.span.start..self.span.colon]
+    }
+    #[inline]
+    pub fn value(self) -> &'a str {
+        &self.lines[self.span.value.clone()]
+    }
+}
+
+impl Fields {
+    /// Reads at most `fields_max` lines, each with its CRLF.
+    pub(super) fn parse(bytes: &[u8], fields_max: usize) -> Result<Self, Malformed> {
+        let (mut lines, mut start) = (bytes.to_vec(), 0);
+        let mut fields = Self {
+            spans: Vec::with_capacity(USUAL.0),
+            ..Self::default()
+        };
+        while let Some(line) = lines.get_mut(start..).filter(|rest| !rest.is_empty()) {
+            if fields.spans.len() >= fields_max {
+                return Err(Malformed::TooLarge);
+            }
+            let name_bytes = lower_token(line);
+            let (name @ [_, ..], [b':', rest @ ..]) = line.split_at(name_bytes) else {
+                return Err(Malformed::Line);
+            };
+            let (padded, [b'\r', b'\n', ..]) = rest.split_at(text_bytes(rest)) else {
+                return Err(Malformed::Line);
+            };
+            let (colon, value) = (start + name_bytes, padded.trim_ascii_start());
+            let end = colon + 1 + padded.len();
+            let value = end - value.len()..end - value.len() + value.trim_ascii_end().len();
+            fields.note(Span {
+                known: FieldName::of(name),
+                start,
+                colon,
+                value,
+            });
+            start = end + 2;
+        }
+        match String::from_utf8(lines) {
+            Ok(lines) => Ok(Self { lines, ..fields }),
+            Err(_) => Self::parse(String::from_utf8_lossy(bytes).as_bytes(), fields_max),
+        }
+    }
+
+    /// All lines, each with its CRLF.
+    #[inline]
+    pub fn as_str(&self) -> &str {
+        &self.lines
+    }
+
+    #[inline]
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Field<'_>> {
+        self.spans.iter().map(|span| Field {
+            lines: &self.lines,
+            span,
+        })
+    }
+
+    #[inline]
+    pub fn contains(&self, name: FieldName) -> bool {
+        self.present & name.bit() != 0
+    }
+
+    #[inline]
+    pub fn is_repeated(&self, name: FieldName) -> bool {
+        self.repeated & name.bit() != 0
+    }
+
+    /// The first value with this name.
+    #[inline]
+    pub fn get(&self, name: FieldName) -> Option<&str> {
+        self.contains(name).then(|| self.all(name).next())?
+    }
+
+    #[inline]
+    pub fn all(&self, name: FieldName) -> impl Iterator<Item = &str> {
+        self.iter()
+            .filter(move |field| field.known() == Some(name))
+            .map(Field::value)
+    }
+
+    /// The first value with any name, in any case.
+    pub fn named(&self, name: &str) -> Option<&str> {
+        self.iter()
+            .find(|field| field.name().eq_ignore_ascii_case(name))
+            .map(Field::value)
+    }
+
+    /// Whether a field that is a list has this element, in any case.
+    #[inline]
+    pub fn lists(&self, name: FieldName, element: &str) -> bool {
+        let is_element = |part: &[u8]| part.trim_ascii().eq_ignore_ascii_case(element.as_bytes());
+        self.contains(name)
+            && self
+                .all(name)
+                .any(|list| list.as_bytes().split(|&byte| byte == b',').any(is_element))
+    }
+
+    /// Replaces all values with this name. A value that no field can have is left out.
+    #[inline]
+    pub fn insert(&mut self, name: FieldName, value: &str) {
+        self.remove(name);
+        if text_bytes(value.as_bytes()) == value.len() {
+            self.push(Some(name), name.as_str(), value);
+        }
+    }
+
+    /// The same for any name, in any case.
+    pub fn insert_named(&mut self, name: &str, value: &str) {
+        if self.named(name).is_some() {
+            self.retain(|field| !field.name().eq_ignore_ascii_case(name));
+        }
+        self.append_named(name, value);
+    }
+
+    /// Adds a line, unless no field can have this name or this value.
+    pub fn append_named(&mut self, name: &str, value: &str) {
+        if !name.is_empty()
+            && name.bytes().all(is_token)
+            && text_bytes(value.as_bytes()) == value.len()
+        {
+            let name = name.to_ascii_lowercase();
+            self.push(FieldName::of(name.as_bytes()), &name, value);
+        }
+    }
+
+    /// Adds a line of another message.
+    pub fn append(&mut self, field: Field<'_>) {
+        self.push(field.known(), field.name(), field.value());
+    }
+
+    #[inline]
+    pub fn remove(&mut self, name: FieldName) {
+        if self.contains(name) {
+            self.retain(|field| field.known() != Some(name));
+        }
+    }
+
+    #[inline(never)]
+    pub fn retain(&mut self, keeps: impl Fn(&Field<'_>) -> bool) {
+        *self = self.iter().filter(keeps).collect();
+    }
+
+    fn push(&mut self, known: Option<FieldName>, name: &str, value: &str) {
+        if self.spans.capacity() == 0 {
+            (self.spans, self.lines) =
+                (Vec::with_capacity(USUAL.0), String::with_capacity(USUAL.1));
+        }
+        let start = self.lines.len();
+        let colon = start + name.len();
+        self.lines.push_str(name);
+        self.lines.push_str(": ");
+        self.lines.push_str(value);
+        self.lines.push_str("\r\n");
+        self.note(Span {
+            known,
+            start,
+            colon,
+            value: colon + 2..colon + 2 + value.len(),
+        });
+    }
+
+    #[inline]
+    fn note(&mut self, span: Span) {
+        let bit = span.known.map_or(0, FieldName::bit);
+        self.repeated |= self.present & bit;
+        self.present |= bit;
+        self.spans.push(span);
+    }
+}
+
+impl<'a> FromIterator<Field<'a>> for Fields {
+    fn from_iter<I: IntoIterator<Item = Field<'a>>>(lines: I) -> Self {
+        let mut fields = Self::default();
+        lines.into_iter().for_each(|field| fields.append(field));
+        fields
+    }
+}
+
+impl<'a, V: AsRef<str>> FromIterator<(&'a str, V)> for Fields {
+    fn from_iter<I: IntoIterator<Item = (&'a str, V)>>(pairs: I) -> Self {
+        let mut fields = Self::default();
+        pairs
+            .into_iter()
+            .for_each(|(name, value)| fields.append_named(name, value.as_ref()));
+        fields
+    }
+}
+
+/// Names only: values may be secrets.
+impl fmt::Debug for Fields {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list()
+            .entries(self.iter().map(Field::name))
+            .finish()
+    }
+}
+
+/// RFC 9110 §5.6.2
+pub(super) const fn is_token(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric()
+        || matches!(byte, b'!' | b'#'..=b'\'' | b'*' | b'+' | b'-' | b'.' | b'^'..=b'`' | b'|' | b'~')
+}
+
+/// What a value may consist of (RFC 9110 §5.5).
+#[inline]
+pub(super) fn is_text(byte: u8) -> bool {
+    !byte.is_ascii_control() || byte == b'\t'
+}
+
+/// Puts the token at the beginning into lower case, and returns its length.
+fn lower_token(bytes: &mut [u8]) -> usize {
+    static LOWER: [u8; 256] = {
+        let (mut table, mut byte) = ([0; 256], 0_u8);
+        while byte.is_ascii() {
+            if is_token(byte) {
+                table[byte as usize] = byte.to_ascii_lowercase();
+            }
+            byte += 1;
+        }
+        table
+    };
+    for (at, byte) in bytes.iter_mut().enumerate() {
+        match LOWER[usize::from(*byte)] {
+            0 => return at,
+            lower => *byte = lower,
+        }
+    }
+    bytes.len()
+}
+
+/// How many bytes at the beginning are text.
+#[inline]
+pub(super) fn text_bytes(bytes: &[u8]) -> usize {
+    const ONES: u64 = u64::MAX / 255;
+    let mut skipped = 0;
+    for word in bytes.as_chunks().0 {
+        // Eight at a time. Subtracting from a byte below 0x20, or adding to 0x7f, sets its high bit. A carry, or a byte beyond
+        // ASCII, may end this loop too early, but never too late.
+        let word = u64::from_le_bytes(*word);
+        let unusual =
+            (word | word.wrapping_sub(ONES * 0x20) | word.wrapping_add(ONES)) & (ONES * 0x80);
+        if unusual != 0 {
+            skipped += unusual.trailing_zeros() as usize / 8;
+            break;
+        }
+        skipped += 8;
+    }
+    skipped
+        + bytes[skipped..]
+            .iter()
+            .take_while(|&&byte| is_text(byte))
+            .count()
+}
