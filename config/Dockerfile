@@ -4,6 +4,7 @@
 # them in an image FROM this one, or reach them over HTTP.
 
 FROM rust:1.95-slim-bookworm AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends python3
 WORKDIR /src
 COPY Cargo.toml Cargo.lock clippy.toml ./
 COPY benches benches
@@ -13,7 +14,8 @@ COPY daemon daemon
 COPY docs docs
 COPY loadtest loadtest
 COPY proto proto
-RUN cargo build --profile dist --locked --package tollgate-daemon --bin tollgate
+# Builds twice, and serves calls on loopback in between, for profile-guided optimisation.
+RUN benches/pgo
 
 FROM debian:bookworm-slim
 RUN apt-get update \
@@ -22,7 +24,7 @@ RUN apt-get update \
  && useradd --system --uid 10001 --user-group --no-create-home --shell /usr/sbin/nologin tollgate \
  && install --directory --mode 0700 --owner 10001 --group 10001 /var/lib/tollgate \
  && install --directory --mode 0711 --owner 10001 --group 10001 /var/cache/tollgate
-COPY --from=build /src/target/dist/tollgate /usr/local/bin/tollgate
+COPY --from=build /src/target/pgo/tollgate /usr/local/bin/tollgate
 # To run commands as other users, who cannot reach the gateway's secrets. The gateway itself gives these capabilities up
 # before it listens. Where the container may not have them, it starts without.
 RUN setcap cap_kill,cap_setgid,cap_setuid+p /usr/local/bin/tollgate

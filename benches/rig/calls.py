@@ -1,6 +1,6 @@
 """The calls that are sent, and the replies that an upstream of fixed bytes gives.
 
-Every call is a `tools/call` of protocol version 2026-07-28 with the id 1, so that one fixed reply answers it.
+Every call is a `tools/call` with the id 1, so that one fixed reply answers it: of version 2026-07-28, or in a session.
 """
 
 import hashlib
@@ -37,10 +37,31 @@ HEADERS = {
 }
 SMALL_BYTES, LARGE_BYTES = 500, 65_536
 EVENTS = 10
+ERAS, SESSION_VERSION = ("modern", "session"), "2025-11-25"
+# What both sides say in `initialize`.
+GREETING = {"protocolVersion": SESSION_VERSION, "capabilities": {}}
+META = {"io.modelcontextprotocol/protocolVersion": VERSION, "io.modelcontextprotocol/clientCapabilities": {}}
 
 
 def ask(url, body, headers=None):
     """Sends one call by itself; the reply's status and body."""
+    reply, data = exchange(url, body, {**HEADERS, **(headers or {})})
+    return reply.status, data
+
+
+def dialect(url, era):
+    """The headers of calls to this URL. For the era `session`, one is opened."""
+    if era == "modern":
+        return HEADERS
+    headers = {name: HEADERS[name] for name in ("Authorization", "Content-Type", "Accept")}
+    reply, data = exchange(url, _compact({"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": GREETING}), headers)
+    if not reply.headers["Mcp-Session-Id"]:
+        raise Failed(f"{url} opened no session: {reply.status} {data[:300]!r}")
+    return {**headers, "MCP-Protocol-Version": SESSION_VERSION, "Mcp-Session-Id": reply.headers["Mcp-Session-Id"]}
+
+
+def exchange(url, body, headers):
+    """Sends exactly these headers; the reply and its body."""
     scheme, rest = url.split("://")
     authority, path = rest.split("/", 1)
     if scheme == "https":
@@ -50,9 +71,9 @@ def ask(url, body, headers=None):
     else:
         connection = http.client.HTTPConnection(authority, timeout=10)
     try:
-        connection.request("POST", "/" + path, body, {**HEADERS, **(headers or {})})
+        connection.request("POST", "/" + path, body, headers)
         reply = connection.getresponse()
-        return reply.status, reply.read()
+        return reply, reply.read()
     except (OSError, http.client.HTTPException) as error:
         raise Failed(f"{url}: {error}") from error
     finally:
@@ -63,7 +84,7 @@ def _compact(value):
     return json.dumps(value, separators=(",", ":"))
 
 
-def call(size, width=768):
+def call(size, width=768, era="modern"):
     """A call of exactly `size` bytes: what is left over goes into the argument `image`, as base64 would."""
     def body(image):
         return _compact({
@@ -71,11 +92,7 @@ def call(size, width=768):
             "params": {
                 "name": TOOL,
                 "arguments": {"prompt": "a lighthouse in fog", "width": width, "height": 512, "image": image},
-                "_meta": {
-                    "io.modelcontextprotocol/protocolVersion": VERSION,
-                    "io.modelcontextprotocol/clientCapabilities": {},
-                    "progressToken": 1,
-                },
+                "_meta": {**(META if era == "modern" else {}), "progressToken": 1},
             },
         })
     left = size - len(body(""))

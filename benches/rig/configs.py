@@ -28,7 +28,7 @@ def certificate(rig):
     return chain, key, both
 
 
-def _nginx(rig, name, on, http, ports, modules=""):
+def _nginx(rig, name, on, http, ports, modules="", connections=4096):
     """One worker that logs nothing."""
     folder = rig.dir / name
     folder.mkdir()
@@ -40,7 +40,7 @@ daemon off;
 worker_processes 1;
 pid {folder}/pid;
 error_log stderr crit;
-events {{ worker_connections 4096; }}
+events {{ worker_connections {connections}; }}
 http {{
     access_log off;
     keepalive_requests {MANY};
@@ -60,9 +60,12 @@ http {{
 
 
 class Upstream:
-    """nginx that answers with fixed bytes and counts: /mcp JSON, /large 64 KiB of it, /stream server-sent events."""
+    """nginx that answers with fixed bytes and counts: /mcp JSON, /large 64 KiB of it, /stream server-sent events.
 
-    def __init__(self, rig, on):
+    /idle is a stream that stays silent. A request without a version is taken for `initialize`.
+    """
+
+    def __init__(self, rig, on, connections=4096):
         self.port, self._status = rig.port(), rig.port()
         head, tail = calls.reply()
         large = calls.LARGE_BYTES - len(head) - len(tail)
@@ -72,6 +75,13 @@ class Upstream:
         self.server = _nginx(rig, "upstream", on, f"""
     server {{
         listen 127.0.0.1:{self.port} backlog=4096;
+        if ($http_mcp_protocol_version = "") {{ rewrite ^ /initialize last; }}
+        location /initialize {{
+            default_type application/json;
+            add_header Mcp-Session-Id $request_id;
+            return 200 '{json.dumps({"jsonrpc": "2.0", "id": 1, "result": calls.GREETING})}';
+        }}
+        location /idle {{ default_type text/event-stream; echo ': open'; echo ''; echo_flush; echo_sleep 7200; }}
         location /mcp {{ default_type application/json; return 200 '{calls.reply_of(calls.SMALL_BYTES)}'; }}
         location /large {{
             default_type application/json;
@@ -86,7 +96,7 @@ class Upstream:
     server {{
         listen 127.0.0.1:{self._status};
         location / {{ stub_status; }}
-    }}""", (self.port, self._status), f"load_module {ECHO_MODULE};")
+    }}""", (self.port, self._status), f"load_module {ECHO_MODULE};", connections)
         self._connection = http.client.HTTPConnection("127.0.0.1", self._status, timeout=5)
 
     def requests(self):
@@ -207,7 +217,8 @@ def forward(rig, on, upstream_port, binary, name="hyper", under=(), seconds_max=
     return Target(name, [server], plain)
 
 
-def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=None, cluster=None, grants=1):
+def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=None, cluster=None, grants=1, runtimes=1,
+                    bounds=None):
     """A configuration file of a gateway; `policies` maps a server's name to a policy document.
 
     The first grant is the one that calls; the others only make the table longer.
@@ -225,8 +236,8 @@ def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=
         "audit": {"sink": {"file": {"path": str(folder / "audit.jsonl"), "keep": 1}} if audit else "stdout"},
         "admin": {"socket": str(folder / "a.sock")},
         "cluster": {"data_dir": str(folder / "data"), "name": name, **(cluster or {})},
-        "runtimes": 1,
-        "bounds": {"drain_delay": "0s", "drain_timeout": "1s", "calls_grant": 4096, "body_bytes": "16MiB"},
+        "runtimes": runtimes,
+        "bounds": {"drain_delay": "0s", "drain_timeout": "1s", "calls_grant": 4096, "body_bytes": "16MiB", **(bounds or {})},
         "log": {"level": "warn"},
     }
     path = folder / "tollgate.yaml"
@@ -236,8 +247,8 @@ def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=
 
 
 def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=None, audit=True, routes=None, grants=1,
-             under=(), seconds_max=START_SECONDS_MAX):
-    """One gateway with one runtime; by default all of it: policy with conditions, limits, audit to a file, metrics.
+             under=(), seconds_max=START_SECONDS_MAX, **settings):
+    """One gateway; by default with one runtime and everything on: policy with conditions, limits, audit to a file, metrics.
 
     `under` is a command that runs it, such as valgrind; it may take longer to start then.
     """
@@ -247,7 +258,8 @@ def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=No
         listeners.append({"address": f"127.0.0.1:{tls}", "tls": {"cert": str(certs[0]), "key": str(certs[1])}})
     routes = routes or ROUTES
     policies = policies or {server: calls.POLICY for server in routes}
-    path = tollgate_config(rig, name, f"http://127.0.0.1:{upstream_port}", listeners, policies, audit, routes, grants=grants)
+    path = tollgate_config(rig, name, f"http://127.0.0.1:{upstream_port}", listeners, policies, audit, routes, grants=grants,
+                           **settings)
     server = rig.start(name, [*under, binary, "serve", "--config", path], on, (plain, tls) if certs else (plain,), quiet=not audit,
                        seconds_max=seconds_max)
     return Target(name, [server], plain, tls)

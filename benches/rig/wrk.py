@@ -1,4 +1,4 @@
-"""Load by wrk: a closed loop of kept connections that send one fixed call."""
+"""Load by wrk: kept connections that send one fixed call, in a closed loop or at a rate."""
 
 import json
 import os
@@ -23,15 +23,28 @@ function done(summary, latency, requests)
     e.connect + e.read + e.write + e.status + e.timeout))
 end
 """
+# Each call takes the next free moment. wrk waits whole milliseconds, so the calls of one millisecond leave together.
+PACE = """
+local ffi = require("ffi")
+ffi.cdef("int clock_gettime(int, long *)")
+local time, due_ms = ffi.new("long[2]"), 0
+function delay()
+  ffi.C.clock_gettime(1, time)
+  local now_ms = tonumber(time[0]) * 1e3 + tonumber(time[1]) / 1e6
+  due_ms = math.max(due_ms, now_ms - 20) + 1000 / @RATE@
+  return math.max(0, math.floor(due_ms - now_ms))
+end
+"""
 
 
-def script(rig, name, body):
-    """Writes the Lua script of a call; returns its path."""
+def script(rig, name, body, headers=calls.HEADERS, rate=0):
+    """Writes the Lua script of a call; returns its path. Without a rate, each reply is followed by the next call."""
     data = rig.dir / f"{name}.body"
     data.write_text(body)
-    headers = "\n".join(f'wrk.headers["{key}"] = "{value}"' for key, value in calls.HEADERS.items())
+    headers = "\n".join(f'wrk.headers["{key}"] = "{value}"' for key, value in headers.items())
     path = rig.dir / f"{name}.lua"
-    path.write_text(SCRIPT.replace("@BODY@", str(data)).replace("@HEADERS@", headers))
+    pace = PACE.replace("@RATE@", str(rate)) if rate else ""
+    path.write_text(SCRIPT.replace("@BODY@", str(data)).replace("@HEADERS@", headers) + pace)
     return path
 
 
@@ -67,11 +80,11 @@ class Load:
         raise Failed(f"wrk gave no result:\n{text[-1500:]}")
 
 
-def once(url, body):
+def once(url, body, headers=calls.HEADERS):
     """Sends one call by itself; the reply's body, or a Failed that shows what came instead."""
-    status, data = calls.ask(url, body)
-    if status != 200:
-        raise Failed(f"{url} answered {status}: {data[:300]!r}")
+    reply, data = calls.exchange(url, body, headers)
+    if reply.status != 200:
+        raise Failed(f"{url} answered {reply.status}: {data[:300]!r}")
     return data
 
 
