@@ -31,16 +31,6 @@ impl SecondPart {
             latency: recorder(),
         }
     }
-
-    /// Takes another thread's part of the same second in.
-    pub fn add(&mut self, other: &Self) {
-        self.sent += other.sent;
-        for (mine, more) in self.done.iter_mut().zip(other.done) {
-            *mine += more;
-        }
-        // Both have the same bounds.
-        let _ = self.latency.add(&other.latency);
-    }
 }
 
 /// What a thread counted in a round, or all of them together.

@@ -15,6 +15,8 @@ use test_server::histogram::recorder;
 
 /// Seconds that a view is shown.
 const RECENT_MAX: usize = 120;
+/// Seconds whose histogram is kept for the parts of other threads. Each takes a quarter of a megabyte.
+const HISTOGRAMS_MAX: usize = 16;
 
 /// What was counted before the round: threads count on over all of them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +49,60 @@ impl Counted {
     }
 }
 
+/// A round second by second, without gaps. A part costs the same however long the round has run: this thread may share its
+/// processor with one that measures.
+#[derive(Debug, Default)]
+struct Series {
+    seconds: Vec<Second>,
+    histograms: BTreeMap<u32, Hdr<u64>>,
+    /// Requests of all seconds.
+    sent: u64,
+    done: u64,
+}
+
+impl Series {
+    fn add(&mut self, part: &SecondPart) {
+        let at = part.second as usize;
+        let empty = |number| Second {
+            second: number as u32,
+            ..Second::default()
+        };
+        self.seconds.extend((self.seconds.len()..=at).map(empty));
+        let second = &mut self.seconds[at];
+        second.sent += part.sent;
+        for (class, count) in by_class(&part.done) {
+            *second.done.entry(class).or_default() += count;
+        }
+        second.max_ns = second.max_ns.max(part.latency.max());
+
+        let latency = self.histograms.entry(part.second).or_insert_with(recorder);
+        // Equal bounds.
+        let _ = latency.add(&part.latency);
+        // A part that comes after the histogram has gone is counted, but leaves the percentiles as they are.
+        if latency.len() == second.total() {
+            second.p50_ns = latency.value_at_quantile(0.5);
+            second.p99_ns = latency.value_at_quantile(0.99);
+        }
+        if self.histograms.len() > HISTOGRAMS_MAX {
+            self.histograms.pop_first();
+        }
+        self.sent += part.sent;
+        self.done += part.done.iter().sum::<u64>();
+    }
+
+    /// The last `count` seconds.
+    fn last(&self, count: usize) -> Vec<Second> {
+        let mut seconds = self.seconds[self.seconds.len().saturating_sub(count)..].to_vec();
+        let (mut sent, mut done) = (self.sent, self.done);
+        for second in seconds.iter_mut().rev() {
+            second.in_flight = sent.saturating_sub(done);
+            sent -= second.sent;
+            done -= second.total();
+        }
+        seconds
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Watcher {
     start: Instant,
@@ -55,7 +111,7 @@ pub(super) struct Watcher {
     before: Counted,
     now: Counted,
     measuring: bool,
-    parts: BTreeMap<u32, SecondPart>,
+    series: Series,
     latency: Hdr<u64>,
     busiest: f64,
 }
@@ -77,7 +133,7 @@ impl Watcher {
             before,
             now: before,
             measuring: false,
-            parts: BTreeMap::new(),
+            series: Series::default(),
             latency: recorder(),
             busiest: 0.0,
         }
@@ -97,35 +153,14 @@ impl Watcher {
             for part in std::mem::take(&mut *lock(&thread.live.seconds)) {
                 // Equal bounds.
                 let _ = self.latency.add(&part.latency);
-                let number = part.second;
-                let sum = self.parts.entry(number);
-                sum.or_insert_with(|| SecondPart::new(number)).add(&part);
+                self.series.add(&part);
             }
         }
     }
 
     /// The round second by second, without gaps.
     pub(super) fn series(&self) -> Vec<Second> {
-        let last = self.parts.keys().next_back().map_or(0, |last| last + 1);
-        let (mut sent, mut done) = (0, 0);
-        let second = |number: u32| {
-            let mut second = Second {
-                second: number,
-                ..Second::default()
-            };
-            if let Some(part) = self.parts.get(&number) {
-                sent += part.sent;
-                done += part.done.iter().sum::<u64>();
-                second.sent = part.sent;
-                second.done = by_class(&part.done);
-                second.p50_ns = part.latency.value_at_quantile(0.5);
-                second.p99_ns = part.latency.value_at_quantile(0.99);
-                second.max_ns = part.latency.max();
-            }
-            second.in_flight = sent.saturating_sub(done);
-            second
-        };
-        (0..last).map(second).collect()
+        self.series.last(usize::MAX)
     }
 
     pub(super) fn progress(&self, shape: &RoundSpec, now: Instant) -> Progress {
@@ -138,8 +173,6 @@ impl Watcher {
         } else {
             (Phase::Draining, self.end, None)
         };
-        let mut recent = self.series();
-        recent.drain(..recent.len().saturating_sub(RECENT_MAX));
         Progress {
             phase,
             name: shape.name.clone(),
@@ -158,9 +191,57 @@ impl Watcher {
             p99_ns: self.latency.value_at_quantile(0.99),
             p999_ns: self.latency.value_at_quantile(0.999),
             max_ns: self.latency.max(),
-            recent,
+            recent: self.series.last(RECENT_MAX),
             busiest: self.busiest,
             note: None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(second: u32, sent: u64, latencies: &[u64]) -> SecondPart {
+        let mut part = SecondPart::new(second);
+        part.sent = sent;
+        part.done[0] = latencies.len() as u64;
+        for latency in latencies {
+            part.latency.saturating_record(*latency);
+        }
+        part
+    }
+
+    fn figures(second: &Second) -> (u32, u64, u64, u64, u64) {
+        let Second { p50_ns, max_ns, .. } = *second;
+        (
+            second.second,
+            second.total(),
+            second.in_flight,
+            p50_ns,
+            max_ns,
+        )
+    }
+
+    #[test]
+    fn parts_of_threads_add_up_to_seconds_without_gaps() {
+        let mut series = Series::default();
+        series.add(&part(0, 3, &[10]));
+        series.add(&part(2, 0, &[50]));
+        series.add(&part(0, 2, &[20, 30]));
+        let all: Vec<_> = series.last(9).iter().map(figures).collect();
+        assert_eq!(all, [(0, 3, 2, 20, 30), (1, 0, 2, 0, 0), (2, 1, 1, 50, 50)]);
+        assert_eq!(series.last(2), series.last(9)[1..]);
+    }
+
+    #[test]
+    fn a_long_round_keeps_few_histograms_and_all_counts() {
+        let mut series = Series::default();
+        for second in 0..100 {
+            series.add(&part(second, 2, &[10, 10]));
+        }
+        series.add(&part(0, 1, &[90]));
+        assert_eq!(series.histograms.len(), HISTOGRAMS_MAX);
+        assert_eq!(figures(&series.last(100)[0]), (0, 3, 0, 10, 90));
     }
 }
