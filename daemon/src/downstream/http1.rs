@@ -204,19 +204,18 @@ impl Client {
 
     /// Ends in order. Reads and drops up to `bytes_max` that the client still sends, until it has read the reply and closes.
     async fn close(&mut self, mut bytes_max: usize) {
-        let (until, mut is_shut) = (Instant::now() + LINGER, false);
-        let mut poll_closed = |io: &mut HttpIo, cx: &mut Context<'_>| {
-            if !is_shut {
-                ready!(io.poll_shutdown(cx))?;
-                is_shut = true;
-            }
+        let (until, io) = (Instant::now() + LINGER, &mut self.io);
+        let mut closed = pin!(async {
+            poll_fn(|cx| io.poll_shutdown(cx)).await?;
             while bytes_max > 0 {
                 bytes_max = bytes_max.saturating_sub(io.discard());
-                ready!(io.poll_receive(cx))?;
+                // Whoever has a call to make comes first.
+                tokio::task::yield_now().await;
+                poll_fn(|cx| io.poll_receive(cx)).await?;
             }
-            Poll::Ready(Ok::<_, ReadError>(()))
-        };
-        poll_fn(|cx| match poll_closed(&mut self.io, cx) {
+            Ok::<_, ReadError>(())
+        });
+        poll_fn(|cx| match closed.as_mut().poll(cx) {
             Poll::Ready(_) => Poll::Ready(()),
             Poll::Pending => self.timer.poll(cx, until),
         })
@@ -373,6 +372,10 @@ impl Body for RequestBody<'_> {
         }
         ready!(io.poll_flush(cx))?;
         io.poll_data(cx, body).map_ok(Frame::data)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.borrow().body.is_end()
     }
 
     fn size_hint(&self) -> SizeHint {

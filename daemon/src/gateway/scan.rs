@@ -134,6 +134,11 @@ where
             first = Bytes::new();
         }
         rest.extend_from_slice(&data);
+        // The runtime would let a fast sender go on for megabytes, while the calls of others wait.
+        if length > UNCOUNTED_BYTES && !incoming.is_end_stream() {
+            drop(data);
+            tokio::task::yield_now().await;
+        }
     }
     Ok(match rest.is_empty() {
         true => held.with(first),
@@ -152,4 +157,28 @@ fn too_large(bounds: &Bounds) -> LocalReply {
     let max = bounds.body_bytes;
     let message = format!("The body is over {max} bytes (bounds.body_bytes)");
     error::BODY_BYTES.explain(None, &message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::budget::ByteBudget;
+    use futures_util::{FutureExt, StreamExt, stream};
+    use std::{cell::Cell, convert::Infallible};
+
+    #[tokio::test]
+    async fn a_large_body_is_read_in_turns() {
+        let reads = Cell::new(0);
+        let frames = stream::iter(0..16).map(|_| {
+            reads.set(reads.get() + 1);
+            Ok::<_, Infallible>(hyper::body::Frame::data(Bytes::from(vec![b' '; 64 << 10])))
+        });
+        let mut body = http_body_util::StreamBody::new(frames);
+        let share = ByteBudget::default().share(&proto::id::GrantId::new("agent"));
+        let bounds = Bounds::default();
+        let mut reading = pin!(collect(&mut body, 1 << 20, share.hold(), &bounds));
+        assert!(reading.as_mut().now_or_never().is_none());
+        assert_eq!(reads.get(), 2);
+        assert_eq!(reading.await.ok().map(|body| body.len()), Some(1 << 20));
+    }
 }
