@@ -164,7 +164,8 @@ bounds:
   keys_body: 262144
   # Most elements in a batch. Beyond: 400. Default: `64`; from `1` to `1024`.
   batch: 64
-  # Most open connections of clients. Beyond: accepted and closed at once. Default: `4096`; from `1` to `1048576`.
+  # Most open connections of clients. Beyond: the oldest that has shown no grant is closed, or else the new one.
+  # Default: `4096`; from `1` to `1048576`.
   connections: 4096
   # Most open connections of one source address. Beyond: accepted and closed at once. Default: `512`; from `1` to
   # `1048576`.

@@ -25,12 +25,17 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
-    pub fn new(worker: Rc<Worker>, info: ConnectionInfo, serve: Serve) -> Self {
+    pub fn new(
+        worker: Rc<Worker>,
+        info: ConnectionInfo,
+        serve: Serve,
+        caller: CallerCache,
+    ) -> Self {
         Self {
             worker,
             info,
             serve,
-            caller: CallerCache::default(),
+            caller,
         }
     }
 }

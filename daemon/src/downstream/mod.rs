@@ -7,13 +7,14 @@ mod http2;
 mod peer;
 mod proxied;
 mod timeout_io;
+mod unidentified;
 
 pub use peer::accept_peers;
 
 use crate::{
     attempts::source,
     drain::{Drain, Phase},
-    gateway::{ConnectionInfo, SharedState, Worker},
+    gateway::{CallerCache, ConnectionInfo, SharedState, Worker},
     http_io::ByteStream,
     permit::{Permit, Permits, PermitsBy},
     settings::Serve,
@@ -31,6 +32,7 @@ use std::{
 };
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
+use unidentified::{Arrival, Unidentified};
 
 /// Pause after an accept that failed: the process has no descriptors left, most likely.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -57,6 +59,7 @@ pub struct Connections {
     max: usize,
     all: Permits,
     sources: PermitsBy<IpAddr>,
+    unidentified: Unidentified,
     /// Sockets that accept connections.
     accepting: Permits,
 }
@@ -85,6 +88,7 @@ impl Connections {
             max,
             all: Permits::default(),
             sources: PermitsBy::default(),
+            unidentified: Unidentified::default(),
             accepting: Permits::default(),
         }
     }
@@ -101,11 +105,14 @@ impl Connections {
 /// Held while a connection is open.
 struct Connected {
     _permit: Permit,
+    number: u64,
+    connections: Arc<Connections>,
     shared: Arc<SharedState>,
 }
 
 impl Drop for Connected {
     fn drop(&mut self) {
+        self.connections.unidentified.remove(self.number);
         self.shared.metrics.connection_closed();
     }
 }
@@ -165,12 +172,24 @@ fn serve(
     let shared = &worker.shared;
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     let max = shared.bounds().connections.min(connections.max);
-    let Some(permit) = connections.all.try_take(max) else {
+    let permit = connections.all.try_take(max).or_else(|| {
+        reject(
+            shared,
+            connections.unidentified.evict()?,
+            "bounds.connections",
+        );
+        // The evicted connection keeps its permit until its worker's next turn.
+        connections.all.try_take(usize::MAX)
+    });
+    let Some(permit) = permit else {
         return reject(shared, peer, "bounds.connections");
     };
     shared.metrics.connection_opened();
+    let number = connections.unidentified.next_number();
     let connected = Connected {
         _permit: permit,
+        number,
+        connections: connections.clone(),
         shared: shared.clone(),
     };
     let _ = tcp.set_nodelay(true);
@@ -180,14 +199,15 @@ fn serve(
         via: None,
     };
     let (worker, listening) = (worker.clone(), listening.clone());
-    let connections = connections.clone();
-    tokio::task::spawn_local(async move {
+    let caller = CallerCache::default();
+    let is_identified = caller.is_identified.clone();
+    let task = tokio::task::spawn_local(async move {
         let shared = worker.shared.clone();
         match identify(&shared, &mut tcp, info, &listening).await {
             Ok(info) => {
-                let of_source = connections.sources.of(&source(info.peer.ip()));
+                let of_source = connected.connections.sources.of(&source(info.peer.ip()));
                 match of_source.try_take(shared.bounds().connections_source) {
-                    Some(_permit) => connection(worker, tcp, info, listening).await,
+                    Some(_permit) => connection(worker, tcp, info, listening, caller).await,
                     None => reject(&shared, info.peer, "bounds.connections_source"),
                 }
             }
@@ -195,9 +215,15 @@ fn serve(
         }
         drop(connected);
     });
+    let arrival = Arrival {
+        peer,
+        is_identified,
+        task: task.abort_handle(),
+    };
+    connections.unidentified.insert(number, arrival);
 }
 
-/// Notes a connection that is closed at once because of a bound.
+/// Notes a connection that is closed because of a bound.
 fn reject(shared: &SharedState, peer: SocketAddr, bound: &str) {
     if shared.audit.rejected("connections", peer.ip(), "", 0) {
         tracing::warn!(source = %peer.ip(), "a connection was closed: {bound} is reached");
@@ -234,9 +260,10 @@ async fn connection(
     tcp: TcpStream,
     info: ConnectionInfo,
     listening: Listening,
+    caller: CallerCache,
 ) {
     let shared = worker.shared.clone();
-    let connection = ClientConnection::new(worker, info, listening.serve);
+    let connection = ClientConnection::new(worker, info, listening.serve, caller);
     // What few connections need, or only for a moment, is boxed: an idle connection costs as much as this future is large.
     let opened = match &listening.tls {
         None => Ok((Box::new(tcp) as Box<dyn ByteStream>, false)),

@@ -3,7 +3,7 @@
 use super::{Connections, http::ClientConnection, http1};
 use crate::{
     drain::Phase,
-    gateway::{ConnectionInfo, Via, Worker},
+    gateway::{CallerCache, ConnectionInfo, Via, Worker},
     peers,
     settings::Serve,
 };
@@ -45,7 +45,7 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
             };
             // The first node tells its client of a failure.
             let _ = http1::serve(
-                &ClientConnection::new(worker, info, ENDPOINTS_ONLY),
+                &ClientConnection::new(worker, info, ENDPOINTS_ONLY, CallerCache::default()),
                 Box::new(relayed.stream),
             )
             .await;

@@ -13,7 +13,14 @@ use proto::{
     http1::{FieldName, Fields},
     id::ServerName,
 };
-use std::{cell::RefCell, rc::Rc, sync::Arc};
+use std::{
+    cell::RefCell,
+    rc::Rc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 use zeroize::Zeroizing;
 
 /// Longest `Authorization` that is remembered, bytes.
@@ -72,7 +79,11 @@ pub fn rejection(denied: AccessDenied) -> Rejection {
 /// Who sent the last request of a connection. The next one with the same head needs neither hash nor look-up, as long as
 /// the view is the same; expiry is checked for every request.
 #[derive(Default)]
-pub struct CallerCache(RefCell<Option<CachedCaller>>);
+pub struct CallerCache {
+    last: RefCell<Option<CachedCaller>>,
+    /// Whether any request of the connection has shown a grant.
+    pub is_identified: Arc<AtomicBool>,
+}
 
 struct CachedCaller {
     view: Arc<View>,
@@ -103,7 +114,7 @@ impl CallerCache {
         identify: impl FnOnce() -> Result<Caller, LocalReply>,
     ) -> Result<Rc<Caller>, LocalReply> {
         let plain = plain(uri, headers);
-        if let (Some((host, authorization)), Some(cached)) = (plain, &*self.0.borrow())
+        if let (Some((host, authorization)), Some(cached)) = (plain, &*self.last.borrow())
             && Arc::ptr_eq(&cached.view, view)
             && *cached.caller.endpoint == *endpoint
             && cached.host == host
@@ -113,10 +124,11 @@ impl CallerCache {
             return Ok(cached.caller.clone());
         }
         let caller = Rc::new(identify()?);
+        self.is_identified.store(true, Relaxed);
         if let Some((host, authorization)) = plain
             && authorization.len() <= AUTHORIZATION_MAX
         {
-            *self.0.borrow_mut() = Some(CachedCaller {
+            *self.last.borrow_mut() = Some(CachedCaller {
                 view: view.clone(),
                 authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
                 host: host.into(),

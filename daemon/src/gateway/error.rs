@@ -184,6 +184,7 @@ mod rows {
     pub const PROTOCOL: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The server behind the gateway broke off or broke the protocol: the gateway's log has the reason");
     pub const REDIRECT: Rejection = fail(S::BAD_GATEWAY, "upstream_redirect", "The server behind the gateway answered a redirect, which is not followed: the gateway's log says where to");
     pub const PROCESSES: Rejection = internal(fail(S::SERVICE_UNAVAILABLE, "overloaded", "The gateway has no more processes for this server now"));
+    pub const DESCRIPTORS: Rejection = internal(fail(S::SERVICE_UNAVAILABLE, "overloaded", "The gateway is out of file descriptors (`ulimit -n`, or LimitNOFILE in a systemd unit)"));
     pub const SESSION_GONE: Rejection = fail(S::BAD_GATEWAY, "session_gone", "The server behind the gateway keeps losing its sessions");
     pub const CREDENTIALS: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway refused the gateway's own credentials");
     pub const REPLY: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The reply of the server behind the gateway was refused");
@@ -389,6 +390,7 @@ impl LocalReply {
             ErrorKind::Timeout => TIMEOUT.reply(id),
             ErrorKind::Protocol => PROTOCOL.reply(id),
             ErrorKind::Redirect => REDIRECT.reply(id),
+            ErrorKind::Descriptors => DESCRIPTORS.retry_in(id, 1),
             ErrorKind::Overloaded => PROCESSES.retry_in(id, 1),
             ErrorKind::SessionGone => SESSION_GONE.reply(id),
             ErrorKind::DuplicateId => DUPLICATE_ID.reply(id),

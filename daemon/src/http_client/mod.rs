@@ -14,12 +14,14 @@ use bytes::Bytes;
 use connection::{IdleConnections, PooledConnection};
 use foldhash::fast::RandomState;
 use proto::http1::RequestHead;
+use rustix::io::Errno;
 use rustls::{
     ClientConfig, RootCertStore, pki_types::ServerName as TlsName, pki_types::pem::PemObject,
 };
 use std::{
     cell::RefCell,
     collections::HashMap,
+    io,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
@@ -63,6 +65,8 @@ impl HttpError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpErrorKind {
     Connect,
+    /// This process, or the system, can open no more files.
+    Descriptors,
     Timeout,
     /// The server closed the connection, or what it sent is not HTTP.
     Broken,
@@ -131,29 +135,31 @@ impl HttpClient {
         bounds: &Bounds,
     ) -> Result<Box<dyn ByteStream>, HttpError> {
         let connecting = async {
-            let tcp = TcpStream::connect((to.host.as_str(), to.port))
-                .await
-                .map_err(|e| e.to_string())?;
+            let tcp = TcpStream::connect((to.host.as_str(), to.port)).await?;
             let _ = tcp.set_nodelay(true);
             if !to.tls {
                 return Ok(Box::new(tcp) as Box<dyn ByteStream>);
             }
-            let name = TlsName::try_from(to.host.clone()).map_err(|e| e.to_string())?;
-            let config = self.tls_config(to.ca_file.as_ref())?;
-            let tls = TlsConnector::from(config)
-                .connect(name, tcp)
-                .await
-                .map_err(|e| e.to_string())?;
+            let name = TlsName::try_from(to.host.clone()).map_err(io::Error::other)?;
+            let config = self
+                .tls_config(to.ca_file.as_ref())
+                .map_err(io::Error::other)?;
+            let tls = TlsConnector::from(config).connect(name, tcp).await?;
             Ok(Box::new(tls))
         };
-        let failed = |detail: String| HttpError {
-            kind: HttpErrorKind::Connect,
+        let failed = |error: io::Error| HttpError {
+            kind: match Errno::from_io_error(&error) {
+                Some(Errno::MFILE | Errno::NFILE) => HttpErrorKind::Descriptors,
+                _ => HttpErrorKind::Connect,
+            },
             unsent: true,
-            detail: format!("cannot connect to {}:{}: {detail}", to.host, to.port),
+            detail: format!("cannot connect to {}:{}: {error}", to.host, to.port),
         };
         match tokio::time::timeout(bounds.connect_timeout, connecting).await {
             Ok(connected) => connected.map_err(failed),
-            Err(_) => Err(failed("timed out (bounds.connect_timeout)".into())),
+            Err(_) => Err(failed(io::Error::other(
+                "timed out (bounds.connect_timeout)",
+            ))),
         }
     }
 

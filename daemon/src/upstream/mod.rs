@@ -280,6 +280,8 @@ pub enum ErrorKind {
     Protocol,
     /// A bound of the gateway on this server is reached.
     Overloaded,
+    /// The gateway can open no more files.
+    Descriptors,
     /// The server does not know the session (HTTP 404; the process has ended).
     SessionGone,
     /// The server answered a redirect to another place, which is not followed.
@@ -297,7 +299,7 @@ impl ErrorKind {
             ErrorKind::Connect => "upstream_connect",
             ErrorKind::Timeout => "upstream_timeout",
             ErrorKind::Protocol => "upstream_protocol",
-            ErrorKind::Overloaded => "overloaded",
+            ErrorKind::Overloaded | ErrorKind::Descriptors => "overloaded",
             ErrorKind::SessionGone => "session_gone",
             ErrorKind::Redirect => "upstream_redirect",
             ErrorKind::DuplicateId => "duplicate_id",
@@ -311,6 +313,7 @@ impl From<HttpError> for Error {
         Self {
             kind: match error.kind {
                 HttpErrorKind::Connect => ErrorKind::Connect,
+                HttpErrorKind::Descriptors => ErrorKind::Descriptors,
                 HttpErrorKind::Timeout => ErrorKind::Timeout,
                 HttpErrorKind::Broken => ErrorKind::Protocol,
             },

@@ -1,6 +1,6 @@
 //! Bounds on how many, each at its edge: what fits passes, one more is told so, and what ends makes room.
 
-use crate::{bridge, harness::*, smuggling::loadtest_binary};
+use crate::{bridge, descriptors::call_on, harness::*, smuggling::loadtest_binary};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
@@ -122,11 +122,9 @@ fn connections_are_bounded_in_all_whatever_their_source() {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     };
-    let serves = |stream: &mut TcpStream| {
-        let head = format!("GET /healthz HTTP/1.1\r\nHost: {}\r\n\r\n", gate.address);
-        let _ = stream.write_all(head.as_bytes());
-        read_reply(&mut BufReader::new(stream)).is_some_and(|reply| reply.status == 200)
-    };
+    let client = gate.client("s", &token);
+    let serves =
+        |stream: &mut TcpStream| call_on(stream, &client).is_some_and(|reply| reply.status == 200);
     let mut held: Vec<_> = (1..=3).map(from).collect();
     assert!(held.iter_mut().all(serves));
     assert!(!serves(&mut from(4)));

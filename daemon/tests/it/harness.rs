@@ -68,6 +68,14 @@ impl Gate {
         Self::spawn(tollgate(), dir, state_dir(), stdout)
     }
 
+    /// By a command that ends in the binary's path.
+    pub fn start_by(command: Command, config: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tollgate.yaml");
+        std::fs::write(&path, complete(dir.path(), config)).unwrap();
+        Self::spawn(command, dir, state_dir(), Stdio::null())
+    }
+
     /// With its data on a disk of its own of so many MiB; `None`: this test may not mount one.
     pub fn start_on_small_disk(config: &str, size: u32) -> Option<Self> {
         let state = state_dir();
