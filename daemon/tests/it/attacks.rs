@@ -140,7 +140,9 @@ fn a_flood_of_denied_calls_is_counted_and_leaves_room_for_the_records_of_others(
     }
     gate.client("s", &good).call("echo", json!({}));
     gate.audit(1, |line| line["grant"] == "good");
-    let of_bad = gate.audit(600, |line| line["grant"] == "bad");
+    let of_bad = gate.audit(600, |line| {
+        line["event"] == "request" && line["grant"] == "bad"
+    });
     // Two minutes at most.
     assert!(of_bad.len() <= 1_200, "{}", of_bad.len());
     gate.audit(1, |line| line["reason"] == "default");

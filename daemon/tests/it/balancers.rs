@@ -1,8 +1,9 @@
 //! Load balancers as they are shipped, in front of a cluster whose nodes restart in turn: no call is lost, and none is
 //! denied.
 
-use crate::cluster::{TOKEN, World, free_port};
 use crate::harness::*;
+use crate::cluster::{TOKEN, World};
+use crate::ports::free_port;
 use proto::time::rfc3339;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
@@ -278,7 +279,7 @@ fn clients_behind_haproxy_have_their_own_addresses_by_the_proxy_protocol() {
         "listeners:\n- address: 127.0.0.1:0\n  proxy_protocol: [127.0.0.1]\nbounds:\n  connections_source: 1\n",
     );
     for option in ["send-proxy", "send-proxy-v2"] {
-        let port = free_port(0);
+        let port = free_port();
         let config = format!(
             "defaults\n  mode http\n  timeout connect 5s\n  timeout client 1m\n  timeout server 1m\n\
              frontend clients\n  bind 127.0.0.1:{port}\n  default_backend nodes\n\

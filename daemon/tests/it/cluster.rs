@@ -1,10 +1,10 @@
 //! Several nodes, formed with the commands that the README gives, and what operators do to them.
 
-use crate::harness::*;
+use crate::{harness::*, ports::free_port};
 use serde_json::{Value, json};
 use std::{
     fs,
-    net::{SocketAddr, TcpListener, UdpSocket},
+    net::SocketAddr,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
@@ -58,7 +58,7 @@ impl World {
     pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let upstream = Upstream::start(Options::default()).unwrap();
-        let mut ports = PORTS.map(free_port);
+        let mut ports = PORTS.map(|_| free_port());
         ports[7] = port_of(&upstream.url());
         let world = Self {
             dir,
@@ -239,17 +239,6 @@ impl World {
             self.wait_until_ready(i);
         }
         self.wait_for_voters("a", &["a", "b", "c"]);
-    }
-}
-
-/// A port that nobody has, for TCP and UDP.
-pub fn free_port(_: u16) -> u16 {
-    loop {
-        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = tcp.local_addr().unwrap().port();
-        if UdpSocket::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
     }
 }
 

@@ -1,10 +1,9 @@
 //! The control plane on several nodes: what is put on one holds on all, and a node that is cut off refuses what it cannot
 //! vouch for.
 
-use crate::{commands::ask, harness::*};
+use crate::{commands::ask, harness::*, ports::free_port};
 use serde_json::{Value, json};
 use std::{
-    net::UdpSocket,
     process::{Command, Output},
     time::{Duration, Instant},
 };
@@ -106,12 +105,6 @@ impl Node {
     }
 }
 
-/// A UDP port that was free a moment ago.
-pub fn port() -> u16 {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.local_addr().unwrap().port()
-}
-
 pub fn told(output: &Output) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     text(&output.stdout) + &text(&output.stderr)
@@ -136,7 +129,7 @@ fn create(node: &Node, id: &str) -> Token {
 
 /// Three voters and a lease client.
 pub fn four(files: &str) -> Vec<Node> {
-    let ports = [port(), port(), port()];
+    let ports = [free_port(), free_port(), free_port()];
     let mut nodes = vec![
         Node::new("a", "voter", Some(ports[0]), &[ports[1], ports[2]], files),
         Node::new("b", "voter", Some(ports[1]), &[ports[0], ports[2]], files),

@@ -1,12 +1,12 @@
 //! Upstreams that hang, die, flood, lie or redirect: the client always gets an answer or a broken connection, in time.
 
-use crate::harness::*;
+use crate::{harness::*, smuggling::loadtest_binary};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
     time::Instant,
 };
-use test_server::{Fault, Options, Upstream};
+use test_server::{Fault, Options, Reply as Form, Upstream};
 
 const BOUNDS: &str = "bounds:\n  upstream_timeout: 2s\n  reply_bytes: 1MiB\n";
 
@@ -127,4 +127,41 @@ fn an_upstream_that_resets_on_accept_costs_no_quota() {
     let gate = Gate::before(&upstream, &policy(), &[("g", &token, "p")], BOUNDS);
     let reply = gate.client("s", &token).call("echo", json!({}));
     assert_eq!(reply.status, 502, "{}", reply.text());
+}
+
+#[test]
+fn a_result_with_half_an_emoji_arrives_once_over_every_transport() {
+    let upstreams = [Form::Json, Form::Sse].map(|reply| {
+        let upstream = Upstream::start(Options {
+            reply,
+            ..Options::default()
+        })
+        .unwrap();
+        upstream.fault("tools/call", Some(Fault::LoneSurrogate));
+        upstream
+    });
+    let args = [
+        "upstream",
+        "--stdio",
+        "--fault",
+        "tools/call=lone-surrogate",
+    ];
+    let command = json!({ "command": loadtest_binary(), "args": args, "same_user": true });
+    let urls = upstreams
+        .iter()
+        .map(|upstream| json!({ "url": upstream.url() }));
+    for server in urls.chain([command]) {
+        let token = new_token();
+        let gate = Gate::start(
+            &(format!("servers:\n  s: {server}\n") + &sections(&policy(), &[("g", &token, "p")])),
+        );
+        let mut client = gate.client("s", &token);
+        let modern = client.call("echo", json!({}));
+        client.initialize("2025-11-25");
+        for reply in [modern, client.legacy_call("echo", json!({}))] {
+            let text = reply.text();
+            assert!(text.contains(r"\ud800"), "{server}: {text}");
+            assert_eq!(text.matches("jsonrpc").count(), 1, "{server}: {text}");
+        }
+    }
 }

@@ -3,9 +3,10 @@
 
 use crate::{
     commands::ask,
-    control_cluster::{Node, port, told},
+    control_cluster::{Node, told},
     harness::*,
     link::Link,
+    ports::free_port,
 };
 use serde_json::{Value, json};
 use std::{
@@ -47,7 +48,7 @@ impl Pair {
             upstream.url(),
             sections(&inline("p", &policy), &grants)
         );
-        let listen = port();
+        let listen = free_port();
         let link = Link::new(listen, round_trip, loss_percent);
         let mut voter = Node::new("near", "voter", Some(listen), &[], &files);
         voter.config += &format!("  advertise: 127.0.0.1:{}\n", link.port);

@@ -3,8 +3,9 @@
 use crate::{
     bridge::{Open, command, config, only, text},
     commands::ask,
-    control_cluster::{Node, four, port, told},
+    control_cluster::{Node, four, told},
     harness::*,
+    ports::free_port,
     review::{Scripted, reply},
 };
 use serde_json::{Value, json};
@@ -99,7 +100,7 @@ fn a_session_at_an_http_server_survives_all_nodes_and_its_loss_is_told_once() {
 
 #[test]
 fn a_command_is_reached_from_every_node_and_starts_again_when_its_node_is_gone() {
-    let (token, listen) = (new_token(), port());
+    let (token, listen) = (new_token(), free_port());
     let files = config(&json!({ "s": command() }), &json!({}), &[&token]);
     let mut nodes = vec![Node::new("voter", "voter", Some(listen), &[], &files)];
     nodes[0].init();

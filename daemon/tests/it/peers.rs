@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::{
     fs::{self, File},
     io::Write as _,
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::mpsc,
@@ -263,11 +263,8 @@ pub struct EverythingHttp {
 impl EverythingHttp {
     pub fn start() -> Option<Self> {
         let command = everything()?;
-        // It takes no port 0: one that was free a moment ago must do.
-        let port = TcpListener::bind("127.0.0.1:0")
-            .and_then(|l| l.local_addr())
-            .unwrap()
-            .port();
+        // It takes no port 0.
+        let port = crate::ports::free_port();
         let child = Command::new(&command[0])
             .args(&command[1..])
             .arg("streamableHttp")

@@ -2,8 +2,9 @@
 
 use crate::{
     commands::ask,
-    control_cluster::{Node, port, told},
+    control_cluster::{Node, told},
     harness::*,
+    ports::free_port,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -84,7 +85,7 @@ fn windows_that_a_recovery_used_up_are_shown_and_opened_before_the_first_call() 
     let (upstream, token) = (upstream(), new_token());
     let servers = format!("servers:\n  s: {{ url: {} }}\n", upstream.url());
     let files = servers + &sections(&policy(), &[("agent", &token, "p")]);
-    let mut node = Node::new("a", "voter", Some(port()), &[], &files);
+    let mut node = Node::new("a", "voter", Some(free_port()), &[], &files);
     node.init();
     node.start();
     let call = |node: &Node| node.gate().client("s", &token).call("echo", json!({}));
@@ -121,7 +122,7 @@ fn a_grants_counters_are_found_on_a_node_that_did_not_serve_it() {
     let policy = json!({ "version": "1", "default": "allow", "all_tools": { "limits": limits } });
     let servers = format!("servers:\n  s: {{ url: {} }}\n", upstream.url());
     let files = servers + &sections(&inline("p", &policy), &[("agent", &token, "p")]);
-    let voting = port();
+    let voting = free_port();
     let mut voter = Node::new("a", "voter", Some(voting), &[], &files);
     voter.init();
     voter.start();

@@ -85,19 +85,19 @@ fn http2_carries_many_requests_on_few_connections() {
     let server = start(Options {
         http2: true,
         behavior: Behavior {
-            delay: Delay::Fixed(Duration::from_millis(5)),
+            delay: Delay::Fixed(Duration::from_millis(500)),
             ..Behavior::default()
         },
         ..Options::default()
     });
     let round = measured(
         &server,
-        &words("--http2 --count 400 --workers 32 --connections 2 --threads 1"),
+        &words("--http2 --count 96 --workers 32 --connections 2 --threads 1"),
     );
-    assert_eq!(count(&round, Class::Ok), 400, "{:?}", round.samples);
+    assert_eq!(count(&round, Class::Ok), 96, "{:?}", round.samples);
     assert_eq!(round.connects, 2);
-    // One after the other they would take two seconds.
-    assert!(round.seconds < 1.0, "{}", round.seconds);
+    // One at a time on each connection, they could not take less.
+    assert!(round.seconds < 24.0, "{}", round.seconds);
 }
 
 /// A TLS server that passes plain bytes on; the certificate is for `localhost`.

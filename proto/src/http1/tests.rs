@@ -143,6 +143,7 @@ fn chunks_mean_the_same_in_pieces_of_every_size() {
         ("0x1\r\na\r\n0\r\n\r\n", None),
         ("\r\n\r\n", None),
         ("10000000000000000\r\n\r\n", None),
+        ("0\r\n\n", None),
         ("0\r\nGET / HTTP/1.1\r\n\r\n", None),
         (&format!("0;{:9000}\r\n\r\n", ""), None),
     ] {
