@@ -1,8 +1,8 @@
 //! Load balancers as they are shipped, in front of a cluster whose nodes restart in turn: no call is lost, and none is
 //! denied.
 
-use crate::harness::*;
 use crate::cluster::{TOKEN, World};
+use crate::harness::*;
 use crate::ports::free_port;
 use proto::time::rfc3339;
 use serde_json::{Value, json};
