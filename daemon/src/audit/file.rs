@@ -1,13 +1,18 @@
 //! The file sink: appends, rotates, keeps disk space free, and notices when the file was moved.
 
-use super::{batch::Batch, rotated::RotatedFiles, sink};
-use crate::settings::AuditFile;
+use super::{batch::Batch, retention::Retention, rotated::RotatedFiles, sink};
+use crate::{lock, settings::AuditFile};
 use anyhow::Context as _;
 use std::{
     fs::{File, OpenOptions, TryLockError},
     io::{self, Read as _, Seek as _, SeekFrom},
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::Path,
+    sync::{
+        Arc, Mutex,
+        mpsc::{SyncSender, sync_channel},
+    },
+    thread::{self, JoinHandle},
     time::UNIX_EPOCH,
 };
 
@@ -28,6 +33,9 @@ pub(super) type FreeBytes = Box<dyn FnMut(&Path) -> io::Result<u64> + Send>;
 pub(super) struct FileSink {
     settings: AuditFile,
     closed: RotatedFiles,
+    retention: Arc<Mutex<Retention>>,
+    /// The thread that removes closed files.
+    removing: Option<(SyncSender<()>, JoinHandle<()>)>,
     free: FreeBytes,
     /// `None` after an open that failed: it is tried again with the next line.
     open: Option<Open>,
@@ -55,6 +63,8 @@ impl FileSink {
             .with_context(|| format!("audit: {} cannot be opened", path.display()))?;
         let mut sink = Self {
             closed: RotatedFiles::beside(path),
+            retention: Arc::new(Retention::new(path, settings.rotate_bytes).into()),
+            removing: None,
             free: Box::new(free),
             open: Some(open),
             next_check_ms: 0,
@@ -86,9 +96,28 @@ impl FileSink {
             return;
         }
         self.open = None;
-        if !self.settings.retain_required {
-            self.closed.keep_newest(self.settings.keep);
+        if !self.settings.retain_required
+            && let Err(error) = self.remove_surplus()
+        {
+            tracing::warn!(%error, "audit: closed files cannot be removed");
         }
+    }
+
+    /// In a thread of its own, because files are read for that.
+    fn remove_surplus(&mut self) -> io::Result<()> {
+        let (retention, keep) = (self.retention.clone(), self.settings.keep);
+        let (wake, _) = match &mut self.removing {
+            Some(running) => running,
+            none => {
+                let (wake, woken) = sync_channel(1);
+                let work = move || woken.iter().for_each(|()| lock(&retention).reduce_to(keep));
+                let thread = thread::Builder::new().name("audit-retention".into());
+                none.insert((wake, thread.spawn(work)?))
+            }
+        };
+        // If the queue is full, the thread is about to look anyway.
+        let _ = wake.try_send(());
+        Ok(())
     }
 
     fn ensure_open(&mut self, unix_ms: u64) -> io::Result<&mut Open> {
@@ -124,7 +153,7 @@ impl FileSink {
             return;
         }
         while is_short() {
-            if !self.closed.remove_oldest() {
+            if !lock(&self.retention).remove_one() {
                 tracing::warn!("audit: less than min_free is left and no closed file to remove");
                 return;
             }
@@ -175,6 +204,10 @@ impl sink::Out for FileSink {
     }
 
     fn sync(&mut self) -> io::Result<()> {
+        if let Some((wake, thread)) = self.removing.take() {
+            drop(wake);
+            let _ = thread.join();
+        }
         self.open
             .as_ref()
             .map_or(Ok(()), |open| open.file.sync_all())

@@ -10,6 +10,7 @@
 mod batch;
 mod file;
 mod queue;
+mod retention;
 mod rotated;
 mod sink;
 mod suppress;

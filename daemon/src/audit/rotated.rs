@@ -1,4 +1,4 @@
-//! Rotated files: `<path>.<time>` beside the open one, oldest removed first. No other file is touched.
+//! Rotated files: `<path>.<time>` beside the open one. No other file is touched.
 
 use proto::time::rfc3339;
 use std::{
@@ -10,6 +10,9 @@ use std::{
 
 /// Shape of the time in a rotated file's name, `0` for any digit.
 const SHAPE: &[u8] = b"00000000T000000.000Z";
+
+/// Ends the name of a file with the lines that were saved from removed ones.
+pub(super) const REST: &str = ".rest";
 
 pub(super) struct RotatedFiles {
     directory: PathBuf,
@@ -44,21 +47,8 @@ impl RotatedFiles {
         Ok(())
     }
 
-    /// Removes all but the newest `keep`.
-    pub(super) fn keep_newest(&self, keep: usize) {
-        let Ok(files) = self.list() else { return };
-        for file in files.iter().take(files.len().saturating_sub(keep)) {
-            remove(file);
-        }
-    }
-
-    /// Removes the oldest; false if there is none or it cannot be removed.
-    pub(super) fn remove_oldest(&self) -> bool {
-        let files = self.list().unwrap_or_default();
-        files.first().is_some_and(|file| remove(file))
-    }
-
-    fn list(&self) -> io::Result<Vec<PathBuf>> {
+    /// Oldest first.
+    pub(super) fn list(&self) -> io::Result<Vec<PathBuf>> {
         let mut files: Vec<PathBuf> = fs::read_dir(&self.directory)?
             .filter_map(|entry| Some(entry.ok()?.path()))
             .filter(|path| self.is_closed_file(path))
@@ -78,6 +68,7 @@ impl RotatedFiles {
         let Some(time) = name.strip_prefix(self.prefix.as_encoded_bytes()) else {
             return false;
         };
+        let time = time.strip_suffix(REST.as_bytes()).unwrap_or(time);
         let fits = |(byte, shape): (&u8, &u8)| match shape {
             b'0' => byte.is_ascii_digit(),
             other => byte == other,
@@ -86,25 +77,12 @@ impl RotatedFiles {
     }
 }
 
-fn remove(file: &Path) -> bool {
-    match fs::remove_file(file) {
-        Ok(()) => {
-            tracing::info!(file = %file.display(), "audit: a closed file was removed");
-            true
-        }
-        Err(error) => {
-            tracing::warn!(%error, file = %file.display(), "audit: a closed file cannot be removed");
-            false
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_files_with_the_exact_shape_of_a_name_are_ever_removed() {
+    fn only_files_with_the_exact_shape_of_a_name_are_listed() {
         let dir = tempfile::tempdir().unwrap();
         let open = dir.path().join("audit.jsonl");
         let closed = RotatedFiles::beside(&open);
@@ -118,7 +96,7 @@ mod tests {
         for name in others {
             fs::write(dir.path().join(name), "x").unwrap();
         }
-        assert!(!closed.remove_oldest());
+        assert!(closed.list().unwrap().is_empty());
         for at_ms in [1_785_230_400_125, 1_785_230_400_125, 1_785_230_399_000] {
             fs::write(&open, "x").unwrap();
             closed.take_in(&open, at_ms).unwrap();
@@ -135,10 +113,5 @@ mod tests {
                 "audit.jsonl.20260728T092000.126Z"
             ]
         );
-        closed.keep_newest(2);
-        assert!(closed.remove_oldest());
-        assert_eq!(names(&closed), ["audit.jsonl.20260728T092000.126Z"]);
-        closed.keep_newest(0);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), others.len() - 1);
     }
 }

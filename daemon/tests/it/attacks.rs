@@ -154,6 +154,36 @@ fn a_flood_of_denied_calls_is_counted_and_leaves_room_for_the_records_of_others(
 }
 
 #[test]
+fn a_flood_of_allowed_calls_rotates_only_its_own_records_away() {
+    let (upstream, bad, good) = (upstream(), new_token(), new_token());
+    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("flooded.jsonl");
+    let file = json!({ "path": path, "rotate_bytes": "64KiB", "keep": 4 });
+    let audit = format!("audit: {}\n", json!({ "sink": { "file": file } }));
+    let grants = [("bad", &bad, "p"), ("good", &good, "p")];
+    let gate = Gate::before(&upstream, &policy, &grants, &audit);
+    let (flood, other) = (gate.client("s", &bad), gate.client("s", &good));
+    let long_names = (0..32).map(|at| (format!("{at:064}"), json!(at)));
+    let arguments = serde_json::Value::Object(long_names.collect());
+    for _ in 0..10 {
+        assert_eq!(other.call("echo", json!({})).status, 200);
+        for _ in 0..50 {
+            assert_eq!(flood.call("echo", arguments.clone()).denial(), None);
+        }
+    }
+    let count = |grant: &str| -> usize {
+        let files = std::fs::read_dir(dir.path()).unwrap().flatten();
+        let texts = files.filter_map(|file| std::fs::read_to_string(file.path()).ok());
+        let field = format!(r#""grant":"{grant}""#);
+        texts.map(|text| text.matches(&field).count()).sum()
+    };
+    eventually("the flood's records are removed, and no others", || {
+        count("bad") < 250 && count("good") == 10
+    });
+}
+
+#[test]
 fn a_task_is_no_way_around_a_limit_on_calls_in_flight() {
     let (upstream, token) = (upstream(), new_token());
     let policy = json!({ "version": "1", "default": "allow", "tools": {

@@ -129,6 +129,7 @@ fn only_the_newest_closed_files_are_kept_unless_retaining_is_required() {
         let mut sink = bench.sink(settings);
         sink.write(&mut Batch::of(&["1", "2", "3", "4", "5", "6"]), T0)
             .unwrap();
+        sink.sync().unwrap();
         assert_eq!(bench.files().len(), left);
         assert_eq!(bench.files().last().unwrap(), "6\n");
     }
