@@ -38,6 +38,8 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 
 /// Most slots that hold nothing. Beyond them some are forgotten, and read from the ledger again when they are needed.
 const REMEMBERED_MAX: usize = 16_384;
+/// Most of them that one grant has not used for `bounds.session_idle`. Beyond them, the older half is forgotten.
+const DORMANT_GRANT_MAX: usize = 1_024;
 
 /// A grant at a server, with what is needed to connect there.
 pub struct Access<'a> {
@@ -339,7 +341,8 @@ impl Sessions {
     /// Closes what is idle, has ended, or belongs to a server or grant that has changed; forgets what is no longer used.
     pub fn sweep(&self, view: &View, has_access: impl Fn(&GrantId, &ServerName) -> bool) {
         let now = Instant::now();
-        self.slots.retain(|_, slot| {
+        let mut dormant = HashMap::<u64, Vec<(Instant, u64)>, RandomState>::default();
+        self.slots.retain(|id, slot| {
             let mut state = slot.state();
             if slot.in_flight.in_use() > 0 {
                 state.used = now;
@@ -355,8 +358,26 @@ impl Sessions {
                         .as_ref()
                         .is_some_and(|grant| !has_access(grant, &slot.server))
             });
-            state.held.is_some() || idle < view.bounds.session_life || Arc::strong_count(slot) > 1
+            let is_needed = state.held.is_some() || Arc::strong_count(slot) > 1;
+            if !is_needed && idle >= view.bounds.session_idle {
+                dormant
+                    .entry(slot.key.owner)
+                    .or_default()
+                    .push((state.used, *id));
+            }
+            is_needed || idle < view.bounds.session_life
         });
+        for mut slots in dormant
+            .into_values()
+            .filter(|slots| slots.len() > DORMANT_GRANT_MAX)
+        {
+            let older = slots.len() - DORMANT_GRANT_MAX / 2;
+            for (used, id) in slots.select_nth_unstable(older).0 {
+                self.slots.remove_if(id, |_, slot| {
+                    Arc::strong_count(slot) == 1 && slot.state().used == *used
+                });
+            }
+        }
         self.profiles
             .retain(|server, _| view.servers.contains_key(server));
         self.held_by.sweep();
@@ -393,5 +414,47 @@ impl Sessions {
     pub fn release(&self, name: &str) -> bool {
         let slot = self.slots.iter().find(|slot| slot.name.to_string() == name);
         slot.is_some_and(|slot| slot.state().held.take().is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{path::Path, time::Duration};
+
+    #[test]
+    fn a_grant_that_leaves_sessions_behind_displaces_only_its_own_oldest() {
+        let text = "servers: {s: {url: 'http://127.0.0.1:9/mcp'}}\nbounds: {session_idle: 1s}";
+        let view = crate::config::load_text(text, Path::new("/"), 1)
+            .unwrap()
+            .view;
+        let sessions = Sessions::new(Peers::none().into());
+        let add = |owner: u64, id: u64, used: Instant| {
+            let mut state = SlotState::new(None);
+            state.used = used;
+            let slot = Slot {
+                key: LocationKey { owner, id },
+                name: SessionName(id),
+                grant: None,
+                server: ServerName::new("s"),
+                in_flight: Permits::default(),
+                turn: tokio::sync::Mutex::default(),
+                state: state.into(),
+            };
+            sessions.slots.insert(id, slot.into());
+        };
+        let (many, now) = (2 * DORMANT_GRANT_MAX as u64, Instant::now());
+        let before = |id: u64| now - Duration::from_millis(5_000 - id);
+        add(0, 0, before(0));
+        (1..=many).for_each(|id| add(1, id, before(id)));
+        (1..=many).for_each(|id| add(2, many + id, now + Duration::from_secs(3_600)));
+        sessions.sweep(&view, |_, _| true);
+        let mut kept: Vec<u64> = sessions.slots.iter().map(|slot| slot.key.id).collect();
+        kept.sort_unstable();
+        let newest = many - DORMANT_GRANT_MAX as u64 / 2 + 1;
+        assert!(
+            kept.into_iter()
+                .eq([0].into_iter().chain(newest..=2 * many))
+        );
     }
 }
