@@ -281,6 +281,18 @@ pub(crate) fn take_chunk(frame: &[u8]) -> Result<&[u8], CodecError> {
     }
 }
 
+/// Decodes bytes followed by an array, without bincode: this is the request to join, which anybody can send.
+pub(crate) fn take_bytes_and_array<const N: usize>(frame: &[u8]) -> Option<(&[u8], [u8; N])> {
+    let (rest, array) = frame.split_last_chunk()?;
+    // A length above 250 is written as 251 and two bytes; no request needs more.
+    let (length, bytes) = match rest {
+        [VERSION, length @ ..=250, bytes @ ..] => (u16::from(*length), bytes),
+        [VERSION, 251, low, high, bytes @ ..] => (u16::from_le_bytes([*low, *high]), bytes),
+        _ => return None,
+    };
+    (usize::from(length) == bytes.len()).then_some((bytes, *array))
+}
+
 /// Appends a frame. On an error nothing is appended.
 pub(crate) fn put<T: Serialize>(
     buffer: &mut BytesMut,

@@ -24,7 +24,10 @@ pub use client::join;
 pub use server::serve_joins;
 pub use token::{InvalidToken, Token};
 
-use crate::tls::{Authority, Credentials};
+use crate::{
+    codec,
+    tls::{Authority, Credentials},
+};
 use proto::{
     command::{MemberRefusal, NodeId, Role},
     limit::HashKey,
@@ -34,12 +37,21 @@ use std::{collections::BTreeMap, fmt, future::Future, pin::Pin, sync::Arc};
 use token::{HASH_BYTES, SECRET_BYTES};
 
 /// The request of a joining node.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct JoinMessage {
     /// An encoded [`NewNode`].
     new_node: Vec<u8>,
     /// Proves the token.
     proof: [u8; SECRET_BYTES],
+}
+
+impl JoinMessage {
+    /// `new_node` must be decoded only after the proof is checked.
+    fn parse(frame: &[u8]) -> Option<Self> {
+        let (new_node, proof) = codec::take_bytes_and_array(frame)?;
+        let new_node = new_node.to_vec();
+        Some(Self { new_node, proof })
+    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -87,7 +87,7 @@ impl JoinServer {
             read_class(&mut receive, &[Class::Join]).await.ok()?;
             let mut reader = Reader::new(receive, Class::Join, None);
             let (frame, _) = reader.next().await.ok()??;
-            Some((send, codec::decode::<JoinMessage>(&frame).ok()?))
+            Some((send, JoinMessage::parse(&frame)?))
         };
         let received = timeout(PATIENCE, received).await.ok().flatten();
         let (mut send, message) = received.ok_or("no valid request arrived in time")?;

@@ -138,7 +138,7 @@ async fn a_voter_that_does_not_know_the_token_cannot_admit() {
                 read_class(&mut receive, &[Class::Join]).await.unwrap();
                 let mut reader = Reader::new(receive, Class::Join, None);
                 let (frame, _) = reader.next().await.unwrap().unwrap();
-                let message: JoinMessage = codec::decode(&frame).unwrap();
+                let message = JoinMessage::parse(&frame).unwrap();
                 let new_node: NewNode = codec::decode(&message.new_node).unwrap();
                 let who = PeerIdentity {
                     cluster: 7,
@@ -164,6 +164,22 @@ async fn a_voter_that_does_not_know_the_token_cannot_admit() {
             })
         }));
         assert_eq!(join_through(&voter, &token).await.is_some(), joins);
+    }
+}
+
+#[test]
+fn a_request_is_read_as_it_was_encoded_and_in_no_other_length() {
+    for length in [0, 1, 250, 251, 252, 4 << 10] {
+        let sent = JoinMessage {
+            new_node: vec![251; length],
+            proof: [7; SECRET_BYTES],
+        };
+        let mut frame = codec::encode(&sent, usize::MAX).unwrap();
+        let read = JoinMessage::parse(&frame).unwrap();
+        assert_eq!((read.new_node, read.proof), (sent.new_node, sent.proof));
+        assert!((0..frame.len()).all(|end| JoinMessage::parse(&frame[..end]).is_none()));
+        frame.push(0);
+        assert!(JoinMessage::parse(&frame).is_none());
     }
 }
 
