@@ -313,6 +313,13 @@ impl Machine {
         Image::new(self)
     }
 
+    /// About how large its file would be.
+    pub(crate) fn image_bytes(&self) -> u64 {
+        const RECORD_BYTES: usize = 48;
+        let records = self.ledger.counters() + self.control.len() + self.locations.entries().len();
+        (records * RECORD_BYTES + self.control.bytes()) as u64
+    }
+
     /// Pretends that this build knows other rules, for tests of upgrades.
     pub fn set_rules_max(&mut self, rules_max: u32) {
         self.rules_max = rules_max;

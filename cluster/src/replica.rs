@@ -7,6 +7,7 @@
 mod api;
 mod check;
 mod hashes;
+mod images;
 mod leader;
 mod logger;
 mod proposals;
@@ -19,13 +20,14 @@ pub use api::{Effects, Figures, Persist, Recovered, ReplicaSettings, Stop};
 use crate::{
     clock::ReplicatedClock,
     codec,
-    machine::{Image, Machine, MachineError, Manifest},
+    machine::{Image, Machine, MachineError},
     membership::{self, Configuration},
     rng::Rng,
     wire::{Extra, HASH_EVERY, LogPosition, Push, Request, Response},
 };
 use check::MessageCheck;
 use hashes::Hashes;
+use images::Images;
 use proposals::{ProposalQueue, Removal, Requester};
 #[cfg(feature = "faults")]
 use proto::faults::Fault;
@@ -34,7 +36,7 @@ use proto::{
     time::Now,
 };
 use raft::{
-    Config, RawNode, SnapshotStatus, StateRole, Storage,
+    Config, RawNode, SnapshotStatus, StateRole,
     eraftpb::{Entry, EntryType, HardState, Message, MessageType, Snapshot},
 };
 use recalls::LeaseRecalls;
@@ -52,9 +54,6 @@ const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 const APPLIED_BYTES_MAX: u64 = 4 << 20;
 /// How often voters exchange their clocks; four times as often without a leader.
 const CLOCK_INTERVAL_NS: u64 = 1_000_000_000;
-/// First and longest pause before a failed image is written again. The first is short, because a new voter may wait for
-/// the image, and a removal for that voter.
-const IMAGE_PAUSE_NS: (u64, u64) = (100_000_000, 10_000_000_000);
 
 pub struct Replica {
     settings: ReplicaSettings,
@@ -77,12 +76,7 @@ pub struct Replica {
     received_machine: Option<Machine>,
     /// The outstanding write that installs a snapshot, and the snapshot's index.
     installing: Option<(u64, u64)>,
-    /// The snapshot whose image is being written.
-    image_in_progress: Option<Snapshot>,
-    /// The earliest time for the next image, boot clock nanoseconds.
-    image_after_ns: u64,
-    /// The pause after the next image that fails.
-    image_pause_ns: u64,
+    images: Images,
     /// A new snapshot and the index up to which the log is to be compacted.
     compaction: Option<(Snapshot, u64)>,
     /// The term in which this node leads, and since when.
@@ -203,9 +197,7 @@ impl Replica {
             messages_after_write: VecDeque::new(),
             received_machine: None,
             installing: None,
-            image_in_progress: None,
-            image_after_ns: 0,
-            image_pause_ns: IMAGE_PAUSE_NS.0,
+            images: Images::new(now),
             compaction: None,
             leadership: None,
             leaderless_since_ns: None,
@@ -498,6 +490,10 @@ impl Replica {
             // The timer continues far enough to vote for others, but not far enough to campaign.
             raft.set_randomized_election_timeout(most - 1);
             raft.election_elapsed = raft.election_elapsed.min(most.saturating_sub(3));
+        }
+        if raft.state == StateRole::Candidate && self.issued != self.durable {
+            // Its requests for votes leave only when its own vote is on disk. The time for the replies begins then.
+            raft.election_elapsed = 0;
         }
         let stood = raft.state != StateRole::Leader;
         if self.raft.tick() && stood {
@@ -819,52 +815,6 @@ impl Replica {
             now_ms: self.machine.now_ms(),
             term: self.raft.raft.term,
         }
-    }
-
-    /// Freezes the state if the log has grown enough since the last image, or if a peer needs a snapshot.
-    fn start_image(&mut self, now: Now) {
-        let store = self.raft.store();
-        let index = self.machine.index();
-        let is_due =
-            store.since_image() > self.settings.snapshot_after_bytes || store.is_snapshot_wanted();
-        let is_new = index > store.snapshot_index();
-        if !is_due
-            || !is_new
-            || self.image_in_progress.is_some()
-            || self.installing.is_some()
-            || now.boot_ns < self.image_after_ns
-        {
-            return;
-        }
-        let Ok(term) = store.term(index) else { return };
-        let image = self.machine.image();
-        let snapshot = snapshot_of(&image, term, self.machine.configuration());
-        self.raft.mut_store().image_started();
-        self.image_in_progress = Some(snapshot);
-        self.effects.image = Some(image);
-    }
-
-    /// The file of an image is on disk, or could not be written.
-    pub fn image_written(&mut self, manifest: Manifest, ok: bool, now: Now) {
-        let Some(snapshot) = self.image_in_progress.take() else {
-            return;
-        };
-        if !ok || snapshot.data != manifest.encode() {
-            self.image_after_ns = now.boot_ns.saturating_add(self.image_pause_ns);
-            self.image_pause_ns = (2 * self.image_pause_ns).min(IMAGE_PAUSE_NS.1);
-            return;
-        }
-        self.image_pause_ns = IMAGE_PAUSE_NS.0;
-        if self.is_stopped() || manifest.index <= self.raft.store().snapshot_index() {
-            return;
-        }
-        let keep = self.needed_by_peers();
-        let tail_bytes = self.settings.snapshot_after_bytes / 2;
-        let upto = self
-            .raft
-            .mut_store()
-            .compact(snapshot.clone(), tail_bytes, keep);
-        self.compaction = Some((snapshot, upto));
     }
 }
 

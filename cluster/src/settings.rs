@@ -31,7 +31,7 @@ pub struct Settings {
     /// Bounds of the ledger. They must be equal on every voter, because they decide what is refused.
     pub ledger: Bounds,
     pub timing: Timing,
-    /// Size of the log at which a snapshot is written and the log shortened.
+    /// Size of the log at which a snapshot is written and the log shortened, at the latest.
     pub snapshot_after_bytes: u64,
     pub synced: SyncObserver,
     pub clock: Clock,

@@ -116,7 +116,7 @@ impl Locations {
         self.sum
     }
 
-    pub fn entries(&self) -> impl Iterator<Item = &LocationEntry> {
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = &LocationEntry> {
         self.entries.values()
     }
 }

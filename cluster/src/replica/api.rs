@@ -28,7 +28,7 @@ pub struct ReplicaSettings {
     /// Ticks without a leader until an election; at least 2 × `heartbeat_ticks`.
     pub election_ticks: usize,
     pub heartbeat_ticks: usize,
-    /// Bytes of entries after which the next snapshot is made.
+    /// Bytes of entries after which the next snapshot is made at the latest.
     pub snapshot_after_bytes: u64,
     /// Commands that one node may send per second, and in one burst.
     pub node_commands_per_s: u32,

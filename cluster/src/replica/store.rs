@@ -148,6 +148,7 @@ impl Store {
             self.bytes -= entry_bytes(&first);
             self.before = (first.index, first.term);
         }
+        self.entries.shrink_to(4 * self.entries.len());
         self.snapshot = snapshot;
         self.before.0
     }

@@ -123,6 +123,23 @@ fn a_successor_that_is_writing_leads_as_soon_as_the_write_is_on_disk() {
 }
 
 #[test]
+fn a_candidate_with_a_slow_disk_has_a_whole_timeout_for_the_replies() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    let successor = (1..=3).find(|node| *node != former).unwrap();
+    net.slow_disks = BTreeSet::from([successor]);
+    net.with(former, |replica| replica.raft.transfer_leader(successor));
+    net.settle();
+    let now = net.now(successor);
+    net.with(successor, |replica| {
+        (0..20).for_each(|_| replica.tick(now));
+        replica.persisted(replica.issued, now);
+        (0..8).for_each(|_| replica.tick(now));
+        assert_eq!(replica.raft.raft.state, StateRole::Candidate);
+    });
+}
+
+#[test]
 fn a_leader_that_resigns_repeats_an_invitation_that_was_lost() {
     let mut net = Net::grown(3, 1 << 20);
     let former = net.leader().unwrap();
@@ -231,6 +248,29 @@ fn a_voter_that_was_away_for_long_catches_up_by_a_snapshot() {
     net.kill(away);
     net.start(away);
     net.run(1_000);
+    net.assert_agreed();
+}
+
+#[test]
+fn a_log_that_grows_slowly_is_shortened_long_before_its_bound() {
+    let mut net = Net::grown(3, 64 << 20);
+    let away = (1..=3).find(|node| Some(*node) != net.leader()).unwrap();
+    let before = net.snapshots;
+    for minute in 0..10 {
+        // It misses a shortening of the log, but less than a minute.
+        net.run(30_000);
+        net.kill(away);
+        for _ in 0..50 {
+            net.operate(document("policy", 2_000));
+        }
+        net.run(30_000);
+        net.start(away);
+        net.run(1_000);
+        let leader = net.leader().unwrap();
+        let bytes = net.replica(leader).figures(net.now(leader)).log_bytes;
+        assert!(bytes < 300_000, "{bytes} bytes after minute {minute}");
+    }
+    assert_eq!(net.snapshots, before, "it caught up from the log");
     net.assert_agreed();
 }
 
