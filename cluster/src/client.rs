@@ -193,6 +193,10 @@ impl Client {
 
     /// The time between a request and its response, the leader's commit included.
     pub fn round_trip(&self) -> RoundTrip {
+        #[cfg(feature = "faults")]
+        if self.faults.has(Fault::DistanceIgnored) {
+            return RoundTrip::default();
+        }
         self.round_trip
     }
 

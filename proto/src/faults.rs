@@ -43,10 +43,12 @@ pub enum Fault {
     /// Client: a removal whose leader is replaced meanwhile, perhaps because it is removed itself, is not requested again.
     /// Caught by: a removal is confirmed.
     RemovalNotRepeated,
+    /// Client: calls wait for quota as if the leader were near, however far it is. Caught by: a healthy cluster is reachable.
+    DistanceIgnored,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 16] = [
+    pub const ALL: [Fault; 17] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -63,6 +65,7 @@ impl Fault {
         Fault::LetGoEarly,
         Fault::InvitationDropped,
         Fault::RemovalNotRepeated,
+        Fault::DistanceIgnored,
     ];
 }
 

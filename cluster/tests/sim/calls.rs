@@ -213,6 +213,10 @@ impl World {
             self.note(Scene::RolledBack);
         }
         self.trace(|| format!("node {host} call {id} refused {denial:?}"));
+        if call.retry_until_ns.is_some() && denial == Some(QuotaDenial::Unreachable) {
+            let how = format!("node {} denies call {id}", self.hosts[host].id.0);
+            return self.fail("a healthy cluster is reachable", how);
+        }
         for ticket in call.tickets {
             self.give_back(host, ticket, None, now);
         }

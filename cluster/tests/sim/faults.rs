@@ -11,7 +11,7 @@ use proto::faults::Fault;
 const SEEDS: u64 = 4_000;
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 16] = [
+const TABLE: [(Fault, &[Disturbance], &str); 17] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -84,6 +84,11 @@ const TABLE: [(Fault, &[Disturbance], &str); 16] = [
         "a leader that stops is succeeded",
     ),
     (Fault::RemovalNotRepeated, &[], "a removal is confirmed"),
+    (
+        Fault::DistanceIgnored,
+        &[],
+        "a healthy cluster is reachable",
+    ),
 ];
 
 #[test]
