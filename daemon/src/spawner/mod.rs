@@ -16,7 +16,7 @@
 //! | to the spawner | a byte for each signal to the process group; the end kills it |
 //! | from the spawner | 1 when the first process has ended; at last its wait status (`i32`) |
 //!
-//! So no command outlives the gateway, however that ends.
+//! So no command's process group outlives the gateway, however that ends.
 
 mod home;
 pub mod launcher;
@@ -90,8 +90,6 @@ impl Spawner {
             .env_clear()
             .stdin(OwnedFd::from(theirs))
             .stdout(Stdio::null())
-            // Signals of a terminal are for the gateway, which ends its commands in order.
-            .process_group(0)
             .spawn()?;
         Ok(Self(Some(Arc::new(ours))))
     }

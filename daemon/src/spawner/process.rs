@@ -5,7 +5,7 @@ use rustix::{
     io::Errno,
     process::{
         Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions, getrlimit, kill_process_group,
-        setrlimit, waitid,
+        setrlimit, setsid, waitid,
     },
     thread::set_name,
 };
@@ -32,6 +32,9 @@ use tokio::{
 pub fn run() -> anyhow::Result<()> {
     // Process lists would show the name of the link that was executed.
     set_name(c"tollgate-spawn")?;
+    // Away from the terminal: its signals are for the gateway, which ends its commands in order, and a command that has it
+    // could type into the operator's shell.
+    setsid()?;
     privileges::take_up()?;
     privileges::hide()?;
     let files = getrlimit(Resource::Nofile);

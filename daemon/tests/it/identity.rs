@@ -133,6 +133,23 @@ fn a_hostile_command_gets_nothing_of_a_gateway_that_is_root() {
 }
 
 #[test]
+fn a_command_is_not_in_the_session_of_the_operators_terminal() {
+    let script = "import os, sys, json
+m = json.loads(sys.stdin.readline())
+info = {'name': str(os.getsid(0)), 'version': '1'}
+result = {'protocolVersion': '2025-11-25', 'capabilities': {}, 'serverInfo': info}
+print(json.dumps({'jsonrpc': '2.0', 'id': m['id'], 'result': result}), flush=True)
+sys.stdin.read()";
+    let token = new_token();
+    let gate = Gate::start(&config(script, json!({}), &token));
+    let opened = gate.client("s", &token).initialize("2025-11-25").message();
+    let theirs = opened["result"]["serverInfo"]["name"].as_str().unwrap();
+    let gateway = rustix::process::Pid::from_raw(gate.pid() as i32);
+    let ours = rustix::process::getsid(gateway).unwrap();
+    assert_ne!(theirs, ours.as_raw_nonzero().to_string());
+}
+
+#[test]
 fn a_hostile_command_gets_nothing_of_a_gateway_under_the_systemd_unit() {
     let (token, binary) = (new_token(), Binary::copy());
     let config = config(HOSTILE, json!({}), &token);
