@@ -182,9 +182,15 @@ impl Node {
         let mut found = Members::new();
         found.resize_with(self.children.len(), || Ok(None));
         for (name, value) in object.entries() {
-            if self.may_have(&name) {
-                self.find(&name, value, &mut found);
+            if !self.may_have(&name) {
+                continue;
             }
+            // JavaScript that copies this object inherits the members of that one.
+            if *name == *b"__proto__" {
+                found.fill_with(|| Err(ValueRefusal::Prototype.into()));
+                break;
+            }
+            self.find(&name, value, &mut found);
         }
         for (child, found) in self.children.iter().zip(&found) {
             let types = types.and_then(|types| types.property(&child.key));

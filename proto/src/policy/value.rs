@@ -91,6 +91,8 @@ pub(super) enum ValueRefusal {
     Path(&'static str),
     /// This key is another spelling of one in the path, and some servers read it.
     Twin(String),
+    /// An object on the way has a member `__proto__`.
+    Prototype,
     /// The elements are more than are tested for one call.
     TooManyElements,
 }
@@ -127,6 +129,9 @@ impl ValueRefusal {
             ValueRefusal::Path(why) => format!("{path} {why}"),
             ValueRefusal::Twin(twin) => format!(
                 "`{twin}` differs from a key of {path} only in case, `_` or `-`, and some servers read it: send the key once, spelled as in the path"
+            ),
+            ValueRefusal::Prototype => format!(
+                "some servers read the members of `__proto__` as keys of {path}: leave it out"
             ),
             ValueRefusal::TooManyElements => format!(
                 "{path}: the policy tests at most {ELEMENT_TESTS_MAX} elements for one call, counted for each condition; send fewer at a time"

@@ -213,6 +213,11 @@
   pass: ['{"sinks":{"force":true}}', '{"other":{"Force":true}}']
   refuse: ['{"Sink":{"force":true}}', '{"sink":{"FORCE":true}}', '{"\u017fink":{"force":true}}', '{"sin\u212a":{}}']
 
+- case: JavaScript that copies an object inherits what its __proto__ has
+  never: [{path: args.opts.force, op: eq, value: true}]
+  pass: ['{"other":{"__proto__":{"force":true}}}', '{"opts":{"proto":{"force":true}}}']
+  refuse: ['{"opts":{"__proto__":{"force":true}}}', '{"__proto__":{"opts":{"force":true}}}', '{"opts":{"\u005f_proto__":{"force":true}}}']
+
 - case: protobuf and many frameworks read camel case, snake case and dashes alike
   never: [{path: args.project_id, op: eq, value: secret}]
   pass: ['{"project_id":"open"}', '{}', '{"project":"secret"}', '{"project_ids":"secret"}', '{"project_id":"open","id":"secret"}']
