@@ -172,13 +172,8 @@ fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {
         Transport::Http(target) => {
             // What was filled in may be a secret.
             let typed = raw.url.take().filter(|url| url.contains("${"));
-            let url = target.url.to_string();
-            raw.url = typed.or_else(|| {
-                some(match url.split_once('?') {
-                    Some((url, _)) => format!("{url}?{HIDDEN}"),
-                    None => url,
-                })
-            });
+            let url = typed.map_or_else(|| target.url.to_string(), |url| url.value);
+            raw.url = some(without_secrets(&url));
             raw.ca_file = target.pool.ca_file.as_deref().map(path);
         }
         Transport::Stdio(target) => {
@@ -186,6 +181,43 @@ fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {
             raw.dir = target.dir.as_deref().map(path);
             raw.processes_max = some(target.processes_max as u64);
         }
+    }
+}
+
+/// A URL without its query, the defaults of its variables, and the parts of its path that are not short words: hosted servers
+/// have keys in all three.
+fn without_secrets(url: &str) -> String {
+    const WORD_BYTES_MAX: usize = 12;
+    let mut pieces = url.split(":-");
+    let mut url = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        url += piece.find('}').map_or("", |end| &piece[end..]);
+    }
+    let (url, query) = url
+        .split_once('?')
+        .map_or((&*url, false), |(url, _)| (url, true));
+    let is_plain = |part: &str| {
+        let word = part
+            .strip_suffix(|c: char| c.is_ascii_digit())
+            .unwrap_or(part);
+        let is_word = word.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
+        let is_variable = part.starts_with("${") && part.find('}') == Some(part.len() - 1);
+        is_variable || is_word && word.len() <= WORD_BYTES_MAX
+    };
+    // Scheme and host, or the variable that has both.
+    let before_path = if url.contains("://") { 3 } else { 1 };
+    let parts = url.split('/').enumerate();
+    let parts = parts.map(|(at, part)| {
+        if at < before_path || is_plain(part) {
+            part
+        } else {
+            HIDDEN
+        }
+    });
+    let url = parts.collect::<Vec<_>>().join("/");
+    match query {
+        true => format!("{url}?{HIDDEN}"),
+        false => url,
     }
 }
 
@@ -285,5 +317,22 @@ fn fill_cluster(raw: &mut raw::Cluster, active: &ClusterSettings, base: &Path) {
     let token = raw.join.as_mut().and_then(|join| join.value.token.as_mut());
     if let Some(token) = token {
         locate(&mut token.value, base);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_url_keeps_what_is_no_secret() {
+        for (url, printed) in [
+            ("http://h:1/api/v1/mcp", "http://h:1/api/v1/mcp"),
+            ("https://h/s/Zm9v42/mcp", "https://h/s/(hidden)/mcp"),
+            ("https://h/correcthorsebattery", "https://h/(hidden)"),
+            ("https://${H:-h}/mcp?key=k", "https://${H}/mcp?(hidden)"),
+            ("https://h/${KEY:-k}/mcp", "https://h/${KEY}/mcp"),
+            ("${URL:-https://h/K3y}/K3y", "${URL}/(hidden)"),
+        ] {
+            assert_eq!(super::without_secrets(url), printed);
+        }
     }
 }

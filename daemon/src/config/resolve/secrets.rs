@@ -208,10 +208,7 @@ mod tests {
         assert_eq!(cat.env, [("KEY".to_owned(), "s3cret".to_owned())]);
         let printed = print_config(&loaded);
         assert!(!printed.contains("s3cret"), "{printed}");
-        assert!(
-            printed.contains("${TICKETS:-https://a.example}/mcp"),
-            "{printed}"
-        );
+        assert!(printed.contains("${TICKETS}/mcp"), "{printed}");
 
         for (text, why) in [
             (

@@ -447,6 +447,8 @@ pub(crate) fn is_secret(name: &str) -> bool {
             "secret",
             "password",
             "passwd",
+            "-pin",
+            "_pin",
             "credential",
             "key",
             "session",
