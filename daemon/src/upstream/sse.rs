@@ -9,7 +9,6 @@ use super::{
 };
 use crate::view::HttpTarget;
 use ::http::{StatusCode, Uri};
-use bytes::Bytes;
 use proto::scan::Object;
 use std::sync::Arc;
 use tokio::{
@@ -114,7 +113,7 @@ async fn write(
         let sent = http::post(
             &context.upstreams.http,
             endpoint,
-            Bytes::copy_from_slice(body),
+            body.clone(),
             &context.bounds,
         );
         let reply = sent.await.inspect_err(|error| {
@@ -126,7 +125,7 @@ async fn write(
         if status == StatusCode::NOT_FOUND {
             return Err(Error::broken("it does not know its session"));
         }
-        let id = || message::RequestKey::read(Object::read(body)?.get("id")?);
+        let id = || message::RequestKey::read(Object::read(&body)?.get("id")?);
         if !status.is_success()
             && let Some(id) = id()
         {

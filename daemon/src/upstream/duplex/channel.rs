@@ -89,7 +89,10 @@ impl Channel {
             return Err(gone(&reason));
         }
         let Some(expects) = request.expects else {
-            place.send(Outgoing::new(&self.notification(&request.body)));
+            place.send(Outgoing::new(
+                &self.notification(&request.body),
+                &self.router.memory,
+            ));
             let mut response = Reply::new(Body::Full(None));
             response.status = StatusCode::ACCEPTED;
             return Ok(response);
@@ -107,7 +110,8 @@ impl Channel {
             timeout: request.timeout,
             latest: request.latest,
         };
-        let line = Outgoing::new(&body);
+        let line = Outgoing::new(&body, &self.router.memory);
+        drop(body);
         let registered =
             self.router
                 .register(&private, expects, life, line.clone(), self.in_flight_max);
@@ -180,7 +184,7 @@ async fn keep_time(router: Arc<Router>, lines: mpsc::WeakSender<Arc<Outgoing>>) 
         for notice in notices {
             if let Some(lines) = lines.upgrade() {
                 // A full queue means a server that reads nothing, this neither.
-                let _ = lines.try_send(Outgoing::new(&notice));
+                let _ = lines.try_send(Outgoing::new(&notice, &router.memory));
             }
         }
         let earlier = router.timer.notified();

@@ -1,4 +1,4 @@
-//! The memory for what a server sends, as a part of what its session's grant may hold.
+//! The memory for what a server sends and has not read yet, as a part of what its session's grant may hold.
 
 use crate::{
     bounds::Bounds,
@@ -26,11 +26,11 @@ impl SessionMemory {
         }
     }
 
-    /// The same reply, counted for as long as anybody has it. Only what a client waits for is counted: that has an end.
-    pub fn counted(&self, reply: Bytes) -> Bytes {
+    /// The same message, counted for as long as anybody has it. Only what somebody waits for is counted: that has an end.
+    pub fn counted(&self, message: Bytes) -> Bytes {
         match self.0.get() {
-            Some((share, _)) if reply.len() > UNCOUNTED_BYTES => share.counted(reply),
-            _ => reply,
+            Some((share, _)) if message.len() > UNCOUNTED_BYTES => share.counted(message),
+            _ => message,
         }
     }
 }

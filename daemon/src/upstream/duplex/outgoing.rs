@@ -1,15 +1,18 @@
 //! A message on its way to a server.
 
+use super::memory::SessionMemory;
+use crate::lock;
 use bytes::Bytes;
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicU8, Ordering},
 };
 
 /// One line, and how far it has come.
 #[derive(Debug)]
 pub struct Outgoing {
-    line: Bytes,
+    /// Empty once it is begun or withdrawn: the rest lasts until the reply.
+    line: Mutex<Bytes>,
     state: AtomicU8,
 }
 
@@ -18,11 +21,11 @@ const BEGUN: u8 = 1;
 const WITHDRAWN: u8 = 2;
 
 impl Outgoing {
-    /// A checked message as one line.
+    /// A checked message as one line, counted until it is written or withdrawn.
     ///
     /// Invariant: the scanner refuses control characters inside strings, so every CR and LF of a checked message is
     /// white space between tokens, and a space in its place changes no meaning.
-    pub fn new(message: &[u8]) -> Arc<Self> {
+    pub fn new(message: &[u8], memory: &SessionMemory) -> Arc<Self> {
         let mut line = Vec::with_capacity(message.len() + 1);
         line.extend(message.iter().map(|&byte| match byte {
             b'\n' | b'\r' => b' ',
@@ -30,7 +33,7 @@ impl Outgoing {
         }));
         line.push(b'\n');
         Arc::new(Self {
-            line: line.into(),
+            line: memory.counted(line.into()).into(),
             state: AtomicU8::new(QUEUED),
         })
     }
@@ -42,8 +45,12 @@ impl Outgoing {
     }
 
     /// The line to write; `None`: it was withdrawn.
-    pub fn begin(&self) -> Option<&[u8]> {
-        self.step(QUEUED, BEGUN).then_some(&*self.line)
+    pub fn begin(&self) -> Option<Bytes> {
+        self.step(QUEUED, BEGUN).then(|| self.take())
+    }
+
+    fn take(&self) -> Bytes {
+        std::mem::take(&mut lock(&self.line))
     }
 
     /// Nothing of it could be written.
@@ -53,7 +60,10 @@ impl Outgoing {
 
     /// Takes the line back; true when the server certainly received nothing of it.
     pub fn withdraw(&self) -> bool {
-        self.step(QUEUED, WITHDRAWN) || self.state.load(Ordering::Acquire) == WITHDRAWN
+        if self.step(QUEUED, WITHDRAWN) {
+            self.take();
+        }
+        self.state.load(Ordering::Acquire) == WITHDRAWN
     }
 }
 
@@ -63,12 +73,12 @@ mod tests {
 
     #[test]
     fn a_line_is_withdrawn_only_before_it_was_begun() {
-        let message = Outgoing::new(b"{\r\n}");
-        assert_eq!(&*message.line, b"{  }\n");
+        let memory = SessionMemory::default();
+        let message = Outgoing::new(b"{}", &memory);
         assert!(message.withdraw() && message.withdraw());
         assert!(message.begin().is_none());
-        let message = Outgoing::new(b"{}");
-        assert!(message.begin().is_some());
+        let message = Outgoing::new(b"{\r\n}", &memory);
+        assert_eq!(message.begin().unwrap(), "{  }\n");
         assert!(!message.withdraw());
         message.not_written();
         assert!(message.withdraw());

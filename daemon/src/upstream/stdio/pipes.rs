@@ -47,7 +47,7 @@ pub async fn write(
         let Some(whole) = line.begin() else {
             continue;
         };
-        let mut rest = whole;
+        let mut rest = &*whole;
         while !rest.is_empty() {
             let untouched = rest.len() == whole.len();
             let error = match tokio::time::timeout(stall, pipe.write(rest)).await {

@@ -1,4 +1,4 @@
-//! The memory for what a process sends.
+//! The memory for what a process sends, and for what it has not read yet.
 
 use super::*;
 use daemon::budget::ByteBudget;
@@ -35,4 +35,29 @@ def handle(m):
         assert_eq!(replies[0]["result"]["it"].as_str().unwrap().len(), MIB);
     }
     until(|| budget.held() == 0).await;
+}
+
+#[tokio::test]
+async fn what_a_process_has_not_read_yet_counts_for_its_grant() {
+    let script = r#"
+def handle(m):
+    if m["method"] == "busy":
+        import time
+        time.sleep(1)
+    reply(m, "done")"#;
+    let pool = pool();
+    let process = start(&pool, script).await;
+    let (budget, channel) = (ByteBudget::default(), &process.channel);
+    let share = budget.share(&GrantId::new("g"));
+    channel.router.memory.count_in(&share, &Bounds::default());
+    let large = json!({ "text": "x".repeat(1 << 20) });
+    let calls = ["busy", "large", "large", "large"].into_iter().enumerate();
+    let calls =
+        calls.map(|(id, method)| channel.post(request(json!(id), method, large.clone(), 30_000)));
+    let counted = until(|| budget.held() > 3 << 20);
+    let (responses, ()) = tokio::join!(futures_util::future::join_all(calls), counted);
+    for response in responses {
+        within(20, all(response.unwrap())).await;
+    }
+    assert_eq!(budget.held(), 0);
 }
