@@ -319,19 +319,35 @@ impl Exchange {
     /// The gateway has ended a call that has no reply, at its deadline or with its session for example. The server may go on
     /// all the same, so the permits stay taken for a while.
     pub fn keep_permits(&mut self) {
+        let permits = (
+            std::mem::take(&mut self.terms.permits),
+            self.recorder.take_permits(),
+        );
+        self.keep(permits, Instant::now() + CANCEL_GRACE);
+    }
+    /// The stream is over but the call is not: its client may fetch the reply from any node, or never. Limits on calls in flight
+    /// count it for as long as it may last.
+    pub fn detach(&mut self) {
+        if let Some(permits) = self
+            .recorder
+            .take_permits()
+            .filter(|taken| !taken.is_empty())
+        {
+            self.keep(permits, self.terms.deadline);
+        }
+    }
+    fn keep(&self, permits: impl Sized + 'static, until: Instant) {
         let shared = self.terms.shared.clone();
-        let permits = std::mem::take(&mut self.terms.permits);
-        let of_limits = self.recorder.take_permits();
         if shared.drain.phase() >= Phase::Stopping {
             return;
         }
         tokio::task::spawn_local(async move {
             let mut phases = shared.drain.subscribe();
             tokio::select! {
-                () = tokio::time::sleep(CANCEL_GRACE) => {}
+                () = tokio::time::sleep_until(until.into()) => {}
                 () = Drain::reached(&mut phases, Phase::Stopping) => {}
             }
-            drop((permits, of_limits));
+            drop(permits);
         });
     }
 }

@@ -1,6 +1,7 @@
 //! Event streams: each event goes on as soon as it is complete, checked by the active view.
 
 mod changes;
+mod end;
 
 use super::{
     error,
@@ -19,6 +20,7 @@ use crate::{
 };
 use bytes::Bytes;
 use changes::{Reevaluation, graceful_end, reevaluate, reevaluate_if_stale};
+use end::End;
 use proto::{
     limit::Outcome,
     mcp::{self, Era},
@@ -72,6 +74,10 @@ pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, o
     drop(body);
     let mut exchange = relay.exchange;
     let resumable = exchange.terms.resumable;
+    let is_cut = matches!(end, End::Complete | End::Failed(_, "cut", _));
+    if resumable && is_cut && !exchange.terms.answered {
+        exchange.detach();
+    }
     match end {
         End::Complete if !exchange.terms.left.get() => exchange.recorder.complete(),
         End::Complete | End::Cancelled => exchange.recorder.client_left(),
@@ -112,33 +118,6 @@ async fn send_final_error(terms: &Terms, out: &EventSender, why: &str) {
     };
     let event = event(&mcp::error(Some(id), -32603, why, None));
     let _ = timeout(FINAL_ERROR_WAIT, out.send(Ok(event.into()))).await;
-}
-
-enum End {
-    Complete,
-    Left,
-    /// The client has cancelled the call with a message of its own. The protocol has no reply to that.
-    Cancelled,
-    /// The gateway ended a call that had no answer yet, and why.
-    Stopped(&'static str),
-    /// Label, how the reply ended, and detail for the log.
-    Failed(&'static str, &'static str, String),
-}
-
-impl End {
-    /// The gateway's own end of a stream: only a call that waits for its answer is cut by it.
-    fn early(terms: &Terms, why: &'static str) -> Self {
-        match terms.kind.is_endless() || terms.answered || terms.id.is_none() {
-            true => Self::Complete,
-            false => Self::Stopped(why),
-        }
-    }
-    fn too_late() -> Self {
-        Self::Failed(error::TIMEOUT.label, "timeout", "deadline passed".into())
-    }
-    fn broken(detail: String) -> Self {
-        Self::Failed(error::PROTOCOL.label, "cut", detail)
-    }
 }
 
 enum Interrupt {

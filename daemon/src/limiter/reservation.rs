@@ -87,6 +87,10 @@ impl Reservation {
         Self { held: permits }
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
     /// Settles every charge exactly once and returns the results in the order of the caller's list. In-flight permits
     /// are released and not listed. The clock is read only for refunds.
     pub fn settle(self, outcome: Outcome, now: impl Fn() -> Now) -> SmallVec<[Charged; 4]> {

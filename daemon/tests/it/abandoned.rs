@@ -42,6 +42,11 @@ fn serve(mut stream: TcpStream, counts: &Working) -> Option<()> {
     let mut reader = BufReader::new(stream.try_clone().ok()?);
     while let Some(request) = read_message(&mut reader) {
         let method = request["method"].as_str().unwrap_or_default();
+        if request["params"]["arguments"]["resume"] == true {
+            let head =
+                "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n";
+            return write!(stream, "{head}id: 1\ndata:\n\n").ok();
+        }
         let result = match method {
             "initialize" => json!({
                 "protocolVersion": "2025-11-25", "capabilities": {},
@@ -185,4 +190,25 @@ fn calls_that_miss_their_deadline_keep_their_permit_while_the_server_may_still_b
         session.legacy_call("slow", json!({})).denial().is_none()
     });
     assert_eq!(working.most.load(Relaxed), 1);
+}
+
+#[test]
+fn a_call_whose_stream_the_server_has_closed_for_a_later_resumption_keeps_its_permit() {
+    let (token, (server, _)) = (new_token(), stubborn_server());
+    let gate = gate(server, &token);
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let began = std::time::Instant::now();
+    let closed = client.legacy_call("slow", json!({ "resume": true }));
+    assert!(closed.text().contains("id: 1"), "{}", closed.text());
+    eventually("the next call is admitted", || {
+        client
+            .legacy_call("slow", json!({ "ms": 0 }))
+            .denial()
+            .is_none()
+    });
+    assert!(
+        began.elapsed() >= Duration::from_secs(1),
+        "before the timeout"
+    );
 }
