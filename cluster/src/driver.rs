@@ -226,6 +226,13 @@ impl Driver {
                     let _ = reply.send(machine.map(|machine| machine.tokens().copied().collect()));
                 }
                 DriverRequest::Members { reply } => drop(reply.send(self.known_members())),
+                DriverRequest::Counters { counters, reply } => {
+                    let ledger = self
+                        .voter
+                        .as_ref()
+                        .map(|voter| voter.replica.machine().ledger());
+                    let _ = reply.send(ledger.map(|ledger| ledger.rows(&counters)));
+                }
                 DriverRequest::Snapshot { path, reply } => self.export(path, reply),
                 // Requests queued after a shutdown end as unreachable.
                 DriverRequest::Shutdown { reply } => return Next::Stop(Some(reply)),

@@ -265,6 +265,14 @@ impl Handle {
         }
     }
 
+    /// The same as far as this voter has applied the log. Needs no leader and returns at once; `None` on a lease client.
+    pub async fn applied_counters(&self, counters: Counters) -> Option<(Vec<Row>, u64)> {
+        let (reply, rows) = oneshot::channel();
+        let request = DriverRequest::Counters { counters, reply };
+        self.driver.as_ref()?.send(request).await.ok()?;
+        rows.await.ok()?
+    }
+
     /// The cluster's status as its leader sees it.
     pub async fn status(&self) -> Result<Status, Error> {
         let until_ns = self.deadline_ns(REQUEST_TIMEOUT);

@@ -10,7 +10,10 @@ use crate::{
 use proto::{
     command::{NodeId, Role},
     control::Control,
-    limit::{HashKey, ledger::NodeSession},
+    limit::{
+        HashKey,
+        ledger::{Counters, NodeSession, Row},
+    },
     time::Now,
 };
 use rustls::pki_types::CertificateDer;
@@ -38,6 +41,11 @@ pub(crate) enum DriverRequest {
     /// Read the members as this node knows them.
     Members {
         reply: oneshot::Sender<Vec<KnownMember>>,
+    },
+    /// Read counters as far as this voter has applied the log.
+    Counters {
+        counters: Counters,
+        reply: oneshot::Sender<Option<(Vec<Row>, u64)>>,
     },
     /// Write the machine's state to a file.
     Snapshot {

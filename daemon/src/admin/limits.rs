@@ -13,10 +13,7 @@ use crate::{
     limiter::{Filter, LimitState, Limiter},
     view::View,
 };
-use ::cluster::{
-    handle::Handle,
-    wire::{SPENT_RULES, Status},
-};
+use ::cluster::{handle::Handle, wire::SPENT_RULES};
 use proto::{
     admin::{COUNTERS_MAX, Counter, GetLimits, Limits, UsedUp, members::Holder},
     limit::{
@@ -43,6 +40,26 @@ pub(super) struct Sources<'a> {
     pub(super) view: Option<&'a View>,
 }
 
+/// Whose copy of the ledger is read.
+#[derive(Clone, Copy)]
+enum LedgerCopy {
+    Leader,
+    Own,
+}
+
+impl LedgerCopy {
+    async fn read(self, handle: &Handle, query: Counters) -> Option<(Vec<Row>, u64)> {
+        match self {
+            Self::Leader => handle
+                .counters(query)
+                .await
+                .ok()
+                .map(|(rows, total, _)| (rows, total)),
+            Self::Own => handle.applied_counters(query).await,
+        }
+    }
+}
+
 /// What the ledger replied.
 struct Found {
     rows: Vec<Row>,
@@ -56,22 +73,49 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
     let known = from.view.map(Known::of).unwrap_or_default();
     let status = quorum::status(from.handle).await;
     let problem = quorum::problem(&status);
-    let read = async {
+    let of_leader = async {
         let status = status.ok()?;
-        let found = find(from, query, &local.states, &known).await?;
-        Some((status, used_up(from.handle).await, found))
+        Some((
+            find(from, query, &local.states, &known, LedgerCopy::Leader).await?,
+            status,
+        ))
     };
-    let Some((status, used_up, mut found)) = read.await else {
+    let (found, status) = of_leader.await.unzip();
+    let (found, nodes, used_up, problem) = match &status {
+        Some(status) => (
+            found,
+            Nodes::of(status),
+            used_up(from.handle).await,
+            problem,
+        ),
+        None => {
+            let found = find(from, query, &local.states, &known, LedgerCopy::Own).await;
+            let problem = problem.unwrap_or_else(|| "no leader replies".to_owned());
+            (
+                found,
+                Nodes::known(from.handle.members().await),
+                None,
+                Some(problem),
+            )
+        }
+    };
+    let Some(mut found) = found else {
         return Limits {
             counters: local.states.iter().map(counter).collect(),
             total: local.total,
             ledger: false,
-            problem: Some(problem.unwrap_or_else(|| "no leader replies".to_owned())),
-            used_up: None,
-            incomplete: None,
+            problem,
+            used_up,
+            incomplete: Some(
+                "a lease client knows only the counters that it has served: a voter knows all"
+                    .to_owned(),
+            ),
         };
     };
-    if status.rules_version < SPENT_RULES {
+    if status
+        .as_ref()
+        .is_some_and(|status| status.rules_version < SPENT_RULES)
+    {
         // See `Holding`: no node reports what it spent.
         for holding in found.rows.iter_mut().flat_map(|row| &mut row.holders) {
             holding.leased = holding
@@ -83,7 +127,7 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
     let mut counters: Vec<Counter> = gates.map(counter).collect();
     let total = usize::try_from(found.total).unwrap_or(usize::MAX);
     let total = total.saturating_add(counters.len());
-    counters.extend(joined_all(from, &found.rows, &known, &status, now));
+    counters.extend(joined_all(from, &found.rows, &known, &nodes, now));
     match query.top {
         Some(_) => counters.sort_by_cached_key(|c| (Reverse(c.used_permille), place(c))),
         None => counters.sort_by_cached_key(place),
@@ -92,7 +136,7 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
     Limits {
         counters,
         total,
-        ledger: true,
+        ledger: status.is_some(),
         problem,
         used_up,
         incomplete: found.incomplete,
@@ -135,6 +179,7 @@ async fn find(
     query: &GetLimits,
     local: &[LimitState],
     known: &Known,
+    copy: LedgerCopy,
 ) -> Option<Found> {
     let all = Counters {
         key: None,
@@ -143,7 +188,7 @@ async fn find(
         most: query.top.unwrap_or(ROWS_MAX).min(ROWS_MAX),
     };
     let Some(text) = query.filter.as_deref() else {
-        let (rows, total, _) = from.handle.counters(all).await.ok()?;
+        let (rows, total) = copy.read(from.handle, all).await?;
         return Some(Found {
             rows,
             total,
@@ -170,7 +215,7 @@ async fn find(
     let mut found = BTreeMap::new();
     let mut beyond = 0;
     for one in by_identity.chain(by_key).take(QUERIES_MAX) {
-        let (rows, total, _) = from.handle.counters(one).await.ok()?;
+        let (rows, total) = copy.read(from.handle, one).await?;
         beyond += total.saturating_sub(rows.len() as u64);
         found.extend(rows.into_iter().map(|row| (row.key, row)));
     }
@@ -226,10 +271,10 @@ fn joined_all(
     from: &Sources<'_>,
     rows: &[Row],
     known: &Known,
-    status: &Status,
+    nodes: &Nodes,
     now: Now,
 ) -> Vec<Counter> {
-    let (nodes, secret) = (Nodes::of(status), from.handle.secret());
+    let secret = from.handle.secret();
     let at_ms = from.handle.ledger_ms(now);
     let states: Vec<Option<LimitState>> = rows
         .iter()
@@ -253,7 +298,7 @@ fn joined_all(
     }
     let joined = rows.iter().zip(&states).map(|(row, state)| {
         let limit = known.limit(row.identity);
-        let mut counter = joined(row, state.as_ref(), limit, &nodes, at_ms);
+        let mut counter = joined(row, state.as_ref(), limit, nodes, at_ms);
         if let Some(scope_value) = scopes.get(&row.key) {
             counter.scope_value = (*scope_value).to_owned();
         }

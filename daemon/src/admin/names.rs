@@ -102,6 +102,11 @@ impl Nodes {
         }
     }
 
+    pub(super) fn known(members: Vec<KnownMember>) -> Self {
+        let by_id = members.into_iter().map(|m| (m.node, m.name)).collect();
+        Self { by_id }
+    }
+
     /// The node's name, else its id.
     pub(super) fn name(&self, node: NodeId) -> String {
         let name = self.by_id.get(&node).filter(|name| !name.is_empty());

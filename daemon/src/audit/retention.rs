@@ -1,5 +1,5 @@
 //! Which closed file goes when there are too many: the oldest, unless one grant has filled more than half of them. Then its own
-//! oldest file goes, and the lines of others in it are kept. So no grant can push out the records of the others.
+//! oldest file goes, and the lines of others in it are kept. So half of the files remain for the others, whatever one grant does.
 
 use super::rotated::{REST, RotatedFiles};
 use memchr::{memchr, memmem::Finder};

@@ -105,7 +105,7 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
             all: true,
         } => {
             gateway.show(&OpenWindows { limit }, |_| {
-                "no window counts as used up any more: each begins anew\n".to_owned()
+                "no window counts as used up any more; those that were counted exactly stay as they are\n".to_owned()
             })?;
             Ok(ExitCode::SUCCESS)
         }
@@ -126,7 +126,9 @@ fn credited_text(credited: &Credited) -> String {
         max,
     } = credited;
     match (&**credited, &**lost) {
-        ("0", "0") => "nothing was lost in the present window: nothing to give back\n".to_owned(),
+        ("0", "0") => "nothing was lost in the present window, as far as is known. What a dead node held counts as lost once \
+                       it has started again, was removed, or was silent for ten minutes\n"
+            .to_owned(),
         (units, "0") => format!(
             "{units} given back: in this window, up to {units} more than before may now be charged beyond the max of \
              {max}\n"

@@ -217,7 +217,7 @@ impl World {
     }
 
     /// One call through a node; the code of its denial.
-    fn call(&self, node: usize) -> Option<String> {
+    pub fn call(&self, node: usize) -> Option<String> {
         let client = Client {
             address: self.gateway(node),
             path: "/mcp/images".into(),

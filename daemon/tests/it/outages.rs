@@ -20,6 +20,11 @@ fn config(node: &str) -> String {
 #[test]
 fn without_a_majority_every_node_names_the_voters_to_start() {
     let mut world = World::new();
+    let policy = world.path("config/policies/img2img.json");
+    let for_a_month = fs::read_to_string(&policy)
+        .unwrap()
+        .replace("minute", "month");
+    fs::write(policy, for_a_month).unwrap();
     world.form();
     world.open("client", &terminal("client"));
     world.wait_until_ready(3);
@@ -27,6 +32,18 @@ fn without_a_majority_every_node_names_the_voters_to_start() {
         let shown = world.done(&["cluster", "status", "-c", &config("client")]);
         shown.matches(" follows ").count() == 2
     });
+    within(LONG, "a call is admitted", || world.call(2).is_none());
+    // The commit of an entry has reached every voter that has activated a later one.
+    world.done(&[
+        "grant",
+        "create",
+        "--id",
+        "later",
+        "--server",
+        "images",
+        "-c",
+        &config("a"),
+    ]);
     world.kill("b");
     world.kill("c");
     for node in ["a", "client"] {
@@ -50,6 +67,14 @@ fn without_a_majority_every_node_names_the_voters_to_start() {
         assert!(gateway.contains(missing), "{gateway}");
     }
     let config = config("a");
+    let limits = world.tollgate(&["limits", "show", "-c", &config]);
+    let shown = told(&limits);
+    assert_eq!(limits.status.code(), Some(1), "{shown}");
+    // It has served no call itself.
+    assert!(
+        shown.contains("knew last") && shown.contains("month"),
+        "{shown}"
+    );
     for command in [&["remove", "c"][..], &["token"], &["accept-clock"]] {
         let refused = world.tollgate(&[&["cluster"], command, &["-c", &config]].concat());
         let why = told(&refused);

@@ -157,7 +157,7 @@ fn problems(led: &Led) -> Vec<String> {
         let names: Vec<&str> = away.iter().map(|member| member.name.as_str()).collect();
         let left = spare.saturating_sub(away.len());
         problems.push(format!(
-            "{} UNREACHABLE: {left} more voters may fail. A node that is lost for good: `tollgate cluster remove {}`, then join a new one.",
+            "{} UNREACHABLE: {left} more voters may fail. A node that is lost for good: `tollgate cluster remove {}`, then join a new one. Joining needs a running voter with `ca.key`.",
             names.join(", "),
             names.join(" ")
         ));

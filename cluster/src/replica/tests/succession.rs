@@ -1,0 +1,69 @@
+//! A leader hands leadership over.
+
+use super::*;
+
+/// Runs the cluster until another voter leads, for at most as many ticks. Returns whether one does.
+fn is_succeeded(net: &mut Net, former: u64, ticks: u64) -> bool {
+    (0..ticks).any(|_| {
+        net.run(TICK_MS);
+        net.leader().is_some_and(|leader| leader != former)
+    })
+}
+
+#[test]
+fn a_successor_that_is_writing_leads_as_soon_as_the_write_is_on_disk() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    let successor = (1..=3).find(|node| *node != former).unwrap();
+    net.slow_disks = BTreeSet::from([successor]);
+    net.operate(document("policy", 100));
+    // It has acknowledged the entry, and still writes that it is committed.
+    net.run(TICK_MS);
+    assert!(net.nodes[&successor].is_writing());
+    net.with(former, |replica| replica.raft.transfer_leader(successor));
+    net.settle();
+    assert_eq!(net.leader(), Some(former));
+    // Less than an election timeout: nobody stands without an invitation.
+    assert!(is_succeeded(&mut net, former, 6));
+    assert_eq!(net.leader(), Some(successor));
+}
+
+#[test]
+fn a_candidate_with_a_slow_disk_has_a_whole_timeout_for_the_replies() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    let successor = (1..=3).find(|node| *node != former).unwrap();
+    net.slow_disks = BTreeSet::from([successor]);
+    net.with(former, |replica| replica.raft.transfer_leader(successor));
+    net.settle();
+    let now = net.now(successor);
+    net.with(successor, |replica| {
+        (0..20).for_each(|_| replica.tick(now));
+        replica.persisted(replica.issued, now);
+        (0..8).for_each(|_| replica.tick(now));
+        assert_eq!(replica.raft.raft.state, StateRole::Candidate);
+    });
+}
+
+#[test]
+fn a_leader_that_resigns_repeats_an_invitation_that_was_lost() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    net.cut.insert(former);
+    net.with(former, Replica::resign);
+    net.settle();
+    net.cut.clear();
+    assert_eq!(net.leader(), Some(former));
+    assert!(is_succeeded(&mut net, former, 2));
+}
+
+#[test]
+fn a_leader_that_resigned_does_not_stand_again() {
+    let mut net = Net::grown(3, 1 << 20);
+    let former = net.leader().unwrap();
+    net.cut.insert(former);
+    net.with(former, Replica::resign);
+    // It steps down without a majority, and then hears of no leader for several election timeouts.
+    net.run(100 * TICK_MS);
+    assert_eq!(net.replica(former).raft.raft.state, StateRole::Follower);
+}
