@@ -23,47 +23,59 @@ type Author = Vec<u8>;
 pub(super) struct Retention {
     closed: RotatedFiles,
     rotate_bytes: u64,
-    /// For each file that was read, who has filled it.
+    /// Who has filled each file.
     filled_by: HashMap<PathBuf, Option<Author>>,
 }
 
 impl Retention {
+    /// The files of earlier runs count as filled by nobody: reading them could take minutes.
     pub(super) fn new(open: &Path, rotate_bytes: u64) -> Self {
+        let closed = RotatedFiles::beside(open);
+        let earlier = closed.list().unwrap_or_default();
         Self {
-            closed: RotatedFiles::beside(open),
+            closed,
             rotate_bytes,
-            filled_by: HashMap::new(),
+            filled_by: earlier.into_iter().map(|file| (file, None)).collect(),
         }
     }
 
     pub(super) fn reduce_to(&mut self, keep: usize) {
-        while self.closed.list().is_ok_and(|files| files.len() > keep) && self.remove_one() {}
+        while self.files().len() > keep && self.remove_one() {}
+    }
+
+    /// The closed files, oldest first. New ones are read.
+    fn files(&mut self) -> Vec<PathBuf> {
+        let files = self.closed.list().unwrap_or_default();
+        self.filled_by
+            .retain(|file, _| files.binary_search(file).is_ok());
+        for file in files.iter().filter(|file| !is_rest(file)) {
+            let read = || filled_by(file, self.rotate_bytes).unwrap_or_default();
+            self.filled_by.entry(file.clone()).or_insert_with(read);
+        }
+        files
     }
 
     /// `false`: there is no file, or it cannot be removed.
     pub(super) fn remove_one(&mut self) -> bool {
-        let files = self.closed.list().unwrap_or_default();
+        let files = self.files();
         let Some((file, author)) = self.beyond_its_share(&files) else {
             return files.first().is_some_and(|oldest| remove(oldest));
         };
         let rest = self.rest_for(file, &files);
-        if let Err(error) = save_others(file, &author, &rest) {
+        if let Err(error) = save_others(file, author, &rest) {
             tracing::warn!(%error, file = %rest.display(), "audit: the lines of other grants cannot be kept");
         }
-        let grant = String::from_utf8_lossy(&author);
+        let grant = String::from_utf8_lossy(author);
         tracing::info!(%grant, "audit: one grant has filled most closed files, so its lines are removed first");
         remove(file)
     }
 
     /// The oldest file of an author who has filled more than half of them.
-    fn beyond_its_share<'a>(&mut self, files: &'a [PathBuf]) -> Option<(&'a PathBuf, Author)> {
-        self.filled_by
-            .retain(|file, _| files.binary_search(file).is_ok());
-        let mut of_authors = HashMap::<Author, Vec<&PathBuf>>::new();
-        for file in files.iter().filter(|file| !is_rest(file)) {
-            let read = || filled_by(file, self.rotate_bytes).unwrap_or_default();
-            if let Some(author) = self.filled_by.entry(file.clone()).or_insert_with(read) {
-                of_authors.entry(author.clone()).or_default().push(file);
+    fn beyond_its_share<'a>(&'a self, files: &'a [PathBuf]) -> Option<(&'a PathBuf, &'a Author)> {
+        let mut of_authors = HashMap::<&Author, Vec<&PathBuf>>::new();
+        for file in files {
+            if let Some(Some(author)) = self.filled_by.get(file) {
+                of_authors.entry(author).or_default().push(file);
             }
         }
         let (author, own) = of_authors
