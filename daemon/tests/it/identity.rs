@@ -144,9 +144,10 @@ sys.stdin.read()";
     let gate = Gate::start(&config(script, json!({}), &token));
     let opened = gate.client("s", &token).initialize("2025-11-25").message();
     let theirs = opened["result"]["serverInfo"]["name"].as_str().unwrap();
-    let gateway = rustix::process::Pid::from_raw(gate.pid() as i32);
-    let ours = rustix::process::getsid(gateway).unwrap();
-    assert_ne!(theirs, ours.as_raw_nonzero().to_string());
+    // In a container this may be 0, which rustix's `getsid` cannot return.
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", gate.pid())).unwrap();
+    let (_, after_name) = stat.rsplit_once(") ").unwrap();
+    assert_ne!(theirs, after_name.split(' ').nth(3).unwrap());
 }
 
 #[test]
