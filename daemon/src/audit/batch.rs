@@ -1,7 +1,7 @@
 //! Lines that wait for the sink: they are removed only when they are written.
 
-/// Capacity that an emptied batch keeps, bytes.
-const KEPT_BYTES: usize = 1 << 20;
+/// Largest capacity that an emptied batch keeps, bytes.
+const KEPT_BYTES: usize = 256 << 10;
 
 /// Whole lines, each ended by LF, and how far they are written.
 #[derive(Debug, Default)]
@@ -74,8 +74,12 @@ impl Batch {
 
     /// Empties the batch, unwritten lines included.
     pub(super) fn clear(&mut self) {
+        // Shrinking would allocate on the writer's thread what a worker frees. mimalloc reclaims such a block only in the
+        // course of further allocations by its owner, and the writer makes almost none.
+        if self.bytes.capacity() > KEPT_BYTES {
+            *self = Self::default();
+        }
         self.bytes.clear();
-        self.bytes.shrink_to(KEPT_BYTES);
         self.ends.clear();
         (self.done, self.pos) = (0, 0);
     }
@@ -118,5 +122,16 @@ mod tests {
         assert_eq!(batch.fitting(100, true), b"");
         batch.clear();
         assert!(batch.is_empty());
+    }
+
+    #[test]
+    fn a_usual_batch_keeps_its_memory_and_a_burst_leaves_none_behind() {
+        let kept = |lines| {
+            let mut batch = Batch::of(&vec!["a line"; lines]);
+            batch.clear();
+            (batch.bytes.capacity(), batch.ends.capacity())
+        };
+        assert!(kept(100) >= (700, 100));
+        assert_eq!(kept(KEPT_BYTES), (0, 0));
     }
 }
