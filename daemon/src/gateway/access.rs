@@ -86,7 +86,8 @@ pub struct CallerCache {
 }
 
 struct CachedCaller {
-    view: Arc<View>,
+    /// Only the view's revision: each idle connection could otherwise keep another whole view in memory.
+    view: u64,
     /// As it was received; wiped when it is forgotten.
     authorization: Zeroizing<Vec<u8>>,
     host: String,
@@ -106,7 +107,7 @@ impl CallerCache {
     /// The remembered caller, or the one that `identify` finds.
     pub fn caller(
         &self,
-        view: &Arc<View>,
+        view: &View,
         endpoint: &str,
         uri: &Uri,
         headers: &Fields,
@@ -115,7 +116,7 @@ impl CallerCache {
     ) -> Result<Rc<Caller>, LocalReply> {
         let plain = plain(uri, headers);
         if let (Some((host, authorization)), Some(cached)) = (plain, &*self.last.borrow())
-            && Arc::ptr_eq(&cached.view, view)
+            && cached.view == view.revision
             && *cached.caller.endpoint == *endpoint
             && cached.host == host
             && is_same(&cached.authorization, authorization.as_bytes())
@@ -129,7 +130,7 @@ impl CallerCache {
             && authorization.len() <= AUTHORIZATION_MAX
         {
             *self.last.borrow_mut() = Some(CachedCaller {
-                view: view.clone(),
+                view: view.revision,
                 authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
                 host: host.into(),
                 caller: caller.clone(),

@@ -17,7 +17,7 @@ use std::{
     convert::Infallible,
     path::Path,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
     time::Duration,
 };
@@ -96,7 +96,18 @@ fn request<B>(token: &str, body: B) -> (RequestHead, B) {
     (head, body)
 }
 
-async fn send<B>(worker: &Rc<Worker>, (mut head, body): (RequestHead, B)) -> Response<ResponseBody>
+async fn send<B>(worker: &Rc<Worker>, request: (RequestHead, B)) -> Response<ResponseBody>
+where
+    B: HttpBody<Data = Bytes> + Unpin,
+{
+    send_on(&CallerCache::default(), worker, request).await
+}
+
+async fn send_on<B>(
+    connection: &CallerCache,
+    worker: &Rc<Worker>,
+    (mut head, body): (RequestHead, B),
+) -> Response<ResponseBody>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
@@ -106,7 +117,7 @@ where
         local: address,
         via: None,
     };
-    handle(worker, info, &CallerCache::default(), &mut head, body).await
+    handle(worker, info, connection, &mut head, body).await
 }
 
 fn run<T>(test: impl Future<Output = T>) -> T {
@@ -126,6 +137,20 @@ fn a_wrong_token_is_refused_before_a_byte_of_the_body_is_read() {
         assert_eq!(response.status, StatusCode::UNAUTHORIZED);
         let challenge = response.headers.get(FieldName::WwwAuthenticate);
         assert!(challenge.unwrap().starts_with("Bearer"));
+    });
+}
+
+#[test]
+fn an_idle_connection_keeps_no_old_view_in_memory() {
+    run(async {
+        let (worker, next, connection) = (worker(""), worker(""), CallerCache::default());
+        let ping = request(TOKEN, Full::new(Bytes::from(PING)));
+        drop(send_on(&connection, &worker, ping).await);
+        let views = &worker.shared.views;
+        let old = Arc::downgrade(&views.load().unwrap());
+        views.activate(next.shared.views.load().unwrap());
+        assert!(connection.is_identified.load(Relaxed));
+        assert_eq!(old.strong_count(), 0);
     });
 }
 
