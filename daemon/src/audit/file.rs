@@ -1,11 +1,16 @@
 //! The file sink: appends, rotates, keeps disk space free, and notices when the file was moved.
 
-use super::{batch::Batch, retention::Retention, rotated::RotatedFiles, sink};
+use super::{
+    batch::Batch,
+    retention::Retention,
+    rotated::{RotatedFiles, end_last_line},
+    sink,
+};
 use crate::{lock, settings::AuditFile};
 use anyhow::Context as _;
 use std::{
     fs::{File, OpenOptions, TryLockError},
-    io::{self, Read as _, Seek as _, SeekFrom},
+    io,
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::Path,
     sync::{
@@ -232,13 +237,9 @@ impl Open {
             // Some file systems have no locks.
             Ok(()) | Err(TryLockError::Error(_)) => {}
         }
+        end_last_line(&mut file)?;
         let found = file.metadata()?;
-        let mut bytes = found.len();
-        if ends_inside_a_line(&mut file, bytes)? {
-            // An earlier process ended in the middle of a line.
-            io::Write::write_all(&mut file, b"\n")?;
-            bytes += 1;
-        }
+        let bytes = found.len();
         let born = found.created().or_else(|_| found.modified()).ok();
         let born_ms = born
             .and_then(|at| at.duration_since(UNIX_EPOCH).ok())
@@ -257,16 +258,6 @@ impl Open {
             _ => false,
         }
     }
-}
-
-fn ends_inside_a_line(file: &mut File, bytes: u64) -> io::Result<bool> {
-    if bytes == 0 {
-        return Ok(false);
-    }
-    let mut last = [0];
-    file.seek(SeekFrom::Start(bytes - 1))?;
-    file.read_exact(&mut last)?;
-    Ok(last != *b"\n")
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Which closed file goes when there are too many: the oldest, unless one grant has filled more than half of them. Then its own
 //! oldest file goes, and the lines of others in it are kept. So half of the files remain for the others, whatever one grant does.
 
-use super::rotated::{REST, RotatedFiles};
+use super::rotated::{REST, RotatedFiles, end_last_line};
 use memchr::{memchr, memmem::Finder};
 use std::{
     collections::HashMap,
@@ -126,14 +126,16 @@ fn filled_by(file: &Path, rotate_bytes: u64) -> io::Result<Option<Author>> {
 /// Appends the lines of everybody else to `rest`, and syncs it. It is created only if there are such lines.
 fn save_others(file: &Path, author: &[u8], rest: &Path) -> io::Result<()> {
     let mut options = OpenOptions::new();
-    options.append(true).create(true).mode(0o600);
+    options.append(true).read(true).create(true).mode(0o600);
     let mut out = None;
     each_line(file, |line, of| match &mut out {
         // A process that was killed may have left a part of a line.
         _ if of == Some(author) || !line.ends_with(b"\n") => Ok(()),
-        None => out
-            .insert(BufWriter::new(options.open(rest)?))
-            .write_all(line),
+        None => {
+            let mut file = options.open(rest)?;
+            end_last_line(&mut file)?;
+            out.insert(BufWriter::new(file)).write_all(line)
+        }
         Some(out) => out.write_all(line),
     })?;
     out.map_or(Ok(()), |out| out.into_inner()?.sync_all())
@@ -215,6 +217,17 @@ mod tests {
             .map(letters)
             .collect();
         kept.join(" ")
+    }
+
+    #[test]
+    fn a_part_of_a_line_does_not_spoil_the_next_one_that_is_saved() {
+        let dir = tempfile::tempdir().unwrap();
+        let [file, rest] = ["file", "rest"].map(|name| dir.path().join(name));
+        fs::write(&file, line('x') + &line('a')).unwrap();
+        fs::write(&rest, "{").unwrap();
+        save_others(&file, b"x", &rest).unwrap();
+        let saved = fs::read_to_string(&rest).unwrap();
+        assert_eq!(saved, format!("{{\n{}", line('a')));
     }
 
     #[test]

@@ -4,7 +4,8 @@ use proto::time::rfc3339;
 use std::{
     ffi::OsString,
     fs::{self, File},
-    io,
+    io::{self, Write as _},
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
@@ -74,6 +75,18 @@ impl RotatedFiles {
             other => byte == other,
         };
         time.len() == SHAPE.len() && time.iter().zip(SHAPE).all(fits)
+    }
+}
+
+/// A full disk, or a process that was killed, may have left a part of a line, which must not spoil the next one.
+pub(super) fn end_last_line(file: &mut File) -> io::Result<()> {
+    let mut last = *b"\n";
+    if let Some(at) = file.metadata()?.len().checked_sub(1) {
+        file.read_exact_at(&mut last, at)?;
+    }
+    match &last {
+        b"\n" => Ok(()),
+        _ => file.write_all(b"\n"),
     }
 }
 
