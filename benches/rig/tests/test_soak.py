@@ -17,8 +17,12 @@ def module():
     return loaded
 
 
-def load(**more):
-    return {"calls": 1_000, "classes": {"ok": 1_000}, "unsent": 0, "p99_us": 900.0, **more}
+def load(p99_us=900, **more):
+    return {"calls": 1_000, "classes": {"ok": 1_000}, "unsent": 0, "p99_us": p99_us, "buckets": [[p99_us * 1_000, 1_000]], **more}
+
+
+def phases(soak):
+    return {"before": load(), "soak": soak, "after": load(p99_us=700)}
 
 
 def samples(*sizes):
@@ -29,14 +33,14 @@ class Verdict(unittest.TestCase):
     def test_each_demand_is_named_when_it_is_missed(self):
         flat = samples((50, 90), (51, 95), (50, 91))
         verdict = module().verdict
-        self.assertEqual(verdict(load(), load(samples=flat), 2_000), [])
+        self.assertEqual(verdict(phases(load(samples=flat)), 3_000), [])
         for found, recorded, named in (
-            (load(samples=flat), 1_999, "1 of 2000 honest calls have no audit record"),
-            (load(samples=flat, classes={"ok": 999, "http-502": 1}), 2_000, "soak: honest calls failed"),
-            (load(samples=flat, unsent=3), 2_000, "3 unsent"),
-            (load(samples=flat, p99_us=1_400.0), 2_000, "1.56 times"),
-            (load(samples=samples((50, 90), (60, 90), (70, 90))), 2_000, "memory grew from 50 to 70 MiB"),
-            (load(samples=samples((50, 90), (50, 200), (50, 300))), 2_000, "descriptors grew from 90 to 300"),
+            (load(samples=flat), 2_999, "1 of 3000 honest calls have no audit record"),
+            (load(samples=flat, classes={"ok": 999, "http-502": 1}), 3_000, "soak: honest calls failed"),
+            (load(samples=flat, unsent=3), 3_000, "3 unsent"),
+            (load(samples=flat, p99_us=1_400.0), 3_000, "1.56 times"),
+            (load(samples=samples((50, 90), (60, 90), (70, 90))), 3_000, "memory grew from 50 to 70 MiB"),
+            (load(samples=samples((50, 90), (50, 200), (50, 300))), 3_000, "descriptors grew from 90 to 300"),
         ):
-            [problem] = verdict(load(), found, recorded)
+            [problem] = verdict(phases(found), recorded)
             self.assertIn(named, problem)
