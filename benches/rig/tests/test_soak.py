@@ -18,11 +18,11 @@ def module():
 
 
 def load(p99_us=900, **more):
-    return {"calls": 1_000, "classes": {"ok": 1_000}, "unsent": 0, "p99_us": p99_us, "buckets": [[p99_us * 1_000, 1_000]], **more}
+    return {"classes": {"ok": 1_000}, "unsent": 0, "buckets": [[p99_us * 1_000, 1_000]], **more}
 
 
-def phases(soak):
-    return {"before": load(), "soak": soak, "after": load(p99_us=700)}
+def phases(*disturbed):
+    return {"quiet": [load(), load(p99_us=700)], "disturbed": disturbed}
 
 
 def samples(*sizes):
@@ -36,7 +36,7 @@ class Verdict(unittest.TestCase):
         self.assertEqual(verdict(phases(load(samples=flat)), 3_000), [])
         for found, recorded, named in (
             (load(samples=flat), 2_999, "1 of 3000 honest calls have no audit record"),
-            (load(samples=flat, classes={"ok": 999, "http-502": 1}), 3_000, "soak: honest calls failed"),
+            (load(samples=flat, classes={"ok": 999, "http-502": 1}), 3_000, "disturbed: honest calls failed"),
             (load(samples=flat, unsent=3), 3_000, "3 unsent"),
             (load(samples=flat, p99_us=1_400.0), 3_000, "1.56 times"),
             (load(samples=samples((50, 90), (60, 90), (70, 90))), 3_000, "memory grew from 50 to 70 MiB"),
@@ -44,3 +44,10 @@ class Verdict(unittest.TestCase):
         ):
             [problem] = verdict(phases(found), recorded)
             self.assertIn(named, problem)
+
+    def test_rounds_are_judged_together(self):
+        verdict = module().verdict
+        # Each round is flat, and the median round is fast.
+        rounds = [load(p99_us, samples=samples((size, 90))) for p99_us, size in ((900, 50), (1_800, 55), (900, 60))]
+        self.assertEqual(verdict(phases(*rounds), 5_000), [
+            "memory grew from 50 to 60 MiB", "the honest grants' p99 was 2.00 times that of the quiet time"])
