@@ -1,6 +1,6 @@
 //! A gateway that runs short of connections or of open files.
 
-use crate::{edges::allow, harness::*};
+use crate::{commands::ask, edges::allow, harness::*};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::json;
 use std::{
@@ -73,7 +73,9 @@ fn the_limit_of_open_files_is_raised_and_bounds_the_connections() {
 #[test]
 fn a_lack_of_descriptors_is_not_blamed_on_the_server() {
     let (upstream, token) = (upstream(), new_token());
-    let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], "");
+    let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], "runtimes: 1\n");
+    // A gateway that loses its descriptors while it starts ends. These replies show that the admin socket and the only worker run.
+    eventually("it is ready", || ask(&gate, &["status"]).status.success());
     let stream = anonymous(&gate);
     let none = Rlimit {
         current: Some(3),
