@@ -1,4 +1,4 @@
-# The first of three voters on one machine: `tollgate cluster init` makes it the first node. README.md, "Three nodes, one limit", has the commands.
+# The first of three voters on one machine: `tollgate cluster init` makes it the first node. docs/src/cluster.md, "Three nodes, one limit", has the commands.
 # Everything is on loopback, and the grant's token is known to everybody: tg_dGhpcyB0b2tlbiBpcyBrbm93biB0byBldmVyeWJvZHk
 
 listeners:

@@ -1,4 +1,4 @@
-# The second of three voters on one machine: it joins the first. README.md, "Three nodes, one limit", has the commands.
+# The second of three voters on one machine: it joins the first. docs/src/cluster.md, "Three nodes, one limit", has the commands.
 # Everything is on loopback, and the grant's token is known to everybody: tg_dGhpcyB0b2tlbiBpcyBrbm93biB0byBldmVyeWJvZHk
 
 listeners:

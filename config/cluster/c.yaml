@@ -1,4 +1,4 @@
-# The third of three voters on one machine: it joins the first. README.md, "Three nodes, one limit", has the commands.
+# The third of three voters on one machine: it joins the first. docs/src/cluster.md, "Three nodes, one limit", has the commands.
 # Everything is on loopback, and the grant's token is known to everybody: tg_dGhpcyB0b2tlbiBpcyBrbm93biB0byBldmVyeWJvZHk
 
 listeners:

@@ -1,4 +1,4 @@
-# A gateway that joins the three voters of a.yaml, b.yaml and c.yaml as a lease client. README.md, "Three nodes, one limit", has the commands.
+# A gateway that joins the three voters of a.yaml, b.yaml and c.yaml as a lease client. docs/src/cluster.md, "Three nodes, one limit", has the commands.
 # Everything is on loopback, and the grant's token is known to everybody: tg_dGhpcyB0b2tlbiBpcyBrbm93biB0byBldmVyeWJvZHk
 
 listeners:

@@ -1,4 +1,4 @@
-//! Sessions on any node (docs/src/sessions.md). The client's id says where its session began. A node keeps a slot only for what
+//! Sessions on any node (docs/src/protocol.md#sessions). The client's id says where its session began. A node keeps a slot only for what
 //! it holds itself, a process or a shared connection, and for sessions that have moved since; the ledger has the rest.
 
 #![warn(clippy::wildcard_enum_match_arm)]

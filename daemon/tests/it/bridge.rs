@@ -1,4 +1,4 @@
-//! Clients and servers of different eras (docs/src/bridge.md), where more matters than that it works: `tests/interop` has the
+//! Clients and servers of different eras (docs/src/protocol.md#the-bridge), where more matters than that it works: `tests/interop` has the
 //! official clients for that.
 
 use crate::{harness::*, smuggling::loadtest_binary};

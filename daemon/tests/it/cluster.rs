@@ -1,4 +1,4 @@
-//! Several nodes, formed with the commands that the README gives, and what operators do to them.
+//! Several nodes, formed with the commands that docs/src/cluster.md gives, and what operators do to them.
 
 use crate::{harness::*, ports::free_port};
 use serde_json::{Value, json};
@@ -231,7 +231,7 @@ impl World {
         self.upstream.recorder().count("img2img")
     }
 
-    /// Opens the README's terminals: `a`, `b`, `c`, each when the one before serves.
+    /// Opens the terminals of docs/src/cluster.md: `a`, `b`, `c`, each when the one before serves.
     pub fn form(&mut self) {
         for (i, name) in ["a", "b", "c"].into_iter().enumerate() {
             let line = terminal(name);
@@ -255,12 +255,12 @@ pub fn within(patience: Duration, what: &str, mut check: impl FnMut() -> bool) {
     }
 }
 
-/// The README's line that serves with this node's configuration, exactly as it is written there.
+/// The line of docs/src/cluster.md that serves with this node's configuration, exactly as it is written there.
 pub fn terminal(name: &str) -> String {
-    let readme = include_str!("../../../README.md");
+    let readme = include_str!("../../../docs/src/cluster.md");
     let end = format!("tollgate serve -c config/cluster/{name}.yaml");
     let line = readme.lines().find(|line| line.ends_with(&end));
-    line.unwrap_or_else(|| panic!("the README has no line for {name}"))
+    line.unwrap_or_else(|| panic!("docs/src/cluster.md has no line for {name}"))
         .to_owned()
 }
 

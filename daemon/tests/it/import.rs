@@ -1,4 +1,4 @@
-//! `tollgate import` with the files of each client (docs/src/import.md).
+//! `tollgate import` with the files of each client (docs/src/start.md).
 
 use serde_json::{Value, json};
 use std::{fs, process::Command};

@@ -1,4 +1,4 @@
-//! One endpoint for several servers (docs/src/endpoints.md).
+//! One endpoint for several servers (docs/src/servers.md).
 
 use crate::{
     bridge::{Open, askable, command, config, only, text},

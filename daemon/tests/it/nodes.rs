@@ -1,4 +1,4 @@
-//! Sessions on any node (docs/src/sessions.md).
+//! Sessions on any node (docs/src/protocol.md#sessions).
 
 use crate::{
     bridge::{Open, command, config, only, text},

@@ -159,10 +159,7 @@ fn a_module_imports_only_what_comes_later() {
 
 #[test]
 fn a_file_of_the_gateway_imports_only_what_comes_later() {
-    let order = table(
-        "docs/src/life-of-a-request.md",
-        "## The files of the gateway",
-    );
+    let order = table("docs/src/architecture.md", "## The files of the gateway");
     let mut problems = Vec::new();
     for (path, _) in sources().iter().filter(|(_, module)| module == "gateway") {
         // A folder counts as one file.

@@ -1,4 +1,4 @@
-//! Translates single messages between the eras (docs/src/bridge.md). Ids, tokens and answers are JSON text. Arguments and the
+//! Translates single messages between the eras (docs/src/protocol.md#the-bridge). Ids, tokens and answers are JSON text. Arguments and the
 //! content of results keep their bytes.
 
 use super::{

@@ -1,4 +1,4 @@
-//! One endpoint for several servers (docs/src/endpoints.md). A message for one of them is renamed and takes the ordinary way.
+//! One endpoint for several servers (docs/src/servers.md). A message for one of them is renamed and takes the ordinary way.
 //! Lists and streams are put together from ordinary requests to each, so policies apply to them as at the server's own path.
 
 mod listen;

@@ -16,7 +16,7 @@ fn resident() -> u64 {
 }
 
 #[test]
-#[ignore = "takes a minute; the figure is in docs/src/limits.md"]
+#[ignore = "takes a minute; the figure is in docs/src/performance.md"]
 fn a_million_counters_fit_into_120_mb() {
     run(async {
         println!(

@@ -1,4 +1,4 @@
-//! A connection that several clients share, whatever their era and the server's (docs/src/bridge.md).
+//! A connection that several clients share, whatever their era and the server's (docs/src/protocol.md#the-bridge).
 //!
 //! ```text
 //! request ─► a task for each: `call` or `listen` ─► the server
