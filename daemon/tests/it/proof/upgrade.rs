@@ -6,8 +6,11 @@ use super::{
 };
 use std::path::Path;
 
-/// What `daemon/tests/previous` builds.
-const PREVIOUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/previous/tollgate");
+/// The last release, as `daemon/tests/previous` builds it.
+const PREVIOUS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../target/previous/597c760/tollgate"
+);
 
 fn replace(fleet: &mut Fleet, node: usize, program: &str) {
     fleet.nodes[node].terminate();
@@ -18,11 +21,12 @@ fn replace(fleet: &mut Fleet, node: usize, program: &str) {
 
 /// As the book tells it: one node after the other, and back as long as one voter has the previous version.
 #[test]
+#[ignore = "run by .ci/long upgrade"]
 fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
-    if !Path::new(PREVIOUS).exists() {
-        eprintln!("skipped: run daemon/tests/previous first, which builds the previous version");
-        return;
-    }
+    assert!(
+        Path::new(PREVIOUS).exists(),
+        "{PREVIOUS} is missing: run `daemon/tests/previous 597c760` first"
+    );
     weather_with(
         PREVIOUS.as_ref(),
         "upgraded",
