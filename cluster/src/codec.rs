@@ -14,8 +14,9 @@ mod tests;
 
 pub use frames::Frames;
 
-use crate::wire::{
-    DEFINITIONS_MAX, Extra, Push, REPORTS_MAX, RETURNS_MAX, ROWS_MAX, Request, Response,
+use crate::{
+    error::Newer,
+    wire::{DEFINITIONS_MAX, Extra, Push, REPORTS_MAX, RETURNS_MAX, ROWS_MAX, Request, Response},
 };
 use ::raft::eraftpb::Message;
 use bincode::{
@@ -25,7 +26,7 @@ use bincode::{
 };
 use bytes::{Bytes, BytesMut};
 use proto::{
-    command::{BATCH_BYTES_MAX, Batch, COMMANDS_MAX},
+    command::{BATCH_BYTES_MAX, Batch, COMMANDS_MAX, RULES_VERSION},
     control::BODY_BYTES_MAX,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -89,8 +90,11 @@ pub enum CodecError {
     /// Longer than its class permits.
     #[error("too large")]
     TooLarge,
-    #[error("version {0} is not known to this build")]
+    #[error("format version {0} is not known: it is probably that of a newer release of Tollgate")]
     Version(u8),
+    /// A batch with commands of rules that this build does not know.
+    #[error("{}", Newer::version("rules", .0))]
+    Rules(u32),
     #[error("unreadable: {0}")]
     Unreadable(String),
 }
@@ -192,11 +196,22 @@ pub fn encode_batch(batch: &Batch) -> Result<Vec<u8>, CodecError> {
 }
 
 pub fn decode_batch(bytes: &[u8]) -> Result<Batch, CodecError> {
-    let batch: Batch = decode(bytes)?;
+    let batch: Batch = decode(bytes).map_err(|error| match rules_of_batch(bytes) {
+        Some(rules) if rules > RULES_VERSION => CodecError::Rules(rules),
+        _ => error,
+    })?;
     if batch.commands.len() > COMMANDS_MAX {
         return Err(CodecError::TooLarge);
     }
     Ok(batch)
+}
+
+/// The rules version of an encoded batch, which stands before its commands.
+fn rules_of_batch(bytes: &[u8]) -> Option<u32> {
+    let body = bytes.strip_prefix(&[VERSION])?;
+    let ((_now_ms, rules), _): ((u64, u32), _) =
+        bincode::serde::borrow_decode_from_slice(body, CONFIG).ok()?;
+    Some(rules)
 }
 
 /// Encodes a version and a value, in at most `bytes_max` bytes.

@@ -1,7 +1,7 @@
 //! Errors that several modules return.
 
 use proto::{command::MemberRefusal, control, limit::ledger::Refusal};
-use std::{io, path::PathBuf};
+use std::{fmt::Display, io, path::PathBuf};
 
 /// Why a node cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -35,9 +35,26 @@ pub enum OpenError {
         why: String,
         remedy: &'static str,
     },
+    #[error("{path}: {newer}", path = path.display())]
+    Newer { path: PathBuf, newer: Newer },
     /// The settings cannot be used.
     #[error("{0}")]
     Unusable(String),
+}
+
+/// Stored data that only a later release can read, and what shows that. The data is good, so the advice is to keep it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it was written by a newer release of Tollgate ({0}): keep it and use that release or a later one. To go back \
+     to this release, restore a backup from before the upgrade into a new directory"
+)]
+pub struct Newer(pub String);
+
+impl Newer {
+    /// `what` has a version above the highest that this release knows.
+    pub fn version(what: &str, version: impl Display) -> Self {
+        Self(format!("{what} version {version} is not known to this one"))
+    }
 }
 
 /// Why a request to the cluster failed.

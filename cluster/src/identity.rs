@@ -12,7 +12,11 @@
 //! `identity` and `nonce` consist of a line with the SHA-256 of the rest, and JSON. They are always replaced as a
 //! whole.
 
-use crate::{disk, error::OpenError, tls::sha256};
+use crate::{
+    disk,
+    error::{Newer, OpenError},
+    tls::sha256,
+};
 use aws_lc_rs::rand;
 use proto::{
     command::{NodeId, Role},
@@ -28,7 +32,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const MAGIC: &str = "tollgate-1";
+/// The first line of a file begins with this and the version of its format.
+const MAGIC: &str = "tollgate-";
+pub const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 1 << 20;
 /// Largest number of a start: the client needs 24 bits for itself.
 const NONCE_MAX: u64 = (1 << 40) - 1;
@@ -265,7 +271,7 @@ fn write(path: &Path, value: &impl Serialize) -> Result<(), OpenError> {
     let json = serde_json::to_vec_pretty(value)
         .map_err(io::Error::from)
         .map_err(disk::at(path))?;
-    let head = format!("{MAGIC} {}\n", sha256_hex(&json));
+    let head = format!("{MAGIC}{VERSION} {}\n", sha256_hex(&json));
     disk::replace(path, &[head.as_bytes(), &json, b"\n"]).map_err(disk::at(path))
 }
 
@@ -288,16 +294,28 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, OpenError> {
     let (head, json) = text
         .split_once('\n')
         .ok_or_else(|| damaged(path, "it has no first line"))?;
-    let hash = head
-        .strip_prefix(MAGIC)
-        .ok_or_else(|| damaged(path, "it was not written by this version"))?;
+    let newer = |newer| OpenError::Newer {
+        path: path.to_owned(),
+        newer,
+    };
+    let (name, hash) = head.split_once(' ').unwrap_or((head, ""));
+    match name.strip_prefix(MAGIC).map(str::parse::<u32>) {
+        Some(Ok(VERSION)) => {}
+        Some(Ok(version)) if version > VERSION => {
+            return Err(newer(Newer::version("format", version)));
+        }
+        _ => return Err(damaged(path, "it is not a file of Tollgate")),
+    }
     let json = json.trim_end();
     if hash.trim() != sha256_hex(json.as_bytes()) {
         return Err(damaged(path, "its hash does not match"));
     }
-    serde_json::from_str(json)
-        .map(Some)
-        .map_err(|error| damaged(path, &error.to_string()))
+    // The hash matches, so JSON with unknown fields or values is as another release wrote it.
+    let value = serde_json::from_str(json).map_err(|error| match error.is_data() {
+        true => newer(Newer(error.to_string())),
+        false => damaged(path, &error.to_string()),
+    })?;
+    Ok(Some(value))
 }
 
 fn damaged(path: &Path, why: &str) -> OpenError {

@@ -137,13 +137,14 @@ impl Log {
         let at = snapshot.get_metadata().index;
         let mut machine = None;
         if at > 0 {
-            let manifest = Manifest::decode(&snapshot.data).map_err(|e| bad(&e.to_string()))?;
+            let manifest = Manifest::decode(&snapshot.data)
+                .map_err(|error| snapshot_file::LoadError::from(error).at(&self.dir, REMEDY))?;
             if manifest.index != at {
                 return Err(bad("its snapshot has another index"));
             }
             let path = snapshot_file::path(&self.snapshots, at);
             let loaded = snapshot_file::load(&path, manifest, bounds)
-                .map_err(|error| damaged(&path, error.to_string()))?;
+                .map_err(|error| error.at(&path, REMEDY))?;
             machine = Some(loaded);
         }
         let mut entries = Vec::new();

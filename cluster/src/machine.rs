@@ -9,7 +9,11 @@ mod members;
 pub use image::{CHUNK_BYTES, Image, Loader, Manifest};
 pub use members::MemberEntry;
 
-use crate::membership::Configuration;
+use crate::{
+    codec::{self, CodecError},
+    error::Newer,
+    membership::Configuration,
+};
 use members::Members;
 use proto::{
     command::{Batch, Command, MemberRefusal, NodeId, RULES_VERSION, Reply, Role},
@@ -23,11 +27,25 @@ use proto::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MachineError {
     /// It requires rules that this build does not know.
-    #[error("rules version {0} is not known to this build")]
+    #[error("{}", Newer::version("rules", .0))]
     Rules(u32),
+    /// It is encoded in a format that this build does not know.
+    #[error("{}", Newer::version("format", .0))]
+    Format(u8),
     /// The bytes are incomplete or were not written by any build of this project.
     #[error("damaged: {0}")]
     Damaged(String),
+}
+
+impl From<CodecError> for MachineError {
+    fn from(error: CodecError) -> Self {
+        match error {
+            CodecError::Rules(version) => Self::Rules(version),
+            CodecError::Version(version) if version > codec::VERSION => Self::Format(version),
+            CodecError::Version(version) => Self::Damaged(format!("format version {version}")),
+            error => Self::Damaged(error.to_string()),
+        }
+    }
 }
 
 /// See the module's documentation.

@@ -692,8 +692,7 @@ impl Replica {
         data: &[u8],
         now: Now,
     ) -> Result<(Batch, Vec<Reply>), MachineError> {
-        let batch =
-            codec::decode_batch(data).map_err(|error| MachineError::Damaged(error.to_string()))?;
+        let batch = codec::decode_batch(data)?;
         let replies = self.machine.apply(index, &batch)?;
         match set_clock_ms(&batch) {
             Some(now_ms) if self.leadership.is_some() => self.clock.accepted(now_ms, now),

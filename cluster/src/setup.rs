@@ -20,7 +20,7 @@ use crate::{
         JoinRequest, KeyHolder, ReadTokens, Token,
     },
     log::Log,
-    machine::Machine,
+    machine::{Machine, MachineError},
     snapshot_file::{self, LoadError},
     tls::{self, Authority, cert_pem},
     transport::Transport,
@@ -218,11 +218,9 @@ fn replay(data: &DataDir, identity: &Identity, bounds: Bounds) -> Result<Machine
             machine.apply_empty(entry.index);
             continue;
         }
-        let bad = |why: String| SetupError::Replay(format!("entry {}: {why}", entry.index));
-        let batch = codec::decode_batch(&entry.data).map_err(|e| bad(e.to_string()))?;
-        machine
-            .apply(entry.index, &batch)
-            .map_err(|e| bad(e.to_string()))?;
+        let bad = |why: MachineError| SetupError::Replay(format!("entry {}: {why}", entry.index));
+        let batch = codec::decode_batch(&entry.data).map_err(|error| bad(error.into()))?;
+        machine.apply(entry.index, &batch).map_err(bad)?;
     }
     Ok(machine)
 }
@@ -240,14 +238,8 @@ pub(crate) fn first_machine(
     if !first.exists() {
         return Ok(Machine::new_cluster(cluster, bounds, node, name, address));
     }
-    let (machine, _) = snapshot_file::load_any(&first, bounds).map_err(|error| {
-        let why = error.to_string();
-        OpenError::Damaged {
-            path: first,
-            why,
-            remedy: "empty the directory and restore again",
-        }
-    })?;
+    let (machine, _) = snapshot_file::load_any(&first, bounds)
+        .map_err(|error| error.at(&first, "empty the directory and restore again"))?;
     Ok(machine.into_new_cluster(cluster, node, name, address, now))
 }
 

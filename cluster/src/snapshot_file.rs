@@ -10,7 +10,8 @@
 
 use crate::{
     disk,
-    machine::{Image, Loader, Machine, Manifest},
+    error::{Newer, OpenError},
+    machine::{Image, Loader, Machine, MachineError, Manifest},
 };
 use aws_lc_rs::digest::{self, Context, SHA256};
 use proto::limit::ledger::Bounds;
@@ -21,7 +22,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const MAGIC: &[u8; 8] = b"TGSTATE1";
+/// Its last byte is the version of the format.
+pub const MAGIC: &[u8; 8] = b"TGSTATE1";
 /// Longest chunk that is read. A resource of the control plane may exceed the usual size.
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
@@ -53,7 +55,34 @@ pub enum LoadError {
     #[error("{0}")]
     Damaged(&'static str),
     #[error(transparent)]
-    Machine(#[from] crate::machine::MachineError),
+    Newer(Newer),
+    #[error(transparent)]
+    Machine(MachineError),
+}
+
+impl From<MachineError> for LoadError {
+    fn from(error: MachineError) -> Self {
+        match error {
+            MachineError::Rules(version) => Self::Newer(Newer::version("rules", version)),
+            MachineError::Format(version) => Self::Newer(Newer::version("format", version)),
+            MachineError::Damaged(_) => Self::Machine(error),
+        }
+    }
+}
+
+impl LoadError {
+    /// Why a node with this file cannot be opened. The remedy is given only for damage.
+    pub(crate) fn at(self, path: &Path, remedy: &'static str) -> OpenError {
+        let path = path.to_owned();
+        match self {
+            Self::Newer(newer) => OpenError::Newer { path, newer },
+            error => OpenError::Damaged {
+                path,
+                why: error.to_string(),
+                remedy,
+            },
+        }
+    }
 }
 
 /// The path of the state at an index.
@@ -103,37 +132,33 @@ pub fn load(path: &Path, manifest: Manifest, bounds: Bounds) -> Result<Machine, 
 
 /// Reads any machine.
 pub fn load_any(path: &Path, bounds: Bounds) -> Result<(Machine, SnapshotInfo), LoadError> {
-    let mut found: Option<(Loader, SnapshotInfo)> = None;
-    read(path, |chunk| {
-        match &mut found {
-            Some((loader, _)) => loader.chunk(chunk)?,
-            None => {
-                let info: SnapshotInfo = serde_json::from_slice(chunk)
-                    .map_err(|_| LoadError::Damaged("its description cannot be read"))?;
-                let manifest = Manifest::decode(&info.manifest)?;
-                found = Some((Loader::new(manifest, bounds), info));
-            }
-        }
-        Ok(())
-    })?;
-    let (loader, info) = found.ok_or(LoadError::Damaged("it is empty"))?;
+    let mut chunks = read(path)?.into_iter();
+    let info = chunks.next().ok_or(LoadError::Damaged("it is empty"))?;
+    let info: SnapshotInfo = serde_json::from_slice(&info)
+        .map_err(|_| LoadError::Damaged("its description cannot be read"))?;
+    let mut loader = Loader::new(Manifest::decode(&info.manifest)?, bounds);
+    for chunk in chunks {
+        loader.chunk(&chunk)?;
+    }
     Ok((loader.finish()?, info))
 }
 
-/// Passes on each chunk. The file is known to be complete only when this returns.
-fn read(
-    path: &Path,
-    mut each: impl FnMut(&[u8]) -> Result<(), LoadError>,
-) -> Result<(), LoadError> {
+/// The chunks of a file whose hash matches. Only then does an unknown version in them mean a newer release.
+fn read(path: &Path) -> Result<Vec<Vec<u8>>, LoadError> {
     let mut from = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
     let mut hash = Context::new(&SHA256);
     let mut magic = [0; 8];
     from.read_exact(&mut magic)?;
+    let ([name @ .., version], [own_name @ .., own_version]) = (magic, *MAGIC);
+    if name == own_name && version > own_version && version.is_ascii_digit() {
+        let newer = Newer::version("snapshot", char::from(version));
+        return Err(LoadError::Newer(newer));
+    }
     if magic != *MAGIC {
         return Err(LoadError::Damaged("it is not a snapshot of Tollgate"));
     }
     hash.update(&magic);
-    let mut chunk = Vec::new();
+    let mut chunks = Vec::new();
     loop {
         let mut length = [0; 4];
         from.read_exact(&mut length)?;
@@ -145,19 +170,19 @@ fn read(
         if length > CHUNK_BYTES_MAX {
             return Err(LoadError::Damaged("a chunk is too long"));
         }
-        chunk.clear();
+        let mut chunk = Vec::with_capacity(length);
         if from.by_ref().take(length as u64).read_to_end(&mut chunk)? < length {
             return Err(LoadError::Damaged("it ends too early"));
         }
         hash.update(&chunk);
-        each(&chunk)?;
+        chunks.push(chunk);
     }
     let mut expected = [0; digest::SHA256_OUTPUT_LEN];
     from.read_exact(&mut expected)?;
     if expected != hash.finish().as_ref() {
         return Err(LoadError::Damaged("its hash does not match"));
     }
-    Ok(())
+    Ok(chunks)
 }
 
 /// Removes incomplete files, and states older than `newest` that are not in `keep`.

@@ -13,9 +13,12 @@ use crate::{
 };
 use bytes::BytesMut;
 use proto::limit::HashKey;
-use quinn::Endpoint;
+use quinn::{ConnectionError, Endpoint, TransportErrorCode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::{
+    AlertDescription,
+    pki_types::{CertificateDer, PrivatePkcs8KeyDer},
+};
 use std::{collections::VecDeque, io, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -72,8 +75,22 @@ impl JoinError {
     }
 }
 
+/// The protocol for joining has its version in its name, so a voter of another release ends the handshake.
+fn handshake_error(error: ConnectionError) -> io::Error {
+    let no_protocol = TransportErrorCode::crypto(AlertDescription::NoApplicationProtocol.into());
+    match &error {
+        ConnectionError::ConnectionClosed(closed) if closed.error_code == no_protocol => {
+            io::Error::other(
+                "it does not speak this node's protocol for joining, so it probably runs another version of \
+                 Tollgate: join with the version that the voters run, or upgrade them first",
+            )
+        }
+        _ => error.into(),
+    }
+}
+
 /// One request with one key. It can be sent repeatedly and always yields the same node.
-struct Attempt {
+pub(super) struct Attempt {
     endpoint: Endpoint,
     key: KeyPair,
     token: Token,
@@ -82,7 +99,7 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn new(token: &Token, wanted: &JoinRequest) -> Result<Self, JoinError> {
+    pub(super) fn new(token: &Token, wanted: &JoinRequest) -> Result<Self, JoinError> {
         let local = |error: &dyn std::fmt::Display| JoinError::Local(error.to_string());
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| local(&e))?;
         let new_node = NewNode {
@@ -105,7 +122,7 @@ impl Attempt {
     }
 
     /// One round over these addresses and those of redirects.
-    async fn send_to_each(&self, addresses: &[String]) -> Result<Joined, JoinError> {
+    pub(super) async fn send_to_each(&self, addresses: &[String]) -> Result<Joined, JoinError> {
         let mut left: VecDeque<_> = addresses.iter().cloned().collect();
         let mut tried: Vec<String> = Vec::new();
         let mut silent: Vec<String> = Vec::new();
@@ -161,7 +178,8 @@ impl Attempt {
         let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what);
         let to = resolve(address, self.endpoint.local_addr()?).await?[0];
         let connecting = self.endpoint.connect(to, ANY_NODE);
-        let connection = connecting.map_err(io::Error::other)?.await?;
+        let connection = connecting.map_err(io::Error::other)?.await;
+        let connection = connection.map_err(handshake_error)?;
         let binding = ChannelBinding::new(&connection)?;
         let message = JoinMessage {
             new_node: self.new_node.clone(),

@@ -211,3 +211,37 @@ async fn a_lease_client_cannot_pose_as_a_voter() {
     assert!(join_through(&client, &token).await.is_none());
     assert!(seen.lock().unwrap().is_empty(), "it received a request");
 }
+
+#[tokio::test]
+async fn a_voter_of_another_release_is_named_as_such() {
+    let authority = Authority::new(7, MADE_MS).unwrap();
+    let own = authority.issue(NodeId(1), Role::Voter, MADE_MS).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let mut tls = rustls::ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert, own.ca], own.key.into())
+        .unwrap();
+    tls.alpn_protocols = vec![b"tollgate/1".to_vec(), b"tollgate-join/1".to_vec()];
+    let tls = quinn::crypto::rustls::QuicServerConfig::try_from(tls).unwrap();
+    let config = quinn::ServerConfig::with_crypto(Arc::new(tls));
+    let voter = quinn::Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
+    let addresses = [voter.local_addr().unwrap().to_string()];
+    tokio::spawn(async move {
+        while let Some(incoming) = voter.accept().await {
+            assert!(incoming.await.is_err());
+        }
+    });
+    let wanted = JoinRequest {
+        name: "new".to_owned(),
+        address: String::new(),
+        role: Role::Client,
+    };
+    let attempt = client::Attempt::new(&Token::new(authority.cert()), &wanted).unwrap();
+    let error = attempt.send_to_each(&addresses).await.unwrap_err();
+    assert!(
+        error.to_string().contains("another version of Tollgate"),
+        "{error}"
+    );
+}

@@ -1,7 +1,7 @@
 //! A machine's state as chunks of records. Each chunk is encoded only when it is needed.
 
 use super::{Machine, MachineError, members::Members};
-use crate::codec;
+use crate::codec::{self, CodecError};
 use bytes::BytesMut;
 use proto::{
     command::RULES_VERSION,
@@ -58,7 +58,7 @@ impl Manifest {
     }
     /// Decodes a snapshot's data.
     pub fn decode(bytes: &[u8]) -> Result<Self, MachineError> {
-        codec::decode(bytes).map_err(|error| MachineError::Damaged(error.to_string()))
+        Ok(codec::decode(bytes)?)
     }
 }
 
@@ -195,7 +195,7 @@ struct Pieces {
     chunk: VecDeque<u8>,
     scratch: Vec<u8>,
     next: Option<Piece>,
-    failed: Option<String>,
+    failed: Option<MachineError>,
 }
 
 impl Pieces {
@@ -205,13 +205,19 @@ impl Pieces {
             match codec::read_record(&mut self.chunk, &mut self.scratch) {
                 Ok(Some(piece)) => self.next = Some(piece),
                 Ok(None) => self.chunk = self.chunks.next()?.into(),
-                Err(error) => self.failed = Some(error.to_string()),
+                Err(error) => {
+                    self.failed = Some(match error.downcast::<CodecError>() {
+                        Ok(error) => error.into(),
+                        Err(error) => MachineError::Damaged(error.to_string()),
+                    });
+                }
             }
         }
         self.next.take_if(|piece| is_kind(piece))
     }
 
     fn error(&self, what: &str) -> MachineError {
-        MachineError::Damaged(self.failed.clone().unwrap_or_else(|| what.to_owned()))
+        let failed = self.failed.clone();
+        failed.unwrap_or_else(|| MachineError::Damaged(what.to_owned()))
     }
 }

@@ -201,7 +201,7 @@ async fn serve_peer_stream(
         return Ok(());
     }
     while let Some((frame, _)) = reader.next().await? {
-        match codec::take_peer(&frame).map_err(|_| Close::ProtocolError)? {
+        match codec::take_peer(&frame).map_err(unreadable)? {
             FromPeer::Raft(message) => {
                 if codec::class_of(&message) != class || !state.is_from_peer(&message) {
                     return Err(Close::ProtocolError);
@@ -261,7 +261,7 @@ async fn serve_requests(
     let mut reader = Reader::new(receive, Class::Request, Some(shared.large.clone()));
     let requests = async {
         while let Some((frame, permit)) = reader.next().await? {
-            let (id, request) = codec::take_request(&frame).map_err(|_| Close::ProtocolError)?;
+            let (id, request) = codec::take_request(&frame).map_err(unreadable)?;
             if id >= REQUEST_IDS {
                 return Err(Close::ProtocolError);
             }
@@ -283,4 +283,10 @@ async fn serve_requests(
         } => ended,
         () = write_bidirectional(send, responses.clone()) => Err(Close::Done),
     }
+}
+
+/// The reason is logged, because the code that closes the connection does not tell a newer release from a broken peer.
+fn unreadable(error: codec::CodecError) -> Close {
+    tracing::warn!(%error, "a frame of a peer cannot be read");
+    Close::ProtocolError
 }

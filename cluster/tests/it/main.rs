@@ -10,6 +10,7 @@ mod disk;
 mod harness;
 mod join;
 mod layers;
+mod newer;
 mod partition;
 mod several;
 mod three;
