@@ -264,6 +264,7 @@ pub(super) mod tests {
             policies: BTreeMap::new(),
             control: 0,
             unresolved: Arc::default(),
+            warnings: Vec::new(),
             grants: [
                 (TokenHash([0x11; 32]), rotated.clone()),
                 (TokenHash([0x22; 32]), rotated),

@@ -30,8 +30,8 @@ pub fn warnings(view: &View, tools: &ToolNames) -> Vec<String> {
             )
         }))
     });
-    unmatched
-        .flatten()
+    (view.warnings.iter().cloned())
+        .chain(unmatched.flatten())
         .take(WARNINGS_MAX)
         .chain(crowded_endpoints(view, tools))
         .collect()

@@ -5,12 +5,14 @@ use crate::{
         Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading, Rejected,
         Resources, Surroundings, Unusable, resource, watch::Seen,
     },
-    view::{Binding, DefinedIn, Grant, Server, Unresolved, View},
+    spawner::privileges,
+    view::{Binding, DefinedIn, Grant, RunAs, Server, Transport, Unresolved, View},
 };
 use foldhash::fast::RandomState;
 use proto::{
     admin::control::kind_word,
     control::{Control, Kind, Resource},
+    doc::Severity,
     grant::TokenHash,
     id::ServerName,
 };
@@ -20,7 +22,7 @@ use std::{
 };
 
 /// Most errors that are kept for one resource.
-const WHY_MAX: usize = 4;
+pub(super) const WHY_MAX: usize = 4;
 
 /// Builds views, and remembers what it read.
 #[derive(Clone, Default)]
@@ -42,7 +44,7 @@ struct CachedResource<T> {
     value: Option<Arc<T>>,
     /// Its errors; without any it can be activated.
     why: Vec<String>,
-    remarks: Vec<String>,
+    remarks: Vec<FileProblem>,
     seen: Vec<Seen>,
 }
 
@@ -146,7 +148,7 @@ impl ViewBuilder {
             Kind::Policy => self.policies.get(name).map(|cached| &cached.remarks),
             Kind::Grant => self.grants.get(name).map(|cached| &cached.remarks),
         };
-        remarks.cloned().unwrap_or_default()
+        lines(remarks.into_iter().flatten())
     }
 
     /// Files that servers of the cluster refer to.
@@ -158,7 +160,12 @@ impl ViewBuilder {
     pub(super) fn build(&mut self, files: &Loaded, control: &Control, revision: u64) -> View {
         let from = (control, Surroundings::new(files));
         let changed = [
-            refresh(&mut self.servers, Kind::Server, from, resource::server),
+            refresh(
+                &mut self.servers,
+                Kind::Server,
+                from,
+                resource::stored_server,
+            ),
             refresh(&mut self.policies, Kind::Policy, from, resource::policy),
         ];
         self.epoch += u64::from(changed.contains(&true));
@@ -212,6 +219,7 @@ impl ViewBuilder {
             policies: View::used_policies(grants.values(), origin),
             control: control.version(),
             unresolved: failures.0.into_values().collect(),
+            warnings: self.warnings(&servers),
             grants,
             servers,
             endpoints: files.view.endpoints.clone(),
@@ -219,6 +227,31 @@ impl ViewBuilder {
             hosts: files.view.hosts.clone(),
             origins: files.view.origins.clone(),
         }
+    }
+
+    /// Commands that cannot start, then the warnings about servers of the cluster, which no `check` of a file shows.
+    fn warnings(&self, servers: &BTreeMap<ServerName, Arc<Server>>) -> Vec<String> {
+        let why = resource::NEEDS_SAME_USER;
+        let (mut stopped, mut others) = (Vec::new(), Vec::new());
+        for (name, server) in servers {
+            if let Transport::Stdio(target) = &server.transport
+                && target.run_as != RunAs::Gateway
+                && !privileges::may_change_users()
+            {
+                stopped.push(format!("server {name} cannot start: {why}"));
+            }
+            let cached = self
+                .servers
+                .get(&**name)
+                .filter(|_| server.origin == DefinedIn::Cluster);
+            for FileProblem { problem, .. } in cached.iter().flat_map(|cached| &cached.remarks) {
+                if problem.severity == Severity::Warning && problem.message != why {
+                    others.push(format!("server {name}: {}", problem.message));
+                }
+            }
+        }
+        stopped.extend(others);
+        stopped
     }
 
     /// Binds a grant to the servers and policies that there are now.
@@ -289,10 +322,11 @@ fn refresh<T>(
         if let (false, Some(body)) = (cache.contains_key(&resource.name), &resource.body) {
             let reading = read(&resource.name, body, with);
             let errors = || reading.problems.iter().filter(|found| found.is_error());
+            let remarks = reading.problems.iter().filter(|found| !found.is_error());
             let fresh = CachedResource {
                 version: resource.version,
                 why: lines(errors().take(WHY_MAX)),
-                remarks: lines(reading.problems.iter().filter(|found| !found.is_error())),
+                remarks: remarks.cloned().collect(),
                 value: reading.value.map(Arc::new),
                 seen: reading.seen,
             };

@@ -1,8 +1,8 @@
 //! Whether a change of the cluster makes a view that can be activated here: checked before the change is proposed.
 
-use super::builder::ViewBuilder;
+use super::builder::{ViewBuilder, WHY_MAX};
 use crate::{
-    config::{self, Loaded},
+    config::{self, FileProblem, Loaded, Surroundings, resource},
     view::{Unresolved, View},
 };
 use proto::{
@@ -57,6 +57,15 @@ pub(super) fn check_change(
         return Err(Objection::Taken(format!(
             "the {word} `{name}` {change}; only what is in the cluster can be changed by commands"
         )));
+    }
+    // The builder tolerates in a stored server what the first release allows; a new one is held to today's rules.
+    if let (Kind::Server, Some(body)) = (kind, &change.body) {
+        let problems = resource::server(name, body, Surroundings::new(files)).problems;
+        let errors = problems.iter().filter(|found| found.is_error());
+        let errors: Vec<_> = errors.take(WHY_MAX).map(FileProblem::to_string).collect();
+        if !errors.is_empty() {
+            return Err(Objection::Unreadable(errors.join("\n")));
+        }
     }
     let before = match active {
         Some(view) if view.control == control.version() => view.unresolved.clone(),

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     config::{self, Loaded},
-    view::{DefinedIn, Grant, View},
+    view::{DefinedIn, Grant, Transport, View},
 };
 use proto::{
     admin::control::kind_word,
@@ -371,4 +371,60 @@ fn twenty_thousand_grants_are_assembled_in_seconds_and_one_more_in_less_than_one
         first.as_secs() < 60 && next.as_secs() < 5,
         "{first:?} {next:?}"
     );
+}
+
+#[test]
+fn a_server_of_the_first_release_is_active_with_a_warning_and_cannot_be_put_again() {
+    let files = files("cluster: {commands_from_cluster: true}");
+    for (body, kept, warning) in [
+        (
+            r#"{"url": "https://h.example/", "headers": {"X-User": "${tollgate_user}"}}"#,
+            "${tollgate_user}",
+            "`${tollgate_user}` is passed on as text",
+        ),
+        (
+            r#"{"command": "cat", "args": ["${a[0]}"]}"#,
+            "${a[0]}",
+            "`${…}` is passed on as text",
+        ),
+        (
+            r#"{"command": "cat", "env": {"CPU_PINNING": "on"}, "args": ["-"]}"#,
+            "-",
+            "`CPU_PINNING` looks like a secret",
+        ),
+    ] {
+        let mut control = Control::default();
+        put(&mut control, Kind::Server, "old", body);
+        let view = ViewBuilder::default().build(&files, &control, 1);
+        assert_eq!(failures(&view), Vec::<String>::new());
+        match &view.servers["old"].transport {
+            Transport::Http(target) => assert_eq!(target.headers[0].1, kept),
+            Transport::Stdio(target) => assert_eq!(target.command[1], kept),
+        }
+        let warning = format!("server old: {warning}");
+        let is_told = view.warnings.iter().any(|text| text.starts_with(&warning));
+        assert!(is_told, "{:?}", view.warnings);
+        let again = change(Kind::Server, "new", Some(body));
+        let checked = check_change(ViewBuilder::default(), &files, &control, None, &again);
+        assert!(matches!(checked, Err(Objection::Unreadable(_))), "{body}");
+    }
+}
+
+#[test]
+fn a_server_of_a_later_release_is_not_active_without_its_variable() {
+    let files = files("cluster: {commands_from_cluster: true}");
+    for body in [
+        r#"{"url": "https://h.example/", "headers": {"Authorization": "Bearer ${TOLLGATE_UNSET}"}}"#,
+        r#"{"command": "cat", "env": {"API_KEY": "${TOLLGATE_UNSET}"}}"#,
+        r#"{"url": "https://h.example/", "headers": {"X-User": "${env:TOLLGATE_UNSET}"}}"#,
+        r#"{"command": "cat", "args": ["${TOLLGATE_UNSET}"], "same_user": true}"#,
+        r#"{"url": "${TOLLGATE_UNSET}/mcp"}"#,
+    ] {
+        let mut control = Control::default();
+        put(&mut control, Kind::Server, "new", body);
+        let view = ViewBuilder::default().build(&files, &control, 1);
+        assert!(view.servers.is_empty(), "{body}");
+        let why = failures(&view).concat();
+        assert!(why.contains("`TOLLGATE_UNSET` is not set"), "{why}");
+    }
 }

@@ -12,6 +12,7 @@ mod bounds;
 mod bridge;
 mod calls;
 mod cluster;
+mod command_servers;
 mod commands;
 mod control;
 mod control_cluster;

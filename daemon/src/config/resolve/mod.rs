@@ -2,6 +2,7 @@
 
 mod bind;
 mod cluster;
+mod command;
 mod endpoints;
 mod grants;
 mod policies;
@@ -72,6 +73,8 @@ pub(super) struct Resolver<'a> {
     origin: DefinedIn,
     /// Whether a server may be a command: always in a file.
     commands: bool,
+    /// Whether a server is read as one that the first release may have stored; see [`resource::stored_server`].
+    first_release: bool,
 }
 
 /// The document to resolve.
@@ -128,6 +131,7 @@ impl<'a> Resolver<'a> {
             files: BTreeMap::new(),
             origin: DefinedIn::File,
             commands: true,
+            first_release: false,
         }
     }
 }
@@ -177,6 +181,7 @@ impl Resolver<'_> {
             policies: View::used_policies(grants.values(), |_| DefinedIn::File),
             control: 0,
             unresolved: Arc::default(),
+            warnings: Vec::new(),
             grants,
             servers,
             endpoints,

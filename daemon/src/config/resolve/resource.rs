@@ -3,10 +3,14 @@
 //! Less is allowed than in a file, because every node has a copy, on its disk, in snapshots and in backups: no secret
 //! in clear, no path that depends on where a file lies, no command unless this node's configuration allows it.
 
-use super::{DefinedIn, GrantDocument, PolicyDocument, Resolver, policies::CompileSettings};
+pub(crate) use super::command::NEEDS_SAME_USER;
+use super::{
+    DefinedIn, GrantDocument, PolicyDocument, Resolver, policies::CompileSettings,
+    servers::is_secret_in_every_release,
+};
 use crate::{
     bounds::Bounds,
-    config::{FileProblem, Loaded, Sources, raw, watch::Seen},
+    config::{FileProblem, Loaded, Sources, raw, units::Text, watch::Seen},
     view::Server,
 };
 use proto::{
@@ -55,9 +59,53 @@ pub(crate) fn place(kind: Kind, name: &str) -> String {
     format!("cluster:{}/{name}", kind_word(kind))
 }
 
+/// Reads a server that is about to be put.
 pub(crate) fn server(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<Server> {
+    read_server(name, body, with, |_| false)
+}
+
+/// Reads a server that the cluster has. To the first release `${…}` is plain text and fewer names are secrets, and a
+/// document does not say which release stored it. So one that fails only for these reasons is active, with warnings,
+/// unless it shows that a later release stored it.
+pub(crate) fn stored_server(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<Server> {
+    let strict = server(name, body, with);
+    if strict.value.is_some() {
+        return strict;
+    }
+    let lenient = read_server(name, body, with, fits_first_release);
+    if lenient.value.is_some() {
+        lenient
+    } else {
+        strict
+    }
+}
+
+/// Whether the first release accepts the keys of a server, and every text under the name of a header or variable.
+fn fits_first_release(raw: &raw::Server) -> bool {
+    let mut values = raw
+        .headers
+        .iter()
+        .chain(&raw.env)
+        .flat_map(|values| values.value.iter());
+    let has_secret_text = values.any(|(name, text)| {
+        matches!(text.value, Text::Literal(_)) && is_secret_in_every_release(name)
+    });
+    let has_later_key = raw.same_user.is_some()
+        || raw.state.is_some()
+        || raw.prefix.is_some()
+        || raw.roots.is_some();
+    !has_secret_text && !has_later_key
+}
+
+fn read_server(
+    name: &str,
+    body: &[u8],
+    with: Surroundings<'_>,
+    is_of_first_release: fn(&raw::Server) -> bool,
+) -> Reading<Server> {
     read(Kind::Server, name, body, with, |resolver, node| {
         let raw: raw::Server = resolver.read(node)?;
+        resolver.first_release = is_of_first_release(&raw);
         let name = Spanned {
             value: name.to_owned(),
             at: node.at,

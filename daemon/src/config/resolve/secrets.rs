@@ -19,18 +19,27 @@ use std::{os::unix::fs::PermissionsExt, path::Path, sync::OnceLock};
 /// Fewest bytes of the identity secret.
 const IDENTITY_SECRET_BYTES: usize = 16;
 
+/// The name of an environment variable, and its value.
+pub(super) type Variable = (String, String);
+
+enum Placeholder {
+    Filled(String),
+    /// It stays as it is written.
+    Kept,
+}
+
 impl Resolver<'_> {
-    /// The text of a value; no problem contains it.
-    pub(super) fn value(&mut self, text: &Spanned<Text>) -> Option<String> {
+    /// The text of a value; no problem contains it. See [`Resolver::filled`] for `own`.
+    pub(super) fn value(&mut self, text: &Spanned<Text>, own: &[Variable]) -> Option<String> {
         match &text.value {
-            Text::Literal(literal) => self.filled(literal, text.at),
+            Text::Literal(literal) => self.filled(literal, text.at, own),
             Text::From(reference) => self.reference(reference, text.at),
         }
     }
 
     /// A text whose placeholders are filled in from the environment: `${NAME}`, or `${NAME:-default}` for a variable that
-    /// may be unset or empty. `$${` stands for `${`.
-    pub(super) fn filled(&mut self, text: &str, at: Pos) -> Option<String> {
+    /// may be unset or empty. `$${` stands for `${`. `own` are variables that the server's `env` sets.
+    pub(super) fn filled(&mut self, text: &str, at: Pos, own: &[Variable]) -> Option<String> {
         let (mut out, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${") {
             if let Some(before) = before.strip_suffix('$') {
@@ -39,28 +48,71 @@ impl Resolver<'_> {
                 continue;
             }
             let (inside, behind) = after.split_once('}').unwrap_or((after, ""));
-            let (name, default) = match inside.split_once(":-") {
-                Some((name, default)) => (name, Some(default)),
-                None => (inside, None),
+            out.push_str(before);
+            rest = match self.placeholder(inside, at, own)? {
+                Placeholder::Filled(value) => {
+                    out.push_str(&value);
+                    behind
+                }
+                Placeholder::Kept => {
+                    out.push_str("${");
+                    after
+                }
             };
-            // Clients write `${env:NAME}`, too.
-            let name = name.strip_prefix("env:").unwrap_or(name);
-            let fits = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-            if name.is_empty() || !name.chars().all(fits) {
-                let message = "`${` begins the name of an environment variable, as in `${NAME}`: write `$${` if it is meant";
-                self.error(at, message);
-                return None;
-            }
-            let known = (self.sources.env)(name).filter(|value| !value.is_empty());
-            let value = match (known, default) {
-                (Some(value), _) => value,
-                (None, Some(default)) => default.to_owned(),
-                (None, None) => self.variable(name, at)?,
-            };
-            out.extend([before, &value]);
-            rest = behind;
         }
         Some(out + rest)
+    }
+
+    /// What becomes of `${inside}`.
+    fn placeholder(&mut self, inside: &str, at: Pos, own: &[Variable]) -> Option<Placeholder> {
+        let (name, default) = match inside.split_once(":-") {
+            Some((name, default)) => (name, Some(default)),
+            None => (inside, None),
+        };
+        // `${env:NAME}`, which clients write, always means the gateway's variable.
+        let (name, own, may_keep) = match name.strip_prefix("env:") {
+            Some(name) => (name, &[][..], false),
+            None => (name, own, self.first_release),
+        };
+        let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        let is_name = !name.is_empty() && name.chars().all(|c| is_word(c) || ".-".contains(c));
+        let known = || (self.sources.env)(name).filter(|value| !value.is_empty());
+        let value = is_name.then(|| known().or(default.map(str::to_owned)));
+        let value = value.flatten();
+
+        // A shell has more forms than the gateway, such as `${NAME%.txt}` and `${#NAME}`.
+        let bare = name.trim_start_matches(['#', '!']);
+        let shell_name = bare.split(|c| !is_word(c)).next();
+        let is_meant = |own: &str| own == name || value.is_none() && Some(own) == shell_name;
+        // Where both have the same value it is filled in, which also serves a command that is no shell.
+        if let Some((name, own_value)) = own.iter().find(|(own, _)| is_meant(own))
+            && value.as_ref() != Some(own_value)
+        {
+            let message = format!(
+                "`${{{name}}}` is left to the server, whose `env` sets `{name}`; only a shell or the server itself fills \
+                 it in. Write `$${{{name}}}` if that is meant, or `${{env:{name}}}` for the gateway's variable"
+            );
+            self.warning(at, message);
+            return Some(Placeholder::Kept);
+        }
+        match (value, is_name, may_keep) {
+            (Some(value), ..) => Some(Placeholder::Filled(value)),
+            (None, true, false) => self.variable(name, at).map(Placeholder::Filled),
+            (None, false, false) => {
+                let message = "`${` begins the name of an environment variable, as in `${NAME}`: write `$${` if it is meant";
+                self.error(at, message);
+                None
+            }
+            (None, _, true) => {
+                let shown = if is_name { name } else { "…" };
+                let message = format!(
+                    "`${{{shown}}}` is passed on as text, because this node has no such environment variable: set it, \
+                     or put the server again with `$${{{shown}}}` if the text is meant"
+                );
+                self.warning(at, message);
+                Some(Placeholder::Kept)
+            }
+        }
     }
 
     fn reference(&mut self, reference: &SecretRef, at: Pos) -> Option<String> {
@@ -223,6 +275,78 @@ mod tests {
             let problems = read(&format!("servers: {{a: {{url: '{text}'}}}}")).unwrap_err();
             assert_eq!(problems.len(), 1, "{problems:?}");
             assert!(problems[0].problem.message.starts_with(why), "{problems:?}");
+        }
+    }
+
+    /// The last argument of a command with this `env`, the value of its last variable, and the warnings.
+    fn command(arg: &str, env: &str) -> (String, String, usize) {
+        let server = format!("{{command: sh, same_user: true, args: ['{arg}'], env: {env}}}");
+        let loaded = read(&format!("servers: {{s: {server}}}")).unwrap();
+        let Transport::Stdio(target) = &loaded.view.servers["s"].transport else {
+            panic!("stdio")
+        };
+        let last = target.env.last().unwrap().1.clone();
+        (target.command[1].clone(), last, loaded.remarks.len())
+    }
+
+    #[test]
+    fn a_variable_of_the_servers_own_env_is_left_to_it_with_a_warning() {
+        for arg in [
+            "exec server ${MODE:-full}",
+            "${MODE}",
+            "${MODE-full}",
+            "${MODE:+--safe}",
+            "${MODE%only}",
+            "${#MODE}",
+            // The gateway has another value.
+            "${PATH}",
+        ] {
+            let (given, _, warnings) = command(arg, "{MODE: readonly, PATH: /opt}");
+            assert_eq!((&*given, warnings), (arg, 1));
+        }
+        let (given, ..) = command("${MODE:-${UPSTREAM_TOKEN}}", "{MODE: readonly}");
+        assert_eq!(given, "${MODE:-s3cret}");
+        let (_, line, warnings) = command("a", "{MODE: readonly, LINE: 'server ${MODE:-full}'}");
+        assert_eq!((&*line, warnings), ("server ${MODE:-full}", 1));
+    }
+
+    #[test]
+    fn the_gateways_variable_is_filled_in_where_it_is_plainly_meant() {
+        for (arg, env, wanted) in [
+            (
+                "${UPSTREAM_TOKEN}",
+                "{UPSTREAM_TOKEN: '${UPSTREAM_TOKEN}'}",
+                ("s3cret", "s3cret"),
+            ),
+            (
+                "${UPSTREAM_TOKEN}",
+                "{UPSTREAM_TOKEN: {env: UPSTREAM_TOKEN}}",
+                ("s3cret", "s3cret"),
+            ),
+            (
+                "${PORT:-80}",
+                "{PORT: '${PORT:-80}', AT: ':${PORT:-80}'}",
+                ("80", ":80"),
+            ),
+            (
+                "${env:PATH}",
+                "{PATH: '/opt:${PATH}'}",
+                ("/bin:/usr/bin", "/opt:/bin:/usr/bin"),
+            ),
+            (
+                "$${PATH}",
+                "{PATH: /opt, OUTER: '${PATH}'}",
+                ("${PATH}", "/bin:/usr/bin"),
+            ),
+            ("${MODES:-all}", "{MODE: a}", ("all", "a")),
+        ] {
+            let (given, last, warnings) = command(arg, env);
+            assert_eq!(((&*given, &*last), warnings), (wanted, 0), "{env}");
+        }
+        for rest in ["env: {KEY: '${KEY}'}", "args: ['${env:A}'], env: {A: b}"] {
+            let problems = read(&format!("servers: {{s: {{command: sh, {rest}}}}}")).unwrap_err();
+            let mut messages = problems.iter().map(|found| &found.problem.message);
+            assert!(messages.any(|text| text.ends_with("is not set")), "{rest}");
         }
     }
 }

@@ -4,8 +4,7 @@ use super::{Entry, PEM_BYTES, Resolver, Unusable};
 use crate::{
     bounds::Bounds,
     config::{raw, units::Text},
-    spawner::privileges,
-    view::{DefinedIn, HttpTarget, Rlimits, RunAs, Server, StdioTarget, Transport},
+    view::{DefinedIn, HttpTarget, Server, Transport},
 };
 use http::{HeaderName, HeaderValue, Uri, header};
 use proto::{
@@ -18,7 +17,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 const EXTRA_METHODS_MAX: usize = 64;
 const METHOD_BYTES_MAX: usize = 128;
 const TIMEOUT_LEAST: Duration = Duration::from_millis(100);
-const MEMORY_LEAST: u64 = 16 << 20;
 
 /// Headers that the gateway sets itself, or that belong to one connection.
 const OWN_HEADERS: &[&str] = &[
@@ -161,7 +159,7 @@ impl Resolver<'_> {
 
     fn url(&mut self, url: &Spanned<String>) -> Option<Uri> {
         let url = &Spanned {
-            value: self.filled(url, url.at)?,
+            value: self.filled(url, url.at, &[])?,
             at: url.at,
         };
         let problem = match url.parse::<Uri>() {
@@ -221,7 +219,7 @@ impl Resolver<'_> {
             if text.value.is_in_clear() && is_secret(header.as_str()) {
                 self.secret_in_clear(name, text.at);
             }
-            let Some(value) = self.value(text) else {
+            let Some(value) = self.value(text, &[]) else {
                 continue;
             };
             match HeaderValue::try_from(value) {
@@ -238,138 +236,7 @@ impl Resolver<'_> {
         resolved
     }
 
-    fn stdio(
-        &mut self,
-        command: &Spanned<String>,
-        raw: &raw::Server,
-        bounds: &Bounds,
-    ) -> StdioTarget {
-        let program = self.program(command);
-        let at = raw.args.as_ref().map_or(command.at, |args| args.at);
-        let args = raw.args.iter().flat_map(|args| &args.value);
-        let args: Vec<String> = args.filter_map(|arg| self.filled(arg, at)).collect();
-        if args.iter().any(|arg| arg.contains('\0')) {
-            self.error(at, "an argument holds a NUL character");
-        }
-        let dir = raw.dir.as_ref().map(|dir| {
-            self.is_absolute(dir);
-            let path = self.path(dir);
-            if !path.is_dir() {
-                self.warning(
-                    dir.at,
-                    format!("{}: there is no such directory now", path.display()),
-                );
-            }
-            path
-        });
-        StdioTarget {
-            command: std::iter::once(program).chain(args).collect(),
-            env: self.environment(raw),
-            dir,
-            processes_max: self
-                .in_range("processes_max", &raw.processes_max, 1, 65_536)
-                .map_or(bounds.processes_server, |n| n as usize),
-            run_as: self.run_as(command, raw),
-            rlimits: self.rlimits(raw),
-        }
-    }
-
-    fn run_as(&mut self, command: &Spanned<String>, raw: &raw::Server) -> RunAs {
-        let same_user = raw.same_user.as_ref().filter(|same_user| same_user.value);
-        let run_as = match (&raw.user, same_user) {
-            (Some(user), Some(_)) => {
-                self.error(
-                    user.at,
-                    "a server has a `user` or `same_user: true`, not both",
-                );
-                return RunAs::Own;
-            }
-            (None, Some(_)) => return RunAs::Gateway,
-            (Some(user), None) => {
-                if [0, u32::MAX].contains(&user.uid) || [0, u32::MAX].contains(&user.gid) {
-                    self.error(user.at, "no command runs as root");
-                }
-                RunAs::User {
-                    uid: user.uid,
-                    gid: user.gid,
-                }
-            }
-            (None, None) => RunAs::Own,
-        };
-        if !privileges::may_change_users() {
-            self.warning(
-                command.at,
-                "a command runs as a user of its own, and a gateway started here may not change users: on your own \
-                 machine add `same_user: true`; as a service use the shipped systemd unit or image",
-            );
-        }
-        run_as
-    }
-
-    /// A program with `/` in it is a path from the configuration's directory; any other is found in PATH.
-    fn program(&mut self, command: &Spanned<String>) -> String {
-        if command.is_empty() || command.contains('\0') {
-            self.error(command.at, "`command` is a program's name or path");
-            return String::new();
-        }
-        if command.contains('/') {
-            self.is_absolute(command);
-            let path = self.path(command);
-            if !path.is_file() {
-                self.warning(
-                    command.at,
-                    format!("{}: there is no such file now", path.display()),
-                );
-            }
-            return path.to_string_lossy().into_owned();
-        }
-        let found = (self.sources.env)("PATH").is_some_and(|path| {
-            std::env::split_paths(&path).any(|dir| dir.join(&command.value).is_file())
-        });
-        if !found {
-            self.warning(
-                command.at,
-                format!("`{}` is not in PATH now", command.value),
-            );
-        }
-        command.value.clone()
-    }
-
-    fn environment(&mut self, raw: &raw::Server) -> Vec<(String, String)> {
-        let mut env: Vec<(String, String)> = Vec::new();
-        for name in raw.pass_env.iter().flat_map(|names| &names.value) {
-            self.variable_name(name);
-            match (self.sources.env)(name) {
-                Some(value) => env.push((name.value.clone(), value)),
-                None => self.warning(
-                    name.at,
-                    format!("the environment variable `{}` is not set", name.value),
-                ),
-            }
-        }
-        for (name, text) in raw.env.iter().flat_map(|env| env.value.iter()) {
-            self.variable_name(name);
-            if text.value.is_in_clear() && is_secret(name) {
-                self.secret_in_clear(name, text.at);
-            }
-            if env.iter().any(|(known, _)| *known == name.value) {
-                self.error(
-                    name.at,
-                    format!("`{}` is also under `pass_env`", name.value),
-                );
-            }
-            match self.value(text) {
-                Some(value) if value.contains('\0') => {
-                    self.error(text.at, "the value holds a NUL character");
-                }
-                Some(value) => env.push((name.value.clone(), value)),
-                None => {}
-            }
-        }
-        env
-    }
-
-    fn secret_in_clear(&mut self, name: &Spanned<String>, at: Pos) {
+    pub(super) fn secret_in_clear(&mut self, name: &Spanned<String>, at: Pos) {
         let keep = |out_of: &str| {
             let name = &name.value;
             format!(
@@ -378,33 +245,8 @@ impl Resolver<'_> {
         };
         match self.origin {
             DefinedIn::File => self.warning(at, keep("this file")),
+            DefinedIn::Cluster if self.first_release => self.warning(at, keep("the cluster")),
             DefinedIn::Cluster => self.error(at, keep("the cluster")),
-        }
-    }
-
-    fn variable_name(&mut self, name: &Spanned<String>) {
-        if name.is_empty() || name.contains(['=', '\0']) {
-            self.error(name.at, "not the name of an environment variable");
-        }
-    }
-
-    fn rlimits(&mut self, raw: &raw::Server) -> Rlimits {
-        let memory_bytes = raw.memory.as_ref().map(|memory| memory.0);
-        if let Some(memory) = &raw.memory
-            && memory.0 < MEMORY_LEAST
-        {
-            self.error(memory.at, "`memory` is at least 16MiB");
-        }
-        let cpu = self.duration("cpu", &raw.cpu, Duration::from_secs(1));
-        if let Some(raw) = &raw.cpu
-            && raw.value.0.subsec_nanos() != 0
-        {
-            self.error(raw.at, "`cpu` is in whole seconds");
-        }
-        Rlimits {
-            memory_bytes,
-            cpu_seconds: cpu.map(|cpu| cpu.as_secs()),
-            files: self.in_range("files", &raw.files, 16, 1 << 20),
         }
     }
 
@@ -439,6 +281,12 @@ const STDIO_KEYS: &[OtherKey] =
 
 /// Whether a header or variable usually holds a secret.
 pub(crate) fn is_secret(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    is_secret_in_every_release(name) || lower.contains("-pin") || lower.contains("_pin")
+}
+
+/// Whether the first release keeps a text under this name out of the cluster, too.
+pub(super) fn is_secret_in_every_release(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name == header::COOKIE.as_str()
         || [
@@ -447,8 +295,6 @@ pub(crate) fn is_secret(name: &str) -> bool {
             "secret",
             "password",
             "passwd",
-            "-pin",
-            "_pin",
             "credential",
             "key",
             "session",

@@ -1,0 +1,133 @@
+//! Servers that are commands: what they are given, and what operators are told when they cannot run.
+
+use crate::{commands::ask, harness::*};
+use serde_json::{Value, json};
+use std::{
+    fs,
+    process::{Command, Output},
+};
+
+/// An MCP server whose name is its argument.
+const NAMED: &str = r#"
+import json, sys
+for line in sys.stdin:
+    request = json.loads(line)
+    result = {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}, "tools": [],
+              "serverInfo": {"name": sys.argv[1], "version": "1"}}
+    if "id" in request:
+        known = request["method"] in ("initialize", "tools/list")
+        reply = {"result": result} if known else {"error": {"code": -32601, "message": "no"}}
+        print(json.dumps({"jsonrpc": "2.0", "id": request["id"], **reply}), flush=True)
+"#;
+
+fn told(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+/// The program without the privilege to change users, which an ordinary user lacks anyway.
+fn unprivileged() -> Command {
+    let mut command = Command::new("setpriv");
+    if rustix::process::getuid().is_root() {
+        command.args(["--inh-caps=-all", "--bounding-set=-setuid,-setgid"]);
+    }
+    command.arg(env!("CARGO_BIN_EXE_tollgate"));
+    command
+}
+
+#[test]
+fn a_shell_fills_in_what_the_servers_own_env_sets_in_a_file_and_in_the_cluster() {
+    let server = json!({
+        "command": "/bin/sh",
+        "args": ["-c", "exec python3 -c \"$SCRIPT\" ${MODE:-full}"],
+        "env": { "MODE": "readonly", "SCRIPT": NAMED },
+        "same_user": true,
+    });
+    let gate = Gate::start(&format!(
+        "servers: {{filed: {server}}}\ncluster: {{commands_from_cluster: true}}\n"
+    ));
+    let file = gate.path("stored.json");
+    fs::write(&file, server.to_string()).unwrap();
+    let put = ask(&gate, &["server", "put", "stored", file.to_str().unwrap()]);
+    assert!(put.status.success(), "{}", told(&put));
+    let both = ["grant", "create", "--server", "filed", "--server", "stored"];
+    let token = Token {
+        text: String::from_utf8(ask(&gate, &both).stdout)
+            .unwrap()
+            .trim()
+            .to_owned(),
+        sha256: String::new(),
+    };
+    for name in ["filed", "stored"] {
+        let reply = gate.client(name, &token).initialize("2025-11-25").message();
+        assert_eq!(reply["result"]["serverInfo"]["name"], "readonly", "{reply}");
+    }
+}
+
+#[test]
+fn a_command_that_cannot_start_without_same_user_shows_in_status_and_fails_a_live_check() {
+    let server = |same_user| json!({ "command": "python3", "args": ["-c", NAMED, "n"], "same_user": same_user });
+    let servers = json!({ "bare": server(false), "trusted": server(true) });
+    let config = format!("servers: {servers}\ncluster: {{commands_from_cluster: true}}\n");
+    let gate = Gate::start_by(unprivileged(), &config);
+    let file = gate.path("stored.json");
+    fs::write(&file, server(false).to_string()).unwrap();
+    let put = ask(&gate, &["server", "put", "stored", file.to_str().unwrap()]);
+    assert!(put.status.success(), "{}", told(&put));
+
+    let status: Value = serde_json::from_slice(&ask(&gate, &["status", "--json"]).stdout).unwrap();
+    assert_eq!(status["warnings"].as_array().unwrap().len(), 2, "{status}");
+    let status = told(&ask(&gate, &["status"]));
+    for name in ["bare", "stored"] {
+        let begins = format!("warning: server {name} cannot start: ");
+        let is_about = |line: &str| line.starts_with(&begins) && line.contains("`same_user: true`");
+        assert!(status.lines().any(is_about), "{status}");
+    }
+
+    let mut check = unprivileged();
+    let check = check
+        .args(["check", "--live"])
+        .arg(gate.path("tollgate.yaml"));
+    let checked = check.output().unwrap();
+    let said = told(&checked);
+    assert_eq!(checked.status.code(), Some(1), "{said}");
+    let is_about =
+        |line: &str| line.contains("server bare: ") && line.contains("`same_user: true`");
+    assert!(said.lines().any(is_about), "{said}");
+    assert!(said.contains("server trusted: 0 tools"), "{said}");
+}
+
+#[test]
+fn check_warns_of_a_relative_file_that_the_private_directory_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("tollgate.yaml");
+    fs::write(dir.path().join("settings.toml"), "").unwrap();
+    for (rest, missed) in [
+        ("args: [server.py]", Some("server.py")),
+        ("args: [-u, ./bin/server]", Some("./bin/server")),
+        ("args: [--config=settings.toml]", Some("settings.toml")),
+        (
+            "args: [server.py], user: {uid: 7, gid: 7}",
+            Some("server.py"),
+        ),
+        ("args: [server.py], dir: .", None),
+        ("args: [server.py], same_user: true", None),
+        (
+            "args: [/srv/server.py, -m, a.b, '@scope/x.js', 'https://h.example/a.js']",
+            None,
+        ),
+    ] {
+        fs::write(
+            &path,
+            format!("servers: {{s: {{command: python3, {rest}}}}}"),
+        )
+        .unwrap();
+        let mut check = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+        let checked = check.arg("check").arg(&path).output().unwrap();
+        let said = told(&checked);
+        assert!(checked.status.success(), "{said}");
+        let named = said
+            .lines()
+            .find_map(|line| line.split_once("` will not be found")?.0.rsplit('`').next());
+        assert_eq!(named, missed, "{said}");
+    }
+}
