@@ -9,6 +9,7 @@ use std::fmt::Write;
 mod calls;
 mod judging;
 mod report;
+mod revisions;
 mod shipped;
 
 use calls::{Fake, compile};
