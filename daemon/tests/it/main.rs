@@ -51,6 +51,7 @@ mod smuggling;
 mod snippets;
 mod soak;
 mod stdio;
+mod stored;
 mod timeouts;
 mod tls;
 mod units;

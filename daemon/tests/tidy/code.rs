@@ -154,6 +154,8 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             || path == "daemon/tests/it/units.rs"
             // A node that served ten days ago by its clock.
             || path == "daemon/tests/it/outages.rs"
+            // The state in data directories and backups of earlier releases.
+            || path == "daemon/tests/it/stored/ledger.rs"
             // The secret that limits are named with is in the node's data directory.
             || path == "daemon/src/config/resolve/secrets.rs"
             // It names the module of those commands.

@@ -240,3 +240,19 @@ fn a_report_of_the_exactness_test_alone_shows_what_was_asked_and_no_empty_figure
         assert!(page.contains(present), "{present}");
     }
 }
+
+/// The file is as the load tester of that release wrote it. A new format gets a file of its own, and this one stays.
+#[test]
+fn a_result_of_the_last_release_is_reported_with_its_figures() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.json");
+    fs::write(&path, include_str!("../data/result-597c760.json")).unwrap();
+    let markdown = made(vec![path], true, false);
+    for expected in [
+        "--count 20 --workers 1",
+        "| ok | 20 | 100 % | 1.15 ms | 3.74 ms | 84.2 ms |",
+        "Requests a second: 165",
+    ] {
+        assert!(markdown.contains(expected), "{expected} in {markdown}");
+    }
+}

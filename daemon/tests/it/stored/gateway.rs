@@ -1,0 +1,162 @@
+//! The gateway on each fixture, with libfaketime setting its clock into the fixture's windows.
+
+use super::*;
+use crate::{
+    commands::ask,
+    harness::{Gate, eventually, upstream},
+};
+use serde_json::{Value, json};
+use std::mem::discriminant;
+
+const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
+/// Fields of an audit line that differ between two equal calls.
+const VARYING: &[&str] = &[
+    "time",
+    "request",
+    "latency_us",
+    "decide_us",
+    "bytes_in",
+    "bytes_out",
+];
+
+fn skipped() -> bool {
+    let is_missing = libfaketime().is_none();
+    if is_missing {
+        let why = "libfaketime is missing (Debian: libfaketime)";
+        assert!(std::env::var_os("CI").is_none(), "{why}");
+        eprintln!("skipped: {why}");
+    }
+    is_missing
+}
+
+/// Starts a gateway, and checks what a data directory and a restored backup have in common.
+fn start(fixture: &Fixture, config: &str) -> Gate {
+    let gate = Gate::start_by(command_at(TOLLGATE, OPENED_MS), config);
+    let shown = |arguments: &[&str]| -> Value {
+        serde_json::from_slice(&ask(&gate, arguments).stdout).unwrap()
+    };
+    eventually("the documents are active", || {
+        shown(&["status", "--json"])["control"]["version"] == 11
+    });
+    let control = &shown(&["status", "--json"])["control"];
+    assert_eq!(control["unresolved"], json!([]), "{control}");
+    assert_eq!(
+        [
+            &control["servers"],
+            &control["policies"],
+            &control["grants"]
+        ],
+        [1, 2, 3]
+    );
+    for refused in ["rotated away", "revoked", "deleted"] {
+        let reply = gate
+            .client("s", &fixture.token(refused))
+            .call("echo", json!({}));
+        assert_eq!(reply.status, 401, "{refused}: {}", reply.text());
+    }
+    gate
+}
+
+#[test]
+fn a_gateway_admits_exactly_what_each_data_directory_has_left() {
+    if skipped() {
+        return;
+    }
+    Fixture::each(|fixture| {
+        let (upstream, dir) = (upstream(), fixture.data_dir());
+        let gate = start(fixture, &config(dir.path(), &upstream.url()));
+        let denial = |grant, amount: f64| {
+            let client = gate.client("s", &fixture.token(grant));
+            let mut denial = None;
+            // A busy disk can hold up a lease for longer than a call waits; such a call is not charged.
+            eventually("the ledger replies", || {
+                denial = client.call("echo", json!({ "amount": amount })).denial();
+                denial.as_deref() != Some("unreachable")
+            });
+            denial
+        };
+        let limit = Some("limit".to_owned());
+        assert_eq!(denial("spender", 68.6), limit);
+        assert_eq!(denial("spender", 68.5), None);
+        assert_eq!(denial("spender", 0.1), limit);
+        for _ in 0..7 {
+            assert_eq!(denial("caller", 1.0), None);
+        }
+        assert_eq!(denial("caller", 1.0), limit);
+        assert_eq!(upstream.recorder().count("echo"), 8);
+    });
+}
+
+#[test]
+fn each_backup_is_restored_with_its_running_windows_used_up() {
+    if skipped() {
+        return;
+    }
+    Fixture::each(|fixture| {
+        let (upstream, dir) = (upstream(), tempfile::tempdir().unwrap());
+        let config = config(&dir.path().join("data"), &upstream.url());
+        let path = dir.path().join("tollgate.yaml");
+        fs::write(&path, &config).unwrap();
+        let mut restore = command_at(TOLLGATE, OPENED_MS);
+        restore.args(["cluster", "restore"]).arg(fixture.backup());
+        let restored = restore.arg("-c").arg(path).output().unwrap();
+        assert!(restored.status.success(), "{restored:?}");
+        let gate = start(fixture, &config);
+        for grant in ["spender", "caller"] {
+            let client = gate.client("s", &fixture.token(grant));
+            eventually("the window is used up", || {
+                client
+                    .call("echo", json!({ "amount": 1 }))
+                    .denial()
+                    .as_deref()
+                    == Some("limit")
+            });
+        }
+        assert_eq!(upstream.recorder().count("echo"), 0);
+    });
+}
+
+#[test]
+fn a_stored_session_goes_on_and_the_same_calls_are_recorded_as_before() {
+    if skipped() {
+        return;
+    }
+    Fixture::each(|fixture| {
+        let Some(id) = fixture.text("session-id") else {
+            return;
+        };
+        let (upstream, dir) = (upstream(), fixture.data_dir());
+        let gate = start(fixture, &config(dir.path(), &upstream.url()));
+        let mut caller = gate.client("s", &fixture.token("caller"));
+        caller.session = Some(id);
+        eventually("a call of the session is executed", || {
+            let reply = caller.legacy_call("echo", json!({}));
+            assert_eq!(reply.status, 200, "{}", reply.text());
+            upstream.recorder().count("echo") == 1
+        });
+        let spender = gate.client("s", &fixture.token("spender"));
+        let spend = |amount: f64| spender.call("echo", json!({ "amount": amount })).denial();
+        eventually("an amount is spent", || spend(31.5).is_none());
+        assert_eq!(spend(100.5).as_deref(), Some("limit"));
+
+        for line in fixture.text("audit.jsonl").unwrap().lines() {
+            let old: Value = line.parse().unwrap();
+            let is_alike = |new: &Value| {
+                ["grant", "tool", "decision", "code"]
+                    .iter()
+                    .all(|key| new[key] == old[key])
+            };
+            let new = &gate.audit(1, is_alike)[0];
+            for (key, value) in old.as_object().unwrap() {
+                match VARYING.contains(&key.as_str()) {
+                    true => assert_eq!(
+                        discriminant(&new[key]),
+                        discriminant(value),
+                        "{key} of {new}"
+                    ),
+                    false => assert_eq!(&new[key], value, "{key} of {new}"),
+                }
+            }
+        }
+    });
+}
