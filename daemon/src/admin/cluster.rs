@@ -2,11 +2,11 @@
 
 use super::{
     AdminState,
+    error::{AdminError, bad, conflict},
     guard::Caller,
     names::{self, Nodes},
     operate::{ChangeError, ChangeResult, audited},
     quorum,
-    routes::{AdminError, bad, conflict},
 };
 use crate::clock;
 use ::cluster::{

@@ -2,11 +2,10 @@
 
 use super::{
     AdminState,
+    error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
-    quorum,
-    routes::{AdminError, bad},
-    show,
+    quorum, show,
 };
 use crate::{
     clock,
@@ -236,7 +235,7 @@ pub(super) fn list(state: &AdminState, kind: Kind) -> Resources {
     Resources {
         resources: in_files.chain(in_cluster).collect(),
         version: control.version(),
-        age_ms: age_ms(state),
+        age_ms: show::age_ms(state),
     }
 }
 
@@ -294,11 +293,6 @@ fn active(view: &View, kind: Kind, at_ms: u64) -> BTreeMap<(DefinedIn, &str), Ac
                 .collect()
         }
     }
-}
-
-pub(super) fn age_ms(state: &AdminState) -> Option<u64> {
-    let age = state.freshness.age(clock::now())?;
-    Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
 }
 
 pub(super) fn show(state: &AdminState, request: &api::Show) -> Result<Shown, AdminError> {

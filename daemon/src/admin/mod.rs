@@ -6,6 +6,7 @@
 mod client;
 mod cluster;
 mod control;
+mod error;
 mod guard;
 mod limits;
 mod listen;

@@ -1,6 +1,6 @@
 //! Changes that operators make: each leaves an audit line, whatever its result.
 
-use super::{AdminState, guard::Caller, routes::AdminError};
+use super::{AdminState, error::AdminError, guard::Caller};
 use crate::{audit::OperationPermit, clock};
 use ::cluster::handle::Error;
 use http::StatusCode;

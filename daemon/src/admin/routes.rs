@@ -1,7 +1,9 @@
 //! From a request to its reply: every call of the admin API and what handles it.
 
 use super::{
-    AdminState, cluster, control, guard,
+    AdminState, cluster, control,
+    error::{AdminError, bad},
+    guard,
     guard::Caller,
     limits,
     operate::{ChangeError, ChangeResult, audited},
@@ -34,15 +36,6 @@ const BODY_WAIT: Duration = Duration::from_secs(5);
 const RELOAD_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) type AdminReply = Response<Full<Bytes>>;
-pub(super) type AdminError = (StatusCode, String);
-
-pub(super) fn bad(why: impl Into<String>) -> AdminError {
-    (StatusCode::BAD_REQUEST, why.into())
-}
-
-pub(super) fn conflict(why: impl Into<String>) -> AdminError {
-    (StatusCode::CONFLICT, why.into())
-}
 
 pub(super) async fn reply<B>(request: Request<B>, state: &AdminState, caller: &Caller) -> AdminReply
 where

@@ -1,7 +1,10 @@
 //! The view and the state as plain data, without secrets.
 
-use super::{AdminState, control, limits, quorum, warnings};
-use crate::view::{DefinedIn, Grant, Server, Transport, View};
+use super::{AdminState, limits, quorum, warnings};
+use crate::{
+    clock,
+    view::{DefinedIn, Grant, Server, Transport, View},
+};
 use proto::{
     admin::{
         self, NodeStatus, Status,
@@ -66,7 +69,7 @@ fn cluster_view(state: &AdminState, view: &View) -> ClusterView {
     let unresolved = view.unresolved.iter().take(UNRESOLVED_MAX);
     ClusterView {
         version: view.control,
-        age_ms: control::age_ms(state),
+        age_ms: age_ms(state),
         age_ms_max: u64::try_from(state.freshness.max().as_millis()).unwrap_or(u64::MAX),
         servers: servers.count(),
         policies: policies.len(),
@@ -80,6 +83,12 @@ fn cluster_view(state: &AdminState, view: &View) -> ClusterView {
             .collect(),
         unresolved_total: view.unresolved.len(),
     }
+}
+
+/// How long ago a majority confirmed what this node knows of the control plane.
+pub(super) fn age_ms(state: &AdminState) -> Option<u64> {
+    let age = state.freshness.age(clock::now())?;
+    Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
 }
 
 async fn node(state: &AdminState) -> NodeStatus {

@@ -174,6 +174,34 @@ fn a_file_of_the_gateway_imports_only_what_comes_later() {
 }
 
 #[test]
+fn the_files_of_the_admin_api_import_each_other_in_no_circle() {
+    let mut imports: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (path, _) in sources().iter().filter(|(_, module)| module == "admin") {
+        // A folder counts as one file.
+        let name = path.split('/').nth(3).unwrap_or_default();
+        let name = name.trim_end_matches(".rs");
+        let code = product_code(path);
+        let named = ["super::", "crate::admin::"].map(|parent| below(&code, parent));
+        let others = named.into_iter().flatten().map(|(_, other)| other);
+        let others = others.filter(|other| other != name);
+        imports.entry(name.to_owned()).or_default().extend(others);
+    }
+    assert!(imports["listen"].iter().any(|name| name == "routes"));
+    // Taking away each file that imports none of the rest leaves only circles, and the files that lead to one.
+    while let Some((last, _)) =
+        (imports.iter()).find(|(_, others)| !others.iter().any(|name| imports.contains_key(name)))
+    {
+        imports.remove(&last.clone());
+    }
+    let circle = imports.iter().map(|(name, others)| {
+        let others = others.iter().filter(|other| imports.contains_key(*other));
+        let others: Vec<&str> = others.map(String::as_str).collect();
+        format!("admin: `{name}` imports {}", others.join(", "))
+    });
+    none(circle.collect());
+}
+
+#[test]
 fn a_module_does_not_know_what_the_book_forbids() {
     let mut problems = Vec::new();
     for (path, module) in sources() {

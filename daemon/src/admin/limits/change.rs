@@ -3,11 +3,11 @@
 use super::{counter_key, shown_units};
 use crate::admin::{
     AdminState,
+    error::{AdminError, bad},
     guard::Caller,
     names,
     operate::{ChangeResult, audited},
     quorum,
-    routes::{AdminError, bad},
 };
 use ::cluster::{
     handle::OperateResult,
