@@ -88,6 +88,16 @@ fn ticks(stat: &str, n: usize) -> f64 {
     field.and_then(|f| f.parse().ok()).unwrap_or(0.0)
 }
 
+/// Processor time of a process so far, seconds; `None` if there is none of this id.
+pub fn process_cpu_s(pid: u32) -> Option<f64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    Some((ticks(&stat, 14) + ticks(&stat, 15)) / TICKS)
+}
+
+pub fn process_rss_bytes(pid: u32) -> u64 {
+    field_bytes(&format!("/proc/{pid}/status"), "VmRSS")
+}
+
 /// Resident memory of this process: now, and the most it ever was; bytes.
 pub fn memory() -> (u64, u64) {
     let status = |name| field_bytes("/proc/self/status", name);

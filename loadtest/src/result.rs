@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Document ── machine, command, config, targets
-//!    ├── rounds[] ── classes[] (histogram each), targets[], seconds[], client
+//!    ├── rounds[] ── classes[] (histogram each), targets[], seconds[], client, processes[]
 //!    ├── ramp      ── steps[] with the verdict of each          (`run --slo`)
 //!    └── limits    ── keys[] ── windows[] with their verdicts    (`limits`)
 //! ```
@@ -176,6 +176,9 @@ pub struct Round {
     /// Second by second; the last one may be a part of one.
     pub series: Vec<Second>,
     pub client: Client,
+    /// The processes of `--process` that ran until the end of the round.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub processes: Vec<Process>,
     /// The first few texts of what went wrong, for people.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
@@ -257,6 +260,19 @@ pub struct Client {
     pub bottleneck: bool,
     /// The reason, as a sentence; also where it was not.
     pub verdict: String,
+}
+
+/// What another process used while measuring.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]
+pub struct Process {
+    pub name: String,
+    pub pid: u32,
+    /// Processor time, seconds.
+    pub cpu_s: f64,
+    /// Processor time a request, µs.
+    pub cpu_us_request: f64,
+    /// Resident memory at the end, bytes.
+    pub rss_bytes: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]

@@ -98,6 +98,9 @@ pub struct Args {
     /// Compare texts with those that the test server sends: auto = when the target is one
     #[arg(long, value_enum, default_value_t, help_heading = "Protocol")]
     pub check: Check,
+    /// Report the processor time and memory of a process, too; may be repeated
+    #[arg(long = "process", value_name = "NAME=PID", value_parser = process, help_heading = "Load")]
+    pub processes: Vec<(String, u32)>,
     #[command(flatten)]
     pub target: TargetArgs,
 }
@@ -121,6 +124,15 @@ fn rate(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if rate > 0.0 && rate <= 10_000_000.0 => Ok(rate),
         _ => Err("write requests a second, e.g. 500".into()),
+    }
+}
+
+fn process(text: &str) -> Result<(String, u32), String> {
+    let (name, pid) = text.split_once('=').ok_or("write NAME=PID")?;
+    let pid: u32 = pid.parse().map_err(|_| "PID is a number")?;
+    match machine::process_cpu_s(pid) {
+        Some(_) => Ok((name.to_owned(), pid)),
+        None => Err(format!("there is no process {pid}")),
     }
 }
 
@@ -271,6 +283,7 @@ fn measure(
         warm_up: args.warm_up,
         duration: (!by_count).then(|| args.duration.unwrap_or(usual)),
         count: args.count,
+        processes: args.processes.clone(),
     };
     if let Some(slo) = &args.slo {
         return ramp::search(slo, &shape, driver, progress).map(|(r, ramp)| (r, Some(ramp)));

@@ -23,7 +23,12 @@ use self::{
     verdict::{Used, client},
     watch::Watcher,
 };
-use crate::{machine, plan::Plan, progress::Progress, result::Round};
+use crate::{
+    machine,
+    plan::Plan,
+    progress::Progress,
+    result::{Process, Round},
+};
 use std::{
     sync::{
         Arc, Mutex, MutexGuard,
@@ -53,6 +58,8 @@ pub struct RoundSpec {
     /// How long to measure; `None` = until the count is reached.
     pub duration: Option<Duration>,
     pub count: Option<u64>,
+    /// Names and ids of the processes to watch.
+    pub processes: Vec<(String, u32)>,
 }
 
 #[derive(Debug)]
@@ -112,6 +119,7 @@ impl Driver {
             unix_ms() + (measure.saturating_duration_since(Instant::now())).as_millis() as u64;
         let mut stats = Stats::new(self.plan.endpoints.len());
         let mut used = Used::default();
+        let mut cpu_before_s: Option<Vec<Option<f64>>> = None;
         let mut reported = Instant::now();
         let mut waiting: Vec<&Thread> = self.threads.iter().collect();
         while let Some(thread) = waiting.last() {
@@ -124,6 +132,10 @@ impl Driver {
                 waiting.pop();
             }
             let now = Instant::now();
+            if cpu_before_s.is_none() && now >= measure {
+                let pids = shape.processes.iter().map(|(_, pid)| *pid);
+                cpu_before_s = Some(pids.map(machine::process_cpu_s).collect());
+            }
             if reported.elapsed() >= PROGRESS_EVERY {
                 reported = now;
                 watcher.look(&self.threads, now);
@@ -157,6 +169,7 @@ impl Driver {
                 shape.rate.map(|_| self.plan.busy_poll),
                 total,
             ),
+            processes: watched(shape, cpu_before_s.unwrap_or_default(), total),
             ..stats.round
         };
         let _ = progress.send_replace(watcher.progress(shape, Instant::now()));
@@ -166,6 +179,22 @@ impl Driver {
     pub fn interrupted(&self) -> bool {
         self.plan.interrupted.load(Relaxed)
     }
+}
+
+/// What each watched process has used since measuring began.
+fn watched(shape: &RoundSpec, cpu_before_s: Vec<Option<f64>>, requests: u64) -> Vec<Process> {
+    let used = |((name, pid), before_s): (&(String, u32), Option<f64>)| {
+        let cpu_s = machine::process_cpu_s(*pid)? - before_s?;
+        Some(Process {
+            name: name.clone(),
+            pid: *pid,
+            cpu_s,
+            cpu_us_request: cpu_s * 1e6 / requests.max(1) as f64,
+            rss_bytes: machine::process_rss_bytes(*pid),
+        })
+    };
+    let all = shape.processes.iter().zip(cpu_before_s);
+    all.filter_map(used).collect()
 }
 
 /// A thread that panicked must not take the others' numbers with it.

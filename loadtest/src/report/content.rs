@@ -189,6 +189,14 @@ fn tables(run: &Run) -> Vec<Table> {
         let sample = |s: &Sample| json!({"round": round.name, "reply": s.class, "target": url(s.target), "text": s.text});
         round.samples.iter().map(sample)
     });
+    let processes = document.rounds.iter().flat_map(|round| {
+        round.processes.iter().map(|process| {
+            json!({
+                "round": round.name, "process": format!("{} ({})", process.name, process.pid), "cpu_s": process.cpu_s,
+                "cpu_us_request": process.cpu_us_request, "rss_bytes": process.rss_bytes,
+            })
+        })
+    });
     let ramp = document.ramp.as_ref().map(|ramp| {
         let sign = |step: &RampStep| if step.met { "✓ met" } else { "✗ not met" };
         let step = |step: &RampStep| json!({"rate/s": step.rate, "objective": sign(step), "why": step.why});
@@ -201,6 +209,7 @@ fn tables(run: &Run) -> Vec<Table> {
             rounds.map(|round| figures("round", &round.name, round)),
         ),
         Table::of("Targets (latency of every reply)", targets),
+        Table::of("Watched processes", processes),
     ];
     tables.extend(ramp);
     tables.extend(document.limits.as_ref().map(windows));

@@ -46,6 +46,43 @@ fn refused(arguments: &[&str]) -> String {
 }
 
 #[test]
+fn a_watched_process_is_in_the_result_and_in_the_report() {
+    let server = start(Options::default());
+    let (url, pid) = (server.url(), std::process::id());
+    let watched = format!("server={pid}");
+    let (_, document) = run(&[
+        &url,
+        "--warm-up",
+        "0s",
+        "-d",
+        "1s",
+        "-w",
+        "2",
+        "--process",
+        &watched,
+    ]);
+    let document = document.unwrap();
+    let [process] = &document.rounds[0].processes[..] else {
+        panic!("{:?}", document.rounds[0].processes);
+    };
+    assert_eq!((&*process.name, process.pid), ("server", pid));
+    assert!(process.cpu_s > 0.0 && process.rss_bytes > 0, "{process:?}");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, document.to_json()).unwrap();
+    let mut report = Command::new(env!("CARGO_BIN_EXE_tollgate-loadtest"));
+    report
+        .args(["report", "--markdown", "--out", "-"])
+        .arg(file.path());
+    let report = String::from_utf8(report.output().unwrap().stdout).unwrap();
+    assert!(
+        report.contains("Watched processes") && report.contains(&pid.to_string()),
+        "{report}"
+    );
+    assert!(refused(&[&url, "--process", "gone=0"]).contains("there is no process 0"));
+    assert!(refused(&[&url, "--process", "gone"]).contains("write NAME=PID"));
+}
+
+#[test]
 fn every_request_is_counted_once_and_reached_the_upstream_once() {
     for (eras, arguments) in [
         (Eras::Modern, &["--workers", "8"][..]),
