@@ -5,6 +5,7 @@ pub mod control;
 pub mod members;
 
 use crate::command::Role;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// A request of the admin API. Its type says how and where it is sent, and what the reply is.
@@ -25,85 +26,134 @@ pub enum Form {
     Document,
 }
 
+impl Form {
+    pub fn method(self) -> http::Method {
+        match self {
+            Self::Get => http::Method::GET,
+            Self::Post | Self::Document => http::Method::POST,
+        }
+    }
+}
+
+/// A route that answers with JSON.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    pub form: Form,
+    pub path: &'static str,
+    /// What it does, in one sentence.
+    pub about: &'static str,
+    pub request: fn(&mut SchemaGenerator) -> Schema,
+    pub reply: fn(&mut SchemaGenerator) -> Schema,
+}
+
 macro_rules! calls {
-    ($($form:ident $path:literal $request:ty => $reply:ty;)+) => {
+    ($(#[doc = $about:literal] $form:ident $path:literal $request:ty => $reply:ty;)+) => {
         $(impl AdminCall for $request {
             const FORM: Form = Form::$form;
             const PATH: &'static str = $path;
             type Reply = $reply;
         })+
 
-        /// How requests to a path are sent; `None`: there is no such path.
-        pub fn form(path: &str) -> Option<Form> {
-            match path {
-                METRICS => Some(Form::Get),
-                $($path => Some(Form::$form),)+
-                _ => None,
-            }
-        }
+        /// Every route but [`METRICS`]. The router, the reference page and the list of the public surface read it.
+        pub const ROUTES: &[Route] = &[$(Route {
+            form: Form::$form,
+            path: $path,
+            about: $about.trim_ascii(),
+            request: <$request as JsonSchema>::json_schema,
+            reply: SchemaGenerator::subschema_for::<$reply>,
+        }),+];
     };
 }
 
 calls! {
+    /// Shows the gateway's state.
     Get "/v1/status" GetStatus => Status;
+    /// Shows the servers, policies and grants of the active view.
     Get "/v1/view" GetView => View;
+    /// Lists the grants of the active view.
     Get "/v1/grants" GetGrants => Grants;
+    /// Reads the configuration again.
     Post "/v1/reload" Reload => Reloaded;
+    /// Lists the sessions that hold a process or a connection.
     Get "/v1/sessions" GetSessions => Sessions;
+    /// Closes a session's process or connection.
     Post "/v1/sessions/end" EndSession => members::Done;
 
+    /// Shows counters that match `filter`, or the `top` fullest.
     Get "/v1/limits" GetLimits => Limits;
+    /// Shows what dead nodes held of a counter, and with `allow_excess` gives it back.
     Post "/v1/limits/credit" members::Credit => members::Credited;
+    /// Starts a counter's present window anew.
     Post "/v1/limits/reset" members::Reset => members::Done;
+    /// Opens the windows that count as used up, of limits whose name contains `limit`.
     Post "/v1/limits/open" members::OpenWindows => members::Done;
 
+    /// Lists grants, policies or servers.
     Get "/v1/control" control::List => control::Resources;
+    /// Shows one grant, policy or server.
     Get "/v1/control/resource" control::Show => control::Shown;
+    /// Puts the request's body into the cluster: a policy's text, or a grant or server as JSON.
     Document "/v1/control/put" control::Put => control::Written;
+    /// Deletes a grant, policy or server from the cluster.
     Document "/v1/control/delete" control::Delete => control::Written;
+    /// Gives a grant another token; the old one stays valid for `overlap_ms`.
     Post "/v1/control/rotate" control::Rotate => control::Written;
+    /// Changes a grant's servers, label and end.
     Post "/v1/control/amend" control::Amend => control::Written;
+    /// Revokes a grant.
     Post "/v1/control/revoke" control::Revoke => control::Written;
 
+    /// Shows the cluster and its members.
     Get "/v1/cluster" members::GetCluster => members::Cluster;
+    /// Makes a token with which one node can join.
     Post "/v1/cluster/token" members::NewToken => members::Token;
+    /// Removes nodes, by name or id.
     Post "/v1/cluster/remove" members::Remove => members::Done;
+    /// Copies the state into a new file on the gateway's machine.
     Post "/v1/cluster/snapshot" members::Snapshot => members::Snapped;
+    /// Accepts the present time after clocks jumped.
     Post "/v1/cluster/accept-clock" members::AcceptClock => members::Done;
+}
+
+/// How requests to a path are sent; `None`: there is no such path.
+pub fn form(path: &str) -> Option<Form> {
+    let route = ROUTES.iter().find(|route| route.path == path);
+    let form = route.map(|route| route.form);
+    form.or((path == METRICS).then_some(Form::Get))
 }
 
 /// `GET /metrics`: the text that Prometheus reads.
 pub const METRICS: &str = "/metrics";
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetStatus {}
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetView {}
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetGrants {}
 
 /// Reads the configuration again.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Reload {}
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetSessions {}
 
 /// Closes the process or the connection of a session.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct EndSession {
     pub session: String,
 }
 
 /// The sessions that hold a process or a connection on this node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sessions {
     pub sessions: Vec<SessionRow>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct SessionRow {
     pub server: String,
     /// `None`: all grants use it.
@@ -121,7 +171,7 @@ pub struct SessionRow {
 pub const COUNTERS_MAX: usize = 1_000;
 
 /// The state of the gateway.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     pub version: String,
     pub pid: u32,
@@ -154,11 +204,13 @@ pub struct Status {
 }
 
 /// A node's state in its cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     pub name: String,
     pub role: Role,
     pub leads: bool,
+    /// It knows a leader.
+    pub has_leader: bool,
     /// Why it cannot lease quota, and what to do; none: it can.
     pub problem: Option<String>,
     /// Counters that the node keeps in memory.
@@ -166,7 +218,7 @@ pub struct NodeStatus {
 }
 
 /// The state of the audit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditStatus {
     /// Calls can be recorded.
     pub ready: bool,
@@ -181,7 +233,7 @@ pub struct AuditStatus {
 }
 
 /// The active view.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct View {
     pub revision: u64,
     pub servers: Vec<Server>,
@@ -190,7 +242,7 @@ pub struct View {
     pub grants: Vec<Grant>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Server {
     pub name: String,
     /// Where it is from: `file` or `cluster`.
@@ -202,7 +254,7 @@ pub struct Server {
 }
 
 /// A policy on one server.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
     pub name: String,
     pub server: String,
@@ -214,7 +266,7 @@ pub struct Policy {
     pub limits: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Grant {
     pub id: String,
     /// Where it is from: `file` or `cluster`.
@@ -232,26 +284,26 @@ pub struct Grant {
 }
 
 /// What a grant may use.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Binding {
     pub server: String,
     /// The policy there; none: every call is denied.
     pub policy: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Grants {
     pub grants: Vec<Grant>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reloaded {
     /// Revision of the view that is now active.
     pub revision: u64,
 }
 
 /// Which counters to show.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GetLimits {
     /// Only counters whose limit, scope value or key contains this.
@@ -260,7 +312,7 @@ pub struct GetLimits {
     pub top: Option<usize>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Limits {
     /// At most [`COUNTERS_MAX`].
     pub counters: Vec<Counter>,
@@ -277,7 +329,7 @@ pub struct Limits {
 }
 
 /// Windows that count as used up after `recover`, `restore` or `accept-clock`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsedUp {
     /// Those that had begun by this time (RFC 3339).
     pub until: String,
@@ -288,7 +340,7 @@ pub struct UsedUp {
 }
 
 /// One counter in its present window.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Counter {
     /// `server/policy/tool/counter`; empty where this node does not know the limit.
     pub limit: String,
@@ -319,7 +371,7 @@ pub struct Counter {
 }
 
 /// The reply to a request that failed, with a 4xx or 5xx status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Failure {
     pub error: String,
 }

@@ -1,11 +1,13 @@
 //! Requests to a running gateway over its Unix socket.
 
+use super::earlier;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use proto::admin::{AdminCall, Failure, Form};
+use proto::admin::{AdminCall, Failure, Form, GetGrants};
+use serde_json::Value;
 use std::{
     fmt, io,
     path::{Path, PathBuf},
@@ -28,6 +30,13 @@ pub enum ClientError {
     /// Something listens there that is no gateway, or hangs.
     #[error("{path}: the reply cannot be read: {cause}")]
     NoReply { path: PathBuf, cause: String },
+    /// The gateway carried out the request, and its reply has an unknown form.
+    #[error(
+        "{path}: the gateway accepted the request, but its reply cannot be read: {cause}; is it of another release?"
+    )]
+    UnknownReply { path: PathBuf, cause: String },
+    #[error("the gateway has no {route}, because it is of an earlier release: upgrade it")]
+    NoRoute { route: &'static str },
     #[error("the gateway rejects the request ({status}): {error}")]
     Rejected { status: StatusCode, error: String },
 }
@@ -51,17 +60,33 @@ pub async fn call_with<C: AdminCall>(
         let query = serde_html_form::to_string(request).map_err(|error| unreadable(&error))?;
         Ok(format!("{}?{query}", C::PATH))
     };
-    let (method, target, body) = match C::FORM {
-        Form::Get => (Method::GET, query()?, document),
-        Form::Document => (Method::POST, query()?, document),
+    let (target, body) = match C::FORM {
+        Form::Get | Form::Document => (query()?, document),
         Form::Post => {
             let body = serde_json::to_vec(request).map_err(|error| unreadable(&error))?;
-            (Method::POST, C::PATH.to_owned(), body.into())
+            (C::PATH.to_owned(), body.into())
         }
     };
-    let reply = send(socket, method, &target, body).await?;
-    let other = |error| unreadable(&format!("{error}; is the gateway of another version?"));
-    serde_json::from_slice(&reply).map_err(other)
+    let reply = match send(socket, C::FORM.method(), &target, body).await {
+        Err(ClientError::Rejected { error, .. })
+            if error.strip_prefix("there is no ") == Some(C::PATH) =>
+        {
+            return Err(ClientError::NoRoute { route: C::PATH });
+        }
+        reply => reply?,
+    };
+    let unknown = |error: serde_json::Error| ClientError::UnknownReply {
+        path: socket.to_owned(),
+        cause: error.to_string(),
+    };
+    let mut reply: Value = serde_json::from_slice(&reply).map_err(unknown)?;
+    if earlier::lacks_grant_details(&reply) {
+        let grants = send(socket, Method::GET, GetGrants::PATH, Bytes::new()).await?;
+        let grants = serde_json::from_slice(&grants).map_err(unknown)?;
+        earlier::add_grant_details(&mut reply, &grants);
+    }
+    earlier::complete(C::PATH, &mut reply);
+    serde_json::from_value(reply).map_err(unknown)
 }
 
 /// Sends one request and returns the body of a 200.

@@ -346,6 +346,8 @@ fn joined(
         node: nodes.name(holding.node),
         leased: show(holding.leased),
         spent: show(holding.spent),
+        granted: show(holding.leased),
+        returned: show(0),
         lost: show(u128::from(holding.lost)),
     });
     Counter {

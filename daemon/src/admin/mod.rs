@@ -1,11 +1,13 @@
 //! The admin API: what operators see and do, on a Unix socket that only they can open, or over TCP with proof.
 //!
 //! `listen` makes the sockets, `guard` rejects callers without proof, `routes` has a line for each call; `operate`
-//! writes an audit line for each change; `quorum` tells why the cluster cannot make one; `client` sends requests.
+//! writes an audit line for each change; `quorum` tells why the cluster cannot make one; `client` sends requests,
+//! and `earlier` completes the replies of earlier releases for it.
 
 mod client;
 mod cluster;
 mod control;
+mod earlier;
 mod error;
 mod guard;
 mod limits;
@@ -20,6 +22,7 @@ mod warnings;
 
 pub use client::{ClientError, call, call_with, send};
 pub use listen::Listeners;
+pub use show::shortened;
 pub use warnings::{ToolNames, crowded_endpoints, warnings};
 
 use crate::{

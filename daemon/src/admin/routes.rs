@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{clock, control::ViewRequest, view::View};
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
+use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt as _, Full, Limited};
 use proto::{
     admin::{
@@ -61,10 +61,8 @@ where
         }
     };
     tracing::debug!(by = %caller.name, method = %head.method, path, "admin: request");
-    let method = match form {
-        None => return failure((StatusCode::NOT_FOUND, format!("there is no {path}"))),
-        Some(Form::Get) => Method::GET,
-        Some(Form::Post | Form::Document) => Method::POST,
+    let Some(method) = form.map(Form::method) else {
+        return failure((StatusCode::NOT_FOUND, format!("there is no {path}")));
     };
     if head.method != method {
         let mut reply = failure((StatusCode::METHOD_NOT_ALLOWED, format!("use {method}")));

@@ -97,6 +97,7 @@ async fn node(state: &AdminState) -> NodeStatus {
         name: handle.name().to_owned(),
         role: handle.role(),
         leads: local.leader == Some(handle.node()),
+        has_leader: local.leader.is_some(),
         problem: quorum::problem(&quorum::status(handle).await),
         counters: state.limiter.len(),
     }
@@ -215,7 +216,7 @@ fn short(hash: &TokenHash) -> String {
 }
 
 /// Enough of a hash to distinguish it from others.
-pub(super) fn shortened(hash: &str) -> String {
+pub fn shortened(hash: &str) -> String {
     format!("{}…", hash.get(..HASH_CHARS).unwrap_or_default())
 }
 

@@ -1,14 +1,16 @@
 //! `tollgate limits`
 
 use super::{status::Gateway, table::table};
+use crate::admin::ClientError;
 use anyhow::bail;
 use proto::{
     admin::{
-        Counter, GetLimits, Limits, UsedUp,
+        AdminCall, Counter, Form, GetLimits, Limits, UsedUp,
         members::{Credit, Credited, Holder, OpenWindows, Reset},
     },
     time::span,
 };
+use serde::{Deserialize, Serialize};
 use std::process::ExitCode;
 
 /// Arguments of `tollgate limits`.
@@ -93,11 +95,8 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
             which,
             allow_excess,
         } => {
-            let request = Credit {
-                counter: find(gateway, which.counter)?,
-                allow_excess,
-            };
-            let credited = gateway.show(&request, credited_text)?;
+            let credited = credit(gateway, find(gateway, which.counter)?, allow_excess)?;
+            gateway.print(&credited, credited_text)?;
             Ok(ExitCode::from(u8::from(credited.lost != "0")))
         }
         Command::Reset {
@@ -110,13 +109,60 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Command::Reset { counter, .. } => {
-            let counter = find(gateway, counter.unwrap_or_default())?;
+            let counter = find(gateway, counter.unwrap_or_default())?.counter;
             gateway.show(&Reset { counter }, |_| {
                 "the counter's window begins anew\n".to_owned()
             })?;
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// A credit as the gateway of the release e0417b9 takes it: it knows no `allow_excess`, and always gives back.
+#[derive(Serialize, Deserialize)]
+struct CreditAtOnce {
+    counter: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CreditedAtOnce {
+    credited: String,
+}
+
+impl AdminCall for CreditAtOnce {
+    const FORM: Form = Credit::FORM;
+    const PATH: &'static str = Credit::PATH;
+    type Reply = CreditedAtOnce;
+}
+
+fn credit(gateway: &Gateway, found: Counter, allow_excess: bool) -> anyhow::Result<Credited> {
+    let Counter {
+        counter, lost, max, ..
+    } = found;
+    let reply = gateway.call(&Credit {
+        counter: counter.clone(),
+        allow_excess,
+    });
+    match reply
+        .as_ref()
+        .map_err(|error| error.downcast_ref::<ClientError>())
+    {
+        Err(Some(ClientError::Rejected { error, .. }))
+            if error.contains("unknown field `allow_excess`") => {}
+        _ => return reply,
+    }
+    let (credited, lost) = match allow_excess {
+        true => (
+            gateway.call(&CreditAtOnce { counter })?.credited,
+            "0".into(),
+        ),
+        false => ("0".into(), lost),
+    };
+    Ok(Credited {
+        credited,
+        lost,
+        max,
+    })
 }
 
 fn credited_text(credited: &Credited) -> String {
@@ -140,8 +186,8 @@ fn credited_text(credited: &Credited) -> String {
     }
 }
 
-/// The key of the one counter that a text fits.
-fn find(gateway: &Gateway, counter: String) -> anyhow::Result<String> {
+/// The one counter that a text fits.
+fn find(gateway: &Gateway, counter: String) -> anyhow::Result<Counter> {
     let query = GetLimits {
         filter: Some(counter.clone()),
         top: None,
@@ -157,7 +203,7 @@ fn find(gateway: &Gateway, counter: String) -> anyhow::Result<String> {
         .iter()
         .filter(|counter| counter.ends_ms.is_some());
     match (rates.next(), rates.next()) {
-        (Some(one), None) => Ok(one.counter.clone()),
+        (Some(one), None) => Ok(one.clone()),
         (None, _) => {
             bail!(
                 "`{counter}` fits no counter that is in use: see `tollgate limits show`{}",
@@ -290,12 +336,16 @@ mod tests {
                     node: "a".into(),
                     leased: "20".into(),
                     spent: "18".into(),
+                    granted: "20".into(),
+                    returned: "0".into(),
                     lost: "5".into(),
                 },
                 Holder {
                     node: "b".into(),
                     leased: "10".into(),
                     spent: "10".into(),
+                    granted: "10".into(),
+                    returned: "0".into(),
                     lost: "0".into(),
                 },
             ],

@@ -332,6 +332,7 @@ mod tests {
                 name: "gate-1".into(),
                 role: Role::Voter,
                 leads: true,
+                has_leader: true,
                 problem: None,
                 counters: 7,
             },

@@ -217,9 +217,11 @@ impl Writer<'_> {
         let mut views = self.views.subscribe();
         let has = || (self.views.load()).is_some_and(|view| view.control >= version);
         let active = timeout(ACTIVE_WAIT, views.wait_for(|_| has())).await;
+        let active = matches!(active, Ok(Ok(_)));
         Written {
             version,
-            active: matches!(active, Ok(Ok(_))),
+            active,
+            in_force: active,
             remarks,
         }
     }

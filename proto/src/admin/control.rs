@@ -1,18 +1,19 @@
 //! Calls about grants, policies and servers: those of the node's files are shown, those of the cluster changed too.
 
 use crate::control::Kind;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Shows all of a kind.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct List {
     pub kind: Kind,
 }
 
 /// Shows one.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Show {
     pub kind: Kind,
@@ -20,7 +21,7 @@ pub struct Show {
 }
 
 /// Puts a document into the cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Put {
     pub kind: Kind,
@@ -30,7 +31,7 @@ pub struct Put {
 }
 
 /// Deletes a document from the cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Delete {
     pub kind: Kind,
@@ -49,7 +50,7 @@ pub fn kind_word(kind: Kind) -> &'static str {
 }
 
 /// One grant, policy or server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Resource {
     pub kind: Kind,
     pub name: String,
@@ -74,7 +75,7 @@ pub struct Resource {
     pub why: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Resources {
     /// By name; the files' before the cluster's.
     pub resources: Vec<Resource>,
@@ -84,7 +85,7 @@ pub struct Resources {
     pub age_ms: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Shown {
     /// Two where both the files and the cluster have the name.
     pub resources: Vec<Resource>,
@@ -93,7 +94,7 @@ pub struct Shown {
 }
 
 /// Gives a grant of the cluster another token.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rotate {
     pub name: String,
     /// `sha256:` and the digits of the new token's hash.
@@ -103,7 +104,7 @@ pub struct Rotate {
 }
 
 /// Changes a grant of the cluster, which keeps its tokens.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Amend {
     pub name: String,
@@ -119,23 +120,25 @@ pub struct Amend {
 }
 
 /// Refuses a grant of the cluster from now on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Revoke {
     pub name: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Written {
     /// The control plane's version after the change.
     pub version: u64,
     /// Whether it is active on this node.
     pub active: bool,
+    /// The same as `active`.
+    pub in_force: bool,
     /// Warnings and notes about the document.
     pub remarks: Vec<String>,
 }
 
 /// The cluster's part of the active view.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterView {
     /// Its version; 0: nothing of it.
     pub version: u64,
@@ -153,7 +156,7 @@ pub struct ClusterView {
 }
 
 /// A resource that cannot be activated on a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unresolved {
     pub kind: Kind,
     pub name: String,

@@ -3,13 +3,14 @@
 //! Ids are in lower-case hexadecimal: 16 digits for nodes, 32 for clusters and counters.
 
 use crate::command::Role;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetCluster {}
 
 /// The state of the cluster as this node knows it and, where it replies, its leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cluster {
     pub cluster: String,
     /// The node that replies.
@@ -37,7 +38,7 @@ pub struct Cluster {
 }
 
 /// A member as the node knows it that replies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KnownMember {
     pub node: String,
     /// Its address if the name is not known.
@@ -51,7 +52,7 @@ pub struct KnownMember {
 }
 
 /// What only the leader knows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Led {
     /// Replicated time, milliseconds since 1970.
     pub now_ms: u64,
@@ -69,7 +70,7 @@ pub struct Led {
     pub conflicts: Vec<Conflict>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
     pub node: String,
     pub name: String,
@@ -92,7 +93,7 @@ pub struct Member {
 }
 
 /// A limit that nodes define differently.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Conflict {
     /// The limit's name if this node knows it, otherwise its identity.
     pub limit: String,
@@ -102,7 +103,7 @@ pub struct Conflict {
 }
 
 /// Makes a token with which one node can join.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewToken {
     /// What the node will be.
@@ -112,10 +113,11 @@ pub struct NewToken {
 }
 
 /// A token with which one node can join. Secret.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Token {
     pub token: String,
     /// Nodes through which it can join, each `host:port`.
+    #[serde(default)]
     pub peers: Vec<String>,
     /// Why no node can join now, and what to do; none: it can.
     pub obstacle: Option<String>,
@@ -129,7 +131,7 @@ impl std::fmt::Debug for Token {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Remove {
     /// Names or ids. A name is refused if several nodes have it.
@@ -137,14 +139,14 @@ pub struct Remove {
 }
 
 /// Copies the state into a file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Snapshot {
     /// The absolute path of a new file on the gateway's machine. Default: one in `backups` in the data directory.
     pub path: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Snapped {
     /// Its path on the gateway's machine.
     pub path: String,
@@ -154,11 +156,11 @@ pub struct Snapped {
 }
 
 /// Lets the cluster go on with the present time.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AcceptClock {}
 
 /// Gives back what dead nodes held of a counter in its present window and had not reported as spent.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Credit {
     pub counter: String,
@@ -169,14 +171,14 @@ pub struct Credit {
 }
 
 /// Starts a counter's present window anew.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reset {
     pub counter: String,
 }
 
 /// Opens the windows that count as used up after `recover`, `restore` or `accept-clock`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OpenWindows {
     /// Only those of limits whose name (`server/policy/tool/counter`) contains this.
@@ -184,7 +186,7 @@ pub struct OpenWindows {
 }
 
 /// The quota of dead nodes. Amounts are decimal numbers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Credited {
     /// Units that were given back. Up to as many more than before may now be charged in the window.
     pub credited: String,
@@ -195,11 +197,11 @@ pub struct Credited {
 }
 
 /// A reply without content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Done {}
 
 /// What one node leased of a counter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Holder {
     /// The node's name if it is known, otherwise its id.
     pub node: String,
@@ -207,6 +209,10 @@ pub struct Holder {
     pub leased: String,
     /// The part of it that the node has reported as spent.
     pub spent: String,
+    /// `granted` less `returned` is `leased`. The leader reports only that difference, so this is `leased`.
+    pub granted: String,
+    /// Always 0: see `granted`.
+    pub returned: String,
     /// Held, and not reported as spent, by earlier runs of the node that ended without returning it.
     pub lost: String,
 }

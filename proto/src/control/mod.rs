@@ -32,7 +32,19 @@ pub const TOMBSTONES_MAX: usize = 10_000;
 /// Most resources in one page.
 pub const PAGE_RESOURCES_MAX: usize = 4_096;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    schemars::JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     /// A grant: JSON as an entry of `grants` in the configuration, without its id, which is the name.

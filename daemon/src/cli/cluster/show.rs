@@ -34,6 +34,8 @@ pub(super) fn text(cluster: &Cluster) -> String {
     }
     match &cluster.led {
         Some(led) => out += &leader_text(led),
+        // The gateway of the release e0417b9 names no members without a leader.
+        None if cluster.known.is_empty() => {}
         None => {
             let heading = ["NODE", "ID", "ROLE", "ADDRESS", "STATE"];
             out += "\n";

@@ -2,15 +2,17 @@
 
 use super::{New, bindings, check_label, expiry, mint, stanza};
 use crate::{
-    admin::ClientError,
+    admin::{ClientError, shortened},
     cli::{
         resources::{self, Delete, List, Show},
         status::{Gateway, print, print_json},
     },
     clock,
     config::units::HumanDuration,
+    hash::hash_token,
 };
 use anyhow::Context as _;
+use http::StatusCode;
 use proto::{
     admin::control::{Amend, Revoke, Rotate, Written},
     control::Kind,
@@ -119,14 +121,7 @@ fn create(args: &Create) -> anyhow::Result<ExitCode> {
     let id = id.context("a grant has an id")?;
     let body = document.to_string().into_bytes();
     let written = resources::put(Kind::Grant, id, Some(0), body, &args.gateway);
-    let written = written.map_err(|error| match error.downcast_ref() {
-        // The token is lost, and whether the grant exists is not known.
-        Some(ClientError::NoReply { .. }) => error.context(format!(
-            "the grant `{id}` may have been created: if `tollgate grant list` shows it, run `tollgate grant rotate {id}`"
-        )),
-        Some(ClientError::Rejected { .. } | ClientError::NoGateway { .. }) | None => error,
-    })?;
-    hand_over(&args.gateway, id, "created", &token, &written)
+    hand_over(&args.gateway, id, "created", &token, written)
 }
 
 fn set(args: Set) -> anyhow::Result<ExitCode> {
@@ -168,12 +163,12 @@ fn rotate(args: &Renew) -> anyhow::Result<ExitCode> {
         name: args.id.clone(),
         token_sha256: hash.to_string(),
         overlap_ms: u64::try_from(args.overlap.0.as_millis())?,
-    })?;
+    });
     let done = match args.overlap.0.is_zero() {
         true => "rotated, the old token is refused".to_owned(),
         false => format!("rotated, the old token stays valid for {}", args.overlap),
     };
-    hand_over(&args.gateway, &args.id, &done, &token, &written)
+    hand_over(&args.gateway, &args.id, &done, &token, written)
 }
 
 fn revoke(args: &End) -> anyhow::Result<ExitCode> {
@@ -183,22 +178,60 @@ fn revoke(args: &End) -> anyhow::Result<ExitCode> {
     resources::report(&args.gateway, &done, &written)
 }
 
-/// The token goes to standard output and nowhere else.
+/// The token goes to standard output and nowhere else. It is printed unless the gateway has certainly not taken it:
+/// nobody else has it, and after a rotation the old one is refused.
 fn hand_over(
     gateway: &Gateway,
     id: &str,
     done: &str,
     token: &str,
-    written: &Written,
+    written: anyhow::Result<Written>,
 ) -> anyhow::Result<ExitCode> {
-    if gateway.json() {
+    let print_token = |written: Option<&Written>| {
+        if !gateway.json() {
+            return Ok(print(format!("{token}\n").as_bytes())?);
+        }
         print_json(&json!({
-            "id": id, "token": token, "version": written.version, "active": written.active,
-            "remarks": written.remarks,
-        }))?;
-    } else {
-        resources::explain(&format!("grant {id}: {done}"), written);
-        print(format!("{token}\n").as_bytes())?;
+            "id": id,
+            "token": token,
+            "version": written.map(|written| written.version),
+            "active": written.map(|written| written.active),
+            "in_force": written.map(|written| written.in_force),
+            "remarks": written.map_or(&[][..], |written| &written.remarks),
+        }))
+    };
+    let error = match written {
+        Ok(written) => {
+            if !gateway.json() {
+                resources::explain(&format!("grant {id}: {done}"), &written);
+            }
+            return print_token(Some(&written)).map(|()| ExitCode::SUCCESS);
+        }
+        Err(error) => error,
+    };
+    match error.downcast_ref() {
+        Some(ClientError::UnknownReply { .. }) => {
+            eprintln!("grant {id}: {done}\nwarning: {error}");
+            print_token(None).map(|()| ExitCode::SUCCESS)
+        }
+        Some(
+            ClientError::NoReply { .. }
+            | ClientError::Rejected {
+                status: StatusCode::GATEWAY_TIMEOUT,
+                ..
+            },
+        ) => {
+            print_token(None)?;
+            let hash = shortened(&hash_token(token.as_bytes()).to_string());
+            Err(error.context(format!(
+                "keep the token that was printed: it is valid if `tollgate grant show {id}` shows {hash}"
+            )))
+        }
+        Some(
+            ClientError::Rejected { .. }
+            | ClientError::NoGateway { .. }
+            | ClientError::NoRoute { .. },
+        )
+        | None => Err(error),
     }
-    Ok(ExitCode::SUCCESS)
 }

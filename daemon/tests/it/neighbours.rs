@@ -1,0 +1,184 @@
+//! The command of one release with the gateway of another, both real.
+
+use crate::harness::*;
+use serde_json::{Value, json};
+use std::{
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+use tempfile::TempDir;
+
+const TODAY: &str = env!("CARGO_BIN_EXE_tollgate");
+
+/// The command of some release, and the socket of the gateway that it asks.
+pub struct Operator {
+    program: PathBuf,
+    pub socket: PathBuf,
+}
+
+impl Operator {
+    pub fn today(socket: PathBuf) -> Self {
+        let program = TODAY.into();
+        Self { program, socket }
+    }
+
+    /// The exit code, standard output and standard error of a command line.
+    pub fn run(&self, line: &str) -> (i32, String, String) {
+        eventually("the socket is there", || self.socket.exists());
+        let mut command = Command::new(&self.program);
+        command
+            .args(line.split(' '))
+            .arg("--socket")
+            .arg(&self.socket);
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        (
+            output.status.code().unwrap(),
+            text(output.stdout),
+            text(output.stderr),
+        )
+    }
+
+    /// The output of a command that must succeed.
+    pub fn done(&self, line: &str) -> String {
+        let (code, out, why) = self.run(line);
+        assert_eq!(code, 0, "{} {line}: {out}{why}", self.program.display());
+        assert!(!why.contains("cannot be read"), "{line}: {why}");
+        out
+    }
+
+    pub fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.done(&format!("{line} --json"))).unwrap()
+    }
+
+    /// The token that a command prints.
+    pub fn token(&self, line: &str) -> Token {
+        let text = self.done(line).trim().to_owned();
+        assert!(proto::grant::is_token_shaped(text.as_bytes()), "{text:?}");
+        let sha256 = String::new();
+        Token { text, sha256 }
+    }
+
+    /// Puts the server `s`, the policy `p` with a limit, and the grants `spare` and `g`, whose token it returns.
+    pub fn put_all(&self, gate: &Gate, url: &str) -> Token {
+        let limits = json!([{ "counter": "c", "window": "month", "max": 1000, "scope": "grant" }]);
+        let policy =
+            json!({ "version": "1", "default": "deny", "tools": { "echo": { "limits": limits } } });
+        std::fs::write(gate.path("p.json"), policy.to_string()).unwrap();
+        eventually("a leader replies", || self.run("cluster status").0 == 0);
+        self.done(&format!("server put s --url {url}"));
+        self.done(&format!("policy put p {}", gate.path("p.json").display()));
+        self.token("grant create --id spare --server s=p");
+        self.token("grant create --id g --server s=p --label robot --expires 90d")
+    }
+}
+
+fn previous(release: &str) -> PathBuf {
+    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let path = top.join(format!("target/previous/{release}/tollgate"));
+    assert!(
+        path.exists(),
+        "{} is missing: `.ci/long upgrade` builds it",
+        path.display()
+    );
+    path
+}
+
+/// Runs every command that all releases have. Then the gateway is killed while it holds a lease, and started again.
+fn operate(command: &Path, gateway: &Path, more: impl Fn(&Operator)) {
+    let (upstream, state) = (upstream(), TempDir::new().unwrap());
+    let config = format!("cluster:\n  data_dir: {}\n", state.path().display());
+    let start = || {
+        let gate = Gate::start_by(Command::new(gateway), &config);
+        let (program, socket) = (command.to_owned(), gate.path("admin/admin.sock"));
+        (gate, Operator { program, socket })
+    };
+    let (gate, operator) = start();
+    let status = |token: &Token| gate.client("s", token).call("echo", json!({})).status;
+    let first = operator.put_all(&gate, &upstream.url());
+    assert_eq!(status(&first), 200);
+    let second = operator.token("grant rotate g");
+    assert_eq!((status(&first), status(&second)), (401, 200));
+    eventually("calls are charged", || {
+        status(&second) == 200 && upstream.recorder().count("echo") >= 20
+    });
+    for (line, part) in [
+        ("status", "ready"),
+        ("status --view", "spare"),
+        ("cluster status", "leads"),
+        ("cluster snapshot", "bytes"),
+        ("server list", "127.0.0.1"),
+        ("policy show p", "month"),
+        ("grant list", "spare"),
+        ("grant show g", "robot"),
+        ("limits show", "grant g"),
+        ("limits top", "1000"),
+    ] {
+        let shown = operator.done(line);
+        assert!(shown.contains(part), "{line}: {shown}");
+    }
+    drop(gate);
+
+    let (gate, operator) = start();
+    let client = gate.client("s", &second);
+    eventually("the grant is served again", || {
+        let reply = client.call("echo", json!({}));
+        reply.status == 200 && reply.denial().is_none()
+    });
+    more(&operator);
+    operator.done("limits reset s/p/echo");
+    operator.done("grant revoke g");
+    assert_eq!(client.call("echo", json!({})).status, 401);
+    for line in [
+        "grant delete g",
+        "grant delete spare",
+        "policy delete p",
+        "server delete s",
+    ] {
+        operator.done(line);
+    }
+    assert_eq!(operator.json("server list")["resources"], json!([]));
+}
+
+fn lost(operator: &Operator) -> Value {
+    operator.json("limits show")["counters"][0]["lost"].clone()
+}
+
+fn credits_only_with_allow_excess(operator: &Operator) {
+    let before = lost(operator);
+    let (code, ..) = operator.run("limits credit s/p/echo");
+    assert_eq!((code, &lost(operator)), (i32::from(before != "0"), &before));
+    let credited = operator.json("limits credit s/p/echo --allow-excess");
+    assert_eq!(
+        (&credited["credited"], &lost(operator)),
+        (&before, &json!("0"))
+    );
+}
+
+#[test]
+#[ignore = "run by .ci/long upgrade"]
+fn todays_command_operates_the_gateways_of_earlier_releases() {
+    for release in ["e0417b9", "597c760"] {
+        operate(TODAY.as_ref(), &previous(release), |operator| {
+            credits_only_with_allow_excess(operator);
+            let labelled = operator.json("grant list --label robot --expiring 91d");
+            assert_eq!(labelled["resources"][0]["name"], "g", "{release}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "run by .ci/long upgrade"]
+fn the_commands_of_earlier_releases_operate_todays_gateway() {
+    operate(
+        &previous("597c760"),
+        TODAY.as_ref(),
+        credits_only_with_allow_excess,
+    );
+    operate(&previous("e0417b9"), TODAY.as_ref(), |operator| {
+        // This command cannot allow an excess, so it gets nothing back.
+        let before = lost(operator);
+        assert_eq!(operator.json("limits credit s/p/echo")["credited"], "0");
+        assert_eq!(lost(operator), before);
+    });
+}
