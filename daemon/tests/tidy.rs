@@ -20,6 +20,8 @@ mod markdown;
 mod pages;
 #[path = "tidy/reference.rs"]
 mod reference;
+#[path = "tidy/surface.rs"]
+mod surface;
 
 use std::{
     fs,

@@ -1,6 +1,7 @@
 //! A load tester for MCP endpoints, and a test of whether their limits are exact. A run writes a [`result::Document`].
 
 mod check;
+pub mod cli;
 pub mod compare;
 pub mod drive;
 mod format;

@@ -1,36 +1,12 @@
 //! The `tollgate-loadtest` binary.
 
-use clap::{Parser, Subcommand};
-use loadtest::{compare, limits, report, run};
+use clap::Parser as _;
+use loadtest::{
+    cli::{Cli, Command},
+    compare, limits, report, run,
+};
 use std::process::ExitCode;
 use test_server::cli;
-
-/// Measure MCP endpoints, and test whether their limits are exact
-///
-/// Examples:
-///   tollgate-loadtest upstream --listen 127.0.0.1:7430
-///   tollgate-loadtest run http://127.0.0.1:7430/mcp --duration 10s --out result.json
-///   tollgate-loadtest report result.json
-#[derive(Debug, Parser)]
-#[command(
-    name = "tollgate-loadtest",
-    version,
-    arg_required_else_help = true,
-    verbatim_doc_comment
-)]
-struct Cli {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    Run(Box<run::Args>),
-    Limits(Box<limits::Args>),
-    Upstream(cli::Args),
-    Report(report::Args),
-    Compare(compare::Args),
-}
 
 fn main() -> ExitCode {
     let result = match Cli::parse().command {

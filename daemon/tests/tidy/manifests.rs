@@ -229,8 +229,11 @@ fn crates_depend_on_one_another_only_as_drawn() {
             ));
             continue;
         };
-        for (_, name, _) in dependencies(&manifest) {
+        for (table, name, _) in dependencies(&manifest) {
+            // The tidy tests list the load tester's flags beside the gateway's.
+            let is_for_tidy = table == "dev-dependencies" && name == "loadtest";
             if ["proto", "cluster", "daemon", "loadtest", "test-server"].contains(&&*name)
+                && !(is_for_tidy && manifest == "daemon/Cargo.toml")
                 && !may.contains(&&*name)
             {
                 problems.push(format!("{manifest}: must not depend on `{name}`"));
