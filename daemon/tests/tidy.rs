@@ -10,6 +10,8 @@
 mod code;
 #[path = "tidy/deploy.rs"]
 mod deploy;
+#[path = "tidy/interfaces.rs"]
+mod interfaces;
 #[path = "tidy/layers.rs"]
 mod layers;
 #[path = "tidy/manifests.rs"]
