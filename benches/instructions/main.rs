@@ -73,8 +73,11 @@ fn measure() -> Result<Baseline, String> {
 fn compare(found: &Baseline) -> Result<(), String> {
     let compared = Baseline::read()?.compare(found);
     match compared {
+        Compared::Elsewhere(why) if std::env::var_os("CI").is_some() => Err(format!(
+            "nothing was compared: {why}. Count the commit before the change with `-- --update`, then compare."
+        )),
         Compared::Elsewhere(why) => {
-            println!("Not compared: {why}.");
+            eprintln!("\n!!!! SKIPPED: nothing was compared: {why}.\n");
             Ok(())
         }
         Compared::Changes(lines) => {

@@ -23,7 +23,13 @@ fn what_was_acknowledged_before_the_disk_was_full_is_there_when_it_has_room_agai
         .args(["-m", "sh", "-c", &mount])
         .status();
     if !may.is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: no disk can be mounted here");
+        assert!(
+            std::env::var_os("CI").is_none(),
+            "no disk can be mounted here"
+        );
+        // The test harness would keep what `eprintln!` prints to itself.
+        let skipped = b"SKIPPED: the test of a full disk: no disk can be mounted here\n";
+        return std::io::Write::write_all(&mut std::io::stderr(), skipped).unwrap();
     }
     let script = format!("{mount} && exec \"$0\" --ignored --exact disk::inside --nocapture");
     let inside = Command::new("unshare")

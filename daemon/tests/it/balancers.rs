@@ -168,8 +168,7 @@ fn is_missing(programs: &[&str]) -> bool {
     let Some(program) = programs.iter().find(missing) else {
         return false;
     };
-    assert!(std::env::var_os("CI").is_none(), "{program} is missing");
-    eprintln!("skipped: {program} is missing");
+    crate::peers::skipped(&format!("{program} is missing"));
     true
 }
 

@@ -141,7 +141,7 @@ fn a_gateway_whose_disk_is_full_acknowledges_nothing_and_ends_with_74() {
     let servers = format!("servers:\n  s:\n    url: {}\n", upstream.url());
     let policies = sections(&inline("p", &policy()), &[("g", &token, "p")]);
     let Some(mut gate) = Gate::start_on_small_disk(&format!("{servers}{policies}"), 16) else {
-        return eprintln!("skipped: no disk can be mounted here");
+        return crate::peers::skipped("no disk can be mounted here");
     };
     call(&gate, &token, 1);
     assert!(put_long_policy(&gate, "fits"));

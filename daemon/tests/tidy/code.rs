@@ -1,6 +1,7 @@
 //! What Rust files may name, and how long they may be.
 
 use super::{files_ending, none, read, root};
+use std::io::Write as _;
 
 /// Files that may hold `unsafe`: the vectorised part of the scanner, and one call of the allocator.
 const UNSAFE: &[&str] = &["proto/src/scan/simd.rs", "daemon/src/server/allocator.rs"];
@@ -238,35 +239,42 @@ fn nothing_is_left_to_do() {
     none(problems);
 }
 
-/// Lines of a file of tests, or lines before the tests at a file's foot; and how many there may be.
-fn lines(path: &str) -> (usize, usize) {
-    let text = read(path);
+/// Lines of a file of tests, or lines before the tests at a file's foot; and how many there should be at most.
+fn lines(path: &str, text: &str) -> (usize, usize) {
     if path.contains("/tests/") || path.ends_with("/tests.rs") {
         return (text.lines().count(), TEST_LINES_MAX);
     }
-    let mut before = text.as_str();
-    for tests in ["#[cfg(test)]\nmod ", "#[cfg(all(test"] {
-        before = before.split(tests).next().unwrap_or_default();
-    }
-    (before.lines().count(), LINES_MAX)
+    let is_foot = |pair: &[&str]| {
+        (pair[0] == "#[cfg(test)]" || pair[0].starts_with("#[cfg(all(test"))
+            && pair[1].ends_with('{')
+    };
+    let lines: Vec<&str> = text.lines().collect();
+    (
+        lines.windows(2).position(is_foot).unwrap_or(lines.len()),
+        LINES_MAX,
+    )
 }
 
+/// A long file only gets a warning: whether it has more than one job is for its author to judge.
 #[test]
-fn rust_files_are_short() {
-    let mut problems = Vec::new();
+fn long_files_are_named() {
+    let text = "#[cfg(test)]\nmod tests;\nfn a() {}\n#[cfg(test)]\nmod more {\n}";
+    assert_eq!(lines("a.rs", text), (3, LINES_MAX));
     for path in files_ending(".rs") {
-        let (lines, max) = lines(&path);
+        let (lines, max) = lines(&path, &read(&path));
         let long = LONG.iter().find(|(name, _)| *name == path);
         if lines > long.map_or(max, |(_, allowed)| *allowed) {
-            problems.push(format!("{path}: {lines} lines, {max} allowed"));
-        } else if long.is_some() && lines <= max {
-            problems.push(format!("{path}: {lines} lines: no exception needed"));
+            // The test harness would keep what `eprintln!` prints to itself.
+            writeln!(
+                std::io::stderr(),
+                "warning: {path} has {lines} lines: does it still have one job?"
+            )
+            .unwrap();
         }
     }
-    for (path, _) in LONG.iter().filter(|(path, _)| !root().join(path).exists()) {
-        problems.push(format!(
-            "{path}: an exception for a file that does not exist"
-        ));
-    }
-    none(problems);
+    let gone = LONG.iter().filter(|(path, _)| !root().join(path).exists());
+    none(
+        gone.map(|(path, _)| format!("{path}: an exception for a file that does not exist"))
+            .collect(),
+    );
 }

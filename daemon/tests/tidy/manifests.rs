@@ -365,7 +365,7 @@ fn no_file_names_a_path_of_the_machine_it_was_written_on() {
         concat!("/ro", "ot/"),
     ];
     let mut problems = Vec::new();
-    for path in files("").into_iter().chain([".ci/run".to_owned()]) {
+    for path in files("").into_iter().chain(files(".ci")) {
         let Ok(text) = std::fs::read_to_string(root().join(&path)) else {
             continue;
         };

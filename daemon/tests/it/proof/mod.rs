@@ -23,8 +23,7 @@ pub fn skipped() -> bool {
     let Some(why) = net::obstacle() else {
         return false;
     };
-    assert!(std::env::var_os("CI").is_none(), "{why}");
-    eprintln!("skipped: {why}");
+    crate::peers::skipped(&why);
     true
 }
 

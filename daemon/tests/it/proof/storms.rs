@@ -312,12 +312,7 @@ fn a_voter_with_another_wall_clock_neither_leads_nor_moves_windows() {
     .into_iter()
     .find(|path| std::path::Path::new(path).exists());
     let Some(library) = library else {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "libfaketime is missing (Debian: libfaketime)"
-        );
-        eprintln!("skipped: libfaketime is missing (Debian: libfaketime)");
-        return;
+        return crate::peers::skipped("libfaketime is missing (Debian: libfaketime)");
     };
     let skewed = 2;
     let skew = |fleet: &mut Fleet| {

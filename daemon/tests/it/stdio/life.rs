@@ -104,7 +104,7 @@ def handle(m):
 #[tokio::test]
 async fn a_child_runs_as_the_named_user_without_other_groups() {
     if !rustix::process::geteuid().is_root() {
-        return;
+        return crate::peers::skipped("only root can run a command as another user");
     }
     let script = "def handle(m): reply(m, [os.getuid(), os.getgid(), os.getgroups()])";
     let mut target = target(script);

@@ -1,0 +1,90 @@
+# shellcheck shell=bash
+# What .ci/quick, .ci/run and .ci/long share. They source it from the top of the repository.
+
+export CARGO_TERM_COLOR=never
+# Debian keeps nginx, haproxy and nft there.
+export PATH=$PATH:/usr/sbin
+
+step_name=''
+step_began=0
+step_times=()
+
+# Ends the step before, and begins one of this name.
+step() {
+  local took=$((SECONDS - step_began))
+  [[ -z $step_name ]] || step_times+=("$(printf '%3d:%02d  %s' $((took / 60)) $((took % 60)) "$step_name")")
+  step_name=$*
+  step_began=$SECONDS
+  [[ -z $step_name ]] || printf '\n== %s (%ss)\n' "$step_name" "$SECONDS"
+}
+
+# Prints the minutes of each step.
+finish() {
+  step ''
+  printf '\n== all is well\n'
+  printf '%s\n' "${step_times[@]}"
+  printf '%3d:%02d  in all\n' $((SECONDS / 60)) $((SECONDS % 60))
+}
+
+have() { command -v "$1" >/dev/null 2>&1; }
+
+# A check that cannot run is a failure under CI, and a loud line elsewhere.
+cannot_run() {
+  if [[ -n ${CI:-} ]]; then
+    printf 'FAILED: %s\n' "$*" >&2
+    exit 1
+  fi
+  printf '\n!!!! SKIPPED: %s\n\n' "$*" >&2
+}
+
+# Installs what the tests and the checks need, from Debian's packages.
+install_tools() {
+  local missing=() sudo=() component
+  have cc || missing+=(gcc libc6-dev)
+  have curl || missing+=(curl ca-certificates)
+  { have node && have npm; } || missing+=(nodejs npm)
+  have python3 || missing+=(python3)
+  python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
+  have shellcheck || missing+=(shellcheck)
+  # The proofs on real processes need network namespaces, cut cables and another wall clock.
+  have ip || missing+=(iproute2)
+  have nft || missing+=(nftables)
+  compgen -G '/usr/lib/*/faketime/libfaketime.so.1' >/dev/null || missing+=(libfaketime)
+  have nginx || missing+=(nginx)
+  have haproxy || missing+=(haproxy)
+  # The arguments name further packages, each of which has a command of its own name.
+  for component in "$@"; do
+    have "$component" || missing+=("$component")
+  done
+  if ((${#missing[@]})); then
+    ((EUID == 0)) || sudo=(sudo)
+    "${sudo[@]}" apt-get update
+    # Packages of servers start them; RUNLEVEL tells Debian's scripts not to.
+    "${sudo[@]}" env RUNLEVEL=1 apt-get install --yes --no-install-recommends "${missing[@]}"
+  fi
+  # A distribution's Node may be too old: npm brings a newer one, beside it.
+  if (($(node -p 'process.versions.node.split(".")[0]') < 20)); then
+    npm install --no-save --no-audit --no-fund --prefix target/ci-node node@22
+    export PATH="$PWD/target/ci-node/node_modules/node/bin:$PATH"
+  fi
+  python3 -c 'import sys; sys.exit(None if sys.version_info >= (3, 11) else "Python 3.11 or newer is needed")'
+  for component in fmt clippy; do
+    cargo "$component" --version >/dev/null 2>&1 || rustup component add "${component/fmt/rustfmt}"
+  done
+  cargo --version
+  node --version
+  python3 --version
+}
+
+lints() {
+  step 'cargo fmt'
+  cargo fmt --all --check
+  step 'lints of scripts'
+  .ci/scripts
+  step 'cargo clippy'
+  cargo clippy --workspace --all-targets -- -D warnings
+}
+
+simulate() {
+  TOLLGATE_SIM_SEEDS=$1 cargo test -p tollgate-cluster --profile sim --features faults --test sim
+}
