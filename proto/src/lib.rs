@@ -5,13 +5,14 @@
 //!
 //! A module imports only modules below it in this list (a test checks it):
 //!
-//! - `replies`: which request a reply answers, and what it means for the charges
+//! - `admit`: may this caller send this message, and what does it cost?
+//! - `replies`: which request does a reply answer, what may its client see, and what does it mean for the charges?
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?
 //! - `command`: which changes are replicated?
 //! - `location`: where does a server keep a session?
 //! - `control`: which grants, policies and servers does the cluster store?
-//! - `policy`: may this caller make this call, and what does it cost?
+//! - `policy`: what does a policy say about this call?
 //! - `limit`: is there quota?
 //! - `mcp`: does this request follow its protocol version?
 //! - `scan`: what is this message?
@@ -27,6 +28,7 @@
 //! - `time`: what time is it, as the caller read it?
 
 pub mod admin;
+pub mod admit;
 pub mod audit;
 pub mod command;
 pub mod control;

@@ -13,7 +13,7 @@ pub use crate::mcp_names::{
 pub use capabilities::{Capabilities, Description, own_info};
 pub use headers::{decode_header, encode_header, names_argument, repeats};
 
-use crate::scan::{Envelope, Kind};
+use crate::scan::{Envelope, Kind, Refusal};
 use std::borrow::Cow;
 
 /// Which generation of the protocol a request belongs to. The body decides this, never a header alone.
@@ -26,6 +26,7 @@ pub enum Era {
 }
 
 const INVALID_REQUEST: i64 = -32600;
+const METHOD_NOT_FOUND: i64 = -32601;
 const INVALID_PARAMS: i64 = -32602;
 const HEADER_MISMATCH: i64 = -32020;
 const UNSUPPORTED_VERSION: i64 = -32022;
@@ -64,6 +65,37 @@ impl Violation {
             data: None,
             label,
         }
+    }
+
+    /// A method that the version does not have. Nobody waits for the reply to a notification, so that is only dropped.
+    pub fn unknown_method(kind: Kind, era: Era, method: &str) -> Self {
+        Self {
+            status: match (kind == Kind::Request, era) {
+                (false, _) => 202,
+                (true, Era::Modern) => 404,
+                (true, Era::Legacy) => 200,
+            },
+            message: format!("Method not found: {method:.64}").into(),
+            ..Self::new(METHOD_NOT_FOUND, "unknown_method", "")
+        }
+    }
+
+    /// Bytes that the scanner has refused.
+    pub fn unreadable(refusal: &Refusal) -> Self {
+        Self {
+            message: format!("{} (at byte {})", refusal.reason.text(), refusal.at).into(),
+            ..Self::new(refusal.reason.code(), refusal.reason.label(), "")
+        }
+    }
+
+    pub fn no_tool() -> Self {
+        let message = "tools/call needs params.name, a string";
+        Self::new(INVALID_PARAMS, "tool_name", message)
+    }
+
+    /// The error for the request with this id (JSON text).
+    pub fn to_error(&self, id: Option<&[u8]>) -> Vec<u8> {
+        error(id, self.code, &self.message, self.data.as_deref())
     }
 }
 

@@ -1,9 +1,133 @@
-//! What a server's reply means: which request it answers, and whether a tool may have run.
+//! What a server's reply means, for every way in: which request it answers, what its client may see of it, and whether a
+//! tool may have run.
 
 use crate::{
     limit::Outcome,
-    scan::{Kind, Value},
+    mcp::Era,
+    policy::Policy,
+    scan::{self, Body, Kind, Refusal, Sender, Value, loose, tools},
 };
+
+/// Why a reply is refused whose server has answered once too often: it may be for another grant.
+pub const ANOTHER: &str = "it answers another request";
+
+/// What a server was asked for, as far as that changes how its messages are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Asked {
+    Initialize,
+    ToolList,
+    /// A session's own stream. A resumed list arrives there without its request, and is known by its shape.
+    Stream,
+    Other,
+}
+
+/// The reply that is waited for.
+#[derive(Clone, Copy, Debug)]
+pub struct Awaited<'a> {
+    pub asked: Asked,
+    /// The request's id as the server has received it, JSON text.
+    pub id: Option<&'a [u8]>,
+    pub era: Era,
+    /// Without a policy, lists show nothing.
+    pub policy: Option<&'a Policy>,
+    /// The HTTP status is that of an error.
+    pub has_failed: bool,
+    pub bounds: &'a scan::Bounds,
+}
+
+/// A message of a server that may pass.
+#[derive(Debug, Default)]
+pub struct Passed<'m> {
+    /// What it means for the charges, if it is the awaited reply.
+    pub outcome: Option<Outcome>,
+    pub is_progress: bool,
+    /// Its `result`, if it could be read strictly.
+    pub result: Option<&'m [u8]>,
+    /// What the client receives in its place.
+    pub edited: Option<Vec<u8>>,
+}
+
+impl Awaited<'_> {
+    /// Whether tools are removed from a list that arrives.
+    #[inline]
+    pub fn filters(&self) -> bool {
+        matches!(self.asked, Asked::ToolList | Asked::Stream)
+            && self.policy.is_none_or(Policy::filters_lists)
+    }
+
+    /// Reads one whole message. An error says why it must not reach the client.
+    pub fn read<'m>(&self, bytes: &'m [u8]) -> Result<Passed<'m>, String> {
+        // Strictness is for what a decision depends on. What a tool's result holds is for its caller to read.
+        let is_strict = self.asked == Asked::Initialize || self.filters();
+        let mut passed = Passed::default();
+        if !is_strict && loose::begins_as_progress(bytes) {
+            passed.is_progress = true;
+            return Ok(passed);
+        }
+        let unreadable =
+            |refusal: Refusal| format!("{} at byte {}", refusal.reason.label(), refusal.at);
+        let read = scan::read(bytes, self.bounds, Sender::Server);
+        let message = match &read {
+            Ok(Body::One(message)) => message,
+            _ if !is_strict => {
+                if let Some(reply) = loose::read(bytes) {
+                    passed.outcome =
+                        self.outcome(reply.kind, Some(reply.id), reply.is_tool_error)?;
+                }
+                return Ok(passed);
+            }
+            Ok(Body::Batch(_)) => return Err("a batch".into()),
+            Err(refusal) => return Err(unreadable(*refusal)),
+        };
+        passed.outcome = self.outcome(message.kind, message.id, message.is_tool_error)?;
+        passed.is_progress = message.method == "notifications/progress";
+        passed.result = message.result;
+        if self.filters()
+            && let Some(result) = message.result
+            && (self.asked == Asked::ToolList || Value::new(result).get("tools").is_some())
+        {
+            let shows = |tool: &str| self.policy.is_some_and(|policy| policy.lists(tool));
+            let filtered = tools::filter(bytes, self.bounds, self.era == Era::Modern, shows);
+            if let tools::Filtered::Spliced { bytes, .. } = filtered.map_err(unreadable)? {
+                passed.edited = Some(bytes);
+            }
+        }
+        Ok(passed)
+    }
+
+    /// What a message with this id means for the charges; `None`: it answers no request. An error may name none.
+    #[inline]
+    pub fn outcome(
+        &self,
+        kind: Kind,
+        id: Option<&[u8]>,
+        is_tool_error: bool,
+    ) -> Result<Option<Outcome>, &'static str> {
+        match (kind, id, self.id) {
+            (Kind::Request | Kind::Notification, ..)
+            | (_, None | Some(b"null"), _)
+            | (.., None) => Ok(None),
+            (_, Some(theirs), Some(ours)) if is_same_id(theirs, ours) => {
+                Ok(Some(outcome_of(kind, is_tool_error)))
+            }
+            // Some servers give the errors of their transport an id of their own.
+            _ if self.has_failed => Ok(None),
+            _ => Err(ANOTHER),
+        }
+    }
+}
+
+/// The result in the place of a tool call that was not executed, because the server has lost its session.
+pub fn restarted(era: Era) -> String {
+    let text = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
+                Nothing was executed. Call again to go on.";
+    let mut result =
+        serde_json::json!({ "content": [{ "type": "text", "text": text }], "isError": true });
+    if era == Era::Modern {
+        result["resultType"] = "complete".into();
+    }
+    result.to_string()
+}
 
 /// The outcome that follows from the HTTP status alone; `None` where the body decides.
 #[inline]

@@ -2,9 +2,8 @@
 
 use crate::{
     bounds::Bounds,
-    metrics::Metrics,
     spawner::Spawner,
-    upstream::{Context, Upstreams, client::Client, stdio},
+    upstream::{Context, client::Client},
     view::Server,
 };
 use anyhow::{Context as _, anyhow, bail};
@@ -14,7 +13,7 @@ use proto::{
 };
 use serde::Deserialize;
 use serde_json::Value;
-use std::{collections::BTreeMap, rc::Rc, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 /// A tool as its server describes it.
@@ -38,7 +37,7 @@ impl ToolDefinition {
 
 /// Lists tools for a command of the command line. Dropping it ends the servers that it started.
 pub struct Lister {
-    upstreams: Upstreams,
+    context: Context,
     runtime: LocalRuntime,
 }
 
@@ -47,22 +46,18 @@ impl Lister {
         let spawner = std::env::current_exe()
             .and_then(|program| Spawner::start(&program))
             .context("cannot start the process that starts commands")?;
-        let upstreams = Upstreams {
-            http: Rc::default(),
-            stdio: Arc::new(stdio::Pool::new(Metrics::new(), spawner)),
-        };
+        let context = Context::alone(spawner, Bounds::default());
         let runtime = Builder::new_current_thread()
             .enable_all()
             .build_local(LocalOptions::default())?;
-        Ok(Self { upstreams, runtime })
+        Ok(Self { context, runtime })
     }
 
     /// All pages of the server's tools, in the order of their names.
     pub fn list(&self, server: &Server, bounds: &Bounds) -> anyhow::Result<Vec<ToolDefinition>> {
         let context = Context {
-            upstreams: self.upstreams.clone(),
             bounds: Arc::new(bounds.clone()),
-            share: None,
+            ..self.context.clone()
         };
         let mut pages = Vec::new();
         let listed = self.runtime.block_on(async {
@@ -100,6 +95,6 @@ impl Lister {
 
 impl Drop for Lister {
     fn drop(&mut self) {
-        self.runtime.block_on(self.upstreams.stdio.close());
+        self.runtime.block_on(self.context.upstreams.stdio.close());
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     budget::ByteShare,
     metrics::ServerMetrics,
     permit::Permits,
-    sessions::Profile,
+    upstream::Profile,
     view::{AccessDenied, Credential, Grant, Server, View},
 };
 use http::Uri;

@@ -7,7 +7,7 @@ use super::{
     error::{self, LocalReply},
     merge,
     record::Recorder,
-    route::{self, request_id},
+    route::{self},
     state::{SharedState, Worker},
 };
 use crate::http_io::Response;
@@ -47,7 +47,7 @@ pub async fn run(
     let piece = |message: &Envelope<'_>| {
         (
             body.slice_ref(message.raw),
-            request_id(message).map(<[u8]>::to_vec),
+            message.request_id().map(<[u8]>::to_vec),
         )
     };
     let pieces: Vec<_> = messages.iter().map(piece).collect();

@@ -4,7 +4,6 @@ use super::{
     context::RequestContext,
     error::{self, LocalReply},
     exchange::{AfterClient, Exchange},
-    inspect,
     state::{Cut, EventSender},
     stream::KEEP_ALIVE,
 };
@@ -443,7 +442,7 @@ impl Passing {
         };
         if let Err(detail) = self.inspect(&chunk) {
             self.body.close();
-            return Poll::Ready(Some(Err(detail.into())));
+            return Poll::Ready(Some(Err(detail)));
         }
         self.exchange.recorder.sent(chunk.len());
         Poll::Ready(Some(Ok(chunk)))
@@ -462,7 +461,7 @@ impl Passing {
     }
 
     /// Settles before the last bytes leave, so that a client's next call finds the refund made.
-    fn inspect(&mut self, chunk: &[u8]) -> Result<(), &'static str> {
+    fn inspect(&mut self, chunk: &[u8]) -> Result<(), String> {
         let exchange = &mut self.exchange;
         let mut reply = match std::mem::replace(&mut self.reading, Reading::Done) {
             Reading::Done => return Ok(()),
@@ -470,7 +469,7 @@ impl Passing {
             Reading::NotBegun => {
                 // Most replies come in one piece, and are read as fast as a request is.
                 let whole = chunk.trim_ascii_end().ends_with(b"}");
-                if whole && let Some(outcome) = inspect::outcome(chunk, exchange)? {
+                if whole && let Some(outcome) = exchange.awaited().read(chunk)?.outcome {
                     exchange.recorder.settle(outcome);
                     return Ok(());
                 }
@@ -483,7 +482,10 @@ impl Passing {
         }
         if !reply.is_whole() {
             self.reading = Reading::Pieces(reply);
-        } else if let Some(outcome) = inspect::outcome_in_pieces(*reply, exchange)? {
+        } else if let Ok(read) = reply.finish()
+            && let Some(outcome) =
+                (exchange.awaited()).outcome(read.kind, read.id.as_deref(), read.is_tool_error)?
+        {
             exchange.recorder.settle(outcome);
         }
         Ok(())

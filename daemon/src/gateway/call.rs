@@ -11,7 +11,7 @@ use super::{
     pass::{self, PassError, Passed},
     record::Recorder,
     relay::relay,
-    route::{self, Dialect, OwnMessage, Route, Target, request_id},
+    route::{self, Dialect, OwnMessage, Route, Target},
     scan,
     state::{SharedState, Worker},
 };
@@ -151,7 +151,7 @@ pub async fn begin(
     let target = match route {
         Route::Here(target) => target,
         Route::Node(node, found_by) => {
-            let id = request_id(envelope).map(Bytes::copy_from_slice);
+            let id = envelope.request_id().map(Bytes::copy_from_slice);
             let is_endless = envelope.method == "subscriptions/listen";
             return Ok(Next::Pass(
                 Elsewhere {

@@ -1,4 +1,4 @@
-//! The single checks that `decide` makes of a message.
+//! Acts on the verdict about a message: takes its permits and reserves its quota.
 
 use super::{
     context::RequestContext,
@@ -12,8 +12,9 @@ use crate::{
     view::{Binding, View},
 };
 use proto::{
+    admit::{Caller, Subject, admit},
     mcp::{self, Era},
-    policy::{Code, Denial, METHODS_ALWAYS, Policy, ToolCall, Verdict},
+    policy::{Code, Denial, Verdict},
     scan::Envelope,
 };
 use smallvec::SmallVec;
@@ -35,106 +36,69 @@ pub struct Checks<'a> {
 }
 
 impl Checks<'_> {
-    /// Whether the method may be used at all: a version must know it, and the policy must allow it.
-    pub fn method(
-        &self,
-        session_version: Option<&str>,
-        recorder: &mut Recorder,
-    ) -> Result<(), LocalReply> {
-        let (method, id) = (self.message.method, self.id);
-        if method.is_empty() {
-            return Ok(());
-        }
-        let version = match self.era {
-            Era::Modern => self
-                .message
-                .meta_version
-                .as_deref()
-                .unwrap_or(mcp::MODERN[0]),
-            Era::Legacy => session_version.unwrap_or(mcp::LEGACY[0]),
-        };
-        let extra = &self.binding.server.extra_methods;
-        if !mcp::knows_method(version, method) && !extra.iter().any(|extra| extra == method) {
-            return Err(LocalReply::unknown_method(id, self.era, method));
-        }
-        let Some(policy) = &self.binding.policy else {
-            if id.is_none() || METHODS_ALWAYS.contains(&method) {
-                return Ok(());
-            }
-            let (denial, request) = (Denial::no_policy(), recorder.request());
-            return Err(match (method, id) {
-                ("tools/call", Some(id)) => {
-                    LocalReply::denied_call(&denial, id, self.era, request, false)
-                }
-                _ => LocalReply::denied_method(&denial, id, request),
-            });
-        };
-        if method == "tools/call" {
-            return Ok(());
-        }
-        if let Some(denial) = policy.shadow_method_denial(method) {
-            recorder.shadow(&denial);
-        }
-        policy
-            .check_method(method)
-            .map_err(|denial| LocalReply::denied_method(&denial, id, recorder.request()))
-    }
-
-    /// Evaluates the policy for a `tools/call` and reserves its quota, which the recorder holds from here on.
-    pub async fn call(
+    /// Returns the permits of a message that may be sent. The recorder holds its quota from here on.
+    pub async fn admit(
         &self,
         session: Option<&Session>,
+        of_grant: Option<Permit>,
         recorder: &mut Recorder,
-    ) -> Result<(), LocalReply> {
-        let (Some(policy), Some(id)) = (&self.binding.policy, self.id) else {
-            return Err(error::INTERNAL.reply(self.id));
+    ) -> Result<SmallVec<[Permit; 4]>, LocalReply> {
+        let (binding, limiter, id) = (self.binding, &self.shared.limiter, self.id);
+        let version = match self.era {
+            Era::Modern => (self.message.meta_version.as_deref()).unwrap_or(mcp::MODERN[0]),
+            Era::Legacy => session.map_or(mcp::LEGACY[0], |session| session.version),
         };
-        let Some(tool) = self.message.name.as_deref() else {
-            return Err(error::TOOL_NAME.reply(Some(id)));
-        };
-        let (context, limiter) = (self.context, &self.shared.limiter);
-        let tools = match policy.reads_arguments() {
-            true => self.shared.catalog.tools(&self.binding.server.name),
-            false => None,
-        };
+        let subject = Subject::of(
+            self.message,
+            self.era,
+            Some(version),
+            &binding.server.extra_methods,
+        )
+        .map_err(|violation| LocalReply::violation(&violation, id))?;
+        let policy = binding.policy.as_deref();
+        let tools = policy
+            .filter(|policy| policy.reads_arguments())
+            .and_then(|_| self.shared.catalog.tools(&binding.server.name));
+        let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session = session.map(|session| session.name.to_string());
-        let call = ToolCall {
-            tool,
-            arguments: self.message.arguments,
-            types: tools.as_ref().and_then(|tools| tools.types(tool)),
-            grant: &context.caller.grant.id,
-            keys: Some(&self.binding.keys),
+        let caller = Caller {
+            grant: &self.context.caller.grant.id,
+            keys: Some(&binding.keys),
             session: session.as_deref(),
-            unix_ms: context.now.unix_ms,
+            types: tools
+                .as_ref()
+                .and_then(|tools| tools.types(subject.tool()?)),
+            is_resumed: self.is_resumed,
+            unix_ms: self.context.now.unix_ms,
         };
-        let denied = |policy: &Policy, denial: &Denial<'_>, recorder: &Recorder| {
-            let hide_detail = policy.hides_detail();
-            LocalReply::denied_call(denial, id, self.era, recorder.request(), hide_detail)
+        let denied = |denial: &Denial<'_>, recorder: &Recorder| {
+            let body = subject.denied(denial, policy, id, self.era, recorder.request());
+            LocalReply::denied(denial, id.is_some(), body)
         };
-        let (charges, shadow) = match policy.evaluate(&call, limiter.usage()) {
-            // The call itself may have used up the limit.
-            Verdict::Deny(denial) if self.is_resumed && denial.code == Code::Limit => return Ok(()),
-            Verdict::Admit { .. } if self.is_resumed => return Ok(()),
-            Verdict::Deny(denial) => return Err(denied(policy, &denial, recorder)),
+        let verdict = admit(&subject, policy, &caller, limiter.usage());
+        let (charges, shadow) = match &verdict {
+            Verdict::Deny(denial) => return Err(denied(denial, recorder)),
             Verdict::Admit { charges, shadow } => (charges, shadow),
         };
-        if let Some(denial) = &shadow {
+        if let Some(denial) = shadow {
             recorder.shadow(denial);
         }
-        if self.message.task
-            && let Some(denial) = Denial::of_task(&charges)
-        {
-            return Err(denied(policy, &denial, recorder));
+        if !recorder.has_permit() {
+            return Err(self.reject(error::AUDIT, Code::Audit, recorder));
         }
-        let refused = match limiter.reserve(&charges, context.now).await {
+        let permits = self.permits(of_grant, recorder)?;
+        let (Some(policy), Some(_), false) = (policy, subject.tool(), self.is_resumed) else {
+            return Ok(permits);
+        };
+        let refused = match limiter.reserve(charges, self.context.now).await {
             Ok(reservation) => {
                 recorder.hold(reservation);
-                return Ok(());
+                return Ok(permits);
             }
             Err(refused) => refused,
         };
         let Some(charge) = charges.get(refused.index) else {
-            return Err(error::INTERNAL.reply(Some(id)));
+            return Err(error::INTERNAL.reply(id));
         };
         let denial = match refused.code {
             Code::Limit => {
@@ -152,12 +116,12 @@ impl Checks<'_> {
                 "The gateway keeps too many counters to begin another",
             ),
         };
-        Err(denied(policy, &denial, recorder))
+        Err(denied(&denial, recorder))
     }
 
     /// The permits of a message: of the grant, of the server, of the process. That of the grant was taken before the body
     /// was read.
-    pub fn permits(
+    fn permits(
         &self,
         of_grant: Option<Permit>,
         recorder: &Recorder,

@@ -8,7 +8,7 @@ use super::{
     exchange::{ClientLeft, Exchange, ExchangeKind, Outgoing, Terms},
     headers,
     record::Recorder,
-    route::{Dialect, Target, request_id},
+    route::{Dialect, Target},
     state::SharedState,
 };
 use crate::{
@@ -84,7 +84,7 @@ async fn check(
     let session = message.dialect.session.as_ref();
     let version = session.map(|session| session.version);
     let (caller, now) = (&context.caller, context.now);
-    let id = request_id(envelope);
+    let id = envelope.request_id();
     let view = active_view(shared)?;
     let at_ms = shared.freshness.expiry_ms(now);
     let (grant, binding) = authorize(&view, caller, at_ms)?;
@@ -106,14 +106,11 @@ async fn check(
     if grant.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
-    checks.method(version, recorder)?;
-    if !recorder.has_permit() {
-        return Err(checks.reject(error::AUDIT, Code::Audit, recorder));
-    }
-    let permits = checks.permits(message.permit.take(), recorder)?;
+    let permits = checks
+        .admit(session, message.permit.take(), recorder)
+        .await?;
     let calls_tool = envelope.method == "tools/call";
     if calls_tool {
-        checks.call(session, recorder).await?;
         // It may have waited for quota: a view that revokes the grant may have become active meanwhile.
         let newest = active_view(shared)?;
         if !Arc::ptr_eq(&newest, &view) {

@@ -10,7 +10,8 @@ use proto::{
     id::RequestId,
     mcp::{self, Era},
     policy::{Code, Denial},
-    scan::Refusal,
+    replies,
+    scan::{Kind, Refusal},
 };
 
 /// JSON-RPC code where a session is missing or gone, or a bound of the gateway is reached.
@@ -138,7 +139,6 @@ mod rows {
     pub const BATCH_VERSION: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "Batches exist only in sessions of 2025-03-26");
     pub const BATCH_LENGTH: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "The batch has too many messages (bounds.batch)");
     pub const BATCH_MESSAGE: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "initialize and 2026-07-28 requests cannot be in a batch");
-    pub const TOOL_NAME: Rejection = refuse(S::BAD_REQUEST, INVALID_PARAMS, "tool_name", "tools/call needs params.name, a string");
 
     // Versions and sessions.
     pub const NO_STREAM: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "2026-07-28 has neither GET nor DELETE: POST subscriptions/listen instead"), "POST");
@@ -260,7 +260,7 @@ impl Rejection {
         };
         LocalReply {
             side: "internal",
-            ..LocalReply::denied_call(&denial, id, era, request, false)
+            ..LocalReply::denied(&denial, true, denial.to_message(id, era, request, false))
         }
     }
 }
@@ -296,18 +296,11 @@ impl LocalReply {
 
     /// In the place of the first call of a tool after the server has lost what it remembered.
     pub fn restarted(id: Option<&[u8]>, era: Era) -> Self {
-        let text = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
-                    Nothing was executed. Call again to go on.";
-        let mut result =
-            serde_json::json!({ "content": [{ "type": "text", "text": text }], "isError": true });
-        if era == Era::Modern {
-            result["resultType"] = "complete".into();
-        }
         Self {
             decision: "error",
             label: "session_restarted",
             side: "upstream",
-            ..Self::own(id, result.to_string())
+            ..Self::own(id, replies::restarted(era))
         }
     }
 
@@ -322,64 +315,37 @@ impl LocalReply {
 
     /// Bytes that the scanner refused.
     pub fn unreadable(refusal: &Refusal, id: Option<&[u8]>) -> Self {
-        let message = format!("{} (at byte {})", refusal.reason.text(), refusal.at);
-        let body = mcp::error(id, refusal.reason.code(), &message, None);
-        Self::new(
-            StatusCode::BAD_REQUEST,
-            body,
-            "refuse",
-            refusal.reason.label(),
-        )
+        Self::violation(&mcp::Violation::unreadable(refusal), id)
     }
 
     /// A message that its protocol version does not allow.
     pub fn violation(violation: &mcp::Violation, id: Option<&[u8]>) -> Self {
         let status = StatusCode::from_u16(violation.status).unwrap_or(StatusCode::BAD_REQUEST);
-        let data = violation.data.as_deref();
-        let body = mcp::error(id, violation.code, &violation.message, data);
+        let body = match status {
+            StatusCode::ACCEPTED => Vec::new(),
+            _ => violation.to_error(id),
+        };
         Self::new(status, body, "refuse", violation.label)
     }
 
-    /// A method that no version knows and the server's `extra_methods` do not name. Nobody waits for the reply to a
-    /// notification: it is dropped.
+    /// A request for a method that the gateway does not serve on this route.
     pub fn unknown_method(id: Option<&[u8]>, era: Era, method: &str) -> Self {
-        let shown: String = method.chars().take(64).collect();
-        let error = || mcp::error(id, -32601, &format!("Method not found: {shown}"), None);
-        let (status, body) = match (id, era) {
-            (None, _) => (StatusCode::ACCEPTED, Vec::new()),
-            (Some(_), Era::Modern) => (StatusCode::NOT_FOUND, error()),
-            (Some(_), Era::Legacy) => (StatusCode::OK, error()),
-        };
-        Self::new(status, body, "refuse", "unknown_method")
+        Self::violation(
+            &mcp::Violation::unknown_method(Kind::Request, era, method),
+            id,
+        )
     }
 
-    /// A denied tool call: a tool result that the agent can reason about, HTTP 200.
-    pub fn denied_call(
-        denial: &Denial<'_>,
-        id: &[u8],
-        era: Era,
-        request: RequestId,
-        hide_detail: bool,
-    ) -> Self {
-        let body = denial.to_message(id, era, request, hide_detail);
+    /// A denial with its message. A request gets it with HTTP 200, so that its client reads it.
+    pub fn denied(denial: &Denial<'_>, is_request: bool, body: Vec<u8>) -> Self {
+        let status = match is_request {
+            true => StatusCode::OK,
+            false => StatusCode::FORBIDDEN,
+        };
         Self {
             retry_after_s: denial.retry_after_ms.map(|ms| ms.div_ceil(1000).max(1)),
             rule: Some(denial.rule.to_string()),
-            ..Self::new(StatusCode::OK, body, "deny", denial.code.as_str())
-        }
-    }
-
-    /// A denied method other than `tools/call`: a JSON-RPC error.
-    pub fn denied_method(denial: &Denial<'_>, id: Option<&[u8]>, request: RequestId) -> Self {
-        let code = denial.code.as_str();
-        let status = match id {
-            Some(_) => StatusCode::OK,
-            None => StatusCode::FORBIDDEN,
-        };
-        let body = denial.to_error(id, request);
-        Self {
-            rule: Some(denial.rule.to_string()),
-            ..Self::new(status, body, "deny", code)
+            ..Self::new(status, body, "deny", denial.code.as_str())
         }
     }
 

@@ -7,7 +7,7 @@ use crate::{
     drain::{Drain, Phase},
     permit::Permit,
     sessions::Session,
-    upstream::{Call, bridge::Requester},
+    upstream::{Call, bridge::Requester, duplex::CANCEL_GRACE},
     view::{Binding, View},
 };
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use proto::{
     limit::Outcome,
     mcp::Era,
     policy::Policy,
+    replies::{Asked, Awaited},
     scan::{Envelope, Kind, Value},
 };
 use smallvec::SmallVec;
@@ -29,9 +30,6 @@ use std::{
     task::Poll,
     time::{Duration, Instant},
 };
-
-/// After a call was cancelled or missed its deadline, its permits stay taken for this long: the server may still be working.
-pub const CANCEL_GRACE: Duration = Duration::from_secs(5);
 
 /// What kind of message it is, as far as the reply is concerned.
 #[derive(Debug)]
@@ -176,16 +174,6 @@ pub enum AfterClient {
     Over,
 }
 
-/// Which tools a list may show.
-pub struct ToolFilter(Option<Arc<Policy>>);
-
-impl ToolFilter {
-    /// Without a policy none.
-    pub fn shows(&self, tool: &str) -> bool {
-        self.0.as_ref().is_some_and(|policy| policy.lists(tool))
-    }
-}
-
 impl Terms {
     pub fn new(
         shared: &Arc<SharedState>,
@@ -231,32 +219,10 @@ impl Terms {
             permits: SmallVec::new(),
         })
     }
-    /// Whether messages of the reply are read by the gateway, so that they must be beyond doubt: lists that are filtered, and
-    /// what begins a session. A resumed list arrives on a session's own stream.
-    pub fn reads_lists(&self) -> bool {
-        match self.kind {
-            ExchangeKind::Initialize => true,
-            ExchangeKind::List | ExchangeKind::Stream => self.filter().is_some(),
-            ExchangeKind::Listen { .. }
-            | ExchangeKind::Close
-            | ExchangeKind::Request
-            | ExchangeKind::Other => false,
-        }
-    }
     /// The server reports progress: it has its whole timeout again.
     pub fn renew_deadline(&mut self) {
         let renewed = (Instant::now() + self.patience).min(self.latest);
         self.deadline = self.deadline.max(renewed);
-    }
-    /// What lists may show, where anything is removed from them. A new view may have removed the policy meanwhile.
-    pub fn filter(&self) -> Option<ToolFilter> {
-        match &self.policy {
-            Some(policy) => policy
-                .filters_lists()
-                .then(|| ToolFilter(Some(policy.clone()))),
-            None => matches!(self.kind, ExchangeKind::List | ExchangeKind::Stream)
-                .then_some(ToolFilter(None)),
-        }
     }
     /// What a client that leaves means for the server (docs/src/protocol.md#cancellation).
     pub fn after_client(&self) -> AfterClient {
@@ -287,6 +253,26 @@ impl Terms {
 }
 
 impl Exchange {
+    /// What the server's messages are read against.
+    pub fn awaited(&self) -> Awaited<'_> {
+        let terms = &*self.terms;
+        Awaited {
+            asked: match terms.kind {
+                ExchangeKind::Initialize => Asked::Initialize,
+                ExchangeKind::List => Asked::ToolList,
+                ExchangeKind::Stream => Asked::Stream,
+                ExchangeKind::Listen { .. }
+                | ExchangeKind::Close
+                | ExchangeKind::Request
+                | ExchangeKind::Other => Asked::Other,
+            },
+            id: terms.id.as_deref(),
+            era: terms.era,
+            policy: terms.policy.as_deref(),
+            has_failed: self.recorder.upstream_status() >= 400,
+            bounds: &terms.scan,
+        }
+    }
     /// Ends with the gateway's own reply.
     pub fn reject(mut self, reply: LocalReply) -> LocalReply {
         let upstream = self.recorder.upstream_status();

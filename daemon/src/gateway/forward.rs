@@ -23,6 +23,7 @@ use http::StatusCode;
 use proto::{
     limit::Outcome,
     mcp::{self, Era},
+    replies::outcome_of_status,
 };
 use std::{pin::pin, sync::Arc};
 
@@ -188,7 +189,14 @@ async fn send_otherwise(
                 exchange.recorder.take_permits(),
             ));
             terms.sent = true;
-            Ok(bridge.call(call, requester, access.context()).await?)
+            let mut reply = bridge.call(call, requester, access.context()).await?;
+            if terms.era == Era::Legacy && id.is_some() && may_be_mismatch(reply.status) {
+                // The client would take this status for the end of its session. For the charges it counts all the same.
+                let outcome = outcome_of_status(reply.status.as_u16());
+                exchange.recorder.settle(outcome.unwrap_or(Outcome::Acted));
+                reply.status = StatusCode::OK;
+            }
+            Ok(reply)
         }
         (Target::Waiting(key), Some(Outgoing::Call(call))) if terms.era == Era::Modern => {
             let resumed = shared.waiting.resume(key, call, &access.context()).await;

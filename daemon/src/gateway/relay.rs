@@ -45,13 +45,11 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         return reject(exchange, error::CREDENTIALS);
     }
     let events = is_media(&theirs, "text/event-stream");
+    let filters = exchange.awaited().filters();
     let inspected = match status.is_success() {
-        true => {
-            let lists = terms.filter().is_some() || terms.declares.is_some();
-            exchange.recorder.holds() || lists || opening
-        }
+        true => exchange.recorder.holds() || filters || terms.declares.is_some() || opening,
         // A list is a list under any status.
-        false => matches!(terms.kind, ExchangeKind::List) && terms.filter().is_some(),
+        false => matches!(terms.kind, ExchangeKind::List) && filters,
     };
     let decoder = match Decoder::of(&theirs) {
         Ok(decoder) => decoder,

@@ -77,17 +77,13 @@ pub fn session(
         .ok_or_else(|| error::SESSION_UNKNOWN.reply(id))
 }
 
-pub fn request_id<'m>(message: &Envelope<'m>) -> Option<&'m [u8]> {
-    message.id.filter(|_| message.kind == Kind::Request)
-}
-
 /// Determines the era of a message and opens its session.
 pub fn dialect(
     shared: &SharedState,
     context: &RequestContext,
     message: &Envelope<'_>,
 ) -> Result<Dialect, LocalReply> {
-    let id = request_id(message);
+    let id = message.request_id();
     let stands_alone = message.meta_version.is_some() || message.method == "initialize";
     if stands_alone && context.batch_index.is_some() {
         return Err(error::BATCH_MESSAGE.reply(id));
@@ -248,7 +244,7 @@ async fn route_message(
     message: &Envelope<'_>,
     dialect: &Dialect,
 ) -> Result<Route, LocalReply> {
-    let (shared, id) = (&worker.shared, request_id(message));
+    let (shared, id) = (&worker.shared, message.request_id());
     let access = access(worker, context)?;
     if dialect.own_session().is_some() {
         return find(worker, context, dialect, Some(message)).await;
@@ -308,7 +304,7 @@ async fn route_message(
 
 /// What a client may not tell a server on a connection that others use too.
 pub fn own_message(message: &Envelope<'_>, era: Era) -> Result<Option<OwnMessage>, LocalReply> {
-    let id = request_id(message);
+    let id = message.request_id();
     if let Some(cancelled) = message.cancelled_request_id() {
         return Ok(Some(OwnMessage::Cancel(cancelled.into())));
     }
@@ -405,7 +401,9 @@ async fn find(
     match found {
         Ok(Found::Here(way)) => Ok(Route::Here(Target::Server(way))),
         Ok(Found::Node(node)) => Ok(Route::Node(node, Some(capabilities))),
-        Ok(Found::Ended) => Err(error::SESSION_UNKNOWN.reply(message.and_then(request_id))),
+        Ok(Found::Ended) => {
+            Err(error::SESSION_UNKNOWN.reply(message.and_then(Envelope::request_id)))
+        }
         Err(unavailable) => Ok(Route::Here(Target::Unavailable(unavailable.into()))),
     }
 }

@@ -10,7 +10,6 @@ use super::{
     merge, own_stream,
     pass::{self, PassError, Passed},
     record::Recorder,
-    route::request_id,
     scan,
     state::{EventSender, SseClient, Worker},
 };
@@ -169,7 +168,7 @@ pub async fn post(
         );
     };
     let id = match scan::read_one(shared, &mut context, &body) {
-        Ok(message) => request_id(&message).map(<[u8]>::to_vec),
+        Ok(message) => message.request_id().map(<[u8]>::to_vec),
         Err(reply) => return reject(shared, &context, recorder, reply),
     };
     // A reply that waits for a client that does not read counts as a call.

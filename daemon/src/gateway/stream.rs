@@ -459,8 +459,7 @@ fn check(event: Event, exchange: &mut Exchange) -> Result<Vec<u8>, String> {
     };
     if event.event.as_deref().is_some_and(|name| name != "message") {
         // No message of MCP; but some clients read it as one, so no list may pass under another name.
-        let lists = matches!(terms.kind, ExchangeKind::List | ExchangeKind::Stream);
-        return Ok(match lists && terms.filter().is_some() {
+        return Ok(match exchange.awaited().filters() {
             true => Vec::new(),
             false => event.raw,
         });

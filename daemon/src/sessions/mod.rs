@@ -5,12 +5,10 @@
 
 mod find;
 mod id;
-mod profile;
 mod slot;
 
 pub use find::{Found, Way};
 pub use id::{Holder, Session, SessionName, Ticket};
-pub use profile::Profile;
 pub use slot::Link;
 
 use crate::{
@@ -21,7 +19,7 @@ use crate::{
     hash::sha256,
     peers::Peers,
     permit::{Permits, PermitsBy},
-    upstream::{Connection, Context, Error, ErrorKind, Upstreams},
+    upstream::{Connection, Context, Error, ErrorKind, Profile, Upstreams},
     view::{Server, State, View},
 };
 use dashmap::DashMap;

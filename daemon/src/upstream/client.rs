@@ -264,23 +264,28 @@ impl Client {
         ))
     }
 
-    /// After a request was rejected: whether the server rejects a harmless one alike, because it has lost the session or speaks
-    /// another era now. The status alone does not say that: it may come from a tool that has run.
+    /// After a request was rejected: whether the server rejects harmless ones alike, because it has lost the session or speaks
+    /// another era now. The status alone does not say that: it may come from a tool that has run. Nor does `ping` alone, which
+    /// a server may lack.
     pub async fn is_lost(&self, status: StatusCode, context: &Context) -> bool {
-        let method = match self.era() {
-            Era::Legacy => "ping",
-            Era::Modern => "server/discover",
+        let methods: &[&str] = match self.era() {
+            Era::Legacy => &["ping", "tools/list"],
+            Era::Modern => &["server/discover"],
         };
-        let Ok(Err(declined)) = self.request(method, &json!({}), context).await else {
-            return false;
-        };
-        declined.status == status
-            && match (self.era(), declined.code) {
-                (Era::Modern, _) | (Era::Legacy, Some(-32022)) => true,
-                // It has no `ping`.
-                (Era::Legacy, Some(-32601)) => false,
-                (Era::Legacy, _) => self.connection.session_id().is_some(),
+        for method in methods {
+            let declined = match self.request(method, &json!({}), context).await {
+                Ok(Err(declined)) if declined.status == status => declined,
+                _ => return false,
+            };
+            match (self.era(), declined.code) {
+                (Era::Modern, _) | (Era::Legacy, Some(-32022)) => return true,
+                // The server has looked for the method, so it knows the session.
+                (Era::Legacy, Some(-32601)) => return false,
+                (Era::Legacy, _) if self.connection.session_id().is_none() => return false,
+                (Era::Legacy, _) => {}
             }
+        }
+        true
     }
 
     /// Ends the session, at the server too.

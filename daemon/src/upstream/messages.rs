@@ -11,7 +11,7 @@ use proto::{
     http1::{FieldName, Fields},
     mcp,
     scan::{
-        Envelope, Kind, Object,
+        Envelope, Object,
         sse::{self, Event, EventSplitter},
     },
 };
@@ -48,11 +48,10 @@ pub fn call(message: &Envelope<'_>, negotiated: Option<&str>, timeout: Duration)
             add_header(&mut headers, "mcp-name", &name);
         }
     }
-    let id = message.id.filter(|_| message.kind == Kind::Request);
     let latest = Instant::now() + timeout;
     Call {
         body: Bytes::copy_from_slice(message.raw),
-        expects: id.map(|id| ExpectedReply {
+        expects: message.request_id().map(|id| ExpectedReply {
             id: Bytes::copy_from_slice(id),
             progress_token: message.progress_token.map(Bytes::copy_from_slice),
             is_initialize: message.method == "initialize",
@@ -63,19 +62,6 @@ pub fn call(message: &Envelope<'_>, negotiated: Option<&str>, timeout: Duration)
         timeout,
         latest,
     }
-}
-
-/// Calls `each` with every message of a reply as it arrives, until `each` returns `true` or the reply ends.
-pub async fn read(
-    reply: Reply,
-    bytes_max: usize,
-    mut each: impl FnMut(&[u8]) -> bool,
-) -> Result<(), String> {
-    let mut messages = Messages::of(reply, bytes_max, None);
-    while let Some(message) = messages.next().await.map_err(|error| error.detail)?
-        && !each(&message)
-    {}
-    Ok(())
 }
 
 /// A message as a server-sent event.

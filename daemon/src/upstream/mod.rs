@@ -9,14 +9,19 @@ pub mod duplex;
 pub mod http;
 pub mod messages;
 pub mod params;
+mod profile;
 mod sse;
 pub mod stdio;
+
+pub use profile::Profile;
 
 use crate::{
     bounds::Bounds,
     budget::ByteShare,
     http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind},
     http_io::Response,
+    metrics::Metrics,
+    spawner::Spawner,
     timer::DeadlineTimer,
     view::{HttpTarget, Server, Transport},
 };
@@ -72,6 +77,19 @@ pub struct Context {
 }
 
 impl Context {
+    /// For a command of the command line, which has connections of its own and no grants.
+    pub fn alone(spawner: Spawner, bounds: Bounds) -> Self {
+        let upstreams = Upstreams {
+            http: Rc::default(),
+            stdio: stdio::Pool::new(Metrics::new(), spawner).into(),
+        };
+        Self {
+            upstreams,
+            bounds: bounds.into(),
+            share: None,
+        }
+    }
+
     pub fn budget(&self) -> messages::Budget {
         Some((self.share.as_ref()?.hold(), self.bounds.clone()))
     }

@@ -1,7 +1,7 @@
 //! The client: lines on standard input and output, checked by a policy if there is one.
 
 use super::{
-    INTERNAL_ERROR, INVALID_REQUEST, MESSAGE_BYTES_MAX,
+    INVALID_REQUEST, MESSAGE_BYTES_MAX,
     filter::{Filter, Rejected, refused},
     log,
 };
@@ -31,8 +31,8 @@ impl Client {
     pub(super) fn read(&self, mut forward: impl FnMut(Vec<u8>)) {
         read_lines(io::stdin(), |line| match self.check(line) {
             Ok(message) => forward(message),
-            Err(Rejected::Reply(reply)) => print(&reply),
-            Err(Rejected::Dropped) => {}
+            Err(Some(reply)) => print(&reply),
+            Err(None) => {}
         });
     }
 
@@ -45,8 +45,11 @@ impl Client {
                 return match loose::read(line)
                     .filter(|answer| !matches!(answer.id, [b'{' | b'[', ..]))
                 {
-                    Some(answer) => Ok(refused(answer.id, &refusal)),
-                    None => Err(Rejected::unreadable(&refusal, line)),
+                    Some(answer) => Ok(refused(answer.id, refusal.reason.text())),
+                    None => {
+                        let id = refusal.id.and_then(|id| line.get(id.start..id.end));
+                        Err(Some(mcp::Violation::unreadable(&refusal).to_error(id)))
+                    }
                 };
             }
         };
@@ -55,12 +58,7 @@ impl Client {
             (Body::One(message), None) => Ok(message.raw.to_vec()),
             (Body::Batch(_), _) => {
                 let why = "Batches are not supported: send one message on each line";
-                Err(Rejected::Reply(mcp::error(
-                    None,
-                    INVALID_REQUEST,
-                    why,
-                    None,
-                )))
+                Err(Some(mcp::error(None, INVALID_REQUEST, why, None)))
             }
         }
     }
@@ -74,14 +72,6 @@ impl Client {
         if let Some(message) = message {
             print(&message);
         }
-    }
-
-    /// Answers a forwarded request with an error, because its server will not answer.
-    pub(super) fn fail(&self, id: &[u8], outcome: Outcome, why: &str) {
-        self.deliver(
-            &mcp::error(Some(id), INTERNAL_ERROR, why, None),
-            Some(outcome),
-        );
     }
 }
 

@@ -1,32 +1,25 @@
-//! A policy between one client and one server. The rules are the gateway's, from `proto`.
+//! A policy between one client and one server. `proto` decides and reads replies; this file remembers what is in flight, and
+//! keeps the charges in the state directory.
 //!
 //! Calls and lists go to the server under random ids. Otherwise a client could have a call refunded by provoking an error
 //! with the same id.
 
 use super::{
-    INTERNAL_ERROR, INVALID_PARAMS, METHOD_NOT_FOUND, REQUESTS_MAX,
+    INTERNAL_ERROR, REQUESTS_MAX,
     counters::{CounterFile, Counters, Receipt},
     log,
 };
-use crate::{bounds::Bounds, catalog::Catalog, clock};
+use crate::{bounds::Bounds, catalog::Catalog, clock, upstream::duplex::CANCEL_GRACE};
 use proto::{
+    admit::{Caller, Subject, admit},
     id::ServerName,
     limit::{self, Charge, Outcome},
     mcp::{self, Era},
-    policy::{Code, Denial, Loaded, Policy, ToolCall, Verdict, report},
-    replies::{is_same_id, outcome_of},
-    scan::{self, Body, Envelope, Kind, Refusal, Sender, Value, loose, splice, tools},
+    policy::{ArgumentTypes, Code, Denial, Loaded, Policy, Verdict, report},
+    replies::{Asked, Awaited, is_same_id},
+    scan::{self, Envelope, Sender, Value, loose, splice},
 };
-use std::{
-    borrow::Cow,
-    collections::HashMap,
-    io,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
-
-/// A cancelled call counts as in flight for this long: the server may still be working.
-const CANCEL_GRACE: Duration = Duration::from_secs(5);
+use std::{borrow::Cow, collections::HashMap, io, path::PathBuf, time::Instant};
 
 pub struct Filter {
     policy: Policy,
@@ -47,35 +40,13 @@ struct PendingRequest {
     /// As the client wrote it.
     id: Vec<u8>,
     era: Era,
-    is_list: bool,
+    asked: Asked,
     receipts: Vec<Receipt>,
     cancelled: Option<Instant>,
 }
 
-/// What becomes of a message that is not forwarded.
-pub(super) enum Rejected {
-    Reply(Vec<u8>),
-    /// Nobody waits for a reply.
-    Dropped,
-}
-
-impl Rejected {
-    pub(super) fn unreadable(refusal: &Refusal, bytes: &[u8]) -> Self {
-        let why = format!("{} (at byte {})", refusal.reason.text(), refusal.at);
-        Self::Reply(mcp::error(
-            refusal.id.and_then(|id| bytes.get(id.start..id.end)),
-            refusal.reason.code(),
-            &why,
-            None,
-        ))
-    }
-
-    fn error(message: &Envelope<'_>, code: i64, why: &str) -> Self {
-        message.id.map_or(Self::Dropped, |id| {
-            Self::Reply(mcp::error(Some(id), code, why, None))
-        })
-    }
-}
+/// The reply to a message that is not forwarded; `None`: nobody waits for one.
+pub(super) type Rejected = Option<Vec<u8>>;
 
 impl Filter {
     pub fn new(policy: Policy, document: Loaded, state: PathBuf) -> Self {
@@ -93,86 +64,45 @@ impl Filter {
 
     /// Checks a message of the client, and returns what the server is sent.
     pub(super) fn check(&mut self, message: &Envelope<'_>) -> Result<Vec<u8>, Rejected> {
-        if matches!(message.kind, Kind::Request | Kind::Notification) {
-            self.check_method(message)?;
-        }
-        match (message.method, message.id, message.cancelled_request_id()) {
-            ("tools/call" | "tools/list", Some(id), _) => self.begin(message, id),
-            (_, _, Some(id)) => self.cancel(message, id),
-            _ => Ok(message.raw.to_vec()),
-        }
-    }
-
-    fn check_method(&self, message: &Envelope<'_>) -> Result<(), Rejected> {
-        mcp::check_kind(message)
-            .map_err(|wrong| Rejected::error(message, wrong.code, &wrong.message))?;
-        let method = mcp::known_method(message.method);
-        let method =
-            method.ok_or_else(|| Rejected::error(message, METHOD_NOT_FOUND, "Method not found"))?;
-        if let Some(denial) = self.policy.shadow_method_denial(method) {
-            log_denial("would deny", method, &denial);
-        }
-        self.policy.check_method(method).map_err(|denial| {
-            log_denial("denied", method, &denial);
-            message.id.map_or(Rejected::Dropped, |id| {
-                Rejected::Reply(denial.to_error(Some(id), clock::request_id()))
-            })
-        })
-    }
-
-    fn begin(&mut self, message: &Envelope<'_>, id: &[u8]) -> Result<Vec<u8>, Rejected> {
-        self.pending.retain(|_, request| {
-            request
-                .cancelled
-                .is_none_or(|at| at.elapsed() < CANCEL_GRACE)
-        });
-        if self.pending.len() >= REQUESTS_MAX {
-            return Err(Rejected::error(
-                message,
-                INTERNAL_ERROR,
-                "Too many requests wait for the server",
-            ));
-        }
+        let era = (message.meta_version.as_ref()).map_or(Era::Legacy, |_| Era::Modern);
+        let id = message.request_id();
+        // The client and the server negotiate their version without this process.
+        let subject = mcp::check_kind(message)
+            .and_then(|()| Subject::of(message, era, None, &[]))
+            .map_err(|violation| id.map(|id| violation.to_error(Some(id))))?;
         let request = clock::request_id();
+        let failed = |why| mcp::error(id, INTERNAL_ERROR, why, None);
+        let asked = match message.method {
+            "tools/call" => Some(Asked::Other),
+            "tools/list" => Some(Asked::ToolList),
+            _ => None,
+        };
+        let is_over = |at: Instant| at.elapsed() >= CANCEL_GRACE;
+        self.pending
+            .retain(|_, request| !request.cancelled.is_some_and(is_over));
+        if asked.is_some() && self.pending.len() >= REQUESTS_MAX {
+            return Err(Some(failed("Too many requests wait for the server")));
+        }
+        let (tools, name) = (
+            self.catalog.tools(&self.server),
+            subject.tool().unwrap_or(message.method),
+        );
+        let types = tools.as_ref().and_then(|tools| tools.types(name));
+        let receipts = self.charge(&subject, types, name).map_err(|denial| {
+            log_denial("denied", name, &denial);
+            id.map(|_| subject.denied(&denial, Some(&self.policy), id, era, request))
+        })?;
+        let (Some(asked), Some(id)) = (asked, id) else {
+            return self.note_cancellation(message);
+        };
         let private_id = format!("\"{}-{request}\"", self.session).into_bytes();
         let forwarded =
             splice::with_id_and_token(message, &private_id, None, &self.bounds, Sender::Client)
-                .map_err(|refusal| {
-                    Rejected::error(message, INTERNAL_ERROR, refusal.reason.text())
-                })?;
-        let era = match message.meta_version {
-            Some(_) => Era::Modern,
-            None => Era::Legacy,
-        };
-        let (is_list, mut receipts) = (message.method == "tools/list", Vec::new());
-        if !is_list {
-            let unnamed = || {
-                Rejected::error(
-                    message,
-                    INVALID_PARAMS,
-                    "tools/call needs params.name, a string",
-                )
-            };
-            let tool = message.name.as_deref().ok_or_else(unnamed)?;
-            let tools = self.catalog.tools(&self.server);
-            let call = ToolCall {
-                tool,
-                arguments: message.arguments,
-                types: tools.as_ref().and_then(|tools| tools.types(tool)),
-                grant: "wrap",
-                keys: None,
-                session: Some(&self.session),
-                unix_ms: 0,
-            };
-            receipts = self.charge(call, message.task).map_err(|denial| {
-                log_denial("denied", tool, &denial);
-                Rejected::Reply(denial.to_message(id, era, request, self.policy.hides_detail()))
-            })?;
-        }
+                .map_err(|refusal| failed(refusal.reason.text()))?;
         let request = PendingRequest {
             id: id.to_vec(),
             era,
-            is_list,
+            asked,
             receipts,
             cancelled: None,
         };
@@ -180,34 +110,37 @@ impl Filter {
         Ok(forwarded)
     }
 
-    /// Evaluates a call and saves its charges.
+    /// Has a message decided, and saves its charges. `name` is for the log.
     fn charge<'a>(
         &'a self,
-        mut call: ToolCall<'a>,
-        is_task: bool,
+        subject: &Subject<'a>,
+        types: Option<&'a ArgumentTypes>,
+        name: &str,
     ) -> Result<Vec<Receipt>, Denial<'a>> {
         let policy = &self.policy;
-        let counts = policy
-            .limits
-            .iter()
-            .any(|limit| limit.kind != limit::Kind::InFlight);
+        let mut limits = policy.limits.iter();
+        let counts =
+            subject.tool().is_some() && limits.any(|limit| limit.kind != limit::Kind::InFlight);
         let (file, mut counters) = match counts.then(|| CounterFile::open(&self.state)) {
             None => (None, Counters::default()),
             Some(Ok((file, counters))) => (Some(file), counters),
             Some(Err(error)) => return self.without_counters(&error),
         };
-        // Read under the lock: an earlier time could begin a window again that another process has ended.
-        call.unix_ms = clock::now().unix_ms;
-        counters.expire(call.unix_ms);
-        let (charges, shadow) = match policy.evaluate(&call, &counters) {
+        let caller = Caller {
+            grant: "wrap",
+            session: Some(&self.session),
+            types,
+            // Read under the lock: an earlier time could begin a window again that another process has ended.
+            unix_ms: clock::now().unix_ms,
+            ..Caller::default()
+        };
+        counters.expire(caller.unix_ms);
+        let (charges, shadow) = match admit(subject, Some(policy), &caller, &counters) {
             Verdict::Deny(denial) => return Err(denial),
             Verdict::Admit { charges, shadow } => (charges, shadow),
         };
         if let Some(denial) = shadow {
-            log_denial("would deny", call.tool, &denial);
-        }
-        if is_task && let Some(denial) = Denial::of_task(&charges) {
-            return Err(denial);
+            log_denial("would deny", name, &denial);
         }
         if let Some(charge) = charges
             .iter()
@@ -217,7 +150,7 @@ impl Filter {
         }
         let taken = charges
             .iter()
-            .map(|charge| counters.take(policy, charge, call.unix_ms));
+            .map(|charge| counters.take(policy, charge, caller.unix_ms));
         let receipts = taken.collect::<Result<Vec<_>, _>>()?;
         match file
             .filter(|_| !receipts.is_empty())
@@ -248,16 +181,18 @@ impl Filter {
         }
     }
 
-    fn cancel(&mut self, message: &Envelope<'_>, id: &[u8]) -> Result<Vec<u8>, Rejected> {
-        let mut pending = self.pending.iter_mut();
-        let found =
-            pending.find(|(_, request)| request.cancelled.is_none() && is_same_id(&request.id, id));
+    /// A cancellation names its request by the id that the server knows. Other messages pass as they are.
+    fn note_cancellation(&mut self, message: &Envelope<'_>) -> Result<Vec<u8>, Rejected> {
+        let found = message.cancelled_request_id().and_then(|id| {
+            let mut pending = self.pending.iter_mut();
+            pending.find(|(_, request)| request.cancelled.is_none() && is_same_id(&request.id, id))
+        });
         let Some((private_id, request)) = found else {
             return Ok(message.raw.to_vec());
         };
         request.cancelled = Some(Instant::now());
         splice::with_cancelled_id(message, private_id, &self.bounds, Sender::Client)
-            .map_err(|_| Rejected::Dropped)
+            .map_err(|_| None)
     }
 
     /// Reads a message of the server, and returns what the client is sent.
@@ -278,22 +213,32 @@ impl Filter {
         };
         // Nobody waits for a second reply, or for one long after a cancellation.
         let request = self.pending.remove(reply.id)?;
-        let outcome = outcome.unwrap_or(outcome_of(reply.kind, reply.is_tool_error));
+        let awaited = Awaited {
+            asked: request.asked,
+            id: Some(reply.id),
+            era: request.era,
+            policy: Some(&self.policy),
+            has_failed: false,
+            bounds: &self.bounds,
+        };
+        let passed = match awaited.read(message) {
+            Ok(passed) => passed,
+            Err(why) => return Some(refused(&request.id, &why).into()),
+        };
+        let outcome = outcome.or(passed.outcome).unwrap_or(Outcome::Acted);
         if let Err(error) = self.refund(request.receipts, outcome) {
             log(format_args!(
                 "a call stays charged, because {} cannot be used: {error}",
                 self.state.display()
             ));
         }
-        let reply = loose::with_id(message, &request.id).and_then(|reply| match request.is_list {
-            true => self.filter_list(reply, request.era),
-            false => Ok(reply),
-        });
-        Some(
-            reply
-                .unwrap_or_else(|refusal| refused(&request.id, &refusal))
-                .into(),
-        )
+        if let (Asked::ToolList, Some(list)) = (request.asked, passed.result.map(Value::new)) {
+            self.catalog.note(&self.server, list);
+            self.warn_of_unmatched_names(list);
+        }
+        let reply = loose::with_id(passed.edited.as_deref().unwrap_or(message), &request.id);
+        let reply = reply.unwrap_or_else(|refusal| refused(&request.id, refusal.reason.text()));
+        Some(reply.into())
     }
 
     /// The error in the place of a reply that is not JSON, for example for a `NaN` in it. Its call stays charged.
@@ -306,7 +251,7 @@ impl Filter {
             .split('"')
             .find(|part| is_reply && part.starts_with(&self.session))?;
         let request = self.pending.remove(format!("\"{id}\"").as_bytes())?;
-        Some(refused(&request.id, &refusal))
+        Some(refused(&request.id, refusal.reason.text()))
     }
 
     fn refund(&self, mut receipts: Vec<Receipt>, outcome: Outcome) -> io::Result<()> {
@@ -319,26 +264,6 @@ impl Filter {
             counters.refund(receipt, outcome);
         }
         file.save(&counters)
-    }
-
-    fn filter_list(&mut self, reply: Vec<u8>, era: Era) -> Result<Vec<u8>, Refusal> {
-        if let Ok(Body::One(Envelope {
-            result: Some(result),
-            ..
-        })) = scan::read(&reply, &self.bounds, Sender::Server)
-        {
-            self.catalog.note(&self.server, Value::new(result));
-            self.warn_of_unmatched_names(Value::new(result));
-        }
-        if !self.policy.filters_lists() {
-            return Ok(reply);
-        }
-        match tools::filter(&reply, &self.bounds, era == Era::Modern, |tool| {
-            self.policy.lists(tool)
-        })? {
-            tools::Filtered::Unchanged => Ok(reply),
-            tools::Filtered::Spliced { bytes, .. } => Ok(bytes),
-        }
     }
 
     /// At the first list, if it has only one page.
@@ -360,8 +285,8 @@ impl Filter {
 }
 
 /// The error that takes the place of a reply, of either side.
-pub(super) fn refused(id: &[u8], refusal: &Refusal) -> Vec<u8> {
-    let why = format!("The reply was refused: {}", refusal.reason.text());
+pub(super) fn refused(id: &[u8], why: &str) -> Vec<u8> {
+    let why = format!("The reply was refused: {why}");
     mcp::error(Some(id), INTERNAL_ERROR, &why, None)
 }
 

@@ -22,8 +22,6 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const REQUESTS_MAX: usize = 1_024;
 
 const INVALID_REQUEST: i64 = -32600;
-const METHOD_NOT_FOUND: i64 = -32601;
-const INVALID_PARAMS: i64 = -32602;
 const INTERNAL_ERROR: i64 = -32603;
 
 /// Writes a line to standard error, which clients keep as the server's log, or close.

@@ -1,18 +1,25 @@
 //! A server or a gateway at a URL. It may restart: messages wait for it, and a lost session is opened again. Nothing that
 //! may have run is repeated.
 
-use super::{Filter, MESSAGE_BYTES_MAX, REQUESTS_MAX, client::Client, log};
+use super::{Filter, INTERNAL_ERROR, MESSAGE_BYTES_MAX, REQUESTS_MAX, client::Client, log};
 use crate::{
     bounds::Bounds,
-    http_client::HttpClient,
-    upstream::{Reply, http, messages, params::ParamHeaders},
-    view::{HttpTarget, Server, Transport},
+    spawner::Spawner,
+    upstream::{
+        self, Connection, Context, Error, ErrorKind, Reply,
+        client::may_be_mismatch,
+        messages::{self, Messages},
+        params::ParamHeaders,
+    },
+    view::Server,
 };
-use ::http::StatusCode;
+use anyhow::Context as _;
+use http::StatusCode;
 use proto::{
     limit::Outcome,
-    replies::{is_same_id, outcome_of_status},
-    scan::{self, Body, Envelope, Kind, Sender, loose},
+    mcp::{self, Era},
+    replies::{self, is_same_id, outcome_of_status},
+    scan::{self, Body, Envelope, Sender, loose},
 };
 use std::{
     cell::{Cell, RefCell},
@@ -39,15 +46,12 @@ const LAST_REPLIES_WAIT: Duration = Duration::from_secs(10);
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 const INITIALIZED: &[u8] = br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
-const PING: &[u8] = br#"{"jsonrpc":"2.0","id":"tollgate-ping","method":"ping"}"#;
-const RESTARTED: &str = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
-    Nothing was executed. Call again to go on.";
 
 struct Remote {
     client: Arc<Client>,
-    http: HttpClient,
-    target: Arc<HttpTarget>,
-    bounds: Bounds,
+    /// A connection that has no session yet.
+    blank: upstream::client::Client,
+    context: Context,
     /// Locked while it is being opened, so that messages wait for it.
     session: Mutex<Rc<Session>>,
     /// The session was renewed, and the next tool call is to hear of it.
@@ -57,35 +61,37 @@ struct Remote {
     params: RefCell<ParamHeaders>,
 }
 
-/// Empty before `initialize`, and in 2026-07-28.
-#[derive(Default)]
 struct Session {
-    id: http::SessionId,
-    version: Option<String>,
-    /// The request that opened it.
-    initialize: Vec<u8>,
+    server: upstream::client::Client,
+    /// The request that opened it; `None` before that, and in 2026-07-28.
+    initialize: Option<Vec<u8>>,
 }
 
-/// Why a message got no reply.
-struct Failure {
-    outcome: Outcome,
-    why: String,
+impl Session {
+    fn version(&self) -> Option<&'static str> {
+        self.initialize.as_ref().map(|_| self.server.version)
+    }
 }
 
 /// A response, and what its HTTP status says about the call.
 type Response = (Vec<u8>, Option<Outcome>);
 
 pub fn run(server: &Server, filter: Option<Filter>) -> anyhow::Result<ExitCode> {
-    let Transport::Http(target) = &server.transport else {
-        anyhow::bail!("the server has no URL");
+    let connection = Connection::direct(server, None).context("the server has no URL")?;
+    let blank = upstream::client::Client::new(connection, mcp::LEGACY[0], server);
+    let bounds = Bounds {
+        reply_bytes: MESSAGE_BYTES_MAX,
+        ..Bounds::default()
     };
     let client = Arc::new(Client::new(filter));
     let remote = Rc::new(Remote {
         client: client.clone(),
-        http: HttpClient::default(),
-        target: target.clone(),
-        bounds: Bounds::default(),
-        session: Mutex::default(),
+        session: Mutex::new(Rc::new(Session {
+            server: blank.clone(),
+            initialize: None,
+        })),
+        blank,
+        context: Context::alone(Spawner::default(), bounds),
         is_loss_untold: Cell::default(),
         listener: Cell::default(),
         params: RefCell::default(),
@@ -102,7 +108,16 @@ pub fn run(server: &Server, filter: Option<Filter>) -> anyhow::Result<ExitCode> 
             _ = terminate.recv() => {}
             _ = tokio::signal::ctrl_c() => {}
         }
-        let _ = timeout(CLOSE_WAIT, remote.close()).await;
+        let close = async {
+            remote
+                .session
+                .lock()
+                .await
+                .server
+                .close(&remote.context)
+                .await
+        };
+        let _ = timeout(CLOSE_WAIT, close).await;
         Ok(ExitCode::SUCCESS)
     })
 }
@@ -115,7 +130,7 @@ impl Remote {
             let Ok(message) = self.scan(&line, Sender::Client) else {
                 continue;
             };
-            let id = request_id(&message).map(<[u8]>::to_vec);
+            let id = message.request_id().map(<[u8]>::to_vec);
             let cancelled = message.cancelled_request_id();
             tasks.retain(|(id, task)| {
                 let is_cancelled = id
@@ -128,10 +143,8 @@ impl Remote {
                 !is_cancelled && !task.is_finished()
             });
             if tasks.len() >= REQUESTS_MAX {
-                self.fail(
-                    id.as_deref(),
-                    &Failure::unsent("Too many requests wait for the server"),
-                );
+                let full = Error::unsent(ErrorKind::Overloaded, "too many requests wait for it");
+                self.fail(id.as_deref(), &full);
                 continue;
             }
             let (remote, task_id) = (self.clone(), id.clone());
@@ -139,7 +152,7 @@ impl Remote {
                 match remote.forward(&line).await {
                     Ok(Some((response, outcome))) => remote.client.deliver(&response, outcome),
                     Ok(None) => {}
-                    Err(failure) => remote.fail(id.as_deref(), &failure),
+                    Err(error) => remote.fail(id.as_deref(), &error),
                 }
             });
             tasks.push((task_id, task));
@@ -148,7 +161,7 @@ impl Remote {
         let _ = timeout(LAST_REPLIES_WAIT, last_replies).await;
     }
 
-    async fn forward(self: &Rc<Self>, line: &[u8]) -> Result<Option<Response>, Failure> {
+    async fn forward(self: &Rc<Self>, line: &[u8]) -> Result<Option<Response>, Error> {
         let message = self.scan(line, Sender::Client)?;
         let mut current = self.session.lock().await;
         match message.method {
@@ -159,12 +172,12 @@ impl Remote {
             }
             "notifications/initialized" => return self.begin(&current).await.map(|()| None),
             // Without a session, closing the call's stream has cancelled it.
-            "notifications/cancelled" if current.version.is_none() => return Ok(None),
+            "notifications/cancelled" if current.initialize.is_none() => return Ok(None),
             _ => {}
         }
         let session = current.clone();
         drop(current);
-        match request_id(&message) {
+        match message.request_id() {
             Some(id) => self.request(&message, id, session).await.map(Some),
             None => self.post(&message, &session).await.map(|_| None),
         }
@@ -175,19 +188,23 @@ impl Remote {
         message: &Envelope<'_>,
         id: &[u8],
         session: Rc<Session>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, Error> {
         let is_call = message.method == "tools/call";
+        let restarted = |outcome| Ok((mcp::result(id, replies::restarted(Era::Legacy)), outcome));
         if is_call && self.is_loss_untold.take() {
-            return Ok((restarted(id), Some(Outcome::Unsent)));
+            return restarted(Some(Outcome::Unsent));
         }
         let mut reply = self.post(message, &session).await?;
-        if self.is_lost(&session, reply.status).await {
-            let outcome = outcome_of_status(reply.status.as_u16()).unwrap_or(Outcome::Acted);
-            let renewed = self.renew(&session).await;
-            let session = renewed.map_err(|failure| Failure { outcome, ..failure })?;
+        if may_be_mismatch(reply.status)
+            && session.server.connection.session_id().is_some()
+            && session.server.is_lost(reply.status, &self.context).await
+        {
+            // The request was rejected unread, whatever becomes of the new session.
+            let unsent = |error: Error| Error::unsent(error.kind, error.detail);
+            let session = self.renew(&session).await.map_err(unsent)?;
             if is_call {
                 self.is_loss_untold.set(false);
-                return Ok((restarted(id), Some(outcome)));
+                return restarted(Some(Outcome::Rejected));
             }
             reply = self.post(message, &session).await?;
         }
@@ -202,35 +219,21 @@ impl Remote {
     }
 
     /// Sends a message, and tries again for as long as it certainly was not sent.
-    async fn post(&self, message: &Envelope<'_>, session: &Session) -> Result<Reply, Failure> {
+    async fn post(&self, message: &Envelope<'_>, session: &Session) -> Result<Reply, Error> {
         let (began, mut is_first) = (Instant::now(), true);
         loop {
             let mut call =
-                messages::call(message, session.version.as_deref(), self.bounds.call_life);
+                messages::call(message, session.version(), self.context.bounds.call_life);
             if message.method == "tools/call" {
                 self.params.borrow().add(message, &mut call.headers);
             }
-            let error = match http::call(
-                &self.http,
-                &self.target,
-                &session.id,
-                call,
-                &self.bounds,
-                &mut false,
-            )
-            .await
-            {
-                Ok(reply) => return Ok(reply),
-                Err(error) if error.unsent => error,
-                Err(error) => return Err(Failure::broken(&error.detail)),
+            let why = match session.server.send(call, &self.context).await {
+                Err(error) if error.unsent && began.elapsed() < RESTART_WAIT => error.detail,
+                sent => return sent,
             };
-            let why = format!("The server cannot be reached: {}", error.detail);
-            if began.elapsed() >= RESTART_WAIT {
-                return Err(Failure::unsent(&why));
-            }
             if std::mem::take(&mut is_first) {
                 log(format_args!(
-                    "{why}; trying again for {} s",
+                    "The server cannot be reached: {why}; trying again for {} s",
                     RESTART_WAIT.as_secs()
                 ));
             }
@@ -239,26 +242,25 @@ impl Remote {
     }
 
     /// Reads a reply up to the response. What the server sends before it goes to the client at once.
-    async fn response(&self, reply: Reply, id: &[u8]) -> Result<Response, Failure> {
-        let (status, mut response) = (reply.status, None);
-        let read = messages::read(reply, MESSAGE_BYTES_MAX, |message| {
-            match loose::read(message) {
+    async fn response(&self, reply: Reply, id: &[u8]) -> Result<Response, Error> {
+        let (status, mut messages) = (reply.status, Messages::of(reply, MESSAGE_BYTES_MAX, None));
+        let outcome = outcome_of_status(status.as_u16());
+        while let Some(message) = messages.next().await? {
+            match loose::read(&message) {
                 // Errors of the transport, such as a wrong token, name no request.
                 Some(found) if is_same_id(found.id, id) || !status.is_success() => {
-                    response = loose::with_id(message, id).ok()
+                    if let Ok(response) = loose::with_id(&message, id) {
+                        return Ok((response, outcome));
+                    }
                 }
                 Some(_) => {}
-                None => self.relay(message),
+                None => self.relay(&message),
             }
-            response.is_some()
-        });
-        read.await.map_err(|why| Failure::broken(&why))?;
-        let outcome = outcome_of_status(status.as_u16());
-        let response = response.ok_or_else(|| Failure {
-            outcome: outcome.unwrap_or(Outcome::Acted),
-            why: format!("The server answered {status} without a response"),
-        })?;
-        Ok((response, outcome))
+        }
+        let why = format!("The server answered {status} without a response");
+        log(&why);
+        let error = mcp::error(Some(id), INTERNAL_ERROR, &why, None);
+        Ok((error, outcome.or(Some(Outcome::Acted))))
     }
 
     /// Passes on a request or notification of the server, and nothing else, such as a proxy's error page.
@@ -271,23 +273,23 @@ impl Remote {
         }
     }
 
-    async fn open(&self, initialize: &[u8]) -> Result<(Rc<Session>, Response), Failure> {
+    async fn open(&self, initialize: &[u8]) -> Result<(Rc<Session>, Response), Error> {
         let message = self.scan(initialize, Sender::Client)?;
         let mut session = Session {
-            initialize: initialize.to_vec(),
-            ..Session::default()
+            server: self.blank.clone(),
+            initialize: None,
         };
         let reply = self.post(&message, &session).await?;
         let response = self.response(reply, message.id.unwrap_or(b"null")).await?;
-        session.version = self
-            .scan(&response.0, Sender::Server)?
-            .result_version()
-            .map(Into::into);
+        if let Some(version) = self.scan(&response.0, Sender::Server)?.result_version() {
+            session.server.version = mcp::session_version(Some(&version));
+            session.initialize = Some(initialize.to_vec());
+        }
         Ok((Rc::new(session), response))
     }
 
     /// Completes the handshake, and listens to the session's stream.
-    async fn begin(self: &Rc<Self>, session: &Rc<Session>) -> Result<(), Failure> {
+    async fn begin(self: &Rc<Self>, session: &Rc<Session>) -> Result<(), Error> {
         self.post(&self.scan(INITIALIZED, Sender::Client)?, session)
             .await?;
         let listener = spawn_local(self.clone().listen(session.clone()));
@@ -297,25 +299,15 @@ impl Remote {
         Ok(())
     }
 
-    /// The specification demands 404 for a lost session. The official example servers answer 400, to a ping too.
-    async fn is_lost(&self, session: &Session, status: StatusCode) -> bool {
-        match (session.id.get(), status, self.scan(PING, Sender::Client)) {
-            (Some(_), StatusCode::NOT_FOUND, _) => true,
-            (Some(_), StatusCode::BAD_REQUEST, Ok(ping)) => self
-                .post(&ping, session)
-                .await
-                .is_ok_and(|reply| reply.status == status),
-            _ => false,
-        }
-    }
-
     /// The session in the place of a lost one. Of all requests that notice the loss, the first opens it.
-    async fn renew(self: &Rc<Self>, lost: &Rc<Session>) -> Result<Rc<Session>, Failure> {
+    async fn renew(self: &Rc<Self>, lost: &Rc<Session>) -> Result<Rc<Session>, Error> {
         let mut current = self.session.lock().await;
         if Rc::ptr_eq(&current, lost) {
-            let (session, _) = self.open(&lost.initialize).await?;
-            if session.version != lost.version {
-                return Err(Failure::broken(
+            let (session, _) = self
+                .open(lost.initialize.as_deref().unwrap_or_default())
+                .await?;
+            if session.version() != lost.version() {
+                return Err(Error::broken(
                     "it lost the session, and opens no new one of the same version",
                 ));
             }
@@ -333,15 +325,18 @@ impl Remote {
             status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS
         };
         loop {
-            let headers = messages::headers(session.version.as_deref());
-            match http::stream(&self.http, &self.target, &session.id, headers, &self.bounds).await {
+            let (headers, context) = (messages::headers(session.version()), &self.context);
+            let connection = &session.server.connection;
+            match connection
+                .stream(&context.upstreams, headers, &context.bounds)
+                .await
+            {
                 Ok(reply) if is_final(reply.status) => return,
                 Ok(reply) => {
-                    let each = |message: &[u8]| {
-                        self.relay(message);
-                        false
-                    };
-                    let _ = messages::read(reply, MESSAGE_BYTES_MAX, each).await;
+                    let mut messages = Messages::of(reply, MESSAGE_BYTES_MAX, None);
+                    while let Ok(Some(message)) = messages.next().await {
+                        self.relay(&message);
+                    }
                 }
                 Err(_) => {}
             }
@@ -349,56 +344,24 @@ impl Remote {
         }
     }
 
-    async fn close(&self) {
-        let session = self.session.lock().await;
-        if session.id.get().is_some() {
-            let headers = messages::headers(session.version.as_deref());
-            let _ = http::close(&self.http, &self.target, &session.id, headers, &self.bounds).await;
-        }
-    }
-
-    fn scan<'m>(&self, bytes: &'m [u8], sender: Sender) -> Result<Envelope<'m>, Failure> {
-        match scan::read(bytes, &self.bounds.scan(), sender) {
+    fn scan<'m>(&self, bytes: &'m [u8], sender: Sender) -> Result<Envelope<'m>, Error> {
+        match scan::read(bytes, &self.context.bounds.scan(), sender) {
             Ok(Body::One(message)) => Ok(message),
-            Ok(Body::Batch(_)) | Err(_) => Err(Failure::broken("its message cannot be read")),
+            Ok(Body::Batch(_)) | Err(_) => Err(Error::broken("its message cannot be read")),
         }
     }
 
-    fn fail(&self, id: Option<&[u8]>, failure: &Failure) {
-        log(&failure.why);
+    /// Answers a request with an error, because its server will not answer.
+    fn fail(&self, id: Option<&[u8]>, error: &Error) {
+        let (outcome, what) = match error.unsent {
+            true => (Outcome::Unsent, "cannot be reached"),
+            false => (Outcome::Acted, "failed"),
+        };
+        let why = format!("The server {what}: {}", error.detail);
+        log(&why);
         if let Some(id) = id {
-            self.client.fail(id, failure.outcome, &failure.why);
+            let error = mcp::error(Some(id), INTERNAL_ERROR, &why, None);
+            self.client.deliver(&error, Some(outcome));
         }
     }
-}
-
-impl Failure {
-    fn unsent(why: &str) -> Self {
-        Self {
-            outcome: Outcome::Unsent,
-            why: why.to_owned(),
-        }
-    }
-
-    fn broken(detail: &str) -> Self {
-        Self {
-            outcome: Outcome::Acted,
-            why: format!("The server failed: {detail}"),
-        }
-    }
-}
-
-fn request_id<'m>(message: &Envelope<'m>) -> Option<&'m [u8]> {
-    message.id.filter(|_| message.kind == Kind::Request)
-}
-
-/// The result of a tool call that was not executed, because its session is gone.
-fn restarted(id: &[u8]) -> Vec<u8> {
-    let result =
-        serde_json::json!({ "content": [{ "type": "text", "text": RESTARTED }], "isError": true });
-    format!(
-        r#"{{"jsonrpc":"2.0","id":{},"result":{result}}}"#,
-        String::from_utf8_lossy(id)
-    )
-    .into_bytes()
 }

@@ -1,13 +1,16 @@
 //! Without a daemon: `wrap`, `connect`, `tools` and `policy draft` (docs/src/wrap.md).
 
-use crate::{harness::*, peers};
+use crate::{
+    harness::*,
+    peers,
+    piped::{Piped, denial},
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{
     fs,
-    io::{BufRead, BufReader, Write},
-    process::{Child, Command, Stdio},
-    sync::mpsc::{Receiver, channel},
+    io::{BufRead, BufReader},
+    process::Command,
 };
 use tempfile::TempDir;
 
@@ -47,87 +50,6 @@ impl Home {
     fn wrap(&self, server: &[&str]) -> Piped {
         Piped::start(self.command(&["wrap", "-c", "policy.json"]).args(server))
     }
-}
-
-/// A process that is spoken to in lines.
-struct Piped {
-    child: Child,
-    lines: Receiver<String>,
-}
-
-impl Piped {
-    fn start(command: &mut Command) -> Self {
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let (stdout, (sender, lines)) = (BufReader::new(child.stdout.take().unwrap()), channel());
-        std::thread::spawn(move || {
-            stdout
-                .lines()
-                .map_while(Result::ok)
-                .try_for_each(|line| sender.send(line))
-        });
-        Self { child, lines }
-    }
-
-    fn initialized(mut self) -> Self {
-        let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
-        let reply = self.request("initialize", &hello);
-        assert_eq!(reply["result"]["protocolVersion"], "2025-11-25", "{reply}");
-        self.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
-        self
-    }
-
-    fn send(&mut self, line: impl std::fmt::Display) {
-        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
-    }
-
-    fn line(&self) -> String {
-        self.lines.recv_timeout(PATIENCE).unwrap()
-    }
-
-    fn receive(&self) -> Value {
-        serde_json::from_str(&self.line()).unwrap()
-    }
-
-    fn request(&mut self, method: &str, params: &Value) -> Value {
-        self.send(json!({ "jsonrpc": "2.0", "id": 7, "method": method, "params": params }));
-        self.receive()
-    }
-
-    fn call(&mut self, tool: &str, arguments: &Value) -> Value {
-        self.request(
-            "tools/call",
-            &json!({ "name": tool, "arguments": arguments }),
-        )
-    }
-
-    fn echo(&mut self) -> Value {
-        self.call("echo", &json!({ "text": "hello" }))
-    }
-
-    /// Closes its input; returns its exit code and its standard error.
-    fn finish(mut self) -> (Option<i32>, String) {
-        let code = self.child.wait().unwrap().code();
-        (
-            code,
-            std::io::read_to_string(self.child.stderr.take().unwrap()).unwrap(),
-        )
-    }
-}
-
-impl Drop for Piped {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn denial(reply: &Value) -> Option<&str> {
-    reply["result"]["_meta"]["dev.tollgate/denial"]["code"].as_str()
 }
 
 fn text(reply: &Value) -> &str {
@@ -197,6 +119,39 @@ fn calls_that_cannot_be_counted_are_denied() {
         assert_eq!(denial(&wrap.echo()), Some("unreachable"));
         assert!(wrap.finish().1.contains("cannot be used"));
     }
+}
+
+/// 597c760 wrote the fixture with a clock in the year 2200, so that its windows have not ended: two calls with the message
+/// `a` and one with `b`. The counters are found by the policy's path, which is why that is a fixed one.
+#[test]
+fn counters_of_format_1_go_on_counting_and_newer_ones_are_called_newer() {
+    let (home, policy) = (Home::with(&json!({})), "/tmp/tollgate-wrap-fixture.yaml");
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/wrap-1/.");
+    let copied = Command::new("cp")
+        .args(["-r", fixture, &home.path("")])
+        .status();
+    assert!(copied.unwrap().success());
+    let text = fs::read(home.path("policy.yaml")).unwrap();
+    if fs::read(policy).ok().as_ref() != Some(&text) {
+        fs::write(policy, text).unwrap();
+    }
+    let mut wrap = Piped::start(home.command(&["wrap", "-c", policy]).args(DEMO)).initialized();
+    let mut call =
+        |message| denial(&wrap.call("echo", &json!({ "message": message }))).map(str::to_owned);
+    let denied = ["a", "b", "b", "c", "d"].map(|message| call(message).is_some());
+    assert_eq!(denied, [true, false, true, false, true]);
+
+    let mut states = fs::read_dir(home.path("tollgate/wrap")).unwrap();
+    let state = states.next().unwrap().unwrap().path();
+    assert_eq!(
+        fs::read_to_string(state.join("counters.version")).unwrap(),
+        "1\n"
+    );
+    let counted = fs::read(state.join("counters.json")).unwrap();
+    fs::write(state.join("counters.version"), "2\n").unwrap();
+    assert_eq!(call("e").as_deref(), Some("unreachable"));
+    assert!(wrap.finish().1.contains("a newer Tollgate wrote them"));
+    assert_eq!(fs::read(state.join("counters.json")).unwrap(), counted);
 }
 
 /// `cat` shows what a server receives, and lets the client play the server.

@@ -50,6 +50,8 @@ pub enum Fault {
     Unauthorized,
     /// 404, as if the session were gone
     SessionGone,
+    /// 400 without a body
+    BadRequest,
     /// 500 without a body
     ServerError,
     /// 200 with Set-Cookie and hop-by-hop headers
@@ -252,6 +254,7 @@ pub(crate) fn deliver(fault: Fault, body: &Value, sse: bool) -> Delivery {
             ))
         }
         Fault::SessionGone => whole(reply(404, "", "")),
+        Fault::BadRequest => whole(reply(400, "", "")),
         Fault::ServerError => whole(reply(500, "", "")),
         Fault::Cookies => {
             let mut response = reply(200, "application/json", text);

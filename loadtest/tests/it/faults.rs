@@ -39,6 +39,7 @@ fn faults_are_what_they_are_called() {
             a.status == 401 && a.header("www-authenticate").is_some()
         }),
         (Fault::SessionGone, |a| a.status == 404),
+        (Fault::BadRequest, |a| a.status == 400),
         (Fault::ServerError, |a| a.status == 500),
         (Fault::Cookies, |a| a.header("set-cookie").is_some()),
         (Fault::Html, |a| {

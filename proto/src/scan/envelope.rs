@@ -66,6 +66,12 @@ impl<'a> Envelope<'a> {
         members.into_iter().flatten().map(|(key, _)| key)
     }
 
+    /// The id, if this is a request.
+    #[inline]
+    pub fn request_id(&self) -> Option<&'a [u8]> {
+        self.id.filter(|_| self.kind == Kind::Request)
+    }
+
     /// A member of `params`.
     pub fn param(&self, key: &str) -> Option<Value<'a>> {
         Value::new(self.params?).get(key)

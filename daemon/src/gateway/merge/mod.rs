@@ -14,7 +14,7 @@ use super::{
     error::{self, LocalReply},
     headers, identify, pass,
     record::Recorder,
-    route::{self, Dialect, OwnMessage, request_id},
+    route::{self, Dialect, OwnMessage},
     scan,
     state::Worker,
 };
@@ -80,7 +80,7 @@ async fn message(
         identify::refresh(shared, context)?;
         let dialect = route::dialect(shared, context, &message)?;
         recorder.dialect(dialect.era, dialect.session.as_ref());
-        decide::decide_own(shared, context, &mut recorder, request_id(&message))?;
+        decide::decide_own(shared, context, &mut recorder, message.request_id())?;
         let members = Members::new(worker, context, dialect.capabilities(Some(&message)));
         Ok((
             plan(&members, &message, &body, &dialect).await?,
@@ -117,7 +117,7 @@ async fn message(
     if dialect.era == Era::Modern {
         result = Object::edited(&result, |result| result.set_text("resultType", "complete"));
     }
-    let mut reply = LocalReply::own(request_id(&message), result);
+    let mut reply = LocalReply::own(message.request_id(), result);
     reply.body = context.caller.bytes.counted(reply.body);
     recorder.dialect(dialect.era, session.as_ref());
     recorder.answered(&reply);
@@ -135,7 +135,11 @@ async fn plan(
     body: &Bytes,
     dialect: &Dialect,
 ) -> Result<Plan, LocalReply> {
-    let (shared, context, id) = (&members.worker.shared, members.context, request_id(message));
+    let (shared, context, id) = (
+        &members.worker.shared,
+        members.context,
+        message.request_id(),
+    );
     let text = |value: serde_json::Value| value.to_string().into_bytes();
     if context.permit.is_none() {
         return Err(error::CALLS_GRANT.reply(id));

@@ -172,8 +172,6 @@ impl BridgedCall {
         ) {
             (Era::Modern, Some(Kind::Error(-32601))) => StatusCode::NOT_FOUND,
             (Era::Modern, Some(Kind::Error(-32022..=-32020))) => StatusCode::BAD_REQUEST,
-            // It would take the status for the end of its session.
-            (Era::Legacy, _) if may_be_mismatch(status) => StatusCode::OK,
             (Era::Modern | Era::Legacy, _) => status,
         };
         Ok((status, self.with_asker(response)))

@@ -22,7 +22,7 @@ use tokio::{
 
 /// Without any message for a request for this long, its reply becomes an event stream.
 const STREAM_AFTER: Duration = Duration::from_secs(2);
-/// After its client's `notifications/cancelled` a request ends without a reply.
+/// A request that was cancelled or has missed its deadline counts as in flight for this long: the server may still be working.
 pub const CANCEL_GRACE: Duration = Duration::from_secs(5);
 /// Lines that wait for a server that reads slowly.
 const LINES: usize = 16;

@@ -5,7 +5,7 @@ use crate::clock;
 use bytes::Bytes;
 use proto::{
     mcp::bridge::META_SUBSCRIPTION,
-    scan::{self, Kind, Refusal, Sender, Value, splice},
+    scan::{self, Kind, Refusal, Sender, splice},
 };
 
 /// A JSON-RPC id or a progress token, by value: a server may echo `"\u00e9"` as `"é"`.
@@ -106,11 +106,10 @@ pub fn read(line: &[u8], bounds: &scan::Bounds) -> Result<Message, RefusedLine> 
             Some(id) => Message::Reply(id),
             None => Message::ReplyToNobody,
         },
-        Kind::Notification if envelope.method == "notifications/progress" => envelope
-            .params
-            .and_then(|params| Value::new(params).get("progressToken"))
-            .and_then(|token| RequestKey::read(token.raw()))
-            .map_or(Message::Notification, Message::Progress),
+        Kind::Notification if envelope.method == "notifications/progress" => {
+            (envelope.progress_of().and_then(RequestKey::read))
+                .map_or(Message::Notification, Message::Progress)
+        }
         Kind::Notification => (envelope.param("_meta"))
             .and_then(|meta| RequestKey::read(meta.get(META_SUBSCRIPTION)?.raw()))
             .map_or(Message::Notification, Message::Progress),
@@ -125,11 +124,7 @@ pub fn cancelled(body: &[u8], bounds: &scan::Bounds) -> Option<RequestKey> {
         return None;
     }
     match scan::read(body, bounds, Sender::Client) {
-        Ok(scan::Body::One(message))
-            if message.kind == Kind::Notification && message.method.as_bytes() == METHOD =>
-        {
-            RequestKey::read(Value::new(message.params?).get("requestId")?.raw())
-        }
+        Ok(scan::Body::One(message)) => RequestKey::read(message.cancelled_request_id()?),
         _ => None,
     }
 }

@@ -1,13 +1,10 @@
 //! What a server has turned out to speak. Until a reply gives reason for doubt, it gets what its clients send.
 
-use crate::{
-    lock,
-    upstream::{
-        Connection, Context,
-        client::{Client, Greeted},
-    },
-    view::Server,
+use super::{
+    Connection, Context,
+    client::{Client, Greeted},
 };
+use crate::{lock, view::Server};
 use http::StatusCode;
 use proto::mcp::{Capabilities, Description, Era};
 use std::{
@@ -56,7 +53,7 @@ impl Profile {
         lock(&self.learned).clone()
     }
 
-    pub(super) fn learn(&self, greeted: &Greeted) {
+    pub fn learn(&self, greeted: &Greeted) {
         let (mut known, era) = (lock(&self.learned), greeted.client.era());
         self.is_legacy.store(era == Era::Legacy, Relaxed);
         let learned = Learned {
