@@ -16,6 +16,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The format of `counters.json`. Its version is in a file of its own, so that wraps of a release that knows no versions can
+/// share the directory; without that file it is 1.
+const VERSION: u32 = 1;
 /// Most counters in a file; each call reads and writes all of them.
 const COUNTERS_MAX: usize = 20_000;
 /// How long a call waits for the lock. Its holder may have been suspended.
@@ -175,6 +178,7 @@ impl CounterFile {
                 Err(TryLockError::Error(error)) => return Err(error),
             }
         }
+        check_version(&directory.join("counters.version"))?;
         let path = directory.join("counters.json");
         let counters = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Counters::default(),
@@ -189,5 +193,22 @@ impl CounterFile {
         let beside = self.path.with_extension("new");
         fs::write(&beside, serde_json::to_vec(counters)?)?;
         fs::rename(&beside, &self.path)
+    }
+}
+
+/// Refuses counters of another format, and marks a directory that has no version yet.
+fn check_version(path: &Path) -> io::Result<()> {
+    let text = match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        read => read?,
+    };
+    match text.trim().parse::<u32>() {
+        Ok(VERSION) => Ok(()),
+        Ok(newer) if newer > VERSION => Err(io::Error::other(format!(
+            "a newer Tollgate wrote them, in format {newer}; upgrade this one, or give it another --state"
+        ))),
+        // A process that is killed while it writes the file leaves it empty.
+        _ if text.is_empty() => fs::write(path, format!("{VERSION}\n")),
+        _ => Err(io::Error::other("counters.version is damaged; delete it")),
     }
 }
