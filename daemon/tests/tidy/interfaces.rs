@@ -89,7 +89,10 @@ fn assert_current(page: &str, rendered: &str) {
 /// A help text up to the first of these marks, in Markdown.
 fn beginning(help: Option<&clap::builder::StyledStr>, ends: &[&str]) -> String {
     let help = help.map(ToString::to_string).unwrap_or_default();
-    let end = ends.iter().filter_map(|end| help.find(end)).min();
+    let marks = ends.iter().flat_map(|end| help.match_indices(end));
+    // A mark that stands alone is one of a list of allowed characters.
+    let marks = marks.filter(|(at, _)| !help[..*at].ends_with(' '));
+    let end = marks.map(|(at, _)| at).min();
     let text = help[..end.unwrap_or(help.len())].trim();
     text.replace('<', "&lt;")
 }
