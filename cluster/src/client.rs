@@ -12,6 +12,7 @@
 //! is not repeated where it may have been applied, except for a removal: a removed node stays removed.
 
 mod pending;
+mod timing;
 
 use crate::{
     rng::Rng,
@@ -29,6 +30,7 @@ use proto::{
     time::Now,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use timing::ResponseTimes;
 
 /// Low bits of a nonce that the client itself counts up, when it has to give up a session without a restart.
 pub const NONCE_SPARE_BITS: u32 = 24;
@@ -90,7 +92,7 @@ pub struct Client {
     /// Boot clock, nanoseconds.
     target_since_ns: u64,
     target_response_ns: Option<u64>,
-    round_trip: RoundTrip,
+    times: ResponseTimes,
     /// Changes of the target since the last useful response.
     failures: u32,
     /// No request is sent before this time.
@@ -139,7 +141,7 @@ impl Client {
             target: None,
             target_since_ns: 0,
             target_response_ns: None,
-            round_trip: RoundTrip::default(),
+            times: ResponseTimes::default(),
             failures: 0,
             resume_ns: 0,
             session: None,
@@ -191,13 +193,18 @@ impl Client {
         self.target
     }
 
-    /// The time between a request and its response, the leader's commit included.
+    /// The time between a request and its response, with and without a commit.
     pub fn round_trip(&self) -> RoundTrip {
         #[cfg(feature = "faults")]
         if self.faults.has(Fault::DistanceIgnored) {
             return RoundTrip::default();
         }
-        self.round_trip
+        self.times.round_trip
+    }
+
+    /// How much longer than the way to the leader the latest commits took, if that is long.
+    pub fn slow_commit_ns(&self, now: Now) -> Option<u64> {
+        self.times.slow_commit_ns(now)
     }
 
     /// Requests without a response yet, including a Hello.
@@ -243,7 +250,7 @@ impl Client {
             Response::NotLeader { leader } => {
                 // The voter did not apply it, so even a write may be sent to another one.
                 if let Some(pending) = self.pending.get_mut(&id) {
-                    pending.sent = None;
+                    (pending.sent, pending.first_sent) = (None, None);
                 }
                 self.schedule(id, now.boot_ns);
                 if let Some(leader) = leader.filter(|node| !self.voters.contains(node)) {
@@ -257,6 +264,7 @@ impl Client {
             Response::Unknown if may_repeat => {
                 self.target_responded(from, now);
                 let unknowns = self.pending.get_mut(&id).map_or(1, |pending| {
+                    pending.first_sent = None;
                     pending.unknowns = pending.unknowns.saturating_add(1);
                     pending.unknowns
                 });
@@ -264,14 +272,7 @@ impl Client {
                 self.schedule(id, now.boot_ns.saturating_add(pause));
             }
             response => {
-                // Writes are left out, because a removal takes as long as it takes.
-                if let Some((_, sent_ns)) = pending.sent
-                    && !pending.is_repeated
-                    && !matches!(pending.request, Request::Operate(_))
-                {
-                    let ns = now.boot_ns.saturating_sub(sent_ns);
-                    self.round_trip = self.round_trip.measured(ns);
-                }
+                self.times.responded(pending, from, now);
                 self.target_responded(from, now);
                 self.failures = 0;
                 self.complete(id, response, now);
@@ -282,6 +283,12 @@ impl Client {
     /// Takes a push. Pushes for another session are dropped, because their totals belong to that session.
     pub fn receive_push(&mut self, from: NodeId, push: Push, now: Now) {
         self.target_responded(from, now);
+        let mut leases = self.pending.values().filter(|pending| pending.is_lease());
+        if matches!(push, Push::Control { .. })
+            && let Some(age_ns) = leases.find_map(|lease| lease.age_ns(from, now))
+        {
+            self.times.still_committing(age_ns, now);
+        }
         let is_ours = match push {
             Push::Recall { session, .. } => self.session == Some(session),
             Push::Renewed { .. } | Push::Control { .. } => true,
@@ -345,14 +352,7 @@ impl Client {
     }
 
     fn add_pending(&mut self, ticket: u64, request: Request, deadline_ns: u64, now: Now) {
-        let pending = PendingRequest {
-            request,
-            deadline_ns,
-            sent: None,
-            is_repeated: false,
-            unknowns: 0,
-            due_ns: now.boot_ns,
-        };
+        let pending = PendingRequest::new(request, deadline_ns, now);
         self.due.insert((now.boot_ns, ticket));
         self.pending.insert(ticket, pending);
     }
@@ -366,6 +366,9 @@ impl Client {
         let was_sent = pending.sent.is_some();
         if pending.deadline_ns <= now.boot_ns || (was_sent && !self.may_repeat(&pending.request)) {
             let unknown = (is_write && was_sent).then_some(Response::Unknown);
+            if pending.is_lease() {
+                self.times.lease_timed_out();
+            }
             self.pending.remove(&ticket);
             return self.finish(ticket, unknown);
         }
@@ -391,8 +394,7 @@ impl Client {
         let Some(pending) = self.pending.get_mut(&ticket) else {
             return;
         };
-        pending.is_repeated |= pending.sent.is_some();
-        pending.sent = Some((to, now.boot_ns));
+        pending.send_to(to, now);
         self.actions.push_back(Action::Send {
             to,
             id: ticket,
@@ -436,6 +438,7 @@ impl Client {
     /// The target does not lead or does not respond: turns to the hinted voter, or to the next one.
     fn change_target(&mut self, hint: Option<NodeId>, now: Now) {
         self.failures = self.failures.saturating_add(1);
+        self.times.leader_lost();
         // Hints do not advance the turn. Otherwise a removed voter that does not know of its removal would keep the
         // client between itself and the leader that it remembers.
         let next = hint.or_else(|| self.next_voter());

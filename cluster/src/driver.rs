@@ -13,6 +13,7 @@ mod freshness;
 mod members;
 mod refusal;
 mod states;
+mod syncs;
 mod voter;
 mod writer;
 
@@ -46,8 +47,10 @@ const BURST: usize = 1_024;
 /// Most rounds between client and replica before other inputs are taken again.
 const ROUNDS: usize = 64;
 const IDLE: Duration = Duration::from_secs(1);
-/// How long a stopping node waits for another leader and for its disk.
+/// How long a stopping node waits for another leader.
 const STOP: Duration = Duration::from_secs(2);
+/// How long it then waits for its disk: closing the log takes several syncs.
+const STOP_DISK: Duration = Duration::from_secs(4);
 
 pub(crate) struct Driver {
     pub(crate) shared: Arc<Shared>,
@@ -398,6 +401,7 @@ impl Driver {
             },
             outstanding: self.client.outstanding(),
             round_trip: self.client.round_trip(),
+            slow_commit: self.client.slow_commit_ns(now).map(Duration::from_nanos),
             refusal: self.refusals.report(self.client.refusal(), now),
             ..self.local.clone()
         };
@@ -479,7 +483,7 @@ impl Driver {
         if let Some(written) = &mut inputs.written {
             // The channel closes once the thread has written everything that was queued.
             let closed = async { while written.recv().await.is_some() {} };
-            let _ = tokio::time::timeout_at(until, closed).await;
+            let _ = tokio::time::timeout(STOP_DISK, closed).await;
         }
         if let Some(transport) = &self.transport {
             transport.close().await;

@@ -2,9 +2,15 @@
 //!
 //! The engine writes a batch atomically. Hard state, entries and the metadata of the newest snapshot are written
 //! together, and the batch that names a snapshot also removes the entries it covers; the snapshot's file was synced
-//! before. Nothing is repaired: an inconsistent log stops the node, which must then be removed and join again.
+//! before. A torn last write is cut off. Nothing else is repaired: a damaged or inconsistent log stops the node, which
+//! must then be removed and join again.
 
 mod files;
+mod repair;
+mod stopped;
+mod verify;
+
+pub(crate) use repair::copy_sound_part;
 
 use crate::{
     disk,
@@ -15,7 +21,7 @@ use crate::{
 };
 use proto::{command::NodeId, limit::ledger::Bounds};
 use raft::eraftpb::{Entry, HardState, Snapshot};
-use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
+use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -33,8 +39,11 @@ const SNAPSHOT: &[u8] = b"snapshot";
 const FILE_BYTES: u64 = 32 << 20;
 /// Size of the log beyond which obsolete files are removed.
 const PURGE_BYTES: u64 = 128 << 20;
-pub(crate) const REMEDY: &str = "remove this node from the cluster, empty the directory and join again \
-    (a node that is alone: `tollgate cluster restore` from a snapshot)";
+pub(crate) const REMEDY: &str = "if the other voters are a majority, replace this node: run `tollgate cluster \
+    remove NODE` on one of them, move this data directory aside, and join again with a token of `tollgate cluster token`. \
+    If the directory has `ca.key`, first copy that into the data directory of another voter and restart that voter. \
+    A node that is alone: `tollgate cluster restore` from a snapshot into an empty directory, or `tollgate cluster \
+    recover --force`, which keeps what precedes the damage. Both can undo revocations";
 
 /// Tells the engine how to find the index of an entry.
 #[derive(Clone, Copy, Debug)]
@@ -76,8 +85,10 @@ impl Log {
             target_file_size: ReadableSize(FILE_BYTES),
             purge_threshold: ReadableSize(PURGE_BYTES),
             recovery_threads: 1,
+            recovery_mode: RecoveryMode::AbsoluteConsistency,
             ..Config::default()
         };
+        repair::prepare(dir)?;
         // The engine panics on some kinds of damage instead of returning an error.
         let opened = std::panic::catch_unwind(|| {
             Engine::open_with_file_system(config, Arc::new(files::Files))
@@ -203,6 +214,14 @@ impl Log {
         }
         self.engine.write(&mut batch, sync)?;
         Ok(())
+    }
+
+    /// Syncs and closes the log, and records how far it reaches. Its [`Log::purger`] must have ended.
+    pub fn close(self) -> Result<(), OpenError> {
+        let in_use = || OpenError::InUse(self.dir.clone());
+        // The engine syncs its files when it is dropped.
+        drop(Arc::into_inner(self.engine).ok_or_else(in_use)?);
+        stopped::write(&self.dir, &verify::ends(&self.dir)?).map_err(disk::at(&self.dir))
     }
 
     /// Removes obsolete files; may run concurrently with [`Log::write`].

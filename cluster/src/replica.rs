@@ -10,6 +10,7 @@ mod hashes;
 mod images;
 mod leader;
 mod logger;
+mod patience;
 mod proposals;
 mod recalls;
 mod store;
@@ -99,6 +100,8 @@ pub struct Replica {
     time_requested: bool,
     /// The last version of the control plane that was announced to the nodes.
     pushed_version: u64,
+    /// When nodes that wait for a commit are next told that this leader is alive.
+    life_due_ns: Option<u64>,
     stop: StopState,
     ignored: u64,
     rejected: u64,
@@ -212,6 +215,7 @@ impl Replica {
             read_number: 0,
             time_requested: false,
             pushed_version: 0,
+            life_due_ns: None,
             stop: StopState::Running,
             ignored: 0,
             rejected: 0,
@@ -275,6 +279,7 @@ impl Replica {
             }
         }
         self.update_leadership(now);
+        self.show_life(now);
         if let Some(compact) = self.compaction.take() {
             self.persist_with(|persist| {
                 persist.compact = Some(compact);
@@ -287,7 +292,8 @@ impl Replica {
 
     /// The latest time for the next `poll` if neither a tick nor an input comes first, boot clock nanoseconds.
     pub fn deadline_ns(&self) -> Option<u64> {
-        self.recalls.deadline_ns()
+        let life_ns = self.life_due_ns.filter(|_| !self.is_stopped());
+        self.recalls.deadline_ns().into_iter().chain(life_ns).min()
     }
 
     pub fn leader(&self) -> Option<NodeId> {
@@ -561,7 +567,14 @@ impl Replica {
                 self.installing = Some((number, index));
             }
         }
-        let promised = ready.take_persisted_messages();
+        let mut promised = ready.take_persisted_messages();
+        // The response to a heartbeat promises nothing about the disk. If it waited for a slow one, so would every read,
+        // and the leader would step down for want of a quorum.
+        let is_free =
+            |message: &mut Message| message.get_msg_type() == MessageType::MsgHeartbeatResponse;
+        self.effects
+            .messages
+            .extend(promised.extract_if(.., is_free));
         if self.issued == self.durable {
             self.effects.messages.extend(promised);
         } else if !promised.is_empty() {

@@ -19,7 +19,7 @@ use crate::{
         self, Admit, Admitted, Candidate, FindKeyHolder, JoinError, JoinHandler, JoinRefusal,
         JoinRequest, KeyHolder, ReadTokens, Token,
     },
-    log::Log,
+    log::{self, Log},
     machine::{Machine, MachineError},
     snapshot_file::{self, LoadError},
     tls::{self, Authority, cert_pem},
@@ -205,9 +205,13 @@ pub fn recover(data_dir: &Path, bounds: Bounds, now: Now) -> Result<Identity, Se
 /// The machine with everything in a voter's log applied, whether it is known to be committed or not. That includes
 /// everything that was committed.
 fn replay(data: &DataDir, identity: &Identity, bounds: Bounds) -> Result<Machine, SetupError> {
-    let (dir, snapshots) = (data.log_dir(), data.snapshot_dir());
-    let mut log = Log::open(&dir, &snapshots, identity.cluster, identity.node)?;
-    let recovered = log.recover(bounds)?;
+    // A copy is read, so that a damaged log gives what precedes the damage, and stays as it is.
+    let (copy, snapshots) = (data.path("log.copy"), data.snapshot_dir());
+    log::copy_sound_part(&data.log_dir(), &copy)?;
+    let opened = Log::open(&copy, &snapshots, identity.cluster, identity.node);
+    let recovered = opened.and_then(|mut log| log.recover(bounds));
+    fs::remove_dir_all(&copy).map_err(disk::at(&copy))?;
+    let recovered = recovered?;
     let nothing = || SetupError::Nothing(data.root().to_owned());
     let mut machine = recovered.machine.ok_or_else(nothing)?;
     for entry in recovered.entries {
@@ -223,6 +227,15 @@ fn replay(data: &DataDir, identity: &Identity, bounds: Bounds) -> Result<Machine
         machine.apply(entry.index, &batch).map_err(bad)?;
     }
     Ok(machine)
+}
+
+/// The state that [`restore`] or [`recover`] has left in a directory for the first start.
+pub fn first_state(data_dir: &Path, bounds: Bounds) -> Result<Machine, SetupError> {
+    let path = data_dir.join(FIRST_STATE);
+    match snapshot_file::load_any(&path, bounds) {
+        Ok((machine, _)) => Ok(machine),
+        Err(error) => Err(SetupError::State { path, error }),
+    }
 }
 
 /// The first state of a new cluster.

@@ -153,9 +153,9 @@ impl Limiter {
             tickets: Reservation::default(),
             now,
         };
-        let mut until = None;
+        let mut since = None;
         for (index, charge) in charges.iter().enumerate() {
-            match self.take(charge, now, &mut until).await {
+            match self.take(charge, now, &mut since).await {
                 Ok(Some(held)) => taking.tickets.held.push(held),
                 Ok(None) => {}
                 Err(short) => {
@@ -176,7 +176,7 @@ impl Limiter {
         &self,
         charge: &Charge<'_>,
         now: Now,
-        until: &mut Option<Instant>,
+        since: &mut Option<Instant>,
     ) -> Result<Option<HeldCharge>, ChargeError> {
         let shared = &self.shared;
         let limit = charge.limit;
@@ -217,8 +217,12 @@ impl Limiter {
             }
             return Ok(Some(units(ticket)));
         }
-        let until = *until.get_or_insert_with(|| Instant::now() + shared.patience());
-        let short = match waiting::wait_for_quota(shared, &counter, rate, charge, until).await {
+        let since = *since.get_or_insert_with(Instant::now);
+        // Boxed, so that it does not enlarge the future of a call that finds quota.
+        let wait = Box::pin(waiting::wait_for_quota(
+            shared, &counter, rate, charge, since,
+        ));
+        let short = match wait.await {
             Ok(ticket) => return Ok(Some(units(ticket))),
             Err(short) => short,
         };

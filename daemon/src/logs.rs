@@ -25,7 +25,32 @@ pub fn init(settings: &LogSettings) -> anyhow::Result<()> {
     } else {
         builder.try_init()
     };
-    installed.map_err(|e| anyhow::anyhow!("logs could not be set up: {e}"))
+    installed.map_err(|e| anyhow::anyhow!("logs could not be set up: {e}"))?;
+    if log::set_logger(&LibraryWarnings).is_ok() {
+        log::set_max_level(log::LevelFilter::Warn);
+    }
+    Ok(())
+}
+
+/// Forwards the warnings and errors of libraries that use the `log` crate. Their other messages describe normal work and
+/// may contain data, so no configured level shows them.
+struct LibraryWarnings;
+
+impl log::Log for LibraryWarnings {
+    fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
+        metadata.level() <= log::Level::Warn
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        let (library, message) = (record.target(), record.args());
+        match record.level() {
+            log::Level::Error => tracing::error!(target: "tollgate::library", library, "{message}"),
+            log::Level::Warn => tracing::warn!(target: "tollgate::library", library, "{message}"),
+            _ => {}
+        }
+    }
+
+    fn flush(&self) {}
 }
 
 fn filter(level: &str) -> anyhow::Result<EnvFilter> {
@@ -38,6 +63,27 @@ fn filter(level: &str) -> anyhow::Result<EnvFilter> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn warnings_of_libraries_reach_the_log_and_their_other_messages_do_not() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt()
+            .with_max_level(LevelFilter::TRACE)
+            .with_writer(std::sync::Arc::new(file.reopen().unwrap()));
+        tracing::subscriber::with_default(subscriber.finish(), || {
+            for level in log::Level::iter() {
+                let mut record = log::Record::builder();
+                let record = record.level(level).target("engine");
+                log::Log::log(
+                    &LibraryWarnings,
+                    &record.args(format_args!("said {level}")).build(),
+                );
+            }
+        });
+        let logged = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(logged.lines().count(), 2, "{logged}");
+        assert!(logged.contains("said WARN") && logged.contains("said ERROR"));
+    }
 
     #[test]
     fn levels_and_directives_are_read_and_nonsense_is_refused() {

@@ -45,10 +45,14 @@ pub enum Fault {
     RemovalNotRepeated,
     /// Client: calls wait for quota as if the leader were near, however far it is. Caught by: a healthy cluster is reachable.
     DistanceIgnored,
+    /// Holder: the units in the bucket do not count when a call needs more. Caught by: a call that fits is admitted.
+    LeftoverIgnored,
+    /// Replica: nodes hear nothing from the leader while a commit is slow. Caught by: slow disks deny nobody.
+    SilentWhileCommitting,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 17] = [
+    pub const ALL: [Fault; 19] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -66,6 +70,8 @@ impl Fault {
         Fault::InvitationDropped,
         Fault::RemovalNotRepeated,
         Fault::DistanceIgnored,
+        Fault::LeftoverIgnored,
+        Fault::SilentWhileCommitting,
     ];
 }
 

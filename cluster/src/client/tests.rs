@@ -415,3 +415,52 @@ fn the_round_trip_is_that_of_requests_that_were_sent_once() {
     client.receive(A, id, Response::Done { at: AT }, at(1_501));
     assert_eq!(client.round_trip().ns(), 80 * MS);
 }
+
+fn lease() -> Request {
+    let request = proto::limit::lease::LeaseRequest {
+        identity: proto::limit::Identity(1),
+        key: CounterKey(1),
+        window_hint: 0,
+        want: 1,
+        min: 1,
+        seen_granted: 0,
+        returned_total: 0,
+        group: None,
+        waiting: true,
+    };
+    Request::Lease {
+        session: SESSION,
+        request,
+    }
+}
+
+#[test]
+fn calls_wait_longer_while_the_leader_is_alive_and_commits_but_not_once_it_is_lost() {
+    let mut client = greeted(&[A]);
+    let wait_ms = |client: &Client| client.round_trip().wait_ns() / MS;
+    client.send_request(lease(), 2_000 * MS, at(0));
+    let (_, id, _) = sent(&mut client, 0);
+    client.receive_push(A, Push::Control { version: 0 }, at(50));
+    assert_eq!(wait_ms(&client), 400);
+    // It is sent again, and its time still counts from the first.
+    drain(&mut client, 500);
+    client.receive(A, id, Response::Done { at: AT }, at(700));
+    assert_eq!(wait_ms(&client), 2_000);
+    assert_eq!(client.slow_commit_ns(at(700)), Some(700 * MS));
+    assert_eq!(client.slow_commit_ns(at(60_000)), None);
+    client.connection_lost(A, at(800));
+    assert_eq!(wait_ms(&client), 200);
+}
+
+#[test]
+fn calls_do_not_wait_for_a_leader_that_is_alive_and_commits_nothing() {
+    let mut client = greeted(&[A]);
+    for from_ms in [0, 2_000] {
+        client.send_request(lease(), (from_ms + 2_000) * MS, at(from_ms));
+        drain(&mut client, from_ms);
+        client.receive_push(A, Push::Control { version: 0 }, at(from_ms + 450));
+        let wait_ms = if from_ms == 0 { 2_000 } else { 200 };
+        assert_eq!(client.round_trip().wait_ns(), wait_ms * MS);
+        drain(&mut client, from_ms + 2_000);
+    }
+}

@@ -55,7 +55,12 @@ impl Voter {
         if self.is_busy && self.writer.has_room() {
             return 0;
         }
-        let wanted_ns = self.replica.deadline_ns().unwrap_or(u64::MAX);
+        // Without room the replica is not polled, so its deadline would stay in the past.
+        let wanted_ns = self
+            .replica
+            .deadline_ns()
+            .filter(|_| self.writer.has_room());
+        let wanted_ns = wanted_ns.unwrap_or(u64::MAX);
         // A leader that is the only member sends no heartbeats. It ticks when something else has woken it.
         let is_alone = self.replica.machine().members().nth(1).is_none();
         match is_alone && self.replica.leader().is_some() {
@@ -98,6 +103,7 @@ impl Voter {
             committed: figures.committed,
             applied: figures.applied,
             log_bytes: self.writer.bytes(),
+            slow_sync: self.writer.slow_sync(),
             figures: Some(figures),
             ..local
         }

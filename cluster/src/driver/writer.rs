@@ -1,11 +1,15 @@
 //! The thread that writes the Raft log, so that the loop continues while the disk works.
 
-use crate::{log::Log, replica::Persist, settings::SyncObserver};
+use super::syncs::Syncs;
+use crate::{lock::lock, log::Log, replica::Persist, settings::SyncObserver};
 use std::{
     panic::{self, AssertUnwindSafe},
-    sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    sync::{
+        Arc, Mutex,
+        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    },
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 use tokio::sync::mpsc;
 
@@ -29,6 +33,7 @@ pub(crate) struct Writer {
     to: Option<SyncSender<Persist>>,
     queued: usize,
     engine_bytes: Box<dyn Fn() -> u64 + Send>,
+    syncs: Arc<Mutex<Syncs>>,
 }
 
 impl Writer {
@@ -40,13 +45,16 @@ impl Writer {
         let (to, from) = sync_channel(QUEUED_MAX);
         let (results, receiver) = mpsc::channel(QUEUED_MAX + 1);
         let engine_bytes = Box::new(log.size_reader());
+        let syncs = Arc::<Mutex<Syncs>>::default();
+        let timed = syncs.clone();
         thread::Builder::new()
             .name("log".into())
-            .spawn(move || run(log, &from, &results, &synced))?;
+            .spawn(move || run(log, &from, &results, &synced, &timed))?;
         let writer = Self {
             to: Some(to),
             queued: 0,
             engine_bytes,
+            syncs,
         };
         Ok((writer, receiver))
     }
@@ -54,6 +62,11 @@ impl Writer {
     /// Size of the log's files.
     pub(crate) fn bytes(&self) -> u64 {
         (self.engine_bytes)()
+    }
+
+    /// How long a sync takes, if the disk is slow.
+    pub(crate) fn slow_sync(&self) -> Option<Duration> {
+        lock(&self.syncs).slow(Instant::now())
     }
 
     pub(crate) fn has_room(&self) -> bool {
@@ -89,13 +102,16 @@ impl Writer {
 }
 
 fn run(
-    mut log: Log,
+    log: Log,
     from: &Receiver<Persist>,
     results: &mpsc::Sender<Written>,
     synced: &SyncObserver,
+    syncs: &Mutex<Syncs>,
 ) {
     // The engine panics if it cannot sync. Nothing written after that can be trusted.
-    let ended = panic::catch_unwind(AssertUnwindSafe(|| serve(&mut log, from, results, synced)));
+    let ended = panic::catch_unwind(AssertUnwindSafe(|| {
+        serve(log, from, results, synced, syncs)
+    }));
     let why = match ended {
         Ok(Ok(())) => return,
         Ok(Err(error)) => format!("the log cannot be written: {error}"),
@@ -105,15 +121,16 @@ fn run(
 }
 
 fn serve(
-    log: &mut Log,
+    mut log: Log,
     from: &Receiver<Persist>,
     results: &mpsc::Sender<Written>,
     synced: &SyncObserver,
+    syncs: &Mutex<Syncs>,
 ) -> Result<(), raft_engine::Error> {
     let (purge, purges) = sync_channel::<()>(1);
     let purger = log.purger();
     let clearing = thread::Builder::new().name("log-purge".into());
-    clearing.spawn(move || {
+    let clearing = clearing.spawn(move || {
         while purges.recv().is_ok() {
             if let Err(error) = purger() {
                 tracing::warn!(%error, "obsolete files of the log cannot be removed");
@@ -133,9 +150,15 @@ fn serve(
             writes.push(next);
         }
         let begun = Instant::now();
+        let must_sync = writes.iter().any(|write| write.must_sync);
+        if must_sync {
+            lock(syncs).begin(begun);
+        }
         log.write(&writes)?;
-        if writes.iter().any(|write| write.must_sync) {
-            synced(begun.elapsed());
+        if must_sync {
+            let took = begun.elapsed();
+            lock(syncs).end(took);
+            synced(took);
         }
         for write in writes.drain(..) {
             // One message for each write, because the loop counts them.
@@ -148,6 +171,11 @@ fn serve(
             unpurged = 0;
             let _ = purge.try_send(());
         }
+    }
+    drop(purge);
+    let _ = clearing.join();
+    if let Err(error) = log.close() {
+        tracing::warn!(%error, "the clean stop cannot be recorded");
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use proto::{
     },
     time::Now,
 };
+use std::time::Duration;
 
 /// The response to [`super::Handle::lease`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,10 @@ pub struct LocalStatus {
     pub outstanding: usize,
     /// How long the leader takes to respond.
     pub round_trip: RoundTrip,
+    /// How much longer than the way to the leader this node's latest commits took, if that is long.
+    pub slow_commit: Option<Duration>,
+    /// How long a sync of this node's log takes, if its disk is slow (voters).
+    pub slow_sync: Option<Duration>,
     /// Why the ledger refuses this node, and what to do about it: until then it gets no quota.
     pub refusal: Option<&'static str>,
     pub committed: u64,
@@ -64,6 +69,24 @@ pub struct LocalStatus {
     /// Size of the log on disk (voters).
     pub log_bytes: u64,
     pub figures: Option<Figures>,
+}
+
+impl LocalStatus {
+    /// What an operator should know about slow disks, with what to do.
+    pub fn slow_disk(&self) -> Option<String> {
+        let own = self.slow_sync.map(|took| {
+            let ms = took.as_millis();
+            format!("a sync of this node's Raft log takes {ms} ms: put `cluster.data_dir` on a faster or less busy disk")
+        });
+        let any = self.slow_commit.map(|took| {
+            let ms = took.as_millis();
+            format!("a commit takes up to {ms} ms: run `tollgate status` on each voter to see whose disk is slow")
+        });
+        let found = own.or(any)?;
+        Some(format!(
+            "{found}. The first call of a counter waits for a commit, and is denied after `bounds.quota_wait`"
+        ))
+    }
 }
 
 /// A member of the cluster as this node knows it, with or without a leader.

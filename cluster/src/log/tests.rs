@@ -1,3 +1,5 @@
+mod damage;
+
 use super::*;
 use raft::eraftpb::SnapshotMetadata;
 use std::fs;

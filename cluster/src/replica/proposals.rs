@@ -10,7 +10,7 @@ use proto::{
     control::Position,
     location::LocationKey,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// With more entries than this in flight, only full batches are proposed.
 pub(super) const IN_FLIGHT_FEW: usize = 4;
@@ -187,6 +187,16 @@ impl ProposalQueue {
     /// Whether nothing is queued or in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.in_flight.is_empty()
+    }
+
+    /// The nodes with a request that waits for a commit: its own, or the first one of this leader's term.
+    pub(super) fn committing_for(&self) -> BTreeSet<NodeId> {
+        let inbox = self.inbox.iter().map(|queued| queued.requester);
+        let queued = self.queue.iter().filter_map(|proposal| proposal.requester);
+        let in_flight = self.in_flight.iter().flat_map(|entry| &entry.parts);
+        let in_flight = in_flight.filter_map(|part| part.requester);
+        let all = inbox.chain(queued).chain(in_flight);
+        all.map(|requester| requester.node).collect()
     }
 
     /// Whether commands that the leader proposed itself are still queued or in flight.

@@ -136,6 +136,13 @@ impl LeaseRecalls {
                 let Some(node) = ledger.node_of(*session) else {
                     return;
                 };
+                // A request contains its node's returns, and no other message announces those.
+                if let Ok(status) | Err(Refusal::Exhausted(status)) = verdict
+                    && let Some(refused) = self.refused.get(&request.key)
+                    && refused.generation < status.generation
+                {
+                    self.notify_renewed(request.key, ledger, pushes);
+                }
                 match verdict {
                     Err(Refusal::Exhausted(status)) => {
                         self.record_refusal(node, request.key, status.generation);

@@ -6,6 +6,7 @@
 )]
 
 mod alone;
+mod damage;
 mod disk;
 mod harness;
 mod join;

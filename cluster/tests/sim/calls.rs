@@ -7,7 +7,7 @@ use proto::{
     limit::{
         Settled,
         bucket::Ticket,
-        lease::{self, QuotaDenial, Wait},
+        lease::{self, QuotaDenial, WAIT_MAX_NS, Wait},
         ledger::NodeSession,
     },
     time::Now,
@@ -37,6 +37,8 @@ struct Call {
     read_true_ns: u64,
     /// It is repeated until this true time.
     retry_until_ns: Option<u64>,
+    /// What it waits for, and since when (boot clock).
+    waits: Option<(usize, lease::WaitingCall, u64)>,
 }
 
 impl Calls {
@@ -71,6 +73,7 @@ impl World {
             read,
             read_true_ns,
             retry_until_ns,
+            waits: None,
         };
         calls.running.insert(id, call);
         let think_ns = 5_000 + self.rng.below(200_000);
@@ -112,7 +115,7 @@ impl World {
     fn call_takes_more(&mut self, host: usize, id: u64) {
         loop {
             let now = self.now(host);
-            let gives_up = self.rng.below(100) == 0;
+            let gives_up = self.rng.below(100) == 0 && !self.plan.is_calm;
             let Some(gateway) = self.gateway(host) else {
                 return;
             };
@@ -130,7 +133,7 @@ impl World {
             let ticket = match counter.bucket.try_take(amount, call.read) {
                 Some(ticket) => ticket,
                 None => {
-                    let until_ns = now.boot_ns + round_trip.wait_ns();
+                    let until_ns = now.boot_ns + WAIT_MAX_NS;
                     counter.holder.set_round_trip(round_trip);
                     match counter.holder.wait(&counter.bucket, amount, until_ns, now) {
                         Wait::Admitted(ticket) => ticket,
@@ -140,16 +143,37 @@ impl World {
                             self.note(Scene::GaveUp);
                             return self.call_refused(host, id, None);
                         }
-                        Wait::Pending(call) => {
-                            gateway.calls.waiting.insert((index, call), id);
+                        Wait::Pending(waiting) => {
+                            call.waits = Some((index, waiting, now.boot_ns));
+                            gateway.calls.waiting.insert((index, waiting), id);
                             self.note(Scene::Waited);
-                            return;
+                            return self.call_is_impatient(host, id);
                         }
                     }
                 }
             };
             self.call_took(host, id, index, ticket);
         }
+    }
+
+    /// Ends a call's wait, unless slow commits have made the node more patient meanwhile.
+    pub fn call_is_impatient(&mut self, host: usize, id: u64) {
+        let (now, run) = (self.now(host), self.hosts[host].run);
+        let Some(gateway) = self.gateway(host) else {
+            return;
+        };
+        let Some((index, call, since_ns)) = gateway.calls.running.get(&id).and_then(|c| c.waits)
+        else {
+            return;
+        };
+        let until_ns = since_ns + gateway.client.round_trip().wait_ns();
+        if now.boot_ns < until_ns {
+            return self.later(until_ns - now.boot_ns, Event::Impatient { host, run, id });
+        }
+        gateway.calls.waiting.remove(&(index, call));
+        let counter = &mut gateway.counters[index];
+        let refused = counter.holder.cancel(&counter.bucket, call, now);
+        self.call_refused(host, id, refused.or(Some(QuotaDenial::Unreachable)));
     }
 
     fn call_took(&mut self, host: usize, id: u64, index: usize, ticket: Ticket) {
@@ -167,6 +191,7 @@ impl World {
             amount: ticket.amount(),
         };
         let number = gateway.counters[index].bucket_number;
+        call.waits = None;
         call.tickets.push((index, number, session, ticket));
         let read_true_ns = call.read_true_ns;
         let paused = self.hosts[host].resumed_ns >= read_true_ns && self.hosts[host].resumed_ns > 0;
@@ -213,6 +238,9 @@ impl World {
             self.note(Scene::RolledBack);
         }
         self.trace(|| format!("node {host} call {id} refused {denial:?}"));
+        if self.plan.is_calm {
+            return self.calm_refused(call.charges[0].1, denial);
+        }
         if call.retry_until_ns.is_some() && denial == Some(QuotaDenial::Unreachable) {
             let how = format!("node {} denies call {id}", self.hosts[host].id.0);
             return self.fail("a healthy cluster is reachable", how);
@@ -239,13 +267,11 @@ impl World {
         let long = self.rng.below(10) == 0;
         let work_ns = (1 + self.rng.below(if long { 4_000 } else { 100 })) * MS;
         let run = self.hosts[host].run;
-        let probe = self
-            .gateway(host)
-            .and_then(|g| g.calls.running.get(&id))
-            .filter(|call| call.retry_until_ns.is_some())
-            .map(|call| call.charges[0].0);
-        if let Some(index) = probe {
-            self.probe_admitted(index);
+        let call = self.gateway(host).and_then(|g| g.calls.running.get(&id));
+        match call.map(|call| (call.charges[0], call.retry_until_ns)) {
+            Some(((index, _), Some(_))) => self.probe_admitted(index),
+            Some(((_, amount), None)) if self.plan.is_calm => self.calm_admitted(amount),
+            _ => {}
         }
         self.later(work_ns, Event::Settle { host, run, id });
     }

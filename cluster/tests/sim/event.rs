@@ -51,6 +51,14 @@ pub enum Event {
         to: NodeId,
         ok: bool,
     },
+    /// A call that waits for quota may have waited long enough.
+    Impatient {
+        host: usize,
+        run: u32,
+        id: u64,
+    },
+    /// The next call of a calm run arrives.
+    CalmCall,
     /// The next call of the workload arrives.
     Call {
         host: usize,
@@ -132,6 +140,7 @@ impl Event {
             | Event::SnapshotSent { host, run, .. }
             | Event::Call { host, run }
             | Event::Take { host, run, .. }
+            | Event::Impatient { host, run, .. }
             | Event::Settle { host, run, .. }
             | Event::Retry { host, run, .. }
             | Event::Leave { host, run, .. }

@@ -11,7 +11,7 @@ use proto::faults::Fault;
 const SEEDS: u64 = 4_000;
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 17] = [
+const TABLE: [(Fault, &[Disturbance], &str); 19] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -89,6 +89,8 @@ const TABLE: [(Fault, &[Disturbance], &str); 17] = [
         &[],
         "a healthy cluster is reachable",
     ),
+    (Fault::LeftoverIgnored, &[], "a call that fits is admitted"),
+    (Fault::SilentWhileCommitting, &[], "slow disks deny nobody"),
 ];
 
 #[test]

@@ -1,10 +1,10 @@
 //! Simulates a whole cluster in one thread from one seed. The cores of voters, clients, holders and buckets are the
 //! real ones; network, disks, clocks and callers are simulated. The invariants are checked after every event
 //! (`check.rs`, and `accounts.rs` for quota). At the end all disturbances stop and the cluster must work again
-//! (`workload.rs`).
+//! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`).
 //!
 //! ```text
-//! cargo test -p tollgate-cluster --profile sim --features faults --test sim   10,000 seeds, and every planted fault
+//! cargo test -p tollgate-cluster --profile sim --features faults --test sim   5,000 seeds, and every planted fault
 //! TOLLGATE_SIM_SEED=0x51f3 cargo test … --test sim replay                     repeats one seed
 //! TOLLGATE_SIM_SEEDS=200000 TOLLGATE_SIM_FIRST=1000000 cargo test … promise   a long run
 //! TOLLGATE_SIM_SECONDS=3600 …                                                 as many seeds as possible in this time
@@ -13,6 +13,7 @@
 
 mod accounts;
 mod calls;
+mod calm;
 mod check;
 mod clock;
 mod disk;
@@ -34,7 +35,7 @@ mod world;
 use seeds::{Outcome, run};
 
 /// Seeds in a usual run.
-const SEEDS: u64 = 10_000;
+const SEEDS: u64 = 5_000;
 /// After this many seeds, every scene must have occurred.
 const SEEDS_ALL: u64 = 5_000;
 

@@ -112,6 +112,8 @@ pub struct Plan {
     pub tick_ms: u64,
     /// A message to or from a lease client takes this much longer.
     pub far_ns: u64,
+    /// Nothing fails, and calls come one after the other.
+    pub is_calm: bool,
 }
 
 impl Plan {
@@ -180,7 +182,7 @@ impl Plan {
         } else {
             0
         };
-        Self {
+        let plan = Self {
             seed,
             voters,
             clients,
@@ -198,6 +200,30 @@ impl Plan {
             refunds: pick(&mut rng, &[0, 50, 300]),
             tick_ms: pick(&mut rng, &[100, 150, 250]),
             far_ns: pick(&mut rng, &[0, 0, 10, 100]) * MS,
+            is_calm: false,
+        };
+        match seed % 10 {
+            9 => plan.calm(&mut rng),
+            _ => plan,
+        }
+    }
+
+    /// The same cluster without failures, and with one limit whose window outlasts the run.
+    fn calm(mut self, rng: &mut Rng) -> Self {
+        self.keys.truncate(1);
+        let limit = LimitPlan {
+            window_ms: 3_600_000,
+            max: 10 + rng.below(50),
+            amount: 2 + rng.below(8),
+            ..self.limits[0]
+        };
+        Self {
+            limits: vec![limit],
+            disturbances: Vec::new(),
+            chaos_ns: 0,
+            refunds: 0,
+            is_calm: true,
+            ..self
         }
     }
 

@@ -72,6 +72,8 @@ scenes! {
     RolledBack = "calls refused by their second limit",
     Admitted = "calls admitted",
     Limited = "calls refused by a limit",
+    TooLarge = "calls refused because they needed more than the rest",
+    AdmittedSlowly = "calls admitted while all disks were slow",
     Unreachable = "calls refused as unreachable",
     Refunded = "charges refunded",
     RefundedLate = "refunds that came too late",

@@ -34,6 +34,9 @@ fn demanded(length_ms: u64) -> u64 {
 impl World {
     /// The next call of a gateway arrives.
     pub fn call_of_workload(&mut self, host: usize) {
+        if self.plan.is_calm {
+            return;
+        }
         let pause_ns = self.pause_ns();
         let run = self.hosts[host].run;
         self.later(pause_ns, Event::Call { host, run });
@@ -100,6 +103,9 @@ impl World {
                 return self.later(SECOND, Event::Settled);
             }
             return self.fail(invariant, how + &self.voters_in_words());
+        }
+        if self.plan.is_calm {
+            return self.begin_calm();
         }
         if self.departure.is_none()
             && let Some(leader) = self.leading_host()

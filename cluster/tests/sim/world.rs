@@ -2,6 +2,7 @@
 
 use super::{
     accounts::Taken,
+    calm::Calm,
     check::{Broken, Check},
     clock::{Clock, MS},
     disk::Disk,
@@ -95,6 +96,7 @@ pub struct World {
     pub heal_until_ns: u64,
     /// How the leader went after that, if it did.
     pub departure: Option<Departure>,
+    pub calm: Calm,
     pub done: bool,
     pub faults: proto::faults::Faults,
     pub trace: bool,
@@ -127,6 +129,7 @@ impl World {
             healed: false,
             heal_until_ns: 0,
             departure: None,
+            calm: Calm::default(),
             done: false,
             faults: Default::default(),
             trace: false,
@@ -471,6 +474,7 @@ impl World {
             Event::SnapshotSent { to, ok, .. } => self.report_snapshot_sent(host, to, ok),
             Event::Call { .. } => self.call_of_workload(host),
             Event::Take { id, .. } => self.call_takes(host, id),
+            Event::Impatient { id, .. } => self.call_is_impatient(host, id),
             Event::Settle { id, .. } => self.call_settles(host, id),
             Event::Retry {
                 charges, until_ns, ..
@@ -504,6 +508,7 @@ impl World {
             Event::Probe { index, count } => self.probe(index, count),
             Event::Probed { index, window } => self.probed(index, window),
             Event::Retire { host } => self.end(host, false),
+            Event::CalmCall => self.calm_call(),
             Event::Done => self.done = true,
             _ => {}
         }

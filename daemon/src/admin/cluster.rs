@@ -59,6 +59,7 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         fresh_age_ms: (asked_ns > 0).then_some(age_ns / 1_000_000),
         known,
         problem: quorum::problem(&status),
+        slow_disk: local.slow_disk(),
         led: status.ok().map(|status| shown(state, &status)),
     }
 }

@@ -13,6 +13,8 @@ use tokio::time::{sleep, timeout};
 
 /// How long the leader may take to report its status.
 const LEADER_WAIT: Duration = Duration::from_millis(500);
+/// How much longer it may take where disks are slow.
+const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often a change that waits for the leader checks whether there can still be one.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -25,7 +27,10 @@ pub(super) async fn status(handle: &Handle) -> Result<Status, String> {
     if let Some(why) = no_leader(handle, &members) {
         return Err(why);
     }
-    match timeout(LEADER_WAIT, handle.status()).await {
+    // The leader reports once its disk has what is committed.
+    let local = handle.local();
+    let disk = local.slow_sync.or(local.slow_commit).unwrap_or_default();
+    match timeout(LEADER_WAIT + (2 * disk).min(DISK_WAIT_MAX), handle.status()).await {
         Ok(Ok(status)) => Ok(status),
         _ => Err(missing_voters(&members).unwrap_or_else(|| {
             "no leader replies: the voters are electing one, or some of them do not reach each other"

@@ -28,6 +28,7 @@ pub(super) async fn status(state: &AdminState) -> Status {
     let view = state.views.load();
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;
+    let slow_disk = state.cluster.local().slow_disk();
     Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id(),
@@ -38,9 +39,10 @@ pub(super) async fn status(state: &AdminState) -> Status {
         servers: view.as_ref().map_or(0, |view| view.servers.len()),
         grants: view.as_ref().map_or(0, |view| by_id(view).len()),
         sessions: state.sessions.count_held(),
-        warnings: (view.as_ref())
-            .map(|view| warnings(view, &state.catalog.names()))
-            .unwrap_or_default(),
+        warnings: (view.iter())
+            .flat_map(|view| warnings(view, &state.catalog.names()))
+            .chain(slow_disk.map(|slow| format!("SLOW DISK: {slow}")))
+            .collect(),
         reload_error: state.reload_error.get(),
         control: view.as_deref().map(|view| cluster_view(state, view)),
         node,

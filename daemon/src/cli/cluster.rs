@@ -2,6 +2,7 @@
 
 mod offline;
 mod show;
+mod undone;
 
 pub(super) use offline::join_first;
 

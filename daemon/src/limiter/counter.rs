@@ -17,7 +17,7 @@ use std::sync::{
 /// Most bytes of a scope's or key's value that are kept for display.
 const NAME_BYTES_MAX: usize = 128;
 /// Hint for a retry when no quota was available.
-pub(super) const UNREACHABLE_RETRY_MS: u64 = 1_000;
+pub(super) const UNREACHABLE_RETRY_MS: u64 = proto::limit::lease::RETRY_MS;
 
 /// [`super::ReserveError`] without the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

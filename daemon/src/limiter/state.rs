@@ -121,8 +121,13 @@ impl LimiterState {
 
     /// How long a call waits for quota now.
     pub(super) fn patience(&self) -> Duration {
-        let wait_ns = self.handle.round_trip().wait_ns();
-        Duration::from_nanos(wait_ns.min(self.wait_max_ns.load(Ordering::Acquire)))
+        Duration::from_nanos(self.handle.round_trip().wait_ns()).min(self.patience_max())
+    }
+
+    /// How long a call waits for quota at most, however slow commits are.
+    pub(super) fn patience_max(&self) -> Duration {
+        let wait_max_ns = self.wait_max_ns.load(Ordering::Acquire);
+        Duration::from_nanos(wait_max_ns.min(proto::limit::lease::WAIT_MAX_NS))
     }
 
     /// Why no quota was available, for the metrics.

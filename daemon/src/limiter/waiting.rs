@@ -19,25 +19,34 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The slow path: takes quota that the holder has, or waits until it has leased some.
+/// The slow path: takes quota that the holder has, or waits until it has leased some. The call has waited
+/// `since` then, perhaps for another limit.
 pub(super) async fn wait_for_quota(
     shared: &Arc<LimiterState>,
     counter: &Arc<Counter>,
     rate: &Rate,
     charge: &Charge<'_>,
-    until: Instant,
+    since: Instant,
 ) -> Result<Ticket, ChargeError> {
     if shared.closed.load(Ordering::Acquire) {
         return Err(ChargeError::UNREACHABLE);
     }
     let now = (shared.clock)();
-    let mut waiting = match begin(shared, counter, rate, charge, (until, now)) {
+    let latest = since + shared.patience_max();
+    let mut waiting = match begin(shared, counter, rate, charge, (latest, now)) {
         Ok(ticket) => return Ok(ticket),
         Err(NotAdmitted::Denied(denial)) => return Err(denied(shared, charge, denial)),
         Err(NotAdmitted::Waits(waiting)) => waiting,
     };
     let begun = Instant::now();
-    let result = timeout_at(until, &mut waiting.reply).await;
+    let result = loop {
+        let until = since + shared.patience();
+        let result = timeout_at(until, &mut waiting.reply).await;
+        // Patience grows while the leader is alive and its commit is slow.
+        if result.is_ok() || since + shared.patience() <= until {
+            break result;
+        }
+    };
     shared.metrics.waited(begun.elapsed());
     match result {
         Ok(Ok(Ok(ticket))) => Ok(ticket),

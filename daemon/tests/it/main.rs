@@ -6,6 +6,7 @@
 )]
 
 mod abandoned;
+mod amounts;
 mod attacks;
 mod balancers;
 mod bounds;
@@ -16,6 +17,7 @@ mod command_servers;
 mod commands;
 mod control;
 mod control_cluster;
+mod damaged_log;
 mod decision;
 mod demo;
 mod descriptors;
@@ -51,6 +53,7 @@ mod reload;
 mod review;
 mod sessions;
 mod shutdown;
+mod slow_disks;
 mod smuggling;
 mod snippets;
 mod soak;

@@ -21,7 +21,7 @@ const LONG: &[(&str, usize)] = &[
     ("cluster/src/replica.rs", 900),
     ("cluster/src/replica/leader.rs", 670),
     // What a node holds of one counter: its lease, its requests and whoever waits.
-    ("proto/src/limit/lease/holder.rs", 1_040),
+    ("proto/src/limit/lease/holder.rs", 800),
 ];
 
 /// A Rust file's code without comments and without what stands in quotes, so that only names are left.

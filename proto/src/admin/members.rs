@@ -33,6 +33,9 @@ pub struct Cluster {
     pub known: Vec<KnownMember>,
     /// Why no quota can be leased, and what to do; none: it can.
     pub problem: Option<String>,
+    /// How slow the disk of this node or of other voters is, and what to do; none: no disk is known to be slow.
+    #[serde(default)]
+    pub slow_disk: Option<String>,
     /// What only the leader knows; none: it did not reply in time.
     pub led: Option<Led>,
 }

@@ -1,8 +1,9 @@
 //! Commands that work on a data directory while no gateway has it.
 
+use super::undone;
 use crate::{
-    clock,
-    settings::{ClusterSettings, JoinToken},
+    clock, logs,
+    settings::{ClusterSettings, JoinToken, LogSettings},
 };
 use ::cluster::{
     identity::{DataDir, Identity, peek},
@@ -147,11 +148,7 @@ pub(super) fn restore(cluster: &ClusterSettings, file: &Path) -> anyhow::Result<
         Bounds::default(),
         clock::now(),
     )?;
-    println!("{}", described(&identity));
-    eprintln!(
-        "# Start it with `tollgate serve`. Running windows count as used up; other nodes join this cluster anew."
-    );
-    Ok(())
+    began_anew(&identity, &cluster.data_dir)
 }
 
 pub(super) fn recover(cluster: &ClusterSettings, force: bool) -> anyhow::Result<()> {
@@ -163,8 +160,23 @@ pub(super) fn recover(cluster: &ClusterSettings, force: bool) -> anyhow::Result<
             dir.display()
         );
     }
+    // What is left out of a damaged log is a warning.
+    logs::init(&LogSettings {
+        json: false,
+        level: "warn".into(),
+    })?;
     let identity = setup::recover(dir, Bounds::default(), clock::now())?;
-    println!("{}", described(&identity));
+    began_anew(&identity, &cluster.data_dir)
+}
+
+/// Reports a new cluster that begins with an earlier state.
+fn began_anew(identity: &Identity, dir: &Path) -> anyhow::Result<()> {
+    println!("{}", described(identity));
+    let state = setup::first_state(dir, Bounds::default())?;
+    eprint!(
+        "{}",
+        undone::text(state.control(), state.now_ms(), clock::now().unix_ms)
+    );
     eprintln!(
         "# Start it with `tollgate serve`. Running windows count as used up; other nodes join this cluster anew."
     );

@@ -43,6 +43,9 @@ pub(super) fn text(cluster: &Cluster) -> String {
             out += &table(&heading, &[], rows.map(|member| known_row(cluster, member)));
         }
     }
+    if let Some(slow) = &cluster.slow_disk {
+        let _ = write!(out, "\nSLOW DISK: {slow}.\n");
+    }
     if let Some(problem) = &cluster.problem {
         let _ = write!(out, "\nNO QUOTA CAN BE LEASED: {problem}.\n");
     }
@@ -214,6 +217,7 @@ mod tests {
             fresh_age_ms: Some(900),
             known: Vec::new(),
             problem: None,
+            slow_disk: None,
             led: Some(Led {
                 now_ms: 1_785_230_400_000,
                 rules_version: 1,

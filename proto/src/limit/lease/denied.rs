@@ -18,6 +18,19 @@ pub(super) struct RememberedDenial {
     /// Until when no new request is sent, boot clock nanoseconds, and how long that is.
     until_ns: u64,
     valid_ns: u64,
+    /// When the newest refused request was sent, boot clock nanoseconds.
+    asked_ns: u64,
+    /// What the first refusal of `amount_min` has recalled from other nodes.
+    pub(super) recall: Recall,
+}
+
+/// A refusal makes the leader recall the unused quota of other nodes. It is final only if a later request is refused too.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Recall {
+    /// When their returns have reached the leader, boot clock nanoseconds.
+    pub(super) until_ns: u64,
+    /// When they will be committed, replicated milliseconds since 1970.
+    pub(super) committed_ms: u64,
 }
 
 impl RememberedDenial {
@@ -26,6 +39,7 @@ impl RememberedDenial {
         former: Option<Self>,
         (amount, remaining, generation): (u64, u64, u64),
         window_ns: u64,
+        (asked_ns, recall): (u64, Recall),
         (now_ns, dice): (u64, u64),
     ) -> Self {
         let longest = VALID_NS.1.min((window_ns / 10).max(MS));
@@ -40,6 +54,10 @@ impl RememberedDenial {
             generation,
             until_ns: now_ns.saturating_add(valid_ns - jitter),
             valid_ns,
+            asked_ns,
+            recall: former
+                .filter(|former| former.covers(amount))
+                .map_or(recall, |former| former.recall),
         }
     }
 
@@ -56,7 +74,16 @@ impl RememberedDenial {
         now_ns < self.until_ns
     }
 
+    pub(super) fn is_final(&self) -> bool {
+        self.asked_ns >= self.recall.until_ns
+    }
+
+    /// Only a final refusal sends a call away until the window's end.
     pub(super) fn denial(&self, end_ms: u64) -> QuotaDenial {
+        let end_ms = match self.is_final() {
+            true => end_ms,
+            false => end_ms.min(self.recall.committed_ms),
+        };
         QuotaDenial::Limit {
             remaining: self.remaining,
             end_ms,

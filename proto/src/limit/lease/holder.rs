@@ -1,10 +1,11 @@
 //! The holder: what calls, responses of the ledger and time do to the lease of one counter.
 
+mod responses;
+
 use super::{
-    CounterView, Effect, FAILED_NS, FAILURES_PATIENT, IdleState, LeaseRequest, LeaseResponse,
-    LeaseReturn, LogPosition, MS, PendingRequest, QuotaDenial, RENEW_NS, RESEND_NS, RESERVE_NS,
-    RESERVE_REST_NS, RoundTrip, SCARCE_NS, Subject, USELESS_NS, WAITING_MAX, Wait, WaitingCall,
-    denied::RememberedDenial, size::Demand, until_ns,
+    CounterView, Effect, FAILURES_PATIENT, IdleState, LeaseRequest, LeaseReturn, MS,
+    PendingRequest, QuotaDenial, RENEW_NS, RESEND_NS, RESERVE_NS, RESERVE_REST_NS, RoundTrip,
+    Subject, WAITING_MAX, Wait, WaitingCall, denied::RememberedDenial, size::Demand,
 };
 #[cfg(feature = "faults")]
 use crate::faults::Faults;
@@ -12,10 +13,9 @@ use crate::{
     faulty::planted,
     limit::{
         Settled,
-        bucket::{Bucket, Span, Ticket},
-        ledger::{Group, LeaseStatus, NodeSession, Refusal, SpentReport},
+        bucket::{Bucket, Ticket},
+        ledger::{Group, NodeSession, SpentReport},
     },
-    rng,
     time::Now,
 };
 use std::collections::VecDeque;
@@ -106,8 +106,9 @@ struct Waiter {
     call: WaitingCall,
     amount: u64,
     until_ns: u64,
-    /// The ledger refused it; it waits for quota that other nodes return.
-    refused: Option<QuotaDenial>,
+    /// The ledger refused it, and it waits for quota that other nodes return: its denial if it cannot wait that long,
+    /// and when it asks for the last time.
+    refused: Option<(QuotaDenial, u64)>,
 }
 
 impl Holder {
@@ -193,11 +194,19 @@ impl Holder {
         if let Some(denial) = self.refusal(amount, now) {
             return Wait::Denied(denial);
         }
+        let refused = self.remembered(amount, now);
+        let refused =
+            refused.map(|denied| (denied.denial(self.totals.end_ms), denied.recall.until_ns));
+        let known = refused.map(|(denial, _)| denial);
         if self.is_stalled(now) {
-            return Wait::Denied(self.ledger_problem.unwrap_or(QuotaDenial::Unreachable));
+            return Wait::Denied(
+                known
+                    .or(self.ledger_problem)
+                    .unwrap_or(QuotaDenial::Unreachable),
+            );
         }
         if self.waiting.len() >= WAITING_MAX {
-            return Wait::Denied(QuotaDenial::Full);
+            return Wait::Denied(known.unwrap_or(QuotaDenial::Full));
         }
         self.demand.touch(now.boot_ns);
         self.calls += 1;
@@ -206,7 +215,7 @@ impl Holder {
             call,
             amount,
             until_ns,
-            refused: None,
+            refused,
         });
         Wait::Pending(call)
     }
@@ -225,21 +234,27 @@ impl Holder {
         let given = self.ready.iter().position(|(to, _)| *to == call);
         match given.and_then(|at| self.ready.remove(at)) {
             Some((_, Ok(ticket))) => {
-                bucket.refund(ticket, now);
+                self.roll_back(bucket, ticket, now);
                 None
             }
             Some((_, Err(denial))) => Some(denial),
-            _ => waiter?.refused,
+            _ => waiter?.refused.map(|(denial, _)| denial),
         }
     }
 
     /// Why a call of this amount would be denied, if that is known without a request.
     pub fn refusal(&self, amount: u64, now: Now) -> Option<QuotaDenial> {
+        let denied = self.remembered(amount, now)?;
+        denied.is_final().then(|| denied.denial(self.totals.end_ms))
+    }
+
+    /// The refusal that makes a request for this amount useless.
+    fn remembered(&self, amount: u64, now: Now) -> Option<RememberedDenial> {
         let denied = self.denied.filter(|denied| denied.covers(amount))?;
         // While a new request is on its way the last refusal still counts.
         let is_retried = |sent: InFlightRequest| matches!(sent.reason, RequestReason::Call(amount) if denied.covers(amount));
         let is_valid = denied.is_valid(now.boot_ns) || self.in_flight.is_some_and(is_retried);
-        (is_valid && now.boot_ns < self.totals.end_ns).then(|| denied.denial(self.totals.end_ms))
+        (is_valid && now.boot_ns < self.totals.end_ns).then_some(denied)
     }
 
     /// Whether calls are denied at once because the ledger does not respond.
@@ -499,7 +514,9 @@ impl Holder {
         self.waiting.retain(|waiter| {
             let waits = now.boot_ns < waiter.until_ns;
             if !waits {
-                let denial = waiter.refused.unwrap_or(QuotaDenial::Unreachable);
+                let denial = waiter
+                    .refused
+                    .map_or(QuotaDenial::Unreachable, |(denial, _)| denial);
                 ready.push_back((waiter.call, Err(denial)));
             }
             waits
@@ -577,6 +594,16 @@ impl Holder {
         }
         if let Some(head) = self.first_waiting() {
             return Some((self.request_after_ns, RequestReason::Call(head.amount)));
+        }
+        let refused = self
+            .waiting
+            .iter()
+            .filter_map(|waiter| Some((waiter.refused?.1, waiter.amount)));
+        if let Some((at_ns, amount)) = refused.min() {
+            return Some((
+                at_ns.max(self.request_after_ns),
+                RequestReason::Call(amount),
+            ));
         }
         if self.unsettled {
             return Some((self.request_after_ns, RequestReason::Reconcile));
@@ -660,15 +687,21 @@ impl Holder {
                     .waiting
                     .iter()
                     .fold(0u64, |sum, waiter| sum.saturating_add(waiter.amount));
-                let kept = self.totals.reserved;
-                let want = size.max(needed).saturating_sub(kept);
-                match self.needed_within(withheld) {
-                    // Near the end of a limit the ledger grants little more than the minimum. One call for each round
-                    // trip would be too slow for a distant node.
-                    several if several > amount && kept == 0 => (want, several),
-                    _ => (want, amount.saturating_sub(kept)),
-                }
+                let kept = self.in_hand(bucket);
+                // Near the end of a limit the ledger grants little more than the minimum. One call for each round trip
+                // would be too slow for a distant node.
+                let min = amount.max(self.needed_within(withheld.saturating_add(kept)));
+                let want = size.max(needed);
+                (want.saturating_sub(kept), min.saturating_sub(kept))
             }
+        }
+    }
+
+    /// The units that are here for a waiting call.
+    fn in_hand(&self, bucket: &Bucket) -> u64 {
+        match planted!(self, LeftoverIgnored) {
+            true => self.totals.reserved,
+            false => self.totals.reserved.saturating_add(bucket.remaining()),
         }
     }
 
@@ -717,315 +750,5 @@ impl Holder {
                 returned_total: self.totals.returned,
             },
         ))
-    }
-}
-
-/// Responses of the ledger, and news from the leader.
-impl Holder {
-    /// The ledger has responded. Responses for older windows and other sessions are ignored; late and repeated ones are
-    /// as good as any.
-    pub fn handle_response(
-        &mut self,
-        bucket: &Bucket,
-        request: &PendingRequest,
-        response: &LeaseResponse,
-        now: Now,
-    ) {
-        if self.session != Some(response.session) || request.session != response.session {
-            return;
-        }
-        let reason = self
-            .in_flight
-            .take_if(|sent| sent.number == request.number)
-            .map(|sent| sent.reason);
-        if reason.is_some() {
-            (self.unsettled, self.failures, self.ledger_problem) = (false, 0, None);
-        }
-        if response.at.term > self.term {
-            self.term = response.at.term;
-            self.denied = None;
-        }
-        match response.result {
-            Ok(status) => self.lease_granted(bucket, reason, request, &status, response.at, now),
-            Err(Refusal::Exhausted(status)) => {
-                let is_ours = self.adopt(bucket, request.sent_ns, &status, response.at, now);
-                // What is too little for several calls may be enough for the first: then it is requested alone.
-                if let (true, Some(RequestReason::Call(amount))) = (is_ours, reason)
-                    && (request.request.min <= amount || status.remaining < amount)
-                {
-                    self.quota_exhausted(bucket, amount, &status, now);
-                }
-            }
-            Err(refusal) if reason.is_some() => self.request_rejected(refusal, now),
-            Err(_) => {}
-        }
-    }
-
-    fn lease_granted(
-        &mut self,
-        bucket: &Bucket,
-        reason: Option<RequestReason>,
-        request: &PendingRequest,
-        status: &LeaseStatus,
-        at: LogPosition,
-        now: Now,
-    ) {
-        let before = self.totals;
-        if !self.adopt(bucket, request.sent_ns, status, at, now) {
-            // The replicated clock was set back: nothing of that window can be used here any more.
-            self.request_after_ns = now.boot_ns.saturating_add(USELESS_NS);
-            return;
-        }
-        let brought = before.window != self.totals.window || before.granted < self.totals.granted;
-        if reason.is_some() && !self.waiting.is_empty() {
-            self.totals.withheld = status.remaining;
-        }
-        match reason {
-            // The earlier refusal is out of date.
-            Some(RequestReason::Call(amount)) => {
-                self.denied = self.denied.filter(|denied| !denied.covers(amount));
-            }
-            Some(RequestReason::Prefetch) if !brought => {
-                self.prefetch_after_ns = now.boot_ns.saturating_add(SCARCE_NS);
-            }
-            Some(RequestReason::Reconcile) if self.waiting.is_empty() => {
-                self.return_unused(bucket, now)
-            }
-            _ => {}
-        }
-    }
-
-    /// Adds what the ledger granted, before anything else of a response is read. Returns `false` for an older window.
-    fn adopt(
-        &mut self,
-        bucket: &Bucket,
-        sent_ns: u64,
-        status: &LeaseStatus,
-        at: LogPosition,
-        now: Now,
-    ) -> bool {
-        if self
-            .totals
-            .window
-            .is_some_and(|window| status.window < window)
-        {
-            return false;
-        }
-        if self.totals.window != Some(status.window) {
-            self.start_window(bucket, status);
-        }
-        let totals = &mut self.totals;
-        let left_ms = status.end_ms.saturating_sub(at.now_ms);
-        totals.end_ms = status.end_ms;
-        totals.end_ns = totals.end_ns.max(until_ns(sent_ns, left_ms));
-        totals.deadline_ns = totals
-            .deadline_ns
-            .max(until_ns(sent_ns, status.ttl_ms.min(left_ms)));
-        if planted!(self, SpentPastWindow) {
-            (self.totals.deadline_ns, self.totals.end_ns) = (u64::MAX, u64::MAX);
-        }
-        let totals = &mut self.totals;
-        let fresh = status.granted_total.saturating_sub(totals.granted);
-        let fresh = u64::try_from(fresh).unwrap_or(u64::MAX);
-        totals.granted = totals.granted.max(status.granted_total);
-        totals.acknowledged = totals.acknowledged.max(status.returned_total);
-        let held = status.granted_total.saturating_sub(status.returned_total);
-        totals.others = u64::try_from(status.used.saturating_sub(held)).unwrap_or(u64::MAX);
-        self.update_generation(status.generation);
-        self.extend(bucket);
-        if self.is_over(now) {
-            // The units arrived too late to be spent.
-            self.totals.reserved = self.totals.reserved.saturating_add(fresh);
-            self.return_unused(bucket, now);
-            if fresh > 0 {
-                self.request_after_ns = now.boot_ns.saturating_add(USELESS_NS);
-            }
-        } else {
-            self.distribute(bucket, fresh, now);
-            if fresh > 0 {
-                // The bucket is low below 30 % of its present units.
-                let left = bucket.remaining();
-                bucket.set_low(left.saturating_mul(3).div_ceil(10));
-            }
-        }
-        true
-    }
-
-    /// Starts a later window: totals of the former one no longer count.
-    fn start_window(&mut self, bucket: &Bucket, status: &LeaseStatus) {
-        self.totals = LeaseTotals {
-            window: Some(status.window),
-            end_ms: status.end_ms,
-            // These units were granted and returned before: they must not be taken for new ones.
-            granted: status.returned_total,
-            returned: status.returned_total,
-            acknowledged: status.returned_total,
-            ..LeaseTotals::default()
-        };
-        bucket.install(self.span(), 0);
-        self.denied = None;
-        self.prefetch_after_ns = 0;
-        self.demand.start_window();
-    }
-
-    fn span(&self) -> Span {
-        let totals = &self.totals;
-        Span {
-            window: totals.window.unwrap_or_default(),
-            end_ns: totals.end_ns,
-            deadline_ns: totals.deadline_ns,
-        }
-    }
-
-    fn extend(&self, bucket: &Bucket) {
-        bucket.extend(self.totals.deadline_ns, self.totals.end_ns);
-    }
-
-    fn is_over(&self, now: Now) -> bool {
-        now.boot_ns >= self.totals.deadline_ns
-    }
-
-    /// The ledger has less left than a call needs.
-    fn quota_exhausted(&mut self, bucket: &Bucket, amount: u64, status: &LeaseStatus, now: Now) {
-        if self.totals.generation > status.generation {
-            // The refusal is older than a credit that this node knows of. This is believed once only: if the next
-            // response does not show the credit either, the refusal counts.
-            self.totals.generation = status.generation;
-            return;
-        }
-        let remaining = status.remaining.saturating_add(bucket.remaining());
-        let window = self.subject.window.bounds_ms(status.window);
-        let window_ns = window.1.saturating_sub(window.0).saturating_mul(MS);
-        let denied = RememberedDenial::remember(
-            self.denied,
-            (amount, remaining, status.generation),
-            window_ns,
-            (now.boot_ns, rng::next(&mut self.random_state)),
-        );
-        self.denied = Some(denied);
-        let denial = denied.denial(status.end_ms);
-        // Other nodes can return quota only if they hold some.
-        let lingers = self.totals.others > 0;
-        let until_ns = now.boot_ns.saturating_add(self.round_trip.linger_ns());
-        for waiter in &mut self.waiting {
-            if denied.covers(waiter.amount) && waiter.refused.is_none() {
-                waiter.refused = Some(denial);
-                let latest_ns = if lingers { until_ns } else { now.boot_ns };
-                waiter.until_ns = waiter.until_ns.min(latest_ns);
-            }
-        }
-        self.expire(now);
-    }
-
-    /// The ledger refused the request itself.
-    fn request_rejected(&mut self, refusal: Refusal, now: Now) {
-        let denial = match refusal {
-            Refusal::KeysFull { end_ms } => QuotaDenial::Keys { end_ms },
-            Refusal::CountersFull | Refusal::LimitsFull | Refusal::NodesFull => QuotaDenial::Full,
-            // A new session is being opened: calls wait for it.
-            Refusal::UnknownSession | Refusal::Quarantined => {
-                self.back_off(now);
-                return;
-            }
-            _ => QuotaDenial::Unreachable,
-        };
-        if !matches!(denial, QuotaDenial::Keys { .. }) {
-            self.back_off(now);
-            self.ledger_problem = Some(denial);
-        }
-        for waiter in self.waiting.drain(..) {
-            self.ready.push_back((waiter.call, Err(denial)));
-        }
-    }
-
-    /// There was no response. The request may have been carried out.
-    pub fn request_failed(&mut self, request: &PendingRequest, now: Now) {
-        if self
-            .in_flight
-            .take_if(|sent| sent.number == request.number)
-            .is_some()
-        {
-            self.back_off(now);
-        }
-    }
-
-    fn back_off(&mut self, now: Now) {
-        let (first, longest) = FAILED_NS;
-        let pause_ns = (first << self.failures.min(16)).min(longest);
-        self.failures = self.failures.saturating_add(1);
-        self.request_after_ns = now.boot_ns.saturating_add(pause_ns);
-    }
-
-    /// The leader recalls unused quota. Without totals, the node itself gives up what it holds.
-    pub fn recall(
-        &mut self,
-        bucket: &Bucket,
-        last_grant: Option<(NodeSession, u64, u128)>,
-        now: Now,
-    ) {
-        if let Some((session, window, granted_total)) = last_grant {
-            if self.session != Some(session) {
-                return;
-            }
-            match self.totals.window {
-                Some(known) if known == window => {
-                    let fresh = granted_total.saturating_sub(self.totals.granted);
-                    self.totals.granted = self.totals.granted.max(granted_total);
-                    let fresh = u64::try_from(fresh).unwrap_or(u64::MAX);
-                    self.totals.reserved = self.totals.reserved.saturating_add(fresh);
-                }
-                Some(known) if known > window => return,
-                // A response was lost or is still on its way: request the totals.
-                _ => self.unsettled = true,
-            }
-        }
-        self.return_unused(bucket, now);
-        self.demand.shrink();
-        self.prefetch_after_ns = now.boot_ns.saturating_add(SCARCE_NS);
-    }
-
-    /// The counter has this generation now. Refusals of older generations no longer count.
-    pub fn update_generation(&mut self, generation: u64) {
-        self.totals.generation = self.totals.generation.max(generation);
-        self.denied = self.denied.filter(|denied| denied.generation >= generation);
-    }
-
-    /// The limit's definition changed: earlier refusals no longer count.
-    pub fn definition_changed(&mut self) {
-        self.denied = None;
-        self.ledger_problem = None;
-    }
-
-    /// Sets the node's session. Everything held for another session is void; waiting calls send new requests.
-    pub fn set_session(&mut self, bucket: &Bucket, session: NodeSession) {
-        if self.session == Some(session) {
-            return;
-        }
-        self.session = Some(session);
-        let window = self.totals.window.unwrap_or_default();
-        self.totals = LeaseTotals::default();
-        bucket.install(
-            Span {
-                window,
-                end_ns: 0,
-                deadline_ns: 0,
-            },
-            0,
-        );
-        (self.in_flight, self.unsettled, self.failures) = (None, false, 0);
-        (self.denied, self.ledger_problem) = (None, None);
-        (self.request_after_ns, self.prefetch_after_ns) = (0, 0);
-        self.demand.start_window();
-    }
-
-    /// The ledger has received a return.
-    pub fn return_acknowledged(&mut self, session: NodeSession, back: &LeaseReturn) {
-        if self.session == Some(session) && self.totals.window == Some(back.window) {
-            let totals = &mut self.totals;
-            totals.acknowledged = totals
-                .acknowledged
-                .max(back.returned_total)
-                .min(totals.returned);
-        }
     }
 }

@@ -27,7 +27,7 @@ mod tests;
 
 pub use super::ledger::{LeaseRequest, LeaseReturn, SpentReport};
 pub use holder::Holder;
-pub use round_trip::RoundTrip;
+pub use round_trip::{RoundTrip, WAIT_MAX_NS};
 
 use super::{
     CounterKey, Identity, Window,
@@ -97,7 +97,8 @@ pub enum QuotaDenial {
     Limit {
         /// Units that were left, according to the last response.
         remaining: u64,
-        /// The window's end, replicated milliseconds since 1970.
+        /// When to try again, replicated milliseconds since 1970: the window's end or, if the call could not wait for
+        /// what other nodes return, the time by which that is back.
         end_ms: u64,
     },
     /// The limit already has `keys_max` distinct keys in this window.
@@ -166,6 +167,8 @@ const MS: u64 = 1_000_000;
 /// second time.
 const RESERVE_NS: u64 = 50 * MS;
 const RESERVE_REST_NS: u64 = 500 * MS;
+/// A call that is denied as [`QuotaDenial::Unreachable`] is told to try again after this long.
+pub const RETRY_MS: u64 = 1_000;
 /// Most calls that wait at one holder.
 pub const WAITING_MAX: usize = 4_096;
 /// Pause after a request without a response: it doubles from the first value to the second.

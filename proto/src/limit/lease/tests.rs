@@ -308,7 +308,76 @@ fn a_call_that_is_refused_while_others_hold_waits_for_what_they_return() {
     };
     node.receive(&request, Err(Refusal::Exhausted(full)), 22);
     assert_eq!(node.poll(71), None);
-    assert_eq!(node.denied(72), LIMIT);
+    let last = node.next_request(72);
+    node.receive(&last, Err(Refusal::Exhausted(full)), 74);
+    assert_eq!(node.denied(74), LIMIT);
+    assert_eq!(node.wait(1, 75), Wait::Denied(LIMIT));
+}
+
+#[test]
+fn nobody_is_sent_away_until_the_windows_end_while_recalled_quota_may_come_back() {
+    let mut node = Node::new();
+    node.wait(1, 0);
+    let request = node.next_request(0);
+    let full = LeaseStatus {
+        used: 10,
+        ..status(0, 0, 0)
+    };
+    node.receive(&request, Err(Refusal::Exhausted(full)), 40);
+    assert_eq!(node.holder.refusal(1, at(41)), None);
+    assert!(matches!(node.wait(1, 80), Wait::Pending(_)));
+    let last = node.next_request(90);
+    // The first call cannot wait for the response.
+    let soon = QuotaDenial::Limit {
+        remaining: 0,
+        end_ms: LEDGER_MS + 170,
+    };
+    assert_eq!(node.denied(100), soon);
+    node.receive(&last, Ok(status(1, 0, 0)), 130);
+    assert_eq!(node.admitted(130).amount(), 1);
+}
+
+#[test]
+fn a_call_is_admitted_from_what_the_node_and_the_ledger_have_together() {
+    let mut node = Node::leased(3);
+    // A first large call ends the time in which units are reserved: the two that are left stay in the bucket.
+    let Wait::Pending(call) = node.wait(3, 10) else {
+        panic!()
+    };
+    let request = node.next_request(10);
+    node.holder.cancel(&node.bucket, call, at(11));
+    node.holder.request_failed(&request, at(11));
+    node.wait(3, 100);
+    assert_eq!(node.bucket.remaining(), 2);
+    let request = node.next_request(100);
+    assert_eq!(request.request.min, 1);
+    node.receive(&request, Ok(status(4, 0, 0)), 102);
+    assert_eq!(node.admitted(102).amount(), 3);
+}
+
+#[test]
+fn units_that_were_recalled_during_a_request_still_count_for_its_call() {
+    let mut node = Node::leased(3);
+    node.wait(3, 10);
+    let request = node.next_request(10);
+    node.holder
+        .recall(&node.bucket, Some((SESSION, 100, 3)), at(11));
+    assert_eq!(node.gives_back(11), 2);
+    node.receive(&request, Err(Refusal::Exhausted(status(3, 0, 1))), 12);
+    let again = node.next_request(12).request;
+    assert_eq!((again.min, again.returned_total), (3, 2));
+}
+
+#[test]
+fn a_lease_that_came_too_late_for_its_call_is_kept_for_the_retry() {
+    let mut node = Node::new();
+    node.wait(1, 0);
+    let request = node.next_request(0);
+    assert_eq!(node.denied(100), QuotaDenial::Unreachable);
+    node.receive(&request, Ok(status(4, 0, 96)), 150);
+    let retry_ms = 100 + RETRY_MS + 500;
+    assert_eq!(node.poll(retry_ms), None);
+    assert!(matches!(node.wait(1, retry_ms), Wait::Admitted(_)));
 }
 
 #[test]
@@ -323,10 +392,10 @@ fn a_large_call_keeps_what_there_is_for_50_ms_and_gives_it_up_when_it_is_recalle
         .recall(&node.bucket, Some((SESSION, 100, 10)), at(12));
     assert_eq!(node.holder.reserved(), 0);
     assert_eq!(node.gives_back(12), 9);
-    // What was asked for is not enough now: kept, and the rest is asked for.
+    // What was asked for is not enough now: kept, and the rest is asked for, for both calls.
     node.receive(&request, Ok(status(16, 9, 84)), 13);
     let request = node.next_request(13);
-    assert_eq!((request.request.min, node.holder.reserved()), (9, 6));
+    assert_eq!((request.request.min, node.holder.reserved()), (10, 6));
     // After 50 ms smaller calls take what there is.
     assert_eq!(node.admitted(60).amount(), 1);
     assert_eq!((node.holder.reserved(), node.bucket.remaining()), (0, 5));

@@ -1,0 +1,43 @@
+//! What a cluster that begins from an older state no longer knows.
+
+use crate::cli::table::plain;
+use proto::{
+    control::{Control, Kind, Resource},
+    time::{rfc3339, span},
+};
+use serde_json::Value;
+
+/// Most grants that are named.
+const NAMED_MAX: usize = 50;
+
+/// Says how old the state is, and which grants it lets in although they may have been revoked since.
+pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
+    let age = span(now_ms.saturating_sub(state_ms) / 1_000);
+    let mut text = format!(
+        "# The state is that of {}, {age} ago. Every later change is undone, REVOCATIONS TOO.\n",
+        rfc3339(state_ms)
+    );
+    let valid = control.iter(Kind::Grant).filter(|grant| !is_revoked(grant));
+    let mut names: Vec<String> = valid.map(|grant| plain(&grant.name)).collect();
+    if names.is_empty() {
+        return text + "# It has no grant that is not revoked.\n";
+    }
+    let more = names.len().saturating_sub(NAMED_MAX);
+    names.truncate(NAMED_MAX);
+    let more = match more {
+        0 => String::new(),
+        _ => format!(" and {more} more (`tollgate grant list`)"),
+    };
+    text += &format!(
+        "# These grants are valid with their tokens of that time, even if they were revoked, deleted or rotated since:\n\
+         #   {}{more}\n\
+         # Repeat `tollgate grant revoke` and `tollgate grant rotate` before you admit traffic: the audit trail has them.\n",
+        names.join(", ")
+    );
+    text
+}
+
+fn is_revoked(grant: &Resource) -> bool {
+    let body = grant.body.as_deref().unwrap_or_default();
+    serde_json::from_slice::<Value>(body).is_ok_and(|document| document["revoked"] == true)
+}
