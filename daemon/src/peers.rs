@@ -6,6 +6,7 @@
 use cluster::handle::{Handle, RelayStream, Relayed};
 use dashmap::DashMap;
 use proto::{
+    command::Role,
     id::NodeId,
     location::{Locate, LocationKey},
 };
@@ -67,6 +68,11 @@ impl Peers {
 
     pub fn own(&self) -> NodeId {
         self.handle.node()
+    }
+
+    /// Whether this node speaks with others at all, however many there are now.
+    pub fn are_possible(&self) -> bool {
+        self.handle.role() == Role::Client || self.handle.local_addr().is_some()
     }
 
     pub async fn others(&self) -> Vec<NodeId> {

@@ -4,10 +4,35 @@
 
 use crate::{
     id::RequestId,
-    mcp::{self, Era, Violation},
-    policy::{ArgumentTypes, Code, Denial, Keys, METHODS_ALWAYS, Policy, ToolCall, Usage, Verdict},
-    scan::{Envelope, Kind},
+    limit::{self, Charge, CounterKey, Limit},
+    mcp::{self, Era, META_CAPABILITIES, Violation},
+    policy::{ArgumentTypes, Denial, Keys, METHODS_ALWAYS, Policy, ToolCall, Usage, Verdict},
+    scan::{self, Envelope, Kind, Refusal, Value, splice},
 };
+use std::borrow::Cow;
+
+/// Most questions of one call that are answered without another charge.
+pub const ROUNDS_MAX: u8 = 10;
+
+/// How a request of 2026-07-28 lets its server answer with a task.
+const TASKS: &[&str] = &[
+    "_meta",
+    META_CAPABILITIES,
+    "extensions",
+    "io.modelcontextprotocol/tasks",
+];
+/// Methods, each with the parameter by which a request of 2026-07-28 gets the same.
+const SAME_AS_METHOD: [(&str, &[&str]); 3] = [
+    (
+        "resources/subscribe",
+        &["notifications", "resourceSubscriptions"],
+    ),
+    ("tasks/get", &["notifications", "taskIds"]),
+    (
+        "logging/setLevel",
+        &["_meta", "io.modelcontextprotocol/logLevel"],
+    ),
+];
 
 /// What a message asks for, as far as policies have rules for it.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +42,8 @@ pub enum Subject<'a> {
         arguments: Option<&'a [u8]>,
         /// The tool goes on working after its reply.
         is_task: bool,
+        /// It says that it continues a call whose server has asked a question.
+        is_answer: bool,
     },
     Request(&'a str),
     Notification(&'a str),
@@ -33,8 +60,6 @@ pub struct Caller<'a> {
     pub session: Option<&'a str>,
     /// The types that the server has declared for the tool's arguments.
     pub types: Option<&'a ArgumentTypes>,
-    /// The message continues a call that is charged already.
-    pub is_resumed: bool,
     pub unix_ms: u64,
 }
 
@@ -61,6 +86,8 @@ impl<'a> Subject<'a> {
                 tool: message.name.as_deref().ok_or_else(Violation::no_tool)?,
                 arguments: message.arguments,
                 is_task: message.task,
+                is_answer: era == Era::Modern
+                    && (message.request_state || message.input_responses.is_some()),
             }),
             Kind::Request => Ok(Self::Request(method)),
             Kind::Notification => Ok(Self::Notification(method)),
@@ -72,6 +99,16 @@ impl<'a> Subject<'a> {
             Self::ToolCall { tool, .. } => Some(tool),
             Self::Request(_) | Self::Notification(_) | Self::Response => None,
         }
+    }
+
+    pub fn is_answer(&self) -> bool {
+        matches!(
+            self,
+            Self::ToolCall {
+                is_answer: true,
+                ..
+            }
+        )
     }
 
     /// The message that tells the client of a denial: a tool result, which an agent can reason about, or else an error.
@@ -111,6 +148,7 @@ pub fn admit<'a>(
                 tool,
                 arguments,
                 is_task,
+                is_answer,
             },
             Some(policy),
         ) => {
@@ -123,19 +161,27 @@ pub fn admit<'a>(
                 session: caller.session,
                 unix_ms: caller.unix_ms,
             };
-            if !is_task && !caller.is_resumed {
+            let without_refusals = WithoutRefusals(usage);
+            let usage: &dyn Usage = if is_answer { &without_refusals } else { usage };
+            if !is_task {
                 return policy.evaluate(&call, usage);
             }
             match policy.evaluate(&call, usage) {
-                // The call itself may have used up the limit.
-                Verdict::Deny(denial) if caller.is_resumed && denial.code == Code::Limit => {
-                    free(None)
-                }
-                Verdict::Admit { .. } if caller.is_resumed => free(None),
                 Verdict::Admit { charges, shadow } => Denial::of_task(&charges)
                     .map_or(Verdict::Admit { charges, shadow }, Verdict::Deny),
                 denied @ Verdict::Deny(_) => denied,
             }
+        }
+        // A subscription of the Legacy era is what `subscriptions/listen` is in the Modern one.
+        (Subject::Request("resources/subscribe"), Some(policy))
+            if policy.names_as_denied("subscriptions/listen") =>
+        {
+            admit(
+                &Subject::Request("subscriptions/listen"),
+                Some(policy),
+                caller,
+                usage,
+            )
         }
         (Subject::Request(method) | Subject::Notification(method), Some(policy)) => {
             match policy.check_method(method) {
@@ -149,4 +195,107 @@ pub fn admit<'a>(
             Verdict::Deny(Denial::no_policy())
         }
     }
+}
+
+/// For a call that may be paid for, and may itself have used up a limit. If it is not, taking its charges finds that out.
+struct WithoutRefusals<'a>(&'a dyn Usage);
+
+impl Usage for WithoutRefusals<'_> {
+    fn used(&self, limit: &Limit, key: CounterKey, unix_ms: u64) -> u64 {
+        self.0.used(limit, key, unix_ms)
+    }
+
+    fn known_refusal(&self, _: &Limit, _: CounterKey, _: u64, _: u64) -> Option<Option<u64>> {
+        None
+    }
+}
+
+/// A call whose charges are taken. If its server asks a question, one answer of the same price is not charged again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PaidCall {
+    /// The tool, the counters and the amounts, as one number.
+    pub price: u128,
+    /// How many of its questions were answered.
+    pub rounds: u8,
+}
+
+impl PaidCall {
+    /// `None`: the call takes nothing that it would not give back at its end.
+    #[inline]
+    pub fn of(tool: &str, charges: &[Charge<'_>]) -> Option<Self> {
+        let spent = charges.iter().filter(|charge| !counts_in_flight(charge));
+        // The keys are hashes, so different amounts do not add up to the same.
+        let sum = spent
+            .map(|charge| charge.key.0.wrapping_mul(charge.amount.into()))
+            .reduce(u128::wrapping_add)?;
+        let name = tool
+            .bytes()
+            .fold(0_u64, |hash, byte| hash.wrapping_mul(257) ^ u64::from(byte));
+        Some(Self {
+            price: sum ^ u128::from(name),
+            rounds: 0,
+        })
+    }
+
+    /// The same call after one more answer.
+    pub fn answered(self) -> Self {
+        Self {
+            rounds: self.rounds.saturating_add(1),
+            ..self
+        }
+    }
+}
+
+#[inline]
+pub fn counts_in_flight(charge: &Charge<'_>) -> bool {
+    charge.limit.kind == limit::Kind::InFlight
+}
+
+/// An admitted request of 2026-07-28 without the parameters that would get it what the policy denies as a method. With
+/// `without_tasks` its server may not answer with a task, which a limit on calls in flight could not count. `None`: it stays
+/// as it is.
+#[inline]
+pub fn narrowed(
+    message: &Envelope<'_>,
+    policy: &Policy,
+    without_tasks: bool,
+    bounds: &scan::Bounds,
+) -> Option<Result<Vec<u8>, Refusal>> {
+    if !without_tasks && !policy.denies_by_name() {
+        return None;
+    }
+    let denied = SAME_AS_METHOD
+        .iter()
+        .filter(|(method, _)| policy.names_as_denied(method) && !policy.is_shadow());
+    let paths: Vec<_> = denied
+        .map(|(_, path)| *path)
+        .chain(without_tasks.then_some(TASKS))
+        .collect();
+    splice::without(
+        message,
+        Some(&paths).filter(|paths| !paths.is_empty())?,
+        bounds,
+    )
+}
+
+/// Whether a request may declare the extension for tasks, as far as a plain search tells.
+pub fn mentions_tasks(message: &Envelope<'_>) -> bool {
+    memchr::memmem::find(message.raw, b"/tasks\"").is_some()
+}
+
+/// The ids of the tasks that a request uses, in every spelling. One that is no string is `None`.
+pub fn named_tasks<'a>(message: &Envelope<'a>) -> Vec<Option<Cow<'a, str>>> {
+    let params = message.params.map(Value::new).into_iter();
+    let ids: Vec<Value<'a>> = match message.method {
+        "subscriptions/listen" => params
+            .flat_map(|params| splice::spelled_like(params, "notifications"))
+            .flat_map(|wanted| splice::spelled_like(wanted, "taskIds"))
+            .flat_map(|ids| ids.elements())
+            .collect(),
+        method if method.starts_with("tasks/") => params
+            .flat_map(|params| splice::spelled_like(params, "taskId"))
+            .collect(),
+        _ => Vec::new(),
+    };
+    ids.iter().map(Value::as_str).collect()
 }

@@ -7,6 +7,7 @@
 //!
 //! - `admit`: may this caller send this message, and what does it cost?
 //! - `replies`: which request does a reply answer, what may its client see, and what does it mean for the charges?
+//! - `tagged_id`: how is the id of a request made unique, and restored?
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?
 //! - `command`: which changes are replicated?
@@ -49,4 +50,5 @@ pub mod policy;
 pub mod replies;
 pub mod rng;
 pub mod scan;
+pub mod tagged_id;
 pub mod time;

@@ -5,11 +5,20 @@ use crate::{
     limit::Outcome,
     mcp::Era,
     policy::Policy,
-    scan::{self, Body, Kind, Refusal, Sender, Value, loose, tools},
+    scan::{
+        self, Body, IdSearch, Kind, Refusal, Sender, Value, loose,
+        reply::{Reply, Sequel},
+        tools,
+    },
 };
+use memchr::memmem::Finder;
+use std::sync::LazyLock;
 
 /// Why a reply is refused whose server has answered once too often: it may be for another grant.
 pub const ANOTHER: &str = "it answers another request";
+
+/// The ids that servers give the errors of their transport, before they have read the request's.
+const TRANSPORT_IDS: [&[u8]; 3] = [br#""server-error""#, br#""""#, b"-1"];
 
 /// What a server was asked for, as far as that changes how its messages are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +41,8 @@ pub struct Awaited<'a> {
     pub policy: Option<&'a Policy>,
     /// The HTTP status is that of an error.
     pub has_failed: bool,
+    /// The result may be a question or a task.
+    pub may_go_on: bool,
     pub bounds: &'a scan::Bounds,
 }
 
@@ -41,6 +52,7 @@ pub struct Passed<'m> {
     /// What it means for the charges, if it is the awaited reply.
     pub outcome: Option<Outcome>,
     pub is_progress: bool,
+    pub sequel: Option<Sequel>,
     /// Its `result`, if it could be read strictly.
     pub result: Option<&'m [u8]>,
     /// What the client receives in its place.
@@ -73,6 +85,8 @@ impl Awaited<'_> {
                 if let Some(reply) = loose::read(bytes) {
                     passed.outcome =
                         self.outcome(reply.kind, Some(reply.id), reply.is_tool_error)?;
+                } else if let Some(id) = IdSearch::of_reply(bytes).and_then(|id| bytes.get(id)) {
+                    self.is_answered_by(id)?;
                 }
                 return Ok(passed);
             }
@@ -82,6 +96,10 @@ impl Awaited<'_> {
         passed.outcome = self.outcome(message.kind, message.id, message.is_tool_error)?;
         passed.is_progress = message.method == "notifications/progress";
         passed.result = message.result;
+        if self.may_go_on && message.result.is_some_and(hints_at_sequel) {
+            let mut reply = Reply::new(self.bounds);
+            passed.sequel = reply.push(bytes).ok().and_then(|()| reply.sequel());
+        }
         if self.filters()
             && let Some(result) = message.result
             && (self.asked == Asked::ToolList || Value::new(result).get("tools").is_some())
@@ -103,18 +121,33 @@ impl Awaited<'_> {
         id: Option<&[u8]>,
         is_tool_error: bool,
     ) -> Result<Option<Outcome>, &'static str> {
-        match (kind, id, self.id) {
-            (Kind::Request | Kind::Notification, ..)
-            | (_, None | Some(b"null"), _)
-            | (.., None) => Ok(None),
-            (_, Some(theirs), Some(ours)) if is_same_id(theirs, ours) => {
-                Ok(Some(outcome_of(kind, is_tool_error)))
-            }
-            // Some servers give the errors of their transport an id of their own.
-            _ if self.has_failed => Ok(None),
+        let (Kind::Result | Kind::Error(_), Some(id)) = (kind, id) else {
+            return Ok(None);
+        };
+        Ok(self
+            .is_answered_by(id)?
+            .then(|| outcome_of(kind, is_tool_error)))
+    }
+
+    /// Whether a reply with this id is the awaited one. An error: it is somebody else's.
+    #[inline]
+    pub fn is_answered_by(&self, id: &[u8]) -> Result<bool, &'static str> {
+        match self.id {
+            Some(ours) if is_same_id(id, ours) => Ok(true),
+            _ if id == b"null" || self.asked == Asked::Stream => Ok(false),
+            _ if self.has_failed && TRANSPORT_IDS.contains(&id) => Ok(false),
             _ => Err(ANOTHER),
         }
     }
+}
+
+/// A search that is much cheaper than reading the result.
+#[inline]
+fn hints_at_sequel(result: &[u8]) -> bool {
+    static WORDS: LazyLock<[Finder<'static>; 2]> =
+        LazyLock::new(|| ["input_required", "taskId"].map(Finder::new));
+    !result.starts_with(br#"{"resultType":"complete""#)
+        && WORDS.iter().any(|word| word.find(result).is_some())
 }
 
 /// The result in the place of a tool call that was not executed, because the server has lost its session.

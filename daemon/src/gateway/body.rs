@@ -4,6 +4,7 @@ use super::{
     context::RequestContext,
     error::{self, LocalReply},
     exchange::{AfterClient, Exchange},
+    inspect::JsonReader,
     state::{Cut, EventSender},
     stream::KEEP_ALIVE,
 };
@@ -19,11 +20,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
-use proto::{
-    http1::FieldName,
-    mcp,
-    scan::{loose, reply::Reply},
-};
+use proto::{http1::FieldName, mcp, scan::loose};
 use std::{
     cell::RefCell,
     future::poll_fn,
@@ -286,34 +283,20 @@ struct Passing {
     /// Read already, but not sent.
     first: Option<Bytes>,
     exchange: Exchange,
-    reading: Reading,
-}
-
-/// How far a reply is read whose settlement depends on it.
-enum Reading {
-    NotBegun,
-    /// It comes in pieces.
-    Pieces(Box<Reply>),
-    /// Read, refused, or not needed.
-    Done,
+    reader: JsonReader,
 }
 
 impl JsonBody {
-    /// Lets a reply pass, and reads it on the way if it `succeeded`. What came together with its head is checked before
+    /// Lets a reply pass, and reads it on the way. What came together with its head is checked before
     /// anything is sent, so that an error can take its place: that is the whole reply, mostly.
-    pub async fn begin(
-        body: Body,
-        succeeded: bool,
-        exchange: Exchange,
-    ) -> Result<ResponseBody, (Exchange, String)> {
-        let (length, deadline) = (body.remaining(), exchange.terms.deadline);
+    pub async fn begin(body: Body, exchange: Exchange) -> Result<ResponseBody, (Exchange, String)> {
+        // Without its tag the id is shorter.
+        let length = body.remaining().filter(|_| !exchange.terms.has_tags());
+        let deadline = exchange.terms.deadline;
         let mut passing = Passing {
             body,
             first: None,
-            reading: match succeeded && exchange.terms.id.is_some() {
-                true => Reading::NotBegun,
-                false => Reading::Done,
-            },
+            reader: JsonReader::default(),
             exchange,
         };
         match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
@@ -435,17 +418,28 @@ impl State {
 impl Passing {
     /// The next piece, or why the reply must end here.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, String>>> {
-        let chunk = match ready!(self.body.poll_data(cx)) {
-            Some(Ok(chunk)) => chunk,
-            Some(Err(error)) => return Poll::Ready(Some(Err(error.detail))),
-            None => return Poll::Ready(None),
-        };
-        if let Err(detail) = self.inspect(&chunk) {
-            self.body.close();
-            return Poll::Ready(Some(Err(detail)));
+        loop {
+            let (piece, is_last) = match ready!(self.body.poll_data(cx)) {
+                Some(Ok(piece)) => (piece, self.body.is_end()),
+                Some(Err(error)) => {
+                    self.exchange.settle_by_status();
+                    return Poll::Ready(Some(Err(error.detail)));
+                }
+                None => (Bytes::new(), true),
+            };
+            match self.reader.push(piece, is_last, &mut self.exchange) {
+                Ok(piece) if piece.is_empty() && is_last => return Poll::Ready(None),
+                Ok(piece) if piece.is_empty() => {}
+                Ok(piece) => {
+                    self.exchange.recorder.sent(piece.len());
+                    return Poll::Ready(Some(Ok(piece)));
+                }
+                Err(detail) => {
+                    self.body.close();
+                    return Poll::Ready(Some(Err(detail)));
+                }
+            }
         }
-        self.exchange.recorder.sent(chunk.len());
-        Poll::Ready(Some(Ok(chunk)))
     }
 
     /// The client has left and the server goes on: the exchange lasts until the reply is over.
@@ -458,36 +452,5 @@ impl Passing {
             () = tokio::time::sleep_until(deadline) => {}
             () = Drain::reached(&mut phases, Phase::Stopping) => {}
         }
-    }
-
-    /// Settles before the last bytes leave, so that a client's next call finds the refund made.
-    fn inspect(&mut self, chunk: &[u8]) -> Result<(), String> {
-        let exchange = &mut self.exchange;
-        let mut reply = match std::mem::replace(&mut self.reading, Reading::Done) {
-            Reading::Done => return Ok(()),
-            Reading::Pieces(reply) => reply,
-            Reading::NotBegun => {
-                // Most replies come in one piece, and are read as fast as a request is.
-                let whole = chunk.trim_ascii_end().ends_with(b"}");
-                if whole && let Some(outcome) = exchange.awaited().read(chunk)?.outcome {
-                    exchange.recorder.settle(outcome);
-                    return Ok(());
-                }
-                Box::new(Reply::new(&exchange.terms.scan))
-            }
-        };
-        // What is refused, or longer than any reply that is held whole, stays charged.
-        if reply.push(chunk).is_err() || reply.position() > exchange.terms.reply_bytes {
-            return Ok(());
-        }
-        if !reply.is_whole() {
-            self.reading = Reading::Pieces(reply);
-        } else if let Ok(read) = reply.finish()
-            && let Some(outcome) =
-                (exchange.awaited()).outcome(read.kind, read.id.as_deref(), read.is_tool_error)?
-        {
-            exchange.recorder.settle(outcome);
-        }
-        Ok(())
     }
 }

@@ -148,7 +148,7 @@ pub async fn begin(
         Some(route) => route,
         None => Box::pin(route::route(worker, context, envelope, &dialect)).await?,
     };
-    let target = match route {
+    let mut target = match route {
         Route::Here(target) => target,
         Route::Node(node, found_by) => {
             let id = envelope.request_id().map(Bytes::copy_from_slice);
@@ -165,11 +165,24 @@ pub async fn begin(
             ));
         }
     };
-    let is_for_all = dialect.session.is_some()
+    let mut is_for_all = dialect.session.is_some()
         && matches!(
             target,
             Target::Gateway(OwnMessage::Cancel(_) | OwnMessage::SetLevel(_))
         );
+    if let (Some(id), Some(session)) = (envelope.cancelled_request_id(), &dialect.session)
+        && target
+            .direct()
+            .is_some_and(|connection| connection.session_id().is_some())
+        && shared.peers.are_possible()
+        && shared.sessions.requests.tag_of(session, id).is_none()
+    {
+        // Only the node that has sent the request knows its tag.
+        is_for_all = true;
+        if context.connection.via.is_some() {
+            target = Target::Gateway(OwnMessage::Other);
+        }
+    }
     let mut message = Message {
         envelope,
         bytes: body,

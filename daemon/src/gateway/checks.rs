@@ -8,17 +8,21 @@ use super::{
 };
 use crate::{
     permit::Permit,
-    sessions::Session,
+    sessions::{Claims, Session},
     view::{Binding, View},
 };
+use futures_util::future::join_all;
 use proto::{
-    admit::{Caller, Subject, admit},
+    admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
     mcp::{self, Era},
     policy::{Code, Denial, Verdict},
     scan::Envelope,
 };
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
+
+/// Most tasks that one request may name. The ledger is asked about each.
+const TASKS_MAX: usize = 64;
 
 /// A message and what it is checked by.
 #[derive(Clone, Copy)]
@@ -35,14 +39,22 @@ pub struct Checks<'a> {
     pub is_resumed: bool,
 }
 
+/// What a message that may be sent holds beside its quota.
+pub struct Admission {
+    pub permits: SmallVec<[Permit; 4]>,
+    pub paid: Option<PaidCall>,
+    /// A limit on calls in flight counts it.
+    pub is_counted: bool,
+}
+
 impl Checks<'_> {
-    /// Returns the permits of a message that may be sent. The recorder holds its quota from here on.
+    /// The recorder holds the quota of an admitted message from here on.
     pub async fn admit(
         &self,
         session: Option<&Session>,
         of_grant: Option<Permit>,
         recorder: &mut Recorder,
-    ) -> Result<SmallVec<[Permit; 4]>, LocalReply> {
+    ) -> Result<Admission, LocalReply> {
         let (binding, limiter, id) = (self.binding, &self.shared.limiter, self.id);
         let version = match self.era {
             Era::Modern => (self.message.meta_version.as_deref()).unwrap_or(mcp::MODERN[0]),
@@ -58,7 +70,11 @@ impl Checks<'_> {
         let policy = binding.policy.as_deref();
         let tools = policy
             .filter(|policy| policy.reads_arguments())
-            .and_then(|_| self.shared.catalog.tools(&binding.server.name));
+            .and_then(|_| {
+                self.shared
+                    .catalog
+                    .tools_for(&binding.server.name, &self.context.caller.grant.id)
+            });
         let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session = session.map(|session| session.name.to_string());
         let caller = Caller {
@@ -68,15 +84,14 @@ impl Checks<'_> {
             types: tools
                 .as_ref()
                 .and_then(|tools| tools.types(subject.tool()?)),
-            is_resumed: self.is_resumed,
             unix_ms: self.context.now.unix_ms,
         };
         let denied = |denial: &Denial<'_>, recorder: &Recorder| {
             let body = subject.denied(denial, policy, id, self.era, recorder.request());
             LocalReply::denied(denial, id.is_some(), body)
         };
-        let verdict = admit(&subject, policy, &caller, limiter.usage());
-        let (charges, shadow) = match &verdict {
+        let mut verdict = admit(&subject, policy, &caller, limiter.usage());
+        let (charges, shadow) = match &mut verdict {
             Verdict::Deny(denial) => return Err(denied(denial, recorder)),
             Verdict::Admit { charges, shadow } => (charges, shadow),
         };
@@ -86,17 +101,37 @@ impl Checks<'_> {
         if !recorder.has_permit() {
             return Err(self.reject(error::AUDIT, Code::Audit, recorder));
         }
-        let permits = self.permits(of_grant, recorder)?;
-        let (Some(policy), Some(_), false) = (policy, subject.tool(), self.is_resumed) else {
-            return Ok(permits);
+        let mut admission = Admission {
+            permits: self.permits(of_grant, recorder)?,
+            paid: None,
+            is_counted: charges
+                .iter()
+                .any(|charge| counts_in_flight(charge) && !charge.limit.counts_only),
         };
+        let (Some(policy), Some(tool), false) = (policy, subject.tool(), self.is_resumed) else {
+            return Ok(admission);
+        };
+        admission.paid = (self.era == Era::Modern)
+            .then(|| PaidCall::of(tool, charges))
+            .flatten();
+        let mut earlier = None;
+        if let Some(paid) = admission.paid.filter(|_| subject.is_answer()) {
+            earlier = Box::pin(self.claims().take_question(paid.price)).await;
+        }
+        if let Some(earlier) = earlier {
+            admission.paid = Some(earlier.answered());
+            charges.retain(|charge| counts_in_flight(charge));
+        }
         let refused = match limiter.reserve(charges, self.context.now).await {
             Ok(reservation) => {
                 recorder.hold(reservation);
-                return Ok(permits);
+                return Ok(admission);
             }
             Err(refused) => refused,
         };
+        if let Some(earlier) = earlier {
+            self.claims().note_question(earlier);
+        }
         let Some(charge) = charges.get(refused.index) else {
             return Err(error::INTERNAL.reply(id));
         };
@@ -117,6 +152,28 @@ impl Checks<'_> {
             ),
         };
         Err(denied(&denial, recorder))
+    }
+
+    fn claims(&self) -> Claims {
+        let caller = &self.context.caller;
+        self.shared
+            .sessions
+            .claims(&caller.grant.id, &caller.server)
+    }
+
+    /// Rejects a request that names a task of another grant. The server cannot tell grants apart: all come with the gateway's
+    /// credentials.
+    pub async fn own_tasks(&self) -> Result<(), LocalReply> {
+        let (tasks, claims) = (named_tasks(self.message), self.claims());
+        let is_own = async |task: &Option<Cow<'_, str>>| match task {
+            Some(task) => claims.has_task(task).await,
+            None => false,
+        };
+        match tasks.len() <= TASKS_MAX && !join_all(tasks.iter().map(is_own)).await.contains(&false)
+        {
+            true => Ok(()),
+            false => Err(error::UNKNOWN_TASK.reply(self.id)),
+        }
     }
 
     /// The permits of a message: of the grant, of the server, of the process. That of the grant was taken before the body

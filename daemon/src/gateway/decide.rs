@@ -4,6 +4,7 @@ use super::{
     access::{Caller, rejection},
     checks::Checks,
     context::RequestContext,
+    edits::Edits,
     error::{self, LocalReply, Rejection},
     exchange::{ClientLeft, Exchange, ExchangeKind, Outgoing, Terms},
     headers,
@@ -17,7 +18,7 @@ use crate::{
     metrics::Stage,
     permit::Permit,
     sessions::{Link, Session, Ticket, Way},
-    upstream::{Call, ExpectedReply, bridge::Requester},
+    upstream::{Call, Connection, ExpectedReply, bridge::Requester},
     view::{Binding, DefinedIn, Grant, View},
 };
 use bytes::Bytes;
@@ -106,10 +107,21 @@ async fn check(
     if grant.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
-    let permits = checks
+    let admission = checks
         .admit(session, message.permit.take(), recorder)
         .await?;
     let calls_tool = envelope.method == "tools/call";
+    let direct = message.target.as_ref().and_then(Target::direct);
+    let has_server_session = direct.is_some_and(|connection| connection.session_id().is_some());
+    // Nobody else reaches the tasks of a session's own process.
+    let shares_tasks = !direct.is_some_and(Connection::is_held);
+    if !calls_tool && shares_tasks {
+        if envelope.method == "tasks/list" && !has_server_session {
+            // Without a session the server would list the tasks of all grants.
+            return Err(LocalReply::unknown_method(id, era, envelope.method));
+        }
+        Box::pin(checks.own_tasks()).await?;
+    }
     if calls_tool {
         // It may have waited for quota: a view that revokes the grant may have become active meanwhile.
         let newest = active_view(shared)?;
@@ -119,7 +131,6 @@ async fn check(
     }
 
     // What is sent to the server.
-    let mut body = bytes.clone();
     // A slice would keep a large body until the reply has ended.
     let part = |part: &[u8]| match bytes.len() > UNCOUNTED_BYTES {
         true => Bytes::copy_from_slice(part),
@@ -129,27 +140,37 @@ async fn check(
     let kind = ExchangeKind::of(envelope, era);
     let mut terms = Terms::new(shared, caller, kind, id.clone(), era, binding, &view);
     let opens = matches!(terms.kind, ExchangeKind::Initialize);
-    let edited = if opens {
+    let mut edits = Edits::of(envelope, terms.scan);
+    if opens {
         // A server that echoed a version without sessions would begin one that no version knows.
         let named = envelope.initialize_version();
         let version = mcp::session_version(named.as_deref());
         message.dialect.session = Some(Session::new(version, Capabilities::of(envelope)));
         recorder.dialect(era, message.dialect.session.as_ref());
-        let differs = named.is_some_and(|named| named != version);
-        differs.then(|| {
-            splice::with_initialize_version(envelope, version, &terms.scan, Sender::Client)
-        })
-    } else if binding.server.roots {
-        None
-    } else {
-        splice::without_roots(envelope, &terms.scan)
-    };
-    if let Some(edited) = edited {
-        body = edited
-            .map_err(|refusal| LocalReply::unreadable(&refusal, id.as_deref()))?
-            .into();
+        if named.is_some_and(|named| named != version) {
+            edits.apply(|message, bounds| {
+                Some(splice::with_initialize_version(
+                    message,
+                    version,
+                    bounds,
+                    Sender::Client,
+                ))
+            });
+        }
     }
-    (terms.permits, terms.calls_tool, terms.target) = (permits, calls_tool, message.target.take());
+    edits.narrow(&terms, binding, admission.is_counted);
+    if let Some(session) = message
+        .dialect
+        .session
+        .as_ref()
+        .filter(|_| has_server_session)
+    {
+        edits.keep_ids_apart(&mut terms, session);
+    }
+    let body = edits.finish(bytes)?;
+    (terms.permits, terms.paid, terms.calls_tool) = (admission.permits, admission.paid, calls_tool);
+    terms.shares_tasks = shares_tasks && calls_tool && (era == Era::Modern || envelope.task);
+    terms.target = message.target.take();
     let endless = terms.kind.is_endless();
     let call = Call {
         body,
@@ -242,6 +263,10 @@ pub fn decide_stream(
         ExchangeKind::Stream
     };
     let mut terms = Terms::new(shared, caller, kind, None, Era::Legacy, binding, &view);
+    // The reply to a resumed call may be a task.
+    terms.shares_tasks = target
+        .direct()
+        .is_some_and(|connection| !connection.is_held());
     if terms.kind.is_endless() {
         terms.permits.push(
             shared

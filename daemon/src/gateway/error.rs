@@ -151,6 +151,7 @@ mod rows {
     pub const SSE_ONLY: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "This path is for HTTP+SSE, which begins with GET. For streamable HTTP, leave out /sse"), "GET");
     pub const LOG_LEVEL: Rejection = refuse(S::OK, INVALID_PARAMS, "log_level", "params.level is no log level");
     pub const REQUEST_STATE: Rejection = refuse(S::OK, INVALID_PARAMS, "request_state", "No call waits for this requestState: it was used, is too old, or belongs to another request");
+    pub const UNKNOWN_TASK: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_task", "Task not found: it is another grant's, it was not used for a day, or the cluster did not answer");
     pub const MOVED: Rejection = retry(S::SERVICE_UNAVAILABLE, "session_moved", 1, "The way to the server has changed. Nothing was executed: send the request again");
     pub const NODE_UNREACHABLE: Rejection = internal(retry(S::SERVICE_UNAVAILABLE, "node_unreachable", 1, "The node that has this session cannot be reached. Nothing was executed"));
     pub const NODE_LOST: Rejection = internal(fail(S::BAD_GATEWAY, "node_lost", "The node that has this session broke off. The request may have been executed"));

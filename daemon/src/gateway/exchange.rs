@@ -6,18 +6,19 @@ use super::{
 use crate::{
     drain::{Drain, Phase},
     permit::Permit,
-    sessions::Session,
+    sessions::{Claims, RequestInFlight, Session},
     upstream::{Call, bridge::Requester, duplex::CANCEL_GRACE},
     view::{Binding, View},
 };
 use bytes::Bytes;
 use proto::{
+    admit::PaidCall,
     http1::Fields,
     id::ServerName,
     limit::Outcome,
     mcp::Era,
     policy::Policy,
-    replies::{Asked, Awaited},
+    replies::{Asked, Awaited, outcome_of_status},
     scan::{Envelope, Kind, Value},
 };
 use smallvec::SmallVec;
@@ -134,7 +135,13 @@ pub struct Terms {
     pub sent: bool,
     pub target: Option<Target>,
     pub calls_tool: bool,
+    /// What a question of the server would let its client continue.
+    pub paid: Option<PaidCall>,
+    /// The reply may be a task, at a server where other grants could name it.
+    pub shares_tasks: bool,
     pub session: Option<Session>,
+    /// Of a request in a session at an HTTP server, until it is answered.
+    pub in_session: Option<RequestInFlight>,
     /// For the reply that begins a session.
     pub session_id: Option<Arc<str>>,
     pub policy: Option<Arc<Policy>>,
@@ -203,7 +210,10 @@ impl Terms {
             sent: false,
             target: None,
             calls_tool: false,
+            paid: None,
+            shares_tasks: false,
             session: None,
+            in_session: None,
             session_id: None,
             declares,
             policy: binding.policy.clone(),
@@ -218,6 +228,19 @@ impl Terms {
             left: ClientLeft::default(),
             permits: SmallVec::new(),
         })
+    }
+    /// Whether replies may have ids with tags. On a session's stream they are those of resumed requests.
+    pub fn has_tags(&self) -> bool {
+        matches!(self.kind, ExchangeKind::Stream)
+            || self
+                .in_session
+                .as_ref()
+                .is_some_and(|request| request.tag.is_some())
+    }
+    pub fn claims(&self) -> Claims {
+        self.shared
+            .sessions
+            .claims(&self.caller.grant.id, &self.caller.server)
     }
     /// The server reports progress: it has its whole timeout again.
     pub fn renew_deadline(&mut self) {
@@ -270,7 +293,14 @@ impl Exchange {
             era: terms.era,
             policy: terms.policy.as_deref(),
             has_failed: self.recorder.upstream_status() >= 400,
+            may_go_on: terms.shares_tasks || terms.paid.is_some(),
             bounds: &terms.scan,
+        }
+    }
+    /// Settles if the server's HTTP status alone says what became of the call.
+    pub fn settle_by_status(&mut self) {
+        if let Some(outcome) = outcome_of_status(self.recorder.upstream_status()) {
+            self.recorder.settle(outcome);
         }
     }
     /// Ends with the gateway's own reply.
@@ -308,18 +338,20 @@ impl Exchange {
         let permits = (
             std::mem::take(&mut self.terms.permits),
             self.recorder.take_permits(),
+            self.terms.in_session.take(),
         );
         self.keep(permits, Instant::now() + CANCEL_GRACE);
     }
     /// The stream is over but the call is not: its client may fetch the reply from any node, or never. Limits on calls in flight
     /// count it for as long as it may last.
     pub fn detach(&mut self) {
-        if let Some(permits) = self
+        let permits = self
             .recorder
             .take_permits()
-            .filter(|taken| !taken.is_empty())
-        {
-            self.keep(permits, self.terms.deadline);
+            .filter(|taken| !taken.is_empty());
+        let request = self.terms.in_session.take();
+        if permits.is_some() || request.is_some() {
+            self.keep((permits, request), self.terms.deadline);
         }
     }
     fn keep(&self, permits: impl Sized + 'static, until: Instant) {

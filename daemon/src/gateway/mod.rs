@@ -18,6 +18,7 @@ mod call;
 mod checks;
 mod context;
 mod decide;
+mod edits;
 mod error;
 mod exchange;
 mod forward;

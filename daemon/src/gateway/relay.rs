@@ -17,7 +17,6 @@ use http::StatusCode;
 use proto::{
     http1::{FieldName, Fields},
     mcp,
-    replies::outcome_of_status,
 };
 use std::pin::pin;
 
@@ -25,14 +24,9 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     let Response {
         status,
         headers: theirs,
-        body,
+        mut body,
     } = reply;
     exchange.recorder.status(status.as_u16(), status.as_u16());
-    if let Some(outcome) = outcome_of_status(status.as_u16()) {
-        exchange.recorder.settle(outcome);
-    }
-    let terms = &exchange.terms;
-    let opening = terms.session_id.is_some();
     let refuses_credentials = match status {
         StatusCode::UNAUTHORIZED | StatusCode::PROXY_AUTHENTICATION_REQUIRED => true,
         // With a message and without a challenge it is about the call, not about who sends it.
@@ -41,13 +35,38 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         }
         _ => false,
     };
+    // A body that passes as it comes settles once it has shown that it answers this request.
+    if refuses_credentials
+        || body.is_assembled()
+        || body.is_end()
+        || theirs.contains(FieldName::ContentEncoding)
+    {
+        exchange.settle_by_status();
+    }
     if refuses_credentials {
         return reject(exchange, error::CREDENTIALS);
+    }
+    let terms = &exchange.terms;
+    if matches!(terms.kind, ExchangeKind::Other) && status.is_success() && !body.is_end() {
+        // Nobody waits for a body here, and it may be a surplus reply to another request.
+        body.close();
+        exchange.recorder.status(202, status.as_u16());
+        exchange.finish(Bytes::new());
+        return response(
+            StatusCode::ACCEPTED,
+            Fields::default(),
+            ResponseBody::Full(None),
+        );
     }
     let events = is_media(&theirs, "text/event-stream");
     let filters = exchange.awaited().filters();
     let inspected = match status.is_success() {
-        true => exchange.recorder.holds() || filters || terms.declares.is_some() || opening,
+        true => {
+            exchange.recorder.holds()
+                || filters
+                || terms.declares.is_some()
+                || terms.session_id.is_some()
+        }
         // A list is a list under any status.
         false => matches!(terms.kind, ExchangeKind::List) && filters,
     };
@@ -78,10 +97,10 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         exchange.finish(Bytes::new());
         return response(status, head, ResponseBody::full(Bytes::new()));
     }
-    if inspected && (decoder.is_some() || terms.kind.is_read_whole()) {
+    if decoder.is_some() || inspected && terms.kind.is_read_whole() {
         return Box::pin(hold(status, head, body, decoder, exchange)).await;
     }
-    match JsonBody::begin(body, status.is_success(), exchange).await {
+    match JsonBody::begin(body, exchange).await {
         Ok(body) => response(status, head, body),
         Err((exchange, detail)) => refuse(exchange, &detail),
     }
@@ -125,6 +144,7 @@ async fn hold(
         Ok(None) => bytes,
         Err(_) if !status.is_success() => {
             // The status is what matters; the body with it may be anything.
+            body.close();
             exchange.recorder.failed(error::REPLY.label, "complete");
             head.insert(FieldName::ContentType, "application/json");
             let id = exchange.terms.id.as_deref();

@@ -54,6 +54,20 @@ pub enum Target {
     Unavailable(Box<Unavailable>),
 }
 
+impl Target {
+    /// The connection to a server that gets the message untranslated.
+    pub fn direct(&self) -> Option<&Connection> {
+        let Self::Server(Way {
+            link: Link::Direct(connection),
+            ..
+        }) = self
+        else {
+            return None;
+        };
+        Some(connection)
+    }
+}
+
 pub enum OwnMessage {
     /// The id of a request, JSON text.
     Cancel(Vec<u8>),
@@ -291,10 +305,7 @@ async fn route_message(
         if message.method.starts_with("tasks/") {
             return Err(LocalReply::unknown_method(id, dialect.era, message.method));
         }
-        if message
-            .param("requestState")
-            .is_some_and(|state| state.raw() != b"null")
-        {
+        if message.request_state {
             // Sent on, it would run the tool a second time.
             return Err(error::REQUEST_STATE.reply(id));
         }

@@ -171,6 +171,8 @@ impl SharedState {
         self.listings.sweep();
         self.catalog
             .retain(|server| view.servers.contains_key(server));
+        self.catalog
+            .retain_readers(|grant, server| alive.contains(&(grant, server)));
         self.in_flight.calls_of_grants.sweep();
         self.in_flight.calls_to_servers.sweep();
         self.in_flight.streams_of_grants.sweep();

@@ -95,7 +95,9 @@ impl HttpClient {
         sent: &mut bool,
     ) -> Result<Response<HttpBody>, HttpError> {
         end_of_turn().await;
-        let connection = match self.take(to) {
+        // A stream has no id by which it could be told from a surplus reply to the connection's last request.
+        let pooled = (request.method != http::Method::GET).then(|| self.take(to));
+        let connection = match pooled.flatten() {
             Some(connection) => connection,
             None => {
                 let connected = Box::pin(timeout_at(deadline, self.connect(to, bounds))).await;

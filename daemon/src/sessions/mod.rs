@@ -3,12 +3,16 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod claims;
 mod find;
 mod id;
+mod requests;
 mod slot;
 
+pub use claims::Claims;
 pub use find::{Found, Way};
 pub use id::{Holder, Session, SessionName, Ticket};
+pub use requests::{RequestIds, RequestInFlight};
 pub use slot::Link;
 
 use crate::{
@@ -132,6 +136,7 @@ pub struct Opening {
 type Account = (Option<GrantId>, ServerName);
 
 pub struct Sessions {
+    pub requests: RequestIds,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
     profiles: DashMap<ServerName, (Arc<Server>, Arc<Profile>)>,
@@ -143,12 +148,21 @@ pub struct Sessions {
 impl Sessions {
     pub fn new(peers: Arc<Peers>) -> Self {
         Self {
+            requests: RequestIds::default(),
             peers,
             slots: DashMap::default(),
             profiles: DashMap::new(),
             held: Permits::default(),
             held_by: PermitsBy::default(),
             opened: Attempts::default(),
+        }
+    }
+
+    pub fn claims(&self, grant: &GrantId, server: &ServerName) -> Claims {
+        Claims {
+            peers: self.peers.clone(),
+            grant: grant.clone(),
+            server: server.clone(),
         }
     }
 

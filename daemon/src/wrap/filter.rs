@@ -11,13 +11,13 @@ use super::{
 };
 use crate::{bounds::Bounds, catalog::Catalog, clock, upstream::duplex::CANCEL_GRACE};
 use proto::{
-    admit::{Caller, Subject, admit},
+    admit::{Caller, PaidCall, ROUNDS_MAX, Subject, admit, counts_in_flight, narrowed},
     id::ServerName,
     limit::{self, Charge, Outcome},
     mcp::{self, Era},
     policy::{ArgumentTypes, Code, Denial, Loaded, Policy, Verdict, report},
     replies::{Asked, Awaited, is_same_id},
-    scan::{self, Envelope, Sender, Value, loose, splice},
+    scan::{self, Body, Envelope, IdSearch, Sender, Value, loose, reply::Sequel, splice},
 };
 use std::{borrow::Cow, collections::HashMap, io, path::PathBuf, time::Instant};
 
@@ -34,6 +34,15 @@ pub struct Filter {
     bounds: scan::Bounds,
     /// By the id that the server received, as JSON text.
     pending: HashMap<Vec<u8>, PendingRequest>,
+    /// Calls that have ended with a question, oldest first.
+    questions: Vec<PaidCall>,
+}
+
+/// What an admitted message has taken.
+#[derive(Default)]
+struct Charged {
+    receipts: Vec<Receipt>,
+    paid: Option<PaidCall>,
 }
 
 struct PendingRequest {
@@ -41,7 +50,7 @@ struct PendingRequest {
     id: Vec<u8>,
     era: Era,
     asked: Asked,
-    receipts: Vec<Receipt>,
+    charged: Charged,
     cancelled: Option<Instant>,
 }
 
@@ -59,6 +68,7 @@ impl Filter {
             catalog: Catalog::default(),
             bounds: Bounds::default().scan(),
             pending: HashMap::new(),
+            questions: Vec::new(),
         }
     }
 
@@ -88,22 +98,50 @@ impl Filter {
             subject.tool().unwrap_or(message.method),
         );
         let types = tools.as_ref().and_then(|tools| tools.types(name));
-        let receipts = self.charge(&subject, types, name).map_err(|denial| {
+        let charged = self.charge(&subject, types, name).map_err(|denial| {
             log_denial("denied", name, &denial);
             id.map(|_| subject.denied(&denial, Some(&self.policy), id, era, request))
         })?;
+        let earlier = |call: &PaidCall| Some(call.answered()) == charged.paid;
+        if let Some(at) = self.questions.iter().position(earlier) {
+            self.questions.remove(at);
+        }
+        let is_counted = |receipt: &Receipt| {
+            receipt.limit.kind == limit::Kind::InFlight && !receipt.limit.counts_only
+        };
+        let narrowed = (era == Era::Modern).then(|| {
+            narrowed(
+                message,
+                &self.policy,
+                charged.receipts.iter().any(is_counted),
+                &self.bounds,
+            )
+        });
+        let narrowed = narrowed
+            .flatten()
+            .transpose()
+            .map_err(|refusal| failed(refusal.reason.text()))?;
         let (Some(asked), Some(id)) = (asked, id) else {
-            return self.note_cancellation(message);
+            return narrowed.map_or_else(|| self.note_cancellation(message), Ok);
         };
         let private_id = format!("\"{}-{request}\"", self.session).into_bytes();
-        let forwarded =
+        let renamed = |message: &Envelope<'_>| {
             splice::with_id_and_token(message, &private_id, None, &self.bounds, Sender::Client)
-                .map_err(|refusal| failed(refusal.reason.text()))?;
+        };
+        let forwarded = match narrowed
+            .as_deref()
+            .map(|bytes| scan::read(bytes, &self.bounds, Sender::Client))
+        {
+            None => renamed(message),
+            Some(Ok(Body::One(narrowed))) => renamed(&narrowed),
+            Some(_) => return Err(Some(failed("The request cannot be edited"))),
+        };
+        let forwarded = forwarded.map_err(|refusal| failed(refusal.reason.text()))?;
         let request = PendingRequest {
             id: id.to_vec(),
             era,
             asked,
-            receipts,
+            charged,
             cancelled: None,
         };
         self.pending.insert(private_id, request);
@@ -116,7 +154,7 @@ impl Filter {
         subject: &Subject<'a>,
         types: Option<&'a ArgumentTypes>,
         name: &str,
-    ) -> Result<Vec<Receipt>, Denial<'a>> {
+    ) -> Result<Charged, Denial<'a>> {
         let policy = &self.policy;
         let mut limits = policy.limits.iter();
         let counts =
@@ -135,12 +173,20 @@ impl Filter {
             ..Caller::default()
         };
         counters.expire(caller.unix_ms);
-        let (charges, shadow) = match admit(subject, Some(policy), &caller, &counters) {
+        let (mut charges, shadow) = match admit(subject, Some(policy), &caller, &counters) {
             Verdict::Deny(denial) => return Err(denial),
             Verdict::Admit { charges, shadow } => (charges, shadow),
         };
         if let Some(denial) = shadow {
             log_denial("would deny", name, &denial);
+        }
+        let mut paid = PaidCall::of(name, &charges);
+        let mut waiting = self.questions.iter().filter(|_| subject.is_answer());
+        if let Some(earlier) =
+            waiting.find(|call| paid.is_some_and(|paid| paid.price == call.price))
+        {
+            paid = Some(earlier.answered());
+            charges.retain(|charge| counts_in_flight(charge));
         }
         if let Some(charge) = charges
             .iter()
@@ -157,26 +203,29 @@ impl Filter {
             .map(|file| file.save(&counters))
         {
             Some(Err(error)) => self.without_counters(&error),
-            None | Some(Ok(())) => Ok(receipts),
+            None | Some(Ok(())) => Ok(Charged { receipts, paid }),
         }
     }
 
     fn has_too_many_in_flight(&self, charge: &Charge<'_>) -> bool {
-        let receipts = self.pending.values().flat_map(|request| &request.receipts);
+        let receipts = self
+            .pending
+            .values()
+            .flat_map(|request| &request.charged.receipts);
         let in_flight = receipts.filter(|receipt| receipt.key == charge.key);
         charge.limit.kind == limit::Kind::InFlight
             && !charge.limit.counts_only
             && in_flight.count() as u64 >= charge.limit.max
     }
 
-    fn without_counters(&self, error: &io::Error) -> Result<Vec<Receipt>, Denial<'static>> {
+    fn without_counters(&self, error: &io::Error) -> Result<Charged, Denial<'static>> {
         log(format_args!(
             "the counters in {} cannot be used: {error}",
             self.state.display()
         ));
         let why = "The call could not be counted; no limit was reached";
         match self.policy.is_shadow() {
-            true => Ok(Vec::new()),
+            true => Ok(Charged::default()),
             false => Err(Denial::new(Code::Unreachable, "(gateway)", why)),
         }
     }
@@ -219,6 +268,7 @@ impl Filter {
             era: request.era,
             policy: Some(&self.policy),
             has_failed: false,
+            may_go_on: request.era == Era::Modern,
             bounds: &self.bounds,
         };
         let passed = match awaited.read(message) {
@@ -226,11 +276,18 @@ impl Filter {
             Err(why) => return Some(refused(&request.id, &why).into()),
         };
         let outcome = outcome.or(passed.outcome).unwrap_or(Outcome::Acted);
-        if let Err(error) = self.refund(request.receipts, outcome) {
+        if let Err(error) = self.refund(request.charged.receipts, outcome) {
             log(format_args!(
                 "a call stays charged, because {} cannot be used: {error}",
                 self.state.display()
             ));
+        }
+        if let (Some(Sequel::Question), Some(paid)) = (&passed.sequel, request.charged.paid)
+            && paid.rounds < ROUNDS_MAX
+        {
+            self.questions
+                .drain(..self.questions.len().saturating_sub(REQUESTS_MAX));
+            self.questions.push(paid);
         }
         if let (Asked::ToolList, Some(list)) = (request.asked, passed.result.map(Value::new)) {
             self.catalog.note(&self.server, list);
@@ -243,15 +300,10 @@ impl Filter {
 
     /// The error in the place of a reply that is not JSON, for example for a `NaN` in it. Its call stays charged.
     fn refuse_broken_reply(&mut self, message: &[u8]) -> Option<Vec<u8>> {
-        let refusal = scan::read(message, &self.bounds, Sender::Server).err()?;
-        let text = String::from_utf8_lossy(message);
-        let is_reply =
-            text.starts_with('{') && (text.contains("\"result\"") || text.contains("\"error\""));
-        let id = text
-            .split('"')
-            .find(|part| is_reply && part.starts_with(&self.session))?;
-        let request = self.pending.remove(format!("\"{id}\"").as_bytes())?;
-        Some(refused(&request.id, refusal.reason.text()))
+        let request = self
+            .pending
+            .remove(message.get(IdSearch::of_reply(message)?)?)?;
+        Some(refused(&request.id, "it is no JSON-RPC response"))
     }
 
     fn refund(&self, mut receipts: Vec<Receipt>, outcome: Outcome) -> io::Result<()> {

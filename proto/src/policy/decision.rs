@@ -1,6 +1,6 @@
 //! Verdicts, and the messages that agents receive for denials.
 
-use super::text;
+use super::{Policy, compile::Methods, text};
 use crate::{
     id::RequestId,
     limit::{Charge, Kind, Limit},
@@ -77,6 +77,18 @@ pub enum Verdict<'a> {
         shadow: Option<Denial<'a>>,
     },
     Deny(Denial<'a>),
+}
+
+impl Policy {
+    /// Whether it has a list of denied methods.
+    pub fn denies_by_name(&self) -> bool {
+        matches!(self.methods, Methods::Deny(_))
+    }
+
+    /// Whether that list has this method. A list of allowed methods says nothing about what a method is called in another era.
+    pub fn names_as_denied(&self, method: &str) -> bool {
+        matches!(&self.methods, Methods::Deny(names) if names.find(method).is_some())
+    }
 }
 
 impl Denial<'_> {

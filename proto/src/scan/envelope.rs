@@ -45,6 +45,8 @@ pub struct Envelope<'a> {
     pub arguments: Option<&'a [u8]>,
     /// Whether `params.task` is present and not null.
     pub task: bool,
+    /// Whether `params.requestState` is present and not null.
+    pub request_state: bool,
     /// `params._meta["io.modelcontextprotocol/protocolVersion"]`, decoded: its presence makes the request modern.
     pub meta_version: Option<Cow<'a, str>>,
     /// Whether `params._meta["io.modelcontextprotocol/clientCapabilities"]` is an object.

@@ -235,6 +235,10 @@ fn params<'a, K: Kernel>(
                 e.task = kind != Type::Null;
                 r.value(false)?;
             }
+            (b"requestState", _) => {
+                e.request_state = kind != Type::Null;
+                r.value(false)?;
+            }
             (b"arguments" | b"_meta", Type::Null) => drop(r.value(false)?),
             (b"name", _) if from == Sender::Client => return Err(misfit(r, Reason::NameType)),
             (b"uri", _) if from == Sender::Client => return Err(misfit(r, Reason::UriType)),

@@ -8,6 +8,7 @@
 
 mod envelope;
 mod grammar;
+mod id_search;
 pub mod jsonrpc;
 mod keys;
 pub mod lines;
@@ -26,6 +27,7 @@ mod text;
 pub mod tools;
 pub mod value;
 
+pub use id_search::IdSearch;
 pub use jsonrpc::{Body, Envelope, ID_BYTES_MAX, Kind, Reason, Refusal, Span, read};
 pub use object::Object;
 pub use simd::kernel;

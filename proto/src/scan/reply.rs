@@ -18,6 +18,7 @@ use super::{
     routing::{Level, check_key, check_proto},
     simd::Simd,
 };
+pub use seen::Sequel;
 use seen::{MessageSoFar, ValueRole};
 use smallvec::SmallVec;
 use std::{collections::HashSet, hash::BuildHasher};
@@ -115,6 +116,11 @@ impl Reply {
     /// Whether the reply is complete. Only white space may follow.
     pub fn is_whole(&self) -> bool {
         self.next == Next::Nothing
+    }
+
+    /// What a complete reply leaves open.
+    pub fn sequel(&mut self) -> Option<Sequel> {
+        self.seen.sequel.take()
     }
 
     /// Ends the reply, and returns what it contained.
@@ -247,6 +253,9 @@ impl Reply {
             (_, ValueRole::Version | ValueRole::Id | ValueRole::Code | ValueRole::IsError) => {
                 // A longer value is never valid.
                 self.held.len() <= ID_BYTES_MAX
+            }
+            (_, ValueRole::ResultType | ValueRole::TaskId) => {
+                self.held.len() <= seen::TASK_ID_BYTES_MAX
             }
             _ => false,
         };

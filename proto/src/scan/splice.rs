@@ -1,8 +1,10 @@
 //! The only code that changes messages. It replaces parts that belong to the gateway, and scans the result again.
 
 use super::{
-    Body, Bounds, Envelope, Kind, Reason, Refusal, Sender, Value, jsonrpc::read, value::Type,
+    Body, Bounds, Envelope, Kind, Reason, Refusal, Sender, Value, jsonrpc::read, text::folds_to,
+    value::Type,
 };
+use std::borrow::Cow;
 
 /// Replaces the message's id with `id` (raw JSON) and, if there is one, its progress token.
 ///
@@ -83,10 +85,60 @@ pub fn without_roots(message: &Envelope<'_>, bounds: &Bounds) -> Option<Result<V
         .map(|(_, answer)| answer)
         .chain(message.result.map(Value::new))
         .flat_map(|answer| answer.members())
-        .filter(|(key, list)| key.eq_ignore_ascii_case("roots") && list.raw() != b"[]")
+        .filter(|(key, list)| folds_to(key.as_bytes(), "roots") && list.raw() != b"[]")
         .map(|(_, list)| Some((list.raw(), &b"[]"[..])))
         .collect();
     (!edits.is_empty()).then(|| rewritten(message, &edits, bounds, Sender::Client))
+}
+
+/// Removes the members of `params` that these paths of keys lead to, in every spelling that some parser takes for theirs.
+/// `None`: there are none.
+pub fn without(
+    message: &Envelope<'_>,
+    paths: &[&[&str]],
+    bounds: &Bounds,
+) -> Option<Result<Vec<u8>, Refusal>> {
+    let params = message.params?;
+    let kept = pruned(Value::new(params), paths)?;
+    Some(rewritten(
+        message,
+        &[Some((params, &kept))],
+        bounds,
+        Sender::Client,
+    ))
+}
+
+fn pruned(object: Value<'_>, paths: &[&[&str]]) -> Option<Vec<u8>> {
+    let (mut members, mut is_changed) = (Vec::new(), false);
+    for (key, value) in object.members() {
+        let firsts = paths.iter().filter_map(|path| path.split_first());
+        let below = firsts.filter(|(first, _)| folds_to(key.as_bytes(), first));
+        let below: Vec<&[&str]> = below.map(|(_, rest)| rest).collect();
+        if below.iter().any(|rest| rest.is_empty()) {
+            is_changed = true;
+            continue;
+        }
+        let kept = (!below.is_empty()).then(|| pruned(value, &below)).flatten();
+        is_changed |= kept.is_some();
+        members.push((key, kept.map_or(Cow::Borrowed(value.raw()), Cow::Owned)));
+    }
+    let written = members.iter().map(|(key, value)| {
+        [
+            serde_json::Value::from(&**key).to_string().as_bytes(),
+            b":",
+            value,
+        ]
+        .concat()
+    });
+    is_changed.then(|| [b"{", &written.collect::<Vec<_>>().join(&b',')[..], b"}"].concat())
+}
+
+/// The members of an object that some parser takes for the one with this key.
+pub fn spelled_like<'a>(object: Value<'a>, key: &'a str) -> impl Iterator<Item = Value<'a>> {
+    let alike = object
+        .members()
+        .filter(move |(own, _)| folds_to(own.as_bytes(), key));
+    alike.map(|(_, value)| value)
 }
 
 /// Makes a batch of these messages in this order.

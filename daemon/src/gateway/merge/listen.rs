@@ -89,7 +89,8 @@ pub fn open(
             .await;
             subscription.resources.extend(
                 uris.into_iter()
-                    .filter_map(|uri| Some((owners.of(&uri)?, uri))),
+                    .filter_map(|uri| Some((owners.of(&uri)?, uri)))
+                    .filter(|(server, _)| may_subscribe(&current, server)),
             );
         }
         loop {
@@ -108,6 +109,18 @@ pub fn open(
             subscription.all_changed().await;
         }
     })
+}
+
+/// Whether the caller's policy lets it hear of changes to a server's resources.
+fn may_subscribe(context: &RequestContext, server: &str) -> bool {
+    let policy = context
+        .caller
+        .grant
+        .servers
+        .get(server)
+        .and_then(|binding| binding.policy.as_ref());
+    policy
+        .is_some_and(|policy| policy.is_shadow() || !policy.names_as_denied("resources/subscribe"))
 }
 
 /// Waits for a view in which the caller has other servers or policies here.

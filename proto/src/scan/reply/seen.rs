@@ -1,9 +1,21 @@
 //! The roles of a reply's parts, and what was read of them.
 
 use super::{
-    super::{ID_BYTES_MAX, Kind, reason::Reason},
+    super::{ID_BYTES_MAX, Kind, reason::Reason, text},
     ReplySummary,
 };
+
+/// Longest id of a task, bytes. A server may keep the task's state in it.
+pub(super) const TASK_ID_BYTES_MAX: usize = 64 << 10;
+
+/// What a result leaves open.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sequel {
+    /// The server wants the request again, with answers (2026-07-28).
+    Question,
+    /// The work goes on as the task with this id.
+    Task(String),
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueRole {
@@ -12,6 +24,10 @@ pub(super) enum ValueRole {
     Id,
     Result,
     IsError,
+    ResultType,
+    /// `result.task`, where 2025-11-25 has what 2026-07-28 has in `result`.
+    Task,
+    TaskId,
     Error,
     Code,
     /// The result of a tool: it may contain any key.
@@ -39,6 +55,7 @@ pub(super) struct MessageSoFar {
     error: bool,
     code: Option<i64>,
     is_tool_error: bool,
+    pub(super) sequel: Option<Sequel>,
 }
 
 impl MessageSoFar {
@@ -57,6 +74,9 @@ impl MessageSoFar {
             }
             (ValueRole::Message, b"method" | b"params") => return Err(Reason::Shape),
             (ValueRole::Result, b"isError") => ValueRole::IsError,
+            (ValueRole::Result, b"resultType") => ValueRole::ResultType,
+            (ValueRole::Result, b"task") => ValueRole::Task,
+            (ValueRole::Result | ValueRole::Task, b"taskId") => ValueRole::TaskId,
             (ValueRole::Error, b"code") => ValueRole::Code,
             (ValueRole::Message | ValueRole::Unknown | ValueRole::Version, _) => ValueRole::Unknown,
             _ => ValueRole::Data,
@@ -88,6 +108,13 @@ impl MessageSoFar {
                 self.code = code.parse().ok().filter(|_| !string);
             }
             ValueRole::IsError => self.is_tool_error = !string && held == b"true",
+            ValueRole::ResultType if held == b"input_required" => {
+                self.sequel = Some(Sequel::Question)
+            }
+            ValueRole::TaskId if string && held.len() <= TASK_ID_BYTES_MAX => {
+                let id = str::from_utf8(&held).ok().and_then(text::unescape);
+                self.sequel = self.sequel.take().or(id.map(|id| Sequel::Task(id.into())));
+            }
             _ => {}
         }
         Ok(())

@@ -1,0 +1,105 @@
+//! The few edits that an admitted message gets on its way to the server. Each scans its result again.
+
+use super::{error::LocalReply, exchange::Terms};
+use crate::{sessions::Session, view::Binding};
+use bytes::Bytes;
+use proto::{
+    admit,
+    mcp::Era,
+    scan::{self, Body, Envelope, Refusal, Sender, splice},
+    tagged_id::tagged,
+};
+
+/// A message, and what it has become so far.
+pub struct Edits<'a> {
+    original: &'a Envelope<'a>,
+    bounds: scan::Bounds,
+    edited: Option<Result<Vec<u8>, Refusal>>,
+}
+
+impl<'a> Edits<'a> {
+    pub fn of(original: &'a Envelope<'a>, bounds: scan::Bounds) -> Self {
+        Self {
+            original,
+            bounds,
+            edited: None,
+        }
+    }
+
+    /// An edit returns `None` if it has nothing to change.
+    #[inline]
+    pub fn apply(
+        &mut self,
+        edit: impl Fn(&Envelope<'_>, &scan::Bounds) -> Option<Result<Vec<u8>, Refusal>>,
+    ) {
+        let again = match &self.edited {
+            None => edit(self.original, &self.bounds),
+            Some(Ok(bytes)) => match scan::read(bytes, &self.bounds, Sender::Client) {
+                Ok(Body::One(message)) => edit(&message, &self.bounds),
+                Ok(Body::Batch(_)) => None,
+                Err(refusal) => Some(Err(refusal)),
+            },
+            Some(Err(_)) => None,
+        };
+        if again.is_some() {
+            self.edited = again;
+        }
+    }
+
+    /// Leaves out what the caller may not ask of the server. `counts_calls`: a limit on calls in flight applies.
+    #[inline]
+    pub fn narrow(&mut self, terms: &Terms, binding: &Binding, counts_calls: bool) {
+        if !binding.server.roots {
+            self.apply(splice::without_roots);
+        }
+        if let (Era::Modern, Some(policy)) = (terms.era, &binding.policy) {
+            // An endpoint for several servers has no `tasks/get`, so the result of a task could not be fetched there.
+            let is_unreachable = terms.caller.is_member && admit::mentions_tasks(self.original);
+            let without_tasks = counts_calls || is_unreachable;
+            self.apply(|message, bounds| admit::narrowed(message, policy, without_tasks, bounds));
+        }
+    }
+
+    /// Gives a request an id that no other one of its session at an HTTP server has, and a cancellation that id.
+    pub fn keep_ids_apart(&mut self, terms: &mut Terms, session: &Session) {
+        let (shared, original) = (&terms.shared, self.original);
+        let requests = &shared.sessions.requests;
+        if let Some(id) = original.request_id() {
+            let request = requests.begin(session, id, shared.peers.are_possible());
+            if let Some(id) = request.tag.map(|tag| tagged(id, tag)) {
+                self.apply(|message, bounds| {
+                    Some(splice::with_id_and_token(
+                        message,
+                        &id,
+                        None,
+                        bounds,
+                        Sender::Client,
+                    ))
+                });
+            }
+            terms.in_session = Some(request);
+        } else if let Some(id) = original.cancelled_request_id()
+            && let Some(Some(tag)) = requests.tag_of(session, id)
+        {
+            let id = tagged(id, tag);
+            self.apply(|message, bounds| {
+                Some(splice::with_cancelled_id(
+                    message,
+                    &id,
+                    bounds,
+                    Sender::Client,
+                ))
+            });
+        }
+    }
+
+    /// What the server is sent. `unchanged` are the bytes of the original.
+    #[inline]
+    pub fn finish(self, unchanged: &Bytes) -> Result<Bytes, LocalReply> {
+        match self.edited {
+            None => Ok(unchanged.clone()),
+            Some(Ok(bytes)) => Ok(bytes.into()),
+            Some(Err(refusal)) => Err(LocalReply::unreadable(&refusal, self.original.request_id())),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! What a reply entitles its grant to, on any node: to use the task that it names, or to continue a call that is paid for.
+//! The ledger keeps claims beside the locations of sessions, under owners of their own, so that they displace none.
+
+use super::hash;
+use crate::{clock, peers::Peers};
+use proto::{
+    admit::{PaidCall, ROUNDS_MAX},
+    id::{GrantId, ServerName},
+    location::{Locate, LocationKey},
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// A task stays its grant's for this long after it was last used, less `TASK_RENEWAL_MS`.
+const TASK_LIFE_MS: u64 = 24 * 3_600_000;
+const TASK_RENEWAL_MS: u64 = 600_000;
+/// How long a question may wait for its answer without a second charge.
+const QUESTION_LIFE_MS: u64 = 3_600_000;
+/// No reply waits for the ledger, so the next request may overtake its claim. It looks for that for this long.
+const CLAIM_WAIT: Duration = Duration::from_secs(2);
+/// Attempts to change a value that other nodes change too.
+const ATTEMPTS_MAX: usize = 16;
+/// Random bytes before a value, by which a node tells its own change from an equal one.
+const STAMP_BYTES: usize = 8;
+
+/// The claims of one grant at one server.
+#[derive(Clone)]
+pub struct Claims {
+    pub(super) peers: Arc<Peers>,
+    pub(super) grant: GrantId,
+    pub(super) server: ServerName,
+}
+
+impl Claims {
+    fn key(&self, kind: &str, name: &[u8]) -> LocationKey {
+        LocationKey {
+            owner: hash(&[self.grant.as_bytes(), kind.as_bytes()]),
+            id: hash(&[self.server.as_bytes(), name]),
+        }
+    }
+
+    /// Notes in the background that a task is this grant's.
+    pub fn note_task(&self, task: &str) {
+        let (claims, key) = (self.clone(), self.key("task", task.as_bytes()));
+        tokio::spawn(async move {
+            let now = clock::now().unix_ms.to_le_bytes();
+            claims
+                .change(key, TASK_LIFE_MS, |_| Some((now.into(), ())))
+                .await
+        });
+    }
+
+    pub async fn has_task(&self, task: &str) -> bool {
+        let key = self.key("task", task.as_bytes());
+        let Some(noted) = patiently(async || self.peers.location(key).await).await else {
+            return false;
+        };
+        let noted_ms = noted.last_chunk().map_or(0, |ms| u64::from_le_bytes(*ms));
+        if clock::now().unix_ms.saturating_sub(noted_ms) > TASK_RENEWAL_MS {
+            self.note_task(task);
+        }
+        true
+    }
+
+    /// Notes in the background that a call has ended with a question. The value has one byte for each such call: its rounds.
+    pub fn note_question(&self, call: PaidCall) {
+        let (claims, key) = (
+            self.clone(),
+            self.key("question", &call.price.to_le_bytes()),
+        );
+        if call.rounds < ROUNDS_MAX {
+            tokio::spawn(async move {
+                let added = |waiting: &[u8]| Some(([waiting, &[call.rounds]].concat(), ()));
+                claims.change(key, QUESTION_LIFE_MS, added).await
+            });
+        }
+    }
+
+    /// Takes a call of this price that waits for its answer. Of all nodes that try at once, one gets it.
+    pub async fn take_question(&self, price: u128) -> Option<PaidCall> {
+        let key = self.key("question", &price.to_le_bytes());
+        let taken = |waiting: &[u8]| {
+            let (rounds, rest) = waiting.split_last()?;
+            Some((rest.to_vec(), *rounds))
+        };
+        let rounds = patiently(async || self.change(key, QUESTION_LIFE_MS, taken).await).await?;
+        Some(PaidCall { price, rounds })
+    }
+
+    /// Replaces a value by what `change` makes of it. `None`: that has declined, or the ledger did not take it.
+    async fn change<T>(
+        &self,
+        key: LocationKey,
+        life_ms: u64,
+        change: impl Fn(&[u8]) -> Option<(Vec<u8>, T)>,
+    ) -> Option<T> {
+        let mut expected = self.peers.location(key).await;
+        for _ in 0..ATTEMPTS_MAX {
+            let present = expected
+                .as_deref()
+                .and_then(|value| value.get(STAMP_BYTES..));
+            let (value, result) = change(present.unwrap_or_default())?;
+            let new: Arc<[u8]> = [&clock::random::<STAMP_BYTES>()[..], &value]
+                .concat()
+                .into();
+            let locate = Locate {
+                key,
+                expected,
+                new: new.clone(),
+                life_ms,
+            };
+            match self.peers.locate(locate).await? {
+                held if held == new => return Some(result),
+                held => expected = Some(held),
+            }
+        }
+        None
+    }
+}
+
+/// Tries again, at growing intervals, until `CLAIM_WAIT` has passed.
+async fn patiently<T>(find: impl AsyncFn() -> Option<T>) -> Option<T> {
+    let trying = async {
+        let mut pause = Duration::from_millis(5);
+        loop {
+            match find().await {
+                Some(found) => return found,
+                None => sleep(pause).await,
+            }
+            pause = (pause * 2).min(CLAIM_WAIT / 8);
+        }
+    };
+    timeout(CLAIM_WAIT, trying).await.ok()
+}

@@ -1,0 +1,67 @@
+//! The requests that this node has in flight in sessions at HTTP servers, by their ids. Each holds a permit, which bounds the
+//! table.
+
+use super::Session;
+use crate::clock;
+use dashmap::{DashMap, Entry};
+use foldhash::fast::RandomState;
+use proto::tagged_id::{hash_id, looks_tagged};
+use smallvec::SmallVec;
+use std::{
+    hash::{BuildHasher, Hasher},
+    sync::Arc,
+};
+
+/// The tag of each request with an id, oldest first; `None`: the server has the client's own id.
+type Tags = SmallVec<[Option<u32>; 2]>;
+
+#[derive(Clone, Default)]
+pub struct RequestIds(Arc<DashMap<u64, Tags, RandomState>>);
+
+/// A request's place in the table. It must be kept for as long as the server may answer.
+pub struct RequestInFlight {
+    table: RequestIds,
+    key: u64,
+    /// The server must receive the id with this tag.
+    pub tag: Option<u32>,
+}
+
+impl RequestIds {
+    fn key(&self, session: &Session, id: &[u8]) -> u64 {
+        let mut hasher = self.0.hasher().build_hasher();
+        hasher.write_u64(session.key);
+        hash_id(id, &mut hasher);
+        hasher.finish()
+    }
+
+    /// Enters a request. Its id gets a tag unless it is certain to be unique, which it never is with `has_peers`: other nodes
+    /// send in the same session.
+    pub fn begin(&self, session: &Session, id: &[u8], has_peers: bool) -> RequestInFlight {
+        let key = self.key(session, id);
+        let mut tags = self.0.entry(key).or_default();
+        let needs_tag = has_peers || !tags.is_empty() || looks_tagged(id);
+        let tag = needs_tag.then(|| clock::request_id().0 as u32);
+        tags.push(tag);
+        RequestInFlight {
+            table: self.clone(),
+            key,
+            tag,
+        }
+    }
+
+    /// The tag of the newest request with this id; `None`: this node has no such request.
+    pub fn tag_of(&self, session: &Session, id: &[u8]) -> Option<Option<u32>> {
+        self.0.get(&self.key(session, id))?.last().copied()
+    }
+}
+
+impl Drop for RequestInFlight {
+    fn drop(&mut self) {
+        if let Entry::Occupied(mut tags) = self.table.0.entry(self.key) {
+            match tags.get().len() {
+                1 => drop(tags.remove()),
+                _ => tags.get_mut().retain(|tag| *tag != self.tag),
+            }
+        }
+    }
+}
