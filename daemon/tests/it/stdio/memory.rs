@@ -28,6 +28,8 @@ def handle(m):
             .post(request(json!(id), "big", json!({}), 30_000))
     });
     let responses = futures_util::future::join_all(calls).await;
+    // On a busy machine the streams begin before the process has written anything.
+    until(|| budget.held() >= 2 * MIB).await;
     let held = budget.held();
     assert!((2 * MIB..=5 * MIB).contains(&held), "{held} of 10 MiB");
     for response in responses {

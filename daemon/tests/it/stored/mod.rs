@@ -35,7 +35,13 @@ impl Fixture {
     fn all() -> Vec<Self> {
         let entries = fs::read_dir(FIXTURES).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        let all: Vec<_> = paths.filter(|path| path.is_dir()).map(Self).collect();
+        let of_rules = |path: &PathBuf| {
+            path.file_name()
+                .unwrap()
+                .to_string_lossy()
+                .starts_with("rules-")
+        };
+        let all: Vec<_> = paths.filter(of_rules).map(Self).collect();
         assert!(
             all.len() >= RULES_VERSION as usize,
             "each version of the rules needs a fixture: see {FIXTURES}/README.md"
