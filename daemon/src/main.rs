@@ -9,7 +9,10 @@ fn main() -> ExitCode {
     match daemon::cli::run() {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("tollgate: {error:#}");
+            eprintln!(
+                "tollgate: {}",
+                proto::printable::lines(&format!("{error:#}"))
+            );
             ExitCode::from(1)
         }
     }

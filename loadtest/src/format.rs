@@ -190,7 +190,7 @@ fn written(ms: u64, form: &str) -> String {
 pub fn plain(text: &str) -> String {
     let tame = |c| match c {
         '\n' | '\t' | '\r' => ' ',
-        c if c.is_control() || turns(c) => '\u{fffd}',
+        c if proto::printable::is_active(c) => '\u{fffd}',
         c => c,
     };
     let mut out: String = text.chars().take(TEXT_MAX).map(tame).collect();
@@ -198,11 +198,6 @@ pub fn plain(text: &str) -> String {
         out.push('…');
     }
     out
-}
-
-/// Characters that reorder or hide the text around them (Unicode TR 9; "trojan source").
-fn turns(c: char) -> bool {
-    matches!(c, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
 /// A text inside HTML elements and quoted attributes.

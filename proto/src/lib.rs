@@ -22,6 +22,7 @@
 //! - `doc`: what does this YAML or JSON document contain, and where?
 //! - `grant`: what does a token look like?
 //! - `faulty`, `faults`: which mistake was planted for a test?
+//! - `printable`: how is a stranger's text shown?
 //! - `number_parts`: is this a JSON number?
 //! - `digest`: are two replicated states equal?
 //! - `rng`: what is the next pseudo-random number?
@@ -47,6 +48,7 @@ pub mod mcp;
 mod mcp_names;
 mod number_parts;
 pub mod policy;
+pub mod printable;
 pub mod replies;
 pub mod rng;
 pub mod scan;

@@ -1,5 +1,10 @@
 //! Text tables for people.
 
+use proto::printable;
+
+/// Widest column, characters. A longer cell moves the rest of its own row, and of no other.
+const WIDTH_MAX: usize = 200;
+
 /// Left-aligned columns under a heading, two blanks between; numbers in `right` columns to the right. Control
 /// characters (a client chose some of these texts) are shown escaped, so that they cannot drive a terminal.
 pub(super) fn table(
@@ -19,7 +24,11 @@ pub(super) fn table(
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+        let widths = cells.map(|cell| cell.chars().count());
+        widths
+            .filter(|width| *width <= WIDTH_MAX)
+            .max()
+            .unwrap_or(0)
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut out = String::new();
@@ -39,11 +48,7 @@ pub(super) fn table(
 }
 
 pub(super) fn plain(cell: &str) -> String {
-    let shown = |c: char| match c.is_control() {
-        true => c.escape_default().collect::<String>(),
-        false => c.to_string(),
-    };
-    cell.chars().map(shown).collect()
+    printable::line(cell).into_owned()
 }
 
 #[cfg(test)]
@@ -60,5 +65,12 @@ mod tests {
             table(&["NAME", "USED"], &[1], &rows),
             "NAME        USED\nflüx           7\na\\u{1b}[2J  1000\n"
         );
+    }
+
+    #[test]
+    fn a_cell_of_any_length_is_shown_whole_and_widens_no_other_row() {
+        let long = "x".repeat(70_000);
+        let shown = table(&["A", "B"], &[], [[&*long, "1"], ["y", "2"]]);
+        assert_eq!(shown, format!("A  B\n{long}  1\ny  2\n"));
     }
 }

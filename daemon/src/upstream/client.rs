@@ -228,7 +228,7 @@ impl Client {
                 Declined {
                     status,
                     code,
-                    why: why.escape_debug().to_string(),
+                    why: proto::printable::line(&why).into_owned(),
                 }
             }))
         };

@@ -26,5 +26,10 @@ const INTERNAL_ERROR: i64 = -32603;
 
 /// Writes a line to standard error, which clients keep as the server's log, or close.
 fn log(message: impl std::fmt::Display) {
-    let _ = writeln!(std::io::stderr(), "tollgate: {message}");
+    let message = message.to_string();
+    let _ = writeln!(
+        std::io::stderr(),
+        "tollgate: {}",
+        proto::printable::line(&message)
+    );
 }

@@ -1,7 +1,7 @@
 //! Appends values as JSON (RFC 8259). Every call has an audit line, and most of its texts need no escaping: those are
-//! copied. The others are written by `serde_json`.
+//! copied. The others are written by `serde_json`, and then lose what could drive a terminal or split a line.
 
-use crate::time::write_rfc3339;
+use crate::{printable, time::write_rfc3339};
 use std::{borrow::Cow, io::Write as _, net::IpAddr};
 
 pub trait Value {
@@ -14,7 +14,7 @@ impl Value for str {
         static ESCAPED: [bool; 256] = {
             let (mut table, mut byte) = ([false; 256], 0);
             while byte < table.len() {
-                table[byte] = must_be_escaped(byte as u8);
+                table[byte] = must_be_escaped(byte as u8) || byte >= 0x7f;
                 byte += 1;
             }
             table
@@ -23,8 +23,8 @@ impl Value for str {
             .bytes()
             .fold(false, |any, byte| any | ESCAPED[usize::from(byte)]);
         if escape {
-            return serde_json::to_writer(out, self)
-                .expect("invariant: a text is written to memory");
+            let json = serde_json::Value::from(self).to_string();
+            return out.extend_from_slice(printable::json(&json).as_bytes());
         }
         quoted(out, self.as_bytes());
     }
@@ -136,9 +136,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_text_is_written_as_serde_json_writes_it(text in r#"[\PC\x00-\x20"\\\x7f]{0,80}"#, plain in "[ -~é世]{0,80}") {
+        fn a_text_is_written_as_serde_json_writes_it_but_for_active_characters(text in r#"[\PC\x00-\x20"\\\x7f-\x9f\u{2028}\u{202e}]{0,80}"#, plain in "[ -~é世]{0,80}") {
             for text in [text, plain] {
-                prop_assert_eq!(written(&*text), serde_json::to_string(&text).unwrap());
+                let (ours, theirs) = (written(&*text), serde_json::to_string(&text).unwrap());
+                prop_assert_eq!(&ours, &printable::json(&theirs));
+                prop_assert!(!ours.contains(printable::is_active));
+                prop_assert_eq!(serde_json::from_str::<String>(&ours).unwrap(), text);
             }
         }
 
@@ -154,7 +157,7 @@ mod tests {
 
     #[test]
     fn every_byte_that_json_wants_escaped_is() {
-        for byte in 0..0x80_u8 {
+        for byte in 0..0x7f_u8 {
             let text = char::from(byte).to_string();
             let quoted = written(&*text);
             assert_eq!(quoted, serde_json::to_string(&text).unwrap());

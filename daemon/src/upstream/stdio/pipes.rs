@@ -94,7 +94,7 @@ impl Source {
         let mut text: String = text
             .chars()
             .map(|c| {
-                if c.is_control() && c != '\t' {
+                if proto::printable::is_active(c) && c != '\t' {
                     '\u{fffd}'
                 } else {
                     c
