@@ -30,12 +30,30 @@ pub fn write_rfc3339(unix_ms: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// Parses an RFC 3339 date and time into milliseconds since 1970; dates before 1970 become 0.
+/// Parses an RFC 3339 date and time into milliseconds since 1970; dates before 1970 become 0. A date alone is the start
+/// of that day in UTC.
 pub fn parse_rfc3339(text: &str) -> Result<u64, String> {
-    let at: jiff::Timestamp = text
-        .parse()
-        .map_err(|e| format!("not a date and time like 2027-01-31T00:00:00Z: {e}"))?;
+    let at = text
+        .parse::<jiff::Timestamp>()
+        .or_else(|error| format!("{text}T00:00:00Z").parse().map_err(|_| error))
+        .map_err(|e| {
+            format!(
+                "not a date and time like 2027-01-31T00:00:00Z, nor a date like 2027-01-31: {e}"
+            )
+        })?;
     Ok(at.as_millisecond().max(0) as u64)
+}
+
+/// The suffix (`ms`, `s`, `m`, `h`, `d`) for a unit of time as people write it. `M` has none: it may be a month.
+pub fn unit_suffix(word: &str) -> Option<&'static str> {
+    Some(match &*word.to_ascii_lowercase() {
+        "ms" | "msec" | "millisecond" | "milliseconds" => "ms",
+        "s" | "sec" | "secs" | "second" | "seconds" => "s",
+        "m" | "min" | "mins" | "minute" | "minutes" if word != "M" => "m",
+        "h" | "hr" | "hrs" | "hour" | "hours" => "h",
+        "d" | "day" | "days" => "d",
+        _ => return None,
+    })
 }
 
 /// A span of time in its two largest units: `41 s`, `3 min 20 s`, `2 h 5 min`, `12 d 3 h`.
@@ -64,6 +82,15 @@ mod tests {
         assert_eq!(rfc3339(at), "2026-07-28T09:20:00.125Z");
         assert_eq!(parse_rfc3339(&rfc3339(at)).unwrap(), at);
         assert!(parse_rfc3339("tomorrow").is_err());
+    }
+
+    #[test]
+    fn a_date_alone_is_the_start_of_its_day_and_a_time_needs_its_zone() {
+        let start = parse_rfc3339("2031-03-04").unwrap();
+        assert_eq!(rfc3339(start), "2031-03-04T00:00:00.000Z");
+        for text in ["2031-03-04 10:00", "03/04/2031", "04.03.2031", "2031-02-30"] {
+            assert!(parse_rfc3339(text).is_err(), "{text}");
+        }
     }
 
     #[test]

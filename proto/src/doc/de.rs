@@ -11,7 +11,9 @@ mod choice;
 mod error;
 mod fabricate;
 
-use super::{Entry, Node, PROBLEMS_MAX, Pos, Problem, Value, any, pointer_token, spanned, suggest};
+use super::{
+    Entry, Node, PROBLEMS_MAX, Pos, Problem, Value, any, number_in, pointer_token, spanned, suggest,
+};
 use access::{Fields, Items, Spot};
 use choice::Choice;
 use error::{Error, ErrorPlace, Kind};
@@ -122,6 +124,10 @@ impl Ctx {
             .iter()
             .filter(|field| !siblings.iter().any(|entry| entry.key == **field));
         let message = match suggest(key, absent.copied()) {
+            // In braces a comma ends the value.
+            _ if key.len() == 3 && key.bytes().all(|b| b.is_ascii_digit()) => format!(
+                "`,{key}` is read as a key of its own: write the number without a separator, or with a decimal point"
+            ),
             Some(known) => format!("unknown key `{key}`; did you mean `{known}`?"),
             None if fields.is_empty() => format!("unknown key `{key}`; nothing is known here"),
             None => format!("unknown key `{key}`; known here: {}", fields.join(", ")),
@@ -195,6 +201,24 @@ fn visit_number<'de, 'a, V: Visitor<'de>>(text: &str, visitor: V) -> Result<V::V
     }
 }
 
+macro_rules! numbers {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error<'a>> {
+            self.within(|de| match de.node.as_str().and_then(number_in) {
+                Some(number) => visit_number(&number.map_err(Error::other)?, visitor),
+                None => de.visit(visitor),
+            })
+        }
+    )*};
+}
+
+/// The known word that differs from this one in case only; otherwise the word itself.
+fn spelled<'w>(word: &'w str, known: &[&'static str]) -> &'w str {
+    let mut known = known.iter().copied();
+    let same = known.find(|known| known.eq_ignore_ascii_case(word));
+    same.unwrap_or(word)
+}
+
 impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
     type Error = Error<'a>;
 
@@ -203,8 +227,12 @@ impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct seq tuple tuple_struct map
-        identifier
+        i128 u128 char bytes byte_buf unit unit_struct seq tuple tuple_struct map identifier
+    }
+
+    numbers! {
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_u8 deserialize_u16
+        deserialize_u32 deserialize_u64 deserialize_f32 deserialize_f64
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error<'a>> {
@@ -212,6 +240,8 @@ impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
             Some("yes" | "Yes" | "on" | "On" | "no" | "No" | "off" | "Off") => {
                 self.misfit("true or false")
             }
+            Some(text) if text.eq_ignore_ascii_case("true") => visitor.visit_bool(true),
+            Some(text) if text.eq_ignore_ascii_case("false") => visitor.visit_bool(false),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -271,7 +301,8 @@ impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
         let Value::Map(entries) = &self.node.value else {
             return self.misfit("a mapping");
         };
-        for entry in entries.iter().filter(|e| !fields.contains(&&*e.key)) {
+        let is_unknown = |entry: &&Entry| !fields.contains(&spelled(&entry.key, fields));
+        for entry in entries.iter().filter(is_unknown) {
             self.ctx.unknown_key(entry, entries, fields, self.path);
         }
         self.within(|de| visitor.visit_map(Fields::new(de, entries, fields)))
@@ -287,14 +318,14 @@ impl<'de, 'a> de::Deserializer<'de> for De<'a, '_> {
             Value::String(text) => Choice {
                 de: self,
                 at: self.node.at,
-                name: text,
+                name: spelled(text, variants),
                 content: None,
             },
             Value::Map(entries) if matches!(entries.as_slice(), [_]) => match entries.first() {
                 Some(entry) if !self.ctx.is_skipped(&entry.value) => Choice {
                     de: self,
                     at: entry.key_at,
-                    name: &entry.key,
+                    name: spelled(&entry.key, variants),
                     content: Some(&entry.value),
                 },
                 _ => return Err(Error::silent().at(self.node, self.node.at, self.path)),

@@ -1,41 +1,68 @@
-//! Reads strict JSON (RFC 8259) without duplicate keys into [`Node`]s.
+//! Reads JSON (RFC 8259) without duplicate keys into [`Node`]s. Comments and trailing commas are allowed.
 
-use super::{Node, Pos, Problem, Value, tree::Tree};
+use super::{
+    Document, Node, Pos, Problem, Value,
+    doubt::{Doubter, Style, is_invisible},
+    tree::Tree,
+};
 
 /// Why a text is not JSON.
 pub(super) struct JsonFailure {
     pub problems: Vec<Problem>,
-    /// The text contains something that is usual in YAML (a bare word, a comment, a trailing comma): it may be YAML.
+    /// The text contains something that is usual in YAML (a bare word, single quotes): it may be YAML.
     pub maybe_yaml: bool,
 }
 
-pub(super) fn parse(text: &str) -> Result<Node, JsonFailure> {
-    let mut reader = Reader {
-        rest: text,
-        at: Pos { line: 1, column: 1 },
-        tree: Tree::default(),
-        maybe_yaml: false,
-    };
+/// Whether the first thing after comments is `{` or `[`.
+pub(super) fn begins(text: &str) -> bool {
+    let mut reader = Reader::new(text, Doubter::default());
+    reader.margin();
+    matches!(reader.peek(), Some('{' | '['))
+}
+
+pub(super) fn parse(text: &str) -> Result<Document, JsonFailure> {
+    let mut reader = Reader::new(text, Doubter::new(text, false));
     let read = reader.document();
-    let maybe_yaml = reader.maybe_yaml;
-    reader.tree.finish(read).map_err(|problems| JsonFailure {
-        problems,
-        maybe_yaml,
-    })
+    match reader.tree.finish(read) {
+        Ok(root) => Ok(Document {
+            root,
+            doubts: reader.doubter.doubts,
+        }),
+        Err(problems) => Err(JsonFailure {
+            problems,
+            maybe_yaml: reader.maybe_yaml && !reader.commented,
+        }),
+    }
 }
 
 struct Reader<'a> {
     rest: &'a str,
     at: Pos,
     tree: Tree,
+    doubter: Doubter,
     maybe_yaml: bool,
+    /// It had a comment that YAML does not know.
+    commented: bool,
+}
+
+impl<'a> Reader<'a> {
+    fn new(text: &'a str, doubter: Doubter) -> Self {
+        Self {
+            rest: text,
+            at: Pos { line: 1, column: 1 },
+            tree: Tree::default(),
+            doubter,
+            maybe_yaml: false,
+            commented: false,
+        }
+    }
 }
 
 impl Reader<'_> {
     fn document(&mut self) -> Result<(), Problem> {
-        self.space();
+        self.margin();
         self.value()?;
-        self.space();
+        self.margin();
         match self.peek() {
             None => Ok(()),
             Some(_) => Err(self.unexpected("the end of the document")),
@@ -109,7 +136,7 @@ impl Reader<'_> {
             return Err(self.unexpected(&format!("`,` or `{end}`")));
         }
         self.bump();
-        Ok(true)
+        Ok(!self.closes(end))
     }
 
     fn word(&mut self) -> Result<Value, Problem> {
@@ -129,7 +156,7 @@ impl Reader<'_> {
     }
 
     fn number(&mut self) -> Result<String, Problem> {
-        let start = self.rest;
+        let (start, at) = (self.rest, self.at);
         if self.peek() == Some('-') {
             self.bump();
         }
@@ -150,7 +177,9 @@ impl Reader<'_> {
             self.digits()?;
         }
         let len = start.len() - self.rest.len();
-        Ok(start.get(..len).unwrap_or_default().to_owned())
+        let number = start.get(..len).unwrap_or_default();
+        self.doubter.scalar(number, Style::Plain, at, at.line);
+        Ok(number.to_owned())
     }
 
     fn digits(&mut self) -> Result<(), Problem> {
@@ -164,12 +193,14 @@ impl Reader<'_> {
     }
 
     fn string(&mut self) -> Result<String, Problem> {
+        let at = self.at;
         self.bump();
         let mut text = String::new();
         loop {
             match self.peek() {
                 Some('"') => {
                     self.bump();
+                    self.doubter.scalar(&text, Style::Quoted, at, at.line);
                     return Ok(text);
                 }
                 Some('\\') => text.push(self.escape()?),
@@ -250,7 +281,7 @@ impl Reader<'_> {
         let mut chars = self.rest.chars();
         if let Some(c) = chars.next() {
             self.rest = chars.as_str();
-            if c == '\n' || (c == '\r' && !self.rest.starts_with('\n')) {
+            if c == '\n' {
                 self.at.line += 1;
                 self.at.column = 1;
             } else {
@@ -259,8 +290,37 @@ impl Reader<'_> {
         }
     }
 
+    /// Passes over white space of every kind, and comments.
     fn space(&mut self) {
-        while let Some(' ' | '\t' | '\n' | '\r') = self.peek() {
+        while let Some(c) = self.peek() {
+            let line = || self.rest.find('\n').unwrap_or(self.rest.len());
+            let len = match (c, self.rest.as_bytes().get(1)) {
+                ('#', _) | ('/', Some(b'/')) => line(),
+                ('/', Some(b'*')) => match self.rest.split_at(2).1.find("*/") {
+                    Some(inside) => inside + 4,
+                    None => return,
+                },
+                _ if c.is_whitespace() || (is_invisible(c) && !c.is_control()) => c.len_utf8(),
+                _ => return,
+            };
+            self.commented |= c == '/';
+            self.skip(len);
+        }
+    }
+
+    /// Passes over what may stand around the document: also YAML's marks for its start and its end.
+    fn margin(&mut self) {
+        self.space();
+        while self.at.column == 1 && (self.rest.starts_with("---") || self.rest.starts_with("..."))
+        {
+            self.skip(3);
+            self.space();
+        }
+    }
+
+    fn skip(&mut self, bytes: usize) {
+        let left = self.rest.len().saturating_sub(bytes);
+        while self.rest.len() > left {
             self.bump();
         }
     }
@@ -268,6 +328,7 @@ impl Reader<'_> {
     fn unexpected(&mut self, expected: &str) -> Problem {
         let found = match self.peek() {
             None => "the end of the text".to_owned(),
+            Some('/') if self.rest.starts_with("/*") => "a comment without its `*/`".to_owned(),
             Some(c) => {
                 self.maybe_yaml |= c.is_alphanumeric() || "'#&*!|>~?.+_}],".contains(c);
                 match c.is_control() {

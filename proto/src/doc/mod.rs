@@ -2,13 +2,17 @@
 //! problems are reported at once.
 //!
 //! ```text
+//! bytes ──decode──► text (UTF-8 or UTF-16) ──paste──► text without what copying added
 //! text ──yaml | json──► Node (every value knows its line and column; duplicate keys are problems)
 //! Node ──de::from_node──► T: any serde type, with *every* unknown key and misfit reported, not only the first
 //! ```
 
 mod any;
 mod de;
+mod doubt;
+mod encoding;
 mod json;
+mod paste;
 mod scalar;
 mod spanned;
 mod suggest;
@@ -18,10 +22,14 @@ mod tree;
 mod yaml;
 
 pub use any::Any;
+pub use doubt::{Cause, Doubt, Doubts, character_name, is_grouped, is_invisible, is_quote};
+pub use encoding::decode;
+pub use paste::{shortened, with_plain_spaces, without_fence};
+pub use scalar::number_in;
 pub use spanned::{Entries, OneOrMany, Spanned};
 pub use suggest::suggest;
 
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 /// Longest document, bytes.
 pub const BYTES_MAX: usize = 4 << 20;
@@ -38,6 +46,18 @@ pub struct Pos {
     pub line: u32,
     /// Column in characters, from 1.
     pub column: u32,
+}
+
+impl Pos {
+    /// The position of what follows this text.
+    fn after(text: &str) -> Self {
+        let count = |n: usize| u32::try_from(n + 1).unwrap_or(u32::MAX);
+        let line = text.rsplit('\n').next().unwrap_or_default();
+        Self {
+            line: count(text.matches('\n').count()),
+            column: count(line.chars().count()),
+        }
+    }
 }
 
 impl fmt::Display for Pos {
@@ -137,6 +157,12 @@ impl Node {
     pub fn child(&self, key: &str) -> Option<&Node> {
         self.entry(key).map(|entry| &entry.value)
     }
+    /// The value of a key of the format, which [`from_node`] reads in any case.
+    pub fn field(&self, key: &str) -> Option<&Node> {
+        let mut entries = self.entries().iter();
+        let entry = entries.find(|entry| entry.key.eq_ignore_ascii_case(key))?;
+        Some(&entry.value)
+    }
     /// The entries of a mapping; empty for other values.
     pub fn entries(&self) -> &[Entry] {
         match &self.value {
@@ -175,31 +201,83 @@ pub fn pointer_token(pointer: &mut String, token: &str) {
     }
 }
 
-/// Parses a document. It is JSON if it begins with `{` or `[` and parses as JSON; everything else is YAML.
+/// A document that was parsed.
+#[derive(Clone, Debug)]
+pub struct Document {
+    pub root: Node,
+    pub doubts: Doubts,
+}
+
+impl Document {
+    /// Moves the positions in each line to the left by so many columns.
+    pub fn outdent(&mut self, columns: impl Fn(u32) -> u32) {
+        fn each(node: &mut Node, moved: &impl Fn(Pos) -> Pos) {
+            node.at = moved(node.at);
+            match &mut node.value {
+                Value::List(items) => items.iter_mut().for_each(|item| each(item, moved)),
+                Value::Map(entries) => entries.iter_mut().for_each(|entry| {
+                    entry.key_at = moved(entry.key_at);
+                    each(&mut entry.value, moved);
+                }),
+                _ => {}
+            }
+        }
+        let moved = |at: Pos| Pos {
+            column: at.column.saturating_sub(columns(at.line)).max(1),
+            ..at
+        };
+        each(&mut self.root, &moved);
+        let found = std::mem::take(&mut self.doubts.found).into_iter();
+        self.doubts.found = found.map(|(at, doubt)| (moved(at), doubt)).collect();
+    }
+}
+
+/// Parses a document, which may be inside a Markdown fence. It is JSON if it begins with `{` or `[` and parses as JSON
+/// with comments and trailing commas; everything else is YAML.
 ///
 /// An error result contains at least one problem that is an error. Bounds: [`BYTES_MAX`], [`DEPTH_MAX`], [`NODES_MAX`].
-pub fn parse(text: &str) -> Result<Node, Vec<Problem>> {
+pub fn read(text: &str) -> Result<Document, Vec<Problem>> {
     let start = Pos { line: 1, column: 1 };
     if text.len() > BYTES_MAX {
         let message = format!("the document is longer than {BYTES_MAX} bytes");
         return Err(vec![Problem::error(start, "", message)]);
     }
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    if !text.trim_start().starts_with(['{', '[']) {
-        return yaml::parse(text);
+    let text = text.trim_start_matches('\u{feff}');
+    let text = text.trim_end_matches(['\0', '\u{1a}']);
+    let text: Cow<'_, str> = match text.contains('\r') {
+        true => text.replace("\r\n", "\n").replace('\r', "\n").into(),
+        false => text.into(),
+    };
+    if let Some(problem) = paste::zero_byte(&text) {
+        return Err(vec![problem]);
     }
-    match json::parse(text) {
-        Ok(node) => Ok(node),
-        Err(failure) => match yaml::parse(text) {
-            Ok(node) => Ok(node),
-            Err(problems) if failure.maybe_yaml => Err(problems),
-            Err(_) => Err(failure.problems),
-        },
+    let text = without_fence(&text);
+    let failure = match json::begins(&text).then(|| json::parse(&text)) {
+        Some(Ok(document)) => return Ok(document),
+        Some(Err(failure)) => Some(failure),
+        None => None,
+    };
+    let text = with_plain_spaces(&text);
+    yaml::parse(&text, failure.is_some()).map_err(|problems| {
+        let of_json = failure.filter(|failure| !failure.maybe_yaml);
+        paste::explain(&text, of_json.map_or(problems, |json| json.problems))
+    })
+}
+
+/// Like [`read`], for callers that show no warnings.
+pub fn parse(text: &str) -> Result<Node, Vec<Problem>> {
+    let document = read(text)?;
+    let problems = document.doubts.problems();
+    let errors = problems.filter(|problem| problem.severity == Severity::Error);
+    let errors: Vec<_> = errors.take(PROBLEMS_MAX).collect();
+    match errors.is_empty() {
+        true => Ok(document.root),
+        false => Err(errors),
     }
 }
 
 /// Reads a node into a serde type. Unknown keys (with a suggestion), wrong types and missing keys are all reported at
-/// once.
+/// once. Keys and choices are read in any case, and numbers, `true` and `false` in quotes too.
 ///
 /// `#[serde(flatten)]`, `untagged` and internally tagged enums work but lose the positions of their content: avoid
 /// them. Problems are returned in the document's order.

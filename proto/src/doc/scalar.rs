@@ -1,6 +1,6 @@
 //! The types of plain scalars in YAML 1.2's core schema.
 
-use super::Value;
+use super::{Value, is_grouped};
 
 /// The value of a plain scalar, or why YAML parsers disagree about it. Numbers are returned in JSON's grammar.
 pub(super) fn resolve(text: &str) -> Result<Value, String> {
@@ -14,6 +14,27 @@ pub(super) fn resolve(text: &str) -> Result<Value, String> {
         Some(Ok(number)) => Ok(Value::Number(number)),
         Some(Err(why)) => Err(why),
         None => Ok(Value::String(text.to_owned())),
+    }
+}
+
+/// The number in a text that stands where only a number can: `"30"`, `1_000`. `None` if it has none, `Err` if it has
+/// two readings.
+pub fn number_in(text: &str) -> Option<Result<String, String>> {
+    let text = text.trim();
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
+    let separators = [',', '.', ' ', '\'', '’', '\u{a0}', '\u{202f}'];
+    let whole = unsigned.split('.').next().unwrap_or_default();
+    let has_comma = unsigned.contains(',') && unsigned.split([',', '.']).all(digits);
+    if has_comma || (separators.iter()).any(|s| is_grouped(unsigned, *s) || is_grouped(whole, *s)) {
+        return Some(Err(format!(
+            "`{text}` is read differently from country to country: write thousands without a separator, and a \
+             fraction with a point and without quotes"
+        )));
+    }
+    match whole.split('_').all(digits) {
+        true => number(&text.replace('_', "")),
+        false => None,
     }
 }
 

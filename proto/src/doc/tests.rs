@@ -150,6 +150,13 @@ fn aliases_cannot_grow_a_document_without_bound() {
     assert!(problems[0].message.contains("deep"), "{problems:?}");
 }
 
+#[test]
+fn a_long_key_cannot_be_multiplied_by_the_values_below_it() {
+    let text = format!("{{\"{}\": [{}]}}", "k".repeat(100_000), "1,".repeat(1000));
+    let problems = parse(&text).unwrap_err();
+    assert!(problems[0].message.contains("keys are too long"));
+}
+
 #[derive(Debug, Deserialize, PartialEq)]
 struct Shop {
     name: Spanned<String>,

@@ -5,6 +5,9 @@ use super::{
 };
 use std::collections::{HashMap, hash_map};
 
+/// Most bytes of the keys that lead to each value, over all values: readers keep a pointer for each.
+const PATHS_BYTES_MAX: usize = 32 << 20;
+
 /// The list or mapping to which the next event belongs.
 #[derive(Debug)]
 struct Frame {
@@ -44,6 +47,7 @@ pub(super) struct Tree {
     root: Option<Node>,
     nodes: usize,
     bytes: usize,
+    path_bytes: usize,
     problems: Vec<Problem>,
 }
 
@@ -114,6 +118,12 @@ impl Tree {
                 ..
             })
         )
+    }
+
+    /// Whether the next part is an item of a list.
+    pub(super) fn awaits_item(&self) -> bool {
+        let content = self.open.last().map(|frame| &frame.content);
+        matches!(content, Some(Content::List(_)))
     }
 
     /// Adds a key; `merge`: the value that follows is merged in.
@@ -212,6 +222,16 @@ impl Tree {
     pub(super) fn count(&mut self, nodes: usize, bytes: usize, at: Pos) -> Result<(), Problem> {
         self.nodes = self.nodes.saturating_add(nodes);
         self.bytes = self.bytes.saturating_add(bytes);
+        let keys = self.open.iter().map(|frame| match &frame.content {
+            Content::Map { key: Some(key), .. } => key.text.len(),
+            Content::Map { .. } | Content::List(_) => 0,
+        });
+        let paths = nodes.saturating_mul(keys.sum());
+        self.path_bytes = self.path_bytes.saturating_add(paths);
+        if self.path_bytes > PATHS_BYTES_MAX {
+            let message = "the keys are too long for so many values below them: shorten them";
+            return Err(Problem::error(at, "", message));
+        }
         if self.nodes > NODES_MAX || self.bytes > 4 * BYTES_MAX {
             let message = format!("more than {NODES_MAX} values, aliases expanded, or too long");
             return Err(self.error(at, message));

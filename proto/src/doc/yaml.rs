@@ -1,35 +1,52 @@
 //! Reads YAML 1.2 into [`Node`]s. Anchors, aliases and merge keys are expanded within bounds.
 
-use super::{Node, Pos, Problem, Value, scalar, tree::Tree};
+use super::{
+    Document, Node, Pos, Problem, Value,
+    doubt::{Doubter, Style},
+    scalar,
+    tree::Tree,
+};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
+use std::collections::HashSet;
 
-pub(super) fn parse(text: &str) -> Result<Node, Vec<Problem>> {
-    let mut reader = Reader::default();
+/// `reread`: the text begins like JSON and is none.
+pub(super) fn parse(text: &str, reread: bool) -> Result<Document, Vec<Problem>> {
+    let mut reader = Reader {
+        doubter: Doubter::new(text, reread),
+        ..Reader::default()
+    };
     let read = Parser::new_from_str(text).try_for_each(|event| {
         let (event, span) = event.map_err(|error| scan_error(&error))?;
         reader.event(event, span)
     });
-    let finished = reader.tree.finish(read);
-    finished.map_err(|problems| stray_name(text).map_or(problems, |problem| vec![problem]))
+    Ok(Document {
+        root: reader.tree.finish(read)?,
+        doubts: reader.doubter.doubts,
+    })
 }
 
-/// Pages show a file's name above its text, and it is pasted with it.
-fn stray_name(text: &str) -> Option<Problem> {
-    let (at, first) = (1..)
-        .zip(text.lines())
-        .find(|line| !line.1.trim().is_empty())?;
-    let is_name = [".yaml", ".yml", ".json"]
-        .iter()
-        .any(|end| first.trim_end().ends_with(end));
-    let message = format!(
-        "`{}` is a file's name and no part of its text: remove this line",
-        first.trim()
-    );
-    let at = Pos {
-        line: at,
-        column: 1,
-    };
-    (is_name && !first.contains([':', '#', '"'])).then(|| Problem::error(at, "", message))
+/// The lines that continue a text in quotes or belong to a block of text; none if this is not YAML.
+pub(super) fn continued_lines(text: &str) -> HashSet<u32> {
+    let mut lines = HashSet::new();
+    for event in Parser::new_from_str(text) {
+        let Ok((event, span)) = event else {
+            return HashSet::new();
+        };
+        let (start, end) = (pos(span.start).line, pos(span.end).line);
+        match event {
+            Event::Scalar(_, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted, ..) => {
+                lines.extend(start + 1..=end);
+            }
+            // Its span ends in the line after it.
+            Event::Scalar(text, ScalarStyle::Literal | ScalarStyle::Folded, ..)
+                if !text.trim_ascii().is_empty() =>
+            {
+                lines.extend(start..end.max(start + 1));
+            }
+            _ => {}
+        }
+    }
+    lines
 }
 
 fn pos(at: saphyr_parser::Marker) -> Pos {
@@ -48,20 +65,28 @@ fn scan_error(error: &ScanError) -> Problem {
 #[derive(Default)]
 struct Reader {
     tree: Tree,
-    documents: usize,
+    doubter: Doubter,
+    /// Where the document begins whose first value is still to come.
+    starting: Option<Pos>,
+    has_document: bool,
 }
 
 impl Reader {
     fn event(&mut self, event: Event<'_>, span: Span) -> Result<(), Problem> {
         let at = pos(span.start);
-        match event {
-            Event::DocumentStart(_) => {
-                self.documents += 1;
-                if self.documents > 1 {
-                    let message = "a second document; put it into a file of its own";
-                    return Err(self.tree.error(at, message));
-                }
+        if let Some(start) = self.starting.take() {
+            // A `---` with nothing behind it begins no document that anybody wrote.
+            if matches!(&event, Event::Scalar(text, ScalarStyle::Plain, 0, None) if text.is_empty())
+            {
+                return Ok(());
             }
+            if std::mem::replace(&mut self.has_document, true) {
+                let message = "a second document; put it into a file of its own";
+                return Err(self.tree.error(start, message));
+            }
+        }
+        match event {
+            Event::DocumentStart(_) => self.starting = Some(at),
             Event::SequenceStart(anchor, tag) => {
                 self.check_tag(tag.as_deref(), &["seq"], at)?;
                 self.tree.open_list(at, anchor)?;
@@ -72,6 +97,12 @@ impl Reader {
             }
             Event::SequenceEnd | Event::MappingEnd => self.tree.close()?,
             Event::Scalar(text, style, anchor, tag) => {
+                let written = match style {
+                    ScalarStyle::Plain if self.tree.awaits_item() => Style::Item,
+                    ScalarStyle::Plain => Style::Plain,
+                    _ => Style::Quoted,
+                };
+                self.doubter.scalar(&text, written, at, pos(span.end).line);
                 if self.tree.awaits_key() {
                     if anchor > 0 {
                         let value = Value::String(text.to_string());

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+const NOT_PLAIN: &str = "is a path that servers read differently; send it without `\\`, `%`, `~`, `$`, quotes and `scheme:`";
+
 /// A directory as `within` names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
@@ -14,7 +16,9 @@ pub struct Directory {
 impl Directory {
     /// `None` if servers may read this path differently.
     pub fn new(text: &str) -> Option<Self> {
-        let names = resolve(text).filter(|_| is_plain(text) && !text.is_empty())?;
+        let names = resolve(text)
+            .ok()
+            .filter(|_| is_plain(text) && !text.is_empty())?;
         Some(Self {
             is_absolute: text.starts_with('/'),
             names: names.into_iter().map(str::to_owned).collect(),
@@ -25,28 +29,33 @@ impl Directory {
     /// file than this text names.
     pub fn contains(&self, path: &str) -> Result<bool, &'static str> {
         if !is_plain(path) {
-            return Err(
-                "is a path that servers read differently; send it without `\\`, `%`, `~`, `$`, quotes and `scheme:`",
-            );
+            return Err(NOT_PLAIN);
         }
         match (path.starts_with('/'), self.is_absolute) {
             (true, false) => return Err("is an absolute path; the policy needs a relative one"),
             (false, true) => return Err("is a relative path; the policy needs an absolute one"),
             (true, true) | (false, false) => {}
         }
-        let names = resolve(path).ok_or("leads above its start; send it without that `..`")?;
+        let names = resolve(path)?;
         let Some(start) = names.get(..self.names.len()) else {
             return Ok(false);
         };
         if start == self.names {
             return Ok(true);
         }
-        let folded = |names: &[&str]| names.join("/").to_lowercase().to_uppercase();
+        // Windows drops dots and spaces at the end of a name.
+        let folded = |names: &[&str]| {
+            let names: Vec<_> = names
+                .iter()
+                .map(|n| n.trim_end_matches(['.', ' ']))
+                .collect();
+            names.join("/").to_lowercase().to_uppercase()
+        };
         let own: Vec<&str> = self.names.iter().map(String::as_str).collect();
         match folded(start) == folded(&own) {
-            true => {
-                Err("differs from the policy's directory in case only, which some servers ignore")
-            }
+            true => Err(
+                "differs from the policy's directory in case only, or in dots and spaces behind a name, which some servers ignore",
+            ),
             false => Ok(false),
         }
     }
@@ -54,36 +63,56 @@ impl Directory {
 
 /// Whether every server reads this text as the same path, and as nothing but a path.
 fn is_plain(text: &str) -> bool {
-    // Several filesystem servers remove these before they open a file.
-    let around = |c: char| c.is_whitespace() || matches!(c, '"' | '\'');
+    begins_plainly(text)
+        && !text.ends_with(is_trimmed)
+        && !text.contains(|c: char| matches!(c, '\\' | '%') || c.is_control())
+        // Where a variable is empty, `..` leaves another directory.
+        && !(text.contains('$') && text.contains(".."))
+}
+
+/// Several filesystem servers remove these around a path before they open a file.
+fn is_trimmed(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '"' | '\'')
+}
+
+fn begins_plainly(text: &str) -> bool {
     let is_scheme = |start: &str| {
         start.starts_with(|c: char| c.is_ascii_alphabetic())
             && start
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
     };
-    !text.starts_with(around)
-        && !text.ends_with(around)
+    !text.starts_with(is_trimmed)
         // A home directory, a variable, and a network share or a URL without its scheme.
         && !text.starts_with(['~', '$'])
         && !text.starts_with("//")
-        && !text.contains(|c: char| matches!(c, '\\' | '%') || c.is_control())
         && !text.split_once(':').is_some_and(|(start, _)| is_scheme(start))
 }
 
-/// The names that a path leads through, without `.` and `..`; `None` if it leads above its start.
-fn resolve(path: &str) -> Option<Vec<&str>> {
+/// The names that a path leads through, without `.` and `..`. Servers expand and trim a path after they have dropped
+/// those, so every name that can come first, and the last, must be as plain as the ends of the text.
+fn resolve(path: &str) -> Result<Vec<&str>, &'static str> {
     let mut names = Vec::new();
     for name in path.split('/') {
+        let is_first = names.is_empty() && !path.starts_with('/');
         match name {
             "" | "." => {}
             ".." => {
-                names.pop()?;
+                let above = "leads above its start; send it without that `..`";
+                names.pop().ok_or(above)?;
             }
+            // Windows reads `.. ` as `..`.
+            _ if name.ends_with(' ') && name.trim_matches(['.', ' ']).is_empty() => {
+                return Err(NOT_PLAIN);
+            }
+            _ if is_first && !begins_plainly(name) => return Err(NOT_PLAIN),
             name => names.push(name),
         }
     }
-    Some(names)
+    match names.last().is_some_and(|last| last.ends_with(is_trimmed)) {
+        true => Err(NOT_PLAIN),
+        false => Ok(names),
+    }
 }
 
 impl fmt::Display for Directory {

@@ -2,6 +2,9 @@
 
 use std::{cmp::Reverse, collections::HashMap};
 
+/// Most pairs of a glob and a name that are compared for remarks about a policy; further globs get none.
+pub(super) const PAIRS_MAX: usize = 5_000_000;
+
 /// A name in which `*` matches any characters, or none.
 #[derive(Clone, Debug)]
 pub struct Glob {

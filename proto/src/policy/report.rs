@@ -11,7 +11,7 @@ use super::{
     call::{ToolCall, Usage},
     compile::{Policy, Site, compile},
     dialect,
-    glob::Glob,
+    glob::{Glob, PAIRS_MAX},
     ir::{self, Amount, Dialect, Unlisted},
     text,
 };
@@ -30,6 +30,9 @@ const NOWHERE: Site<'static> = Site {
     sessions_per_grant: 1,
 };
 
+/// Most pairs of a name and a tool that are compared for "did you mean"; later warnings go without it.
+const COMPARISONS_MAX: usize = 25_000;
+
 /// Warnings about names and globs that match none of these tools: a rule for a misspelt name protects nothing.
 pub fn unmatched(loaded: &Loaded, tools: &BTreeSet<&str>) -> Vec<Problem> {
     unmatched_names(&loaded.policy.names(), tools)
@@ -43,17 +46,23 @@ impl Policy {
 }
 
 fn unmatched_names(names: &[(String, ir::SourceLocation)], tools: &BTreeSet<&str>) -> Vec<Problem> {
+    let mut globs = 0..PAIRS_MAX / tools.len().max(1);
     let unknown = names.iter().filter(|(name, _)| {
-        let name = Glob::new(name);
-        !tools.iter().any(|tool| name.matches(tool))
+        if !Glob::is_glob(name) {
+            return !tools.contains(name.as_str());
+        }
+        let glob = Glob::new(name);
+        globs.next().is_some() && !tools.iter().any(|tool| glob.matches(tool))
     });
-    let warning = |(name, place): &(String, ir::SourceLocation)| {
-        let meant = suggest(name, tools.iter().copied());
+    let suggestions = COMPARISONS_MAX.div_ceil(tools.len().max(1));
+    let warning = |(index, (name, place)): (usize, &(String, ir::SourceLocation))| {
+        let meant = (index < suggestions).then(|| suggest(name, tools.iter().copied()));
+        let meant = meant.flatten();
         let meant = meant.map_or_else(String::new, |tool| format!("; did you mean `{tool}`?"));
         let message = format!("no server of this policy has a tool `{name}`{meant}");
         Problem::warning(place.at, place.pointer.as_str(), message)
     };
-    unknown.map(warning).collect()
+    unknown.enumerate().map(warning).collect()
 }
 
 #[derive(Debug)]

@@ -10,6 +10,9 @@ use std::{
     iter,
 };
 
+/// Most rules and conditions for every tool, times the tools that are listed.
+const PRODUCT_MAX: usize = 1_000_000;
+
 /// Returns errors only; without any, the policy compiles.
 pub(super) fn problems(policy: &Policy) -> Vec<Problem> {
     let mut problems = of_parts(policy);
@@ -34,8 +37,24 @@ pub(super) fn problems(policy: &Policy) -> Vec<Problem> {
             ));
         }
     }
+    problems.extend(size(policy));
     problems.sort_by_key(|problem| problem.at);
     problems
+}
+
+/// The rules for every tool are compiled into the plan of each.
+fn size(policy: &Policy) -> Option<Problem> {
+    let parts = policy
+        .all
+        .iter()
+        .map(|step| 1 + step.what.conditions().len());
+    let product = parts.sum::<usize>().saturating_mul(policy.tools.len());
+    let message = format!(
+        "the rules and conditions for every tool, times the listed tools, are more than {PRODUCT_MAX}: list fewer \
+         tools, with `*` in their names"
+    );
+    let at = policy.all.first()?.place.at;
+    (product > PRODUCT_MAX).then(|| Problem::error(at, "", message))
 }
 
 /// Errors that remain errors when a part of the document is left out.

@@ -8,8 +8,10 @@ use std::fmt::Write;
 
 mod calls;
 mod judging;
+mod mutated;
 mod report;
 mod revisions;
+mod saved;
 mod shipped;
 
 use calls::{Fake, compile};

@@ -283,6 +283,21 @@
   pass: ['{"path":"a/b"}', '{"path":"a/.."}', '{"path":""}']
   refuse: ['{"path":".."}', '{"path":"a/../../b"}', '{"path":"/a"}', '{"path":" /etc/passwd"}', '{"path":"\"/etc/passwd\""}', '{"path":"~"}', '{"path":"~root/a"}', '{"path":"$HOME/a"}', '{"path":"..\\a"}', '{"path":"%2e%2e/a"}', '{"path":"a\u0000b"}', '{"path":"a\n"}', '{"path":"C:/a"}', '{"path":"file:/etc/passwd"}']
 
+- case: a path begins and ends where a server finds its ends, once it has dropped the dots
+  must: [{path: args.path, op: within, value: .}]
+  pass: ['{"path":"./a/~/b"}', '{"path":"a/$id.tsx"}', '{"path":"./a b/c:d"}']
+  refuse: ['{"path":"./~/x"}', '{"path":".//~root"}', '{"path":"a/../~/x"}', '{"path":"./~/../x"}', '{"path":"./$HOME/x"}', '{"path":"./C:/x"}', '{"path":"./file:/etc"}', '{"path":"./ /etc"}', '{"path":"./\"/etc"}', '{"path":"a/$EMPTY/../../x"}', '{"path":"..$EMPTY/x"}', '{"path":".. /x"}', '{"path":"..\"/."}']
+
+- case: what servers drop behind a name is no way around a forbidden directory
+  never: [{path: args.path, op: within, value: secret}]
+  pass: ['{"path":"secret.txt"}', '{"path":"a./b"}']
+  refuse: ['{"path":"secret./a"}', '{"path":"secret /a"}', '{"path":"secret\"/"}', '{"path":"./ secret/a"}']
+
+- case: ordinary patterns with counts
+  must: [{path: args.a, op: regex, value: '^\w{1,64}$'}, {path: args.b, op: regex, value: '^.{1,2000}$'}]
+  pass: ['{"a":"main_1","b":"größe 😀"}']
+  refuse: ['{"a":"a-b","b":"x"}', '{"a":"a","b":""}', '{"a":"a","b":"x\ny"}']
+
 - case: a path that servers read differently is no way around a forbidden directory
   never: [{path: args.path, op: within, value: secret}]
   pass: ['{"path":"docs/a"}', '{"path":"secrets/a"}', '{"path":"docs/secret"}', '{"path":"secret/../docs"}', '{}']

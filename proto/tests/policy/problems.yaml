@@ -75,9 +75,9 @@
                         {"counter": "d", "window": "400d", "max": 1e300, "increment": 0},
                         {"counter": "e", "window": "1s", "max": 2000000000, "increment_from": "args.x", "increment": 1},
                         {"counter": "", "window": "hour", "max": 1, "keys_max": 5}, {"counter": "f", "window": "hour", "max": 1, "key": "args.x[*]", "keys_max": 0},
-                        {"max_in_flight": 0, "counter": "c", "window": "hour"}, {"counter": "g", "window": "hour", "max": "5", "increment": -1},
+                        {"max_in_flight": 0, "counter": "c", "window": "hour"}, {"counter": "g", "window": "hour", "max": "x", "increment": -1},
                         {"counter": "h", "window": "hour", "max": 1.0000001}]},
-       "b": {"require": [{"conditions": [{"path": "amount", "op": "lte", "value": 1}, {"path": "args.a", "op": "lt", "value": "1"},
+       "b": {"require": [{"conditions": [{"path": "amount", "op": "lte", "value": 1}, {"path": "args.a", "op": "lt", "value": "x"},
                                          {"path": "args.a", "op": "in", "value": []}, {"path": "args.a", "op": "in", "value": 1},
                                          {"path": "args.a", "op": "eq", "value": null}, {"path": "args.a", "op": "eq", "value": [1]},
                                          {"path": "args.a", "op": "exists", "value": 1}, {"path": "args.a", "op": "regex", "value": 1},
@@ -134,7 +134,7 @@
           - {path: args.c, op: regex, value: "(a)\\1"}
   told:
     - 'Error 7:9 /tools/a/require/0/conditions/0 not a pattern (https://docs.rs/regex#syntax): unclosed group'
-    - 'Error 8:9 /tools/a/require/0/conditions/1 the pattern needs more than 1048576 bytes when compiled'
+    - 'Error 8:9 /tools/a/require/0/conditions/1 the pattern needs more than 4194304 bytes when compiled…'
     - 'Error 9:9 /tools/a/require/0/conditions/2 not a pattern (https://docs.rs/regex#syntax): backreferences are not supported'
 
 - case: a directory that servers could read differently is none
@@ -298,7 +298,7 @@
     - 'Error 15:29 /tools/a/rules/9/rate_limit `rate_limit` cannot be combined with `conditions`, `state` or `action: deny`'
     - 'Error 16:29 /tools/a/rules/10/rate_limit `rate_limit` cannot be combined with `conditions`, `state` or `action: deny`'
     - 'Error 18:37 /tools/a/rules/12/conditions/0/path not a counter: write state.<tool>.<counter>, or state["a.b"].<counter> for a tool with dots'
-    - 'Error 19:96 /tools/a/rules/13/state/window the window is minute, hour or day'
+    - 'Error 19:96 /tools/a/rules/13/state/window the window is minute, hour or day, not `week`'
     - 'Error 20:117 /tools/a/rules/14/state/increment_from `x` is not a path: write args.amount, args.items.0, args.items[*].price or args["a.b"]'
     - 'Error 21:30 /tools/a/rules/15/conditions/0 `1.0000005`: the amount is too precise: at most 6 decimals and 15 significant digits'
     - 'Error 22:30 /tools/a/rules/16/conditions/0 a counter is a number: compare it with lt, lte, gt, gte, eq, neq, in or not_in'
@@ -341,7 +341,7 @@
     - 'Error 13:29 /tools/a/rules/7/rate_limit `rate_limit` cannot be combined with `conditions`, `state` or `action: deny`'
     - 'Error 14:29 /tools/a/rules/8/rate_limit `rate_limit` cannot be combined with `conditions`, `state` or `action: deny`'
     - 'Error 16:37 /tools/a/rules/10/conditions/0/path not a counter: write state.<tool>.<counter>, or state["a.b"].<counter> for a tool with dots'
-    - 'Error 17:96 /tools/a/rules/11/state/window the window is minute, hour or day'
+    - 'Error 17:96 /tools/a/rules/11/state/window the window is minute, hour or day, not `week`'
     - 'Error 18:117 /tools/a/rules/12/state/increment_from `x` is not a path: write args.amount, args.items.0, args.items[*].price or args["a.b"]'
     - 'Error 19:30 /tools/a/rules/13/conditions/0 `1.0000005`: the amount is too precise: at most 6 decimals and 15 significant digits'
     - 'Error 20:30 /tools/a/rules/14/conditions/0 a counter is a number: compare it with lt, lte, gt, gte, eq, neq, in or not_in'
@@ -461,14 +461,17 @@
     max: 30
     window: 60
   told:
-    - 'Error 2:1 /flux_generate_image the indentation is missing; this may be the document:'
-    - 'tools:'
-    - '  flux_generate_image:'
-    - '    rules:'
-    - '      - action: allow'
-    - '        rate_limit:'
-    - '          max: 30'
-    - '          window: 60'
+    - 'Warning 1:1 - the indentation is missing; one reading fits the format, and `tollgate check` shows it'
+    - 'Note 2:1 - tools that are not listed are allowed: write `default: deny` to refuse them'
+
+- case: rules that slipped out of their tool
+  document: |
+    tools:
+      a:
+    rules:
+      - action: deny
+  told:
+    - 'Error 3:1 /rules `rules` belongs under a tool''s name, and that under `tools`: indent each by two more spaces'
 
 - case: a file's name above its text
   document: |

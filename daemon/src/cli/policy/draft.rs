@@ -44,9 +44,11 @@ fn draft(tools: &[ToolDefinition], dialect: Dialect) -> String {
     );
     let (mut hidden, mut listed) = (String::new(), String::new());
     for tool in tools {
-        // The server chooses the names, and `*` would be a rule for other tools too.
-        let is_plain = |c: char| c.is_ascii_graphic() && c != '*';
-        if !(1..=NAME_BYTES_MAX).contains(&tool.name.len()) || !tool.name.chars().all(is_plain) {
+        // The server chooses the names. `*` would be a rule for other tools too, and a policy takes the others for
+        // pasted quotes, lists and comments.
+        let is_plain = |c: char| c.is_ascii_graphic() && !"*\"'`,;|".contains(c);
+        let fits = (1..=NAME_BYTES_MAX).contains(&tool.name.len()) && !tool.name.starts_with("//");
+        if !fits || !tool.name.chars().all(is_plain) {
             text += comment(&format!(
                 "Denied by default, for its unusual name: {}",
                 tool.name
@@ -134,16 +136,17 @@ mod tests {
     #[test]
     fn a_server_cannot_write_rules_of_its_own_into_a_draft() {
         let injected = "x\n  wipe: {}\r  wipe: {}\u{2028}  wipe: {}\u{1b}[2J";
-        let tools = ["get*", "*", injected, r#"get":{},"wipe"#].map(|name| ToolDefinition {
-            name: name.into(),
-            description: Some(injected.into()),
-            input_schema: json!({ "properties": { injected: { "type": injected } } }),
-            ..ToolDefinition::default()
-        });
+        let tools =
+            ["get*", "*", injected, r#"get":{},"wipe"#, "get:{}#wipe"].map(|name| ToolDefinition {
+                name: name.into(),
+                description: Some(injected.into()),
+                input_schema: json!({ "properties": { injected: { "type": injected } } }),
+                ..ToolDefinition::default()
+            });
         let text = draft(&tools, Dialect::Native);
         let policy = proto::policy::load(&text).unwrap().policy;
         let names: Vec<_> = policy.tools.iter().map(|tool| &tool.name).collect();
-        assert_eq!(names, [&tools[3].name]);
+        assert_eq!(names, [&tools[4].name]);
         assert!(text.chars().all(|c| c == '\n' || !c.is_control()));
     }
 }

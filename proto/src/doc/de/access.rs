@@ -1,6 +1,6 @@
 //! Access to lists, mappings, keys and positions for serde's visitors.
 
-use super::{De, Error, Path, address, fabricate::Fabricated};
+use super::{De, Error, Path, address, fabricate::Fabricated, spelled};
 use crate::doc::{Entry, Node, Pos, spanned};
 use serde::de::{
     self, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor, value::U32Deserializer,
@@ -33,6 +33,7 @@ impl<'de, 'a> SeqAccess<'de> for Items<'a, '_> {
 pub(super) struct Fields<'a, 'p> {
     de: De<'a, 'p>,
     entries: std::slice::Iter<'a, Entry>,
+    fields: &'static [&'static str],
     current: Option<&'a Entry>,
     fabricated: Vec<&'static str>,
 }
@@ -52,6 +53,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         Self {
             de,
             entries: entries.iter(),
+            fields,
             current: None,
             fabricated,
         }
@@ -71,7 +73,7 @@ impl<'de, 'a> MapAccess<'de> for Fields<'a, '_> {
             Some(entry) => {
                 let path = Path::Key(self.de.path, &entry.key);
                 seed.deserialize(KeyDe {
-                    text: &entry.key,
+                    text: spelled(&entry.key, self.fields),
                     at: entry.key_at,
                 })
                 .map_err(|error| error.at(&entry.value, entry.key_at, &path))

@@ -93,6 +93,7 @@ impl de::Error for Error<'_> {
 
     fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
         let known = expected.join(", ");
+        let variant = &crate::doc::shortened(variant);
         Self::other(match suggest(variant, expected.iter().copied()) {
             Some(near) => format!("`{variant}` is none of {known}; did you mean `{near}`?"),
             None => format!("`{variant}` is none of {known}"),

@@ -1,12 +1,12 @@
 //! The catalogue's YAML dialect (docs/src/policies.md).
 
 use super::{
-    Diagnostics, below, check_name,
+    Diagnostics, below,
     condition::{self, ConditionIn},
-    limit, message, native,
+    limit, message, names, native,
 };
 use crate::{
-    doc::{Any, Entries, Entry, Node, Spanned, Value},
+    doc::{Any, Entries, Entry, Node, Spanned, Value, number_in},
     limit::{Scale, Scope, Window},
     policy::ir::{Check, Dialect, Limit, Methods, Policy, SourceLocation, Step, Tool},
 };
@@ -53,8 +53,8 @@ struct Rate {
     /// Calls in one window, 0 to 10^15. Required.
     #[schemars(with = "u64")]
     max: Spanned<Any>,
-    /// The window, seconds: 1 to 31622400, at most three decimals. Required.
-    #[schemars(with = "f64")]
+    /// The window, seconds: 1 to 31622400, at most three decimals; or with its unit, such as `1m`. Required.
+    #[schemars(extend("type" = ["number", "string"]))]
     window: Spanned<Any>,
 }
 
@@ -88,7 +88,7 @@ fn modernise_rate(rate: &mut Node, pointer: &str, diagnostics: &mut Diagnostics)
         return;
     };
     let (max, window) = match limit::per_window(text) {
-        Ok((max, _, Window::Duration(ms))) => (max, ms / 1000),
+        Ok((max, Window::Duration(ms))) => (max, ms / 1000),
         Ok(_) => return,
         Err(why) => return diagnostics.error(rate.at, pointer, why),
     };
@@ -114,7 +114,7 @@ pub(super) fn policy(document: Document, base: &str, diagnostics: &mut Diagnosti
     let (mut tools, mut all) = (Vec::new(), Vec::new());
     for (name, rules) in document.tools.0 {
         let pointer = below(base, &name.value);
-        check_name(&name, name.at, &pointer, diagnostics);
+        names::check(&name, name.at, &pointer, diagnostics);
         let base = below(&pointer, "rules");
         let mut steps = Vec::new();
         for (i, rule) in rules.rules.into_iter().enumerate() {
@@ -206,27 +206,32 @@ fn limit(rate: &Rate, pointer: &str, diagnostics: &mut Diagnostics) -> Option<Li
         &below(pointer, "max"),
         diagnostics,
     );
-    let pointer = below(pointer, "window");
-    let window = limit::number(&rate.window, &pointer, diagnostics)
-        // The units are microseconds; only whole milliseconds are allowed.
-        .and_then(|text| match Scale::Micro.units(text) {
-            Ok(micros) if micros > 0 && micros.is_multiple_of(1000) => {
-                Window::duration(micros / 1000).ok()
-            }
-            _ => None,
-        });
-    if window.is_none() {
-        diagnostics.error(
-            rate.window.at,
-            pointer,
-            "the window is a number of seconds, 1 to 31622400, at most three decimals",
-        );
-    }
-    let window = window?;
+    let window = window(&rate.window)
+        .map_err(|why| diagnostics.error(rate.window.at, below(pointer, "window"), why))
+        .ok()?;
     Some(limit::calls(
         limit::rate_counter(window),
         window,
         max?,
         Scope::Session,
     ))
+}
+
+fn window(value: &Any) -> Result<Window, String> {
+    let wrong =
+        || "the window is a number of seconds, 1 to 31622400, at most three decimals".to_owned();
+    match value {
+        // The units are microseconds; only whole milliseconds are allowed.
+        Any::Number(text) => match Scale::Micro.units(text) {
+            Ok(micros) if micros.is_multiple_of(1000) => {
+                Window::duration(micros / 1000).map_err(|_| wrong())
+            }
+            _ => Err(wrong()),
+        },
+        Any::String(text) => match number_in(text) {
+            Some(Err(why)) => Err(why),
+            _ => limit::window(text),
+        },
+        Any::Null | Any::Bool(_) | Any::List(_) | Any::Map => Err(wrong()),
+    }
 }

@@ -1,6 +1,6 @@
 //! Conditions as documents write them, the same in every dialect.
 
-use super::{Diagnostics, below};
+use super::{Diagnostics, below, limit};
 use crate::{
     doc::{Any, Pos, Spanned},
     policy::{
@@ -8,7 +8,7 @@ use crate::{
         ir::{Condition, Literal, SourceLocation, Subject, Test},
         number::Decimal,
         path::{Path, Segment, segments},
-        pattern::Pattern,
+        pattern::Syntax,
     },
 };
 use schemars::JsonSchema;
@@ -63,12 +63,12 @@ pub(in crate::policy) enum Op {
 pub(super) fn condition(
     read: &Spanned<ConditionIn>,
     pointer: String,
-    counters: bool,
+    intercept: bool,
     diagnostics: &mut Diagnostics,
 ) -> Option<Condition> {
-    let subject = subject(&read.path, &pointer, counters, diagnostics);
+    let subject = subject(&read.path, &pointer, intercept, diagnostics);
     let test = match &read.value.value {
-        Some(value) => test(read, value, &pointer, diagnostics),
+        Some(value) => test(read, value, &pointer, intercept, diagnostics),
         None => {
             diagnostics.error(
                 read.at,
@@ -131,6 +131,10 @@ pub(super) fn argument(
     pointer: String,
     diagnostics: &mut Diagnostics,
 ) -> Option<Path> {
+    if !path.contains("[\"") && path.contains([' ', ',']) {
+        let message = "a space or a comma is a part of this key: a condition has one path; write args[\"…\"] if it is meant";
+        diagnostics.warning(path.at, pointer.as_str(), message);
+    }
     Path::parse(path)
         .map_err(|why| diagnostics.error(path.at, pointer, why))
         .ok()
@@ -154,9 +158,13 @@ fn test(
     read: &Spanned<ConditionIn>,
     value: &Spanned<Any>,
     condition: &str,
+    intercept: bool,
     diagnostics: &mut Diagnostics,
 ) -> Option<Test> {
     let pointer = &below(condition, "value");
+    if matches!(read.op, Op::Eq | Op::Neq | Op::In | Op::NotIn) {
+        spaces_around(value, pointer, diagnostics);
+    }
     match read.op {
         Op::Eq => literal(value, pointer, diagnostics).map(|one| Test::In(vec![one])),
         Op::Neq => literal(value, pointer, diagnostics).map(|one| Test::NotIn(vec![one])),
@@ -170,11 +178,18 @@ fn test(
             let Any::String(pattern) = &value.value else {
                 return misfit("text", value, pointer, diagnostics);
             };
-            let pattern = Pattern::new(pattern);
-            pattern
+            let syntax = if intercept { Syntax::Go } else { Syntax::Rust };
+            let pattern = diagnostics.patterns.compile(pattern, syntax);
+            let pattern = pattern
                 .map_err(|why| diagnostics.error(read.at, condition, why))
-                .map(Test::Regex)
-                .ok()
+                .ok()?;
+            if let Some(why) = pattern.not_go() {
+                let message = format!(
+                    "not a pattern for Go ({why}), so it is read in Rust's syntax, where \\w, \\d and \\s are Unicode"
+                );
+                diagnostics.warning(value.at, pointer, message);
+            }
+            Some(Test::Regex(pattern))
         }
         Op::Contains => literal(value, pointer, diagnostics).map(Test::Contains),
         Op::Exists => {
@@ -200,6 +215,21 @@ fn test(
     }
 }
 
+/// A block of text in YAML ends with a line end, which no argument has.
+fn spaces_around(value: &Spanned<Any>, pointer: &str, diagnostics: &mut Diagnostics) {
+    if let Any::List(items) = &value.value {
+        for (i, item) in items.iter().enumerate() {
+            spaces_around(item, &below(pointer, i), diagnostics);
+        }
+    }
+    if let Any::String(text) = &value.value
+        && ![text.len(), 0].contains(&text.trim_ascii().len())
+    {
+        let message = "the space or the line end around this text is a part of it";
+        diagnostics.warning(value.at, pointer, message);
+    }
+}
+
 /// Reports a value of a type that the operator cannot compare with.
 fn misfit<T>(
     needed: &str,
@@ -213,6 +243,10 @@ fn misfit<T>(
 }
 
 fn bound(value: &Spanned<Any>, pointer: &str, diagnostics: &mut Diagnostics) -> Option<Decimal> {
+    if let Some(why) = limit::no_number(value) {
+        diagnostics.error(value.at, pointer, why);
+        return None;
+    }
     let Any::Number(text) = &value.value else {
         return misfit("a number", value, pointer, diagnostics);
     };

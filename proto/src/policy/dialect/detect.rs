@@ -37,7 +37,7 @@ impl Form {
     }
 }
 
-pub(super) fn detect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Form> {
+pub(super) fn dialect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Dialect> {
     if !matches!(node.value, Value::Map(_)) {
         diagnostics.error(
             node.at,
@@ -47,10 +47,10 @@ pub(super) fn detect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Form>
         return None;
     }
     if let Some(problem) = pasted::problem(node) {
-        diagnostics.0.push(problem);
+        diagnostics.problems.push(problem);
         return None;
     }
-    let fragment = node.child("tools").is_none() && node.entries().iter().any(is_tool);
+    let fragment = is_fragment(node);
     let tools = match node.child("tools") {
         Some(tools) => tools.entries(),
         None if fragment => node.entries(),
@@ -99,7 +99,16 @@ pub(super) fn detect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Form>
         (Some(_), None) => Dialect::Native,
         (None, Some(_)) if intercept => Dialect::Intercept,
         (None, Some(_)) => Dialect::Catalogue,
+        (None, None) if intercept && node.child("description").is_some() && tools.is_empty() => {
+            Dialect::Intercept
+        }
         (None, None) if node.child("default").is_some() => Dialect::Native,
+        // With tools this could be a native policy that lacks its `default`, and would allow too much.
+        (None, None) if intercept && node.child("hide").is_some() && tools.is_empty() => {
+            let message = "tools that are not hidden are allowed: write `default: allow` to say so";
+            diagnostics.note(node.at, "", message);
+            Dialect::Intercept
+        }
         (None, None) => {
             diagnostics.error(
                 node.at,
@@ -110,7 +119,14 @@ pub(super) fn detect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Form>
         }
     };
     not_supported(node, tools, fragment, diagnostics);
-    let wrap = fragment && dialect == Dialect::Catalogue;
+    if dialect == Dialect::Native {
+        actions(tools, diagnostics);
+    }
+    Some(dialect)
+}
+
+pub(super) fn form(node: Node, dialect: Dialect, diagnostics: &mut Diagnostics) -> Form {
+    let wrap = is_fragment(&node) && dialect == Dialect::Catalogue;
     if wrap {
         diagnostics.warning(
             node.at,
@@ -121,9 +137,9 @@ pub(super) fn detect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Form>
     let position = |key: &str| node.entries().iter().position(|entry| entry.key == key);
     let mut form = Form {
         dialect,
-        node: if wrap { wrapped(node) } else { node.clone() },
         fragment: wrap,
         all_first: position("all_tools") < position("tools"),
+        node: if wrap { wrapped(&node) } else { node },
     };
     if dialect == Dialect::Catalogue {
         let base = form.tools_pointer();
@@ -134,11 +150,12 @@ pub(super) fn detect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Form>
             catalogue::modernise(tools, base, diagnostics);
         }
     }
-    Some(form)
+    form
 }
 
-fn is_tool(entry: &Entry) -> bool {
-    entry.value.child("rules").is_some()
+fn is_fragment(node: &Node) -> bool {
+    let is_tool = |entry: &Entry| entry.value.child("rules").is_some();
+    node.child("tools").is_none() && node.entries().iter().any(is_tool)
 }
 
 /// Moves all tools under a `tools` key.
@@ -162,6 +179,19 @@ fn wrapped(node: &Node) -> Node {
     }
 }
 
+/// `action` belongs to the other dialects: the error says what does its work here.
+fn actions(tools: &[Entry], diagnostics: &mut Diagnostics) {
+    for tool in tools {
+        let Some(action) = tool.value.entry("action") else {
+            continue;
+        };
+        let pointer = below(&below("/tools", &tool.key), "action");
+        let message = "a native policy has no `action`: to deny a tool put its name into `hide`, or give it \
+                       \"deny_if\": [{\"conditions\": [], \"reason\": \"…\"}]; `{}` allows it";
+        diagnostics.error(action.key_at, pointer, message);
+    }
+}
+
 /// Keys of newer Intercept files are errors: a rule must not be ignored silently.
 fn not_supported(node: &Node, tools: &[Entry], fragment: bool, diagnostics: &mut Diagnostics) {
     let mut look = |entries: &[Entry], pointer: &str| {
@@ -172,6 +202,11 @@ fn not_supported(node: &Node, tools: &[Entry], fragment: bool, diagnostics: &mut
             {
                 let message = format!("`{}` is not supported yet", entry.key);
                 diagnostics.error(entry.key_at, below(pointer, &entry.key), message);
+            }
+            let action = entry.value.as_str().filter(|_| entry.key == "action");
+            if action.is_some_and(|action| action.eq_ignore_ascii_case("require_approval")) {
+                let message = "`action: require_approval` is not supported yet";
+                diagnostics.error(entry.value.at, below(pointer, "action"), message);
             }
         }
     };

@@ -1,12 +1,12 @@
 //! Intercept's YAML dialect (docs/src/policies.md).
 
 use super::{
-    Diagnostics, below, check_name, check_version,
+    Diagnostics, below, check_version,
     condition::{self, ConditionIn},
-    limit, message, native,
+    limit, message_or, names, native,
 };
 use crate::{
-    doc::{Any, Entries, Spanned},
+    doc::{Any, Entries, Spanned, shortened},
     limit::{RefundOn, Scale, Scope, Window},
     policy::ir::{
         Amount, Check, Condition, Dialect, Limit, Methods, Policy, SourceLocation, Step, Subject,
@@ -15,8 +15,6 @@ use crate::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-const WINDOWS: [&str; 3] = ["minute", "hour", "day"];
 
 /// An Intercept policy.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -34,7 +32,8 @@ pub(in crate::policy) struct Document {
     /// Tools that are removed from `tools/list` and denied when called; `"*"` hides everything. Default: none.
     #[serde(default)]
     hide: Vec<Spanned<String>>,
-    /// Rules by tool; those under `"*"` come after the tool's own, for every tool. Required.
+    /// Rules by tool; those under `"*"` come after the tool's own, for every tool. Default: none.
+    #[serde(default)]
     tools: Entries<Rules>,
 }
 
@@ -64,6 +63,8 @@ struct RuleIn {
     rate_limit: Option<Spanned<Any>>,
     /// The agent's message. Default: a sentence with the rule's name.
     on_deny: Option<String>,
+    /// Another name for `on_deny`.
+    reason: Option<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -85,7 +86,7 @@ pub(super) fn policy(document: Document, diagnostics: &mut Diagnostics) -> Polic
     let (mut tools, mut all) = (Vec::new(), Vec::new());
     for (name, rules) in document.tools.0 {
         let pointer = below("/tools", &name.value);
-        check_name(&name, name.at, &pointer, diagnostics);
+        names::check(&name, name.at, &pointer, diagnostics);
         let steps = steps(rules, &name, &pointer, diagnostics);
         match name.value.as_str() {
             "*" => all = steps,
@@ -137,7 +138,7 @@ fn steps(rules: Rules, tool: &str, pointer: &str, diagnostics: &mut Diagnostics)
             counters.push((name.clone(), window.clone()));
         }
         let rule = rule.value;
-        let (name, mut on_deny) = (rule.name.clone(), message(rule.on_deny.clone()));
+        let (name, mut on_deny) = (rule.name.clone(), message_or(&rule.on_deny, &rule.reason));
         let whats = match &rule.rate_limit {
             Some(rate) => rate_limit(rate, &rule, &place, &mut on_deny, diagnostics),
             None => self::rule(rule, tool, &place, diagnostics),
@@ -179,7 +180,8 @@ fn rate_limit(
         )),
     };
     match read {
-        Ok((max, word, window)) => {
+        Ok((max, window)) => {
+            let word = window.name();
             on_deny.get_or_insert_with(|| format!("Rate limit of {max} per {word} reached."));
             let mut limit = limit::calls(limit::rate_counter(window), window, max, Scope::Server);
             limit.refund_on.rpc_error = true;
@@ -210,7 +212,8 @@ fn action(
     let why = match action.value.as_str() {
         "evaluate" => return Some(Action::Evaluate),
         "deny" => return Some(Action::Deny),
-        "require_approval" => "`action: require_approval` is not supported yet",
+        // `detect` reports it, for every dialect.
+        "require_approval" => return None,
         "allow" => {
             "`action: allow` is the catalogue's form, which has no `version`; here it is `evaluate` or `deny`"
         }
@@ -355,12 +358,15 @@ fn limit(
         );
     }
     let window = match Window::parse(&state.window) {
-        Ok(window) if WINDOWS.contains(&state.window.value.as_str()) => Some(window),
+        Ok(window) if limit::is_common(window) => Some(window),
         _ => {
             diagnostics.error(
                 state.window.at,
                 pointer("window"),
-                "the window is minute, hour or day",
+                format!(
+                    "the window is minute, hour or day, not `{}`",
+                    shortened(&state.window)
+                ),
             );
             None
         }

@@ -2,9 +2,10 @@
 
 use super::Diagnostics;
 use crate::{
-    doc::{Any, Spanned},
+    doc::{Any, Spanned, number_in, shortened},
     limit::{Kind, OnUnreachable, RefundOn, Scale, Scope, Window},
     policy::ir::{Amount, KEYS_MAX, Limit},
+    time::unit_suffix,
 };
 
 /// A limit on the number of calls, with defaults for everything else.
@@ -36,11 +37,59 @@ pub(super) fn number<'v>(
     diagnostics: &mut Diagnostics,
 ) -> Option<&'v str> {
     let Any::Number(text) = &value.value else {
-        let message = format!("expected a number, found {}", value.kind());
+        let message = no_number(value)
+            .unwrap_or_else(|| format!("expected a number, found {}", value.kind()));
         diagnostics.error(value.at, pointer, message);
         return None;
     };
     Some(text)
+}
+
+/// Why a text that begins like a number is none.
+pub(super) fn no_number(value: &Any) -> Option<String> {
+    let Any::String(text) = value else {
+        return None;
+    };
+    if let Some(read) = number_in(text) {
+        return read.err();
+    }
+    let words = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    (words.len() < text.len()).then(|| surplus(words, "the number"))
+}
+
+fn surplus(words: &str, what: &str) -> String {
+    let words = shortened(words.trim());
+    format!("`{words}` stands behind {what}: remove it, or put # before it")
+}
+
+/// A window as people write it: `minute`, `Minute`, `1m`, `1 minute`, `15 min`, `per day`, `daily`.
+pub(super) fn window(text: &str) -> Result<Window, String> {
+    let text = text.trim();
+    let text = text.strip_prefix("per ").unwrap_or(text);
+    let behind = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    let count = text.split_at(text.len() - behind.len()).0;
+    let behind = behind.trim_start();
+    let (word, words) = behind
+        .split_once(char::is_whitespace)
+        .unwrap_or((behind, ""));
+    let one = ["", "1"].contains(&count);
+    let window = match (unit_suffix(word), &*word.to_ascii_lowercase()) {
+        (Some(suffix), _) if count.is_empty() => Window::parse(&format!("1{suffix}")),
+        (Some(suffix), _) => Window::parse(&format!("{count}{suffix}")),
+        (_, "hourly") if count.is_empty() => Window::parse("hour"),
+        (_, "daily") if count.is_empty() => Window::parse("day"),
+        (_, "week" | "weekly") if one => Ok(Window::Week),
+        (_, "month" | "monthly") if one => Ok(Window::Month),
+        (_, "") if !count.is_empty() => Err(format!(
+            "`{count}` has no unit: write `{count}s` for seconds, or `minute`, `hour`, `day`"
+        )),
+        _ if !count.is_empty() && !words.is_empty() => Err(surplus(behind, "the number")),
+        _ => Window::parse(text),
+    }?;
+    match words.is_empty() {
+        true => Ok(window),
+        false => Err(surplus(words, "the window")),
+    }
 }
 
 /// An amount in units.
@@ -66,17 +115,23 @@ pub(super) fn has_fraction(value: Option<&Spanned<Any>>) -> bool {
     crate::policy::number::Decimal::read(text).is_ok_and(|n| !n.is_integer())
 }
 
-/// `30/hour`: a count and a window of a minute, an hour or a day.
-pub(super) fn per_window(text: &str) -> Result<(u64, &str, Window), String> {
-    let wrong = || format!("`{text}` is not a rate: write N/minute, N/hour or N/day");
-    let (count, window) = text.split_once('/').ok_or_else(wrong)?;
-    let plain =
-        !count.is_empty() && count.bytes().all(|b| b.is_ascii_digit()) && !count.starts_with('0');
-    if !plain || !["minute", "hour", "day"].contains(&window) {
-        return Err(wrong());
-    }
+/// Whether a window is a minute, an hour or a day: the only ones of Intercept.
+pub(super) fn is_common(window: Window) -> bool {
+    ["minute", "hour", "day"].contains(&window.name().as_str())
+}
+
+/// `30/hour`, `30/min`, `30 per day`: a count and a window of a minute, an hour or a day.
+pub(super) fn per_window(text: &str) -> Result<(u64, Window), String> {
+    let shown = shortened(text);
+    let wrong = || format!("`{shown}` is not a rate: write N/minute, N/hour or N/day");
+    let parts = text.split_once('/').or_else(|| text.split_once(" per "));
+    let (count, per) = parts.ok_or_else(wrong)?;
+    let count = number_in(count).ok_or_else(wrong)??;
+    let window = window(per).ok().filter(|window| is_common(*window));
+    let plain = count.bytes().all(|b| b.is_ascii_digit()) && !count.starts_with('0');
+    let window = window.filter(|_| plain).ok_or_else(wrong)?;
     let max = Scale::Integer
-        .units(count)
-        .map_err(|why| format!("`{text}`: {why}"))?;
-    Ok((max, window, Window::parse(window)?))
+        .units(&count)
+        .map_err(|why| format!("`{shown}`: {why}"))?;
+    Ok((max, window))
 }

@@ -1,32 +1,42 @@
 //! Reads the three dialects into [`ir`].
 //!
 //! ```text
-//! Node ──detect──► form ──native | intercept | catalogue──► ir::Policy ──remarks──► Loaded
+//! text ──doc::read | flat──► Node ──detect, spelling──► form ──native | intercept | catalogue──► ir::Policy ──remarks──► Loaded
 //! ```
 
 mod catalogue;
 mod condition;
 mod detect;
+mod flat;
 mod intercept;
 mod limit;
+mod names;
 mod native;
 mod pasted;
 mod prune;
 mod remarks;
+mod spelling;
+mod stored;
 
 use super::{
     ir::{self, Dialect},
+    pattern::Patterns,
     validate,
 };
-use crate::doc::{self, Node, Pos, Problem, Severity};
+use crate::doc::{self, Doubts, Node, PROBLEMS_MAX, Pos, Problem, Severity, Value};
+use std::collections::HashSet;
 
 /// A document that was read.
 #[derive(Debug)]
 pub struct Loaded {
     pub dialect: Dialect,
     pub policy: ir::Policy,
-    /// Warnings and notes, in document order.
+    /// Warnings and notes, in document order; from [`load_stored`] also errors.
     pub remarks: Vec<Problem>,
+    /// A snippet without indentation, as it was read.
+    pub indented: Option<String>,
+    /// The memory of its patterns, bytes.
+    pub pattern_bytes: usize,
 }
 
 /// The JSON Schema of a dialect, made from the types that read it.
@@ -40,31 +50,104 @@ pub fn schema(dialect: Dialect) -> schemars::Schema {
 
 /// Reads a policy document of any dialect. On failure every problem is returned, at least one of them an error.
 pub fn load(text: &str) -> Result<Loaded, Vec<Problem>> {
-    load_node(&doc::parse(text)?)
+    load_text(text, Faults::Refuse)
+}
+
+/// Like [`load`], for a document that a cluster has stored. A rule with an error denies what it may cover, the rest stays
+/// in force, and the error is among the remarks.
+pub fn load_stored(text: &str) -> Result<Loaded, Vec<Problem>> {
+    load_text(text, Faults::Deny)
 }
 
 /// Like [`load`], for a policy that is written inline in another document. Positions are those of that document,
 /// pointers begin at the policy.
+pub fn load_inline(node: &Node, doubts: &Doubts) -> Result<Loaded, Vec<Problem>> {
+    load_document(node.clone(), doubts, Faults::Refuse)
+}
+
+/// Like [`load_inline`], for a value that was not read from text.
 pub fn load_node(node: &Node) -> Result<Loaded, Vec<Problem>> {
-    let mut diagnostics = Diagnostics::default();
-    let Some(form) = detect::detect(node, &mut diagnostics) else {
-        return Err(diagnostics.0);
+    load_inline(node, &Doubts::default())
+}
+
+/// Whether a text is the rules of tools without their indentation, which may be no YAML at all.
+pub fn is_unindented(text: &str) -> bool {
+    flat::read(text).is_some()
+}
+
+/// What becomes of a policy with a faulty rule.
+#[derive(Clone, Copy, PartialEq)]
+enum Faults {
+    Refuse,
+    Deny,
+}
+
+fn load_text(text: &str, faults: Faults) -> Result<Loaded, Vec<Problem>> {
+    let Some(flat) = flat::read(text) else {
+        let document = doc::read(text)?;
+        return load_document(document.root, &document.doubts, faults);
     };
+    let flat::Indented { document, text } = flat?;
+    let at = document.root.at;
+    let mut loaded = load_document(document.root, &document.doubts, faults)?;
+    let message =
+        "the indentation is missing; one reading fits the format, and `tollgate check` shows it";
+    loaded.remarks.insert(0, Problem::warning(at, "", message));
+    loaded.indented = Some(text);
+    Ok(loaded)
+}
+
+fn load_document(mut node: Node, doubts: &Doubts, faults: Faults) -> Result<Loaded, Vec<Problem>> {
+    if node.value == Value::Null {
+        let message = "the policy is empty: write `version: \"1\"` and `default: deny` or `allow`, or let \
+                       `tollgate policy draft` print one";
+        return Err(vec![Problem::error(node.at, "", message)]);
+    }
+    let settled = |problems| settled(problems, doubts);
+    spelling::keys(&mut node);
+    let (mut diagnostics, mut spelled) = (Diagnostics::default(), Diagnostics::default());
+    let dialect = detect::dialect(&node, &mut diagnostics);
+    let mut speller = spelling::Speller {
+        dialect,
+        doubts,
+        diagnostics: &mut spelled,
+    };
+    speller.document(&mut node);
+    let Some(dialect) = dialect else {
+        // A key with a pasted character in it is the cause of an unclear dialect.
+        let is_cause = spelled.problems.iter().any(is_error);
+        return Err(settled(
+            if is_cause { spelled } else { diagnostics }.problems,
+        ));
+    };
+    diagnostics.problems.append(&mut spelled.problems);
+    let form = detect::form(node, dialect, &mut diagnostics);
     let policy = match read(&form, &form.node, &mut diagnostics) {
         Ok(policy) => policy,
-        Err(problems) => return Err(all_problems(&form, problems, diagnostics)),
+        Err(problems) => return Err(settled(all_problems(&form, problems, diagnostics))),
     };
-    diagnostics.0.extend(validate::problems(&policy));
-    let mut problems = with_remarks(&policy, diagnostics);
-    sort_and_dedup(&mut problems);
-    match problems.iter().all(|p| p.severity != Severity::Error) {
-        true => Ok(Loaded {
-            dialect: policy.dialect,
+    diagnostics.problems.extend(validate::problems(&policy));
+    let pattern_bytes = diagnostics.patterns.bytes();
+    let problems = with_remarks(&policy, diagnostics);
+    let policy = match (problems.iter().any(is_error), faults) {
+        (false, _) => Some(policy),
+        (true, Faults::Deny) => stored::denying(policy, form.tools_pointer(), &problems),
+        (true, Faults::Refuse) => None,
+    };
+    match policy {
+        Some(policy) => Ok(Loaded {
+            dialect,
             policy,
-            remarks: problems,
+            remarks: settled(problems),
+            indented: None,
+            pattern_bytes,
         }),
-        false => Err(problems),
+        None => Err(settled(problems)),
     }
+}
+
+fn is_error(problem: &Problem) -> bool {
+    problem.severity == Severity::Error
 }
 
 fn read(
@@ -90,15 +173,17 @@ fn all_problems(
     let pruned = prune::Pruned::new(form.dialect, &form.node, &problems);
     let mut also = Diagnostics::default();
     if let Ok(policy) = read(form, &pruned.node, &mut also) {
-        also.0.extend(validate::of_parts(&policy));
+        also.problems.extend(validate::of_parts(&policy));
     }
     for problem in &mut problems {
         problem.pointer = form.as_written(&problem.pointer);
     }
     // A key that was reported as not supported yet is not also reported as unknown.
-    problems.retain(|p| !diagnostics.0.iter().any(|known| known.pointer == p.pointer));
-    problems.extend(diagnostics.0);
-    for mut problem in also.0 {
+    let known = diagnostics.problems.iter().filter(|known| is_error(known));
+    let known: HashSet<&str> = known.map(|known| known.pointer.as_str()).collect();
+    problems.retain(|p| !known.contains(p.pointer.as_str()));
+    problems.extend(diagnostics.problems);
+    for mut problem in also.problems {
         let inner = form.as_read(&problem.pointer);
         problem.pointer = form.as_written(&pruned.whole(&inner));
         problems.push(problem);
@@ -110,44 +195,64 @@ fn all_problems(
             "this policy cannot be read",
         ));
     }
-    sort_and_dedup(&mut problems);
     problems
 }
 
 /// Adds remarks, except about tools of which a part could not be read.
 fn with_remarks(policy: &ir::Policy, diagnostics: Diagnostics) -> Vec<Problem> {
-    let mut problems = diagnostics.0;
+    let mut problems = diagnostics.problems;
     let tool =
         |p: &Problem| -> String { p.pointer.split('/').take(3).collect::<Vec<_>>().join("/") };
-    let wrong: Vec<String> = problems
+    let wrong: HashSet<String> = problems
         .iter()
         .filter(|p| p.severity == Severity::Error)
         .map(tool)
         .collect();
     let mut remarks = Diagnostics::default();
     remarks::add(policy, &mut remarks);
-    problems.extend(remarks.0.into_iter().filter(|p| !wrong.contains(&tool(p))));
+    problems.extend(
+        remarks
+            .problems
+            .into_iter()
+            .filter(|p| !wrong.contains(&tool(p))),
+    );
     problems
 }
 
-fn sort_and_dedup(problems: &mut Vec<Problem>) {
+/// In document order, with at most [`PROBLEMS_MAX`] errors. A value with a pasted character is reported once.
+fn settled(mut problems: Vec<Problem>, doubts: &Doubts) -> Vec<Problem> {
     problems.sort_by_key(|problem| (problem.at, problem.severity));
-    problems.dedup();
+    problems.dedup_by(|next, first| {
+        let is_explained = is_error(first)
+            && doubts
+                .at(first.at)
+                .is_some_and(|doubt| doubt.message() == first.message);
+        first == next || (is_explained && first.at == next.at && first.pointer == next.pointer)
+    });
+    let mut errors = 0;
+    problems.retain(|problem| {
+        errors += usize::from(is_error(problem));
+        errors <= PROBLEMS_MAX
+    });
+    problems
 }
 
-/// The problems found so far.
+/// The problems of a policy so far, and its patterns: their sum can become a problem.
 #[derive(Default)]
-struct Diagnostics(Vec<Problem>);
+struct Diagnostics {
+    problems: Vec<Problem>,
+    patterns: Patterns,
+}
 
 impl Diagnostics {
     fn error(&mut self, at: Pos, pointer: impl Into<String>, message: impl Into<String>) {
-        self.0.push(Problem::error(at, pointer, message));
+        self.problems.push(Problem::error(at, pointer, message));
     }
     fn warning(&mut self, at: Pos, pointer: impl Into<String>, message: impl Into<String>) {
-        self.0.push(Problem::warning(at, pointer, message));
+        self.problems.push(Problem::warning(at, pointer, message));
     }
     fn note(&mut self, at: Pos, pointer: impl Into<String>, message: impl Into<String>) {
-        self.0.push(Problem::note(at, pointer, message));
+        self.problems.push(Problem::note(at, pointer, message));
     }
 }
 
@@ -156,17 +261,6 @@ fn below(pointer: &str, token: impl ToString) -> String {
     let mut pointer = pointer.to_owned();
     doc::pointer_token(&mut pointer, &token.to_string());
     pointer
-}
-
-/// An empty name, or spaces around one, are certainly a mistake.
-fn check_name(name: &str, at: Pos, pointer: &str, diagnostics: &mut Diagnostics) {
-    if name.trim() != name || name.is_empty() {
-        diagnostics.error(
-            at,
-            pointer,
-            "a tool's name is empty or has spaces around it",
-        );
-    }
 }
 
 fn check_version(version: &doc::Spanned<String>, diagnostics: &mut Diagnostics) {
@@ -178,4 +272,9 @@ fn check_version(version: &doc::Spanned<String>, diagnostics: &mut Diagnostics) 
 /// An empty message counts as none.
 fn message(text: Option<String>) -> Option<String> {
     text.filter(|text| !text.trim().is_empty())
+}
+
+/// The message of a rule, under either of its keys.
+fn message_or(on_deny: &Option<String>, reason: &Option<String>) -> Option<String> {
+    message(on_deny.clone()).or_else(|| message(reason.clone()))
 }

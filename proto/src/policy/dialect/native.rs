@@ -3,9 +3,9 @@
 mod limits;
 
 use super::{
-    Diagnostics, below, check_name, check_version,
+    Diagnostics, below, check_version,
     condition::{self, ConditionIn},
-    limit, message,
+    limit, message_or, names,
 };
 use crate::{
     doc::{Entries, Spanned},
@@ -130,6 +130,8 @@ struct RuleIn {
     conditions: Vec<Spanned<ConditionIn>>,
     /// The agent's message. Default: a sentence made from the conditions.
     on_deny: Option<String>,
+    /// Another name for `on_deny`.
+    reason: Option<String>,
 }
 
 /// Reads a native policy; `all_first` = `all_tools` comes before `tools`.
@@ -147,7 +149,7 @@ pub(super) fn policy(document: Document, all_first: bool, diagnostics: &mut Diag
         .unwrap_or_default();
     let tools = document.tools.0.into_iter().map(|(name, rules)| {
         let pointer = below("/tools", &name.value);
-        check_name(&name, name.at, &pointer, diagnostics);
+        names::check(&name, name.at, &pointer, diagnostics);
         Tool {
             steps: steps(rules, &pointer, diagnostics),
             place: SourceLocation::new(name.at, pointer),
@@ -172,7 +174,7 @@ pub(super) fn policy(document: Document, all_first: bool, diagnostics: &mut Diag
 
 pub(super) fn hidden(name: Spanned<String>, index: usize, diagnostics: &mut Diagnostics) -> Hidden {
     let pointer = below("/hide", index);
-    check_name(&name, name.at, &pointer, diagnostics);
+    names::check(&name, name.at, &pointer, diagnostics);
     Hidden {
         place: SourceLocation::new(name.at, pointer),
         name: name.value,
@@ -191,6 +193,8 @@ fn methods(read: Spanned<MethodsIn>, diagnostics: &mut Diagnostics) -> ir::Metho
                     below(&pointer, i),
                     "tools/call is controlled by `tools`, `default` and `hide`",
                 );
+            } else if let Some(why) = names::fault(name) {
+                diagnostics.error(name.at, below(&pointer, i), why);
             } else if !known(name) {
                 diagnostics.warning(
                     name.at,
@@ -265,7 +269,7 @@ fn steps(rules: Rules, pointer: &str, diagnostics: &mut Diagnostics) -> Vec<Step
             _ => below(&pointer, i),
         };
         let place = SourceLocation::new(limit.at, below(&pointer, i));
-        let message = message(limit.value.on_deny.clone());
+        let message = message_or(&limit.on_deny, &limit.reason);
         if let Some(limit) = limits::limit(limit.value, &place, diagnostics) {
             steps.push(Step {
                 place,
@@ -299,7 +303,7 @@ fn rule(
         rule: pointer.clone(),
         place: SourceLocation::new(read.at, pointer),
         name: None,
-        message: message(read.value.on_deny),
+        message: message_or(&read.on_deny, &read.reason),
         what: if deny_if {
             Check::DenyIf(conditions)
         } else {

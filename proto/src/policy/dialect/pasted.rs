@@ -2,10 +2,9 @@
 
 use super::below;
 use crate::doc::{Entry, Node, Pos, Problem, Value};
-use std::fmt::Write as _;
 
 /// Keys of a whole document, in any dialect.
-const OF_DOCUMENTS: [&str; 10] = [
+pub(super) const OF_DOCUMENTS: [&str; 10] = [
     "version",
     "description",
     "default",
@@ -34,11 +33,8 @@ pub(super) fn problem(node: &Node) -> Option<Problem> {
     };
     match node.child("tools") {
         _ if matches!(node.child("rules"), Some(rules) if matches!(rules.value, Value::List(_))) => {
-            let document = indented(node);
-            error(
-                first.key_at,
-                format!("the indentation is missing; this may be the document:\n{document}"),
-            )
+            let message = "`rules` belongs under a tool's name, and that under `tools`: indent each by two more spaces";
+            error(first.key_at, message.to_owned())
         }
         Some(tools) if tools.value == Value::Null => {
             let names: Vec<_> = outside.iter().map(|e| format!("`{}`", e.key)).collect();
@@ -58,54 +54,4 @@ pub(super) fn problem(node: &Node) -> Option<Problem> {
         ),
         _ => None,
     }
-}
-
-/// The document with the indentation that its keys have in the catalogue's form.
-fn indented(node: &Node) -> String {
-    let mut out = String::new();
-    let mut line = |depth: usize, start: &str, entry: &Entry| {
-        let value = match &entry.value.value {
-            Value::Number(text) => format!(" {text}"),
-            Value::String(text) if text.chars().all(char::is_alphanumeric) => format!(" {text}"),
-            Value::String(text) => format!(" {text:?}"),
-            Value::Bool(value) => format!(" {value}"),
-            Value::Null | Value::List(_) | Value::Map(_) => String::new(),
-        };
-        // Writing to a string cannot fail.
-        let _ = writeln!(out, "{}{start}{}:{value}", "  ".repeat(depth), entry.key);
-    };
-    if node.child("tools").is_none() {
-        let tools = Entry {
-            key: "tools".into(),
-            key_at: node.at,
-            value: Node {
-                at: node.at,
-                value: Value::Null,
-            },
-        };
-        line(0, "", &tools);
-    }
-    for entry in node.entries() {
-        let depth = match &*entry.key {
-            key if OF_DOCUMENTS.contains(&key) => 0,
-            "rules" => 2,
-            "action" | "name" | "rate_limit" | "conditions" | "reason" | "on_deny" => 4,
-            "max" | "window" => 5,
-            "op" | "operator" | "value" => 6,
-            _ => 1,
-        };
-        line(depth, "", entry);
-        let Value::List(items) = &entry.value.value else {
-            continue;
-        };
-        for item in items {
-            for (at, entry) in item.entries().iter().enumerate() {
-                match at {
-                    0 => line(depth + 1, "- ", entry),
-                    _ => line(depth + 2, "", entry),
-                }
-            }
-        }
-    }
-    out.trim_end().to_owned()
 }

@@ -108,7 +108,7 @@ fn fill(dialect: Dialect, node: &mut Node) {
     let text = |text: &str| Value::String(text.to_owned());
     let needed = match dialect {
         Dialect::Native => [("version", text("1")), ("default", text("deny"))].to_vec(),
-        Dialect::Intercept => [("version", text("1")), ("tools", Value::Map(Vec::new()))].to_vec(),
+        Dialect::Intercept => [("version", text("1"))].to_vec(),
         Dialect::Catalogue => [("tools", Value::Map(Vec::new()))].to_vec(),
     };
     for (key, value) in needed {

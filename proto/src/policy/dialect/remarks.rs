@@ -4,12 +4,13 @@ use super::{Diagnostics, Dialect};
 use crate::{
     limit::Scope,
     policy::{
-        glob::Glob,
+        glob::{Glob, PAIRS_MAX},
         ir::{Check, Literal, Policy, Step, Subject, Test, Unlisted},
         number::Decimal,
         path::{Path, Segment},
     },
 };
+use std::collections::HashSet;
 
 pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     missing_paths(policy, diagnostics);
@@ -25,23 +26,23 @@ pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     }
 }
 
+/// The steps for every tool, then those of each tool.
+fn groups(policy: &Policy) -> impl Iterator<Item = &[Step]> {
+    let tools = policy.tools.iter().map(|tool| tool.steps.as_slice());
+    [policy.all.as_slice()].into_iter().chain(tools)
+}
+
 /// A `deny_if` does not fire when what it looks at is absent.
 fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
-    for (tool, step) in policy.steps() {
-        let Check::DenyIf(list) = &step.what else {
-            continue;
-        };
-        let own = policy
-            .tools
-            .iter()
-            .filter(|t| Some(t.name.as_str()) == tool)
-            .flat_map(|t| &t.steps);
-        let around: Vec<&Step> = own.chain(&policy.all).collect();
-        for condition in list {
+    let everywhere = demanded_paths(&policy.all);
+    for steps in groups(policy) {
+        let own = demanded_paths(steps);
+        let denying = steps.iter().filter(|s| matches!(s.what, Check::DenyIf(_)));
+        for condition in denying.flat_map(|step| step.what.conditions()) {
             let Subject::Args(path) = &condition.subject else {
                 continue;
             };
-            let demanded = around.iter().any(|step| must_be_there(step, path.as_str()));
+            let demanded = own.contains(path.as_str()) || everywhere.contains(path.as_str());
             if !matches!(condition.test, Test::Exists(_)) && !demanded {
                 diagnostics.warning(
                     condition.place.at,
@@ -57,38 +58,41 @@ fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
     }
 }
 
-/// Whether a step denies calls without this path.
-fn must_be_there(step: &Step, wanted: &str) -> bool {
-    let on_path =
-        |subject: &Subject| matches!(subject, Subject::Args(path) if path.as_str() == wanted);
-    match &step.what {
-        Check::Require(list) => list
-            .iter()
-            .any(|c| on_path(&c.subject) && !matches!(c.test, Test::Exists(false))),
-        Check::DenyIf(list) => match list.as_slice() {
-            [only] => on_path(&only.subject) && matches!(only.test, Test::Exists(false)),
-            _ => false,
-        },
-        Check::Deny | Check::Limit(_) => false,
-    }
+/// The paths without which these steps deny a call.
+fn demanded_paths(steps: &[Step]) -> HashSet<&str> {
+    let demanding = steps.iter().flat_map(|step| {
+        let list = step.what.conditions();
+        list.iter().filter(|condition| {
+            let is_absent = matches!(condition.test, Test::Exists(false));
+            match step.what {
+                Check::Require(_) => !is_absent,
+                Check::DenyIf(_) => is_absent && list.len() == 1,
+                Check::Deny | Check::Limit(_) => false,
+            }
+        })
+    });
+    let paths = demanding.filter_map(|condition| argument(&condition.subject));
+    paths.map(Path::as_str).collect()
 }
 
 /// `docs/../secret` matches `^docs/`.
 fn patterns_of_directories(policy: &Policy, diagnostics: &mut Diagnostics) {
-    for (tool, step) in policy.steps() {
-        let of_tool = policy.steps().filter(|(other, _)| *other == tool);
-        let of_tool = of_tool.flat_map(|(_, step)| step.what.conditions());
-        let resolved: Vec<_> = of_tool
+    for steps in groups(policy) {
+        let conditions = || steps.iter().flat_map(|step| step.what.conditions());
+        let resolved: HashSet<_> = conditions()
             .filter(|c| matches!(c.test, Test::Within(_)))
-            .filter_map(|c| argument(&c.subject))
+            .filter_map(|c| argument(&c.subject).map(Path::as_str))
             .collect();
-        for condition in step.what.conditions() {
+        for condition in conditions() {
             let (Some(path), Test::Regex(pattern)) =
                 (argument(&condition.subject), &condition.test)
             else {
                 continue;
             };
-            if is_of_a_file(path) && pattern.as_str().contains('/') && !resolved.contains(&path) {
+            if is_of_a_file(path)
+                && pattern.as_str().contains('/')
+                && !resolved.contains(path.as_str())
+            {
                 diagnostics.note(
                     condition.place.at,
                     condition.place.pointer.as_str(),
@@ -131,15 +135,15 @@ fn empty_requirements(policy: &Policy, diagnostics: &mut Diagnostics) {
 
 /// A limit with `key` bounds each value, not their sum.
 fn keys_alone(policy: &Policy, diagnostics: &mut Diagnostics) {
-    for (tool, step) in policy.steps() {
-        let Some(limit) = step.what.limit() else {
-            continue;
-        };
-        let whole = |other: &Step| other.what.limit().is_some_and(|limit| limit.key.is_none());
-        let companion = policy
-            .steps()
-            .any(|(of, other)| (of == tool || of.is_none()) && whole(other));
-        if limit.key.is_some() && !companion {
+    let has_sum = |steps: &[Step]| {
+        let mut limits = steps.iter().filter_map(|step| step.what.limit());
+        limits.any(|limit| limit.key.is_none())
+    };
+    if has_sum(&policy.all) {
+        return;
+    }
+    for step in groups(policy).filter(|steps| !has_sum(steps)).flatten() {
+        if let Some(limit) = step.what.limit() {
             diagnostics.warning(
                 step.place.at,
                 step.place.pointer.as_str(),
@@ -153,18 +157,20 @@ fn keys_alone(policy: &Policy, diagnostics: &mut Diagnostics) {
 }
 
 fn hidden_tools(policy: &Policy, diagnostics: &mut Diagnostics) {
+    let names = || policy.tools.iter().map(|tool| tool.name.as_str());
+    let listed: HashSet<&str> = names().collect();
+    let mut globs = 0..PAIRS_MAX / listed.len().max(1);
     for hidden in &policy.hide {
-        let glob = Glob::new(&hidden.name);
-        let listed: Vec<_> = policy
-            .tools
-            .iter()
-            .filter(|tool| glob.matches(&tool.name))
-            .collect();
-        if let Some(tool) = listed.first() {
-            let message = format!(
-                "hides `{}`, whose rules under `tools` are never reached",
-                tool.name
-            );
+        let tool = match Glob::is_glob(&hidden.name) {
+            true if globs.next().is_none() => None,
+            true => {
+                let glob = Glob::new(&hidden.name);
+                names().find(|name| glob.matches(name))
+            }
+            false => listed.get(hidden.name.as_str()).copied(),
+        };
+        if let Some(tool) = tool {
+            let message = format!("hides `{tool}`, whose rules under `tools` are never reached");
             diagnostics.note(hidden.place.at, hidden.place.pointer.as_str(), message);
         }
     }

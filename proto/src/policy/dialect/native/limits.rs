@@ -51,6 +51,8 @@ pub(in crate::policy) struct LimitIn {
     refund_max: Option<Spanned<Any>>,
     /// The agent's message. Default: a sentence made from the limit.
     pub(super) on_deny: Option<String>,
+    /// Another name for `on_deny`.
+    pub(super) reason: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -127,7 +129,7 @@ pub(super) fn limit(
         .as_ref()
         .and_then(|name| counter(name, pointer("counter"), diagnostics));
     let window = read.window.as_ref().and_then(|text| {
-        Window::parse(text)
+        limit::window(text)
             .map_err(|why| diagnostics.error(text.at, pointer("window"), why))
             .ok()
     });
