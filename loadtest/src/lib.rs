@@ -4,6 +4,7 @@ mod check;
 pub mod cli;
 pub mod compare;
 pub mod drive;
+mod file;
 mod format;
 pub mod limits;
 pub mod live;

@@ -26,8 +26,6 @@ use std::{
 
 /// Most results in one report.
 const RESULTS_MAX: usize = 32;
-/// Largest file that is read, bytes.
-const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// Write a report: one HTML file that needs no network, or Markdown, or JSON
 ///
@@ -91,12 +89,9 @@ pub(crate) fn print(text: &str) -> Result<(), String> {
 /// # Errors
 /// A sentence that names the file.
 pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<Run>, String> {
-    let read = |path: &PathBuf| {
-        let size = fs::metadata(path).map_err(|e| e.to_string())?.len();
-        if size > FILE_BYTES_MAX {
-            return Err(format!("{size} bytes are more than {FILE_BYTES_MAX}"));
-        }
-        let text = fs::read_to_string(path).map_err(|e| e.to_string())?;
+    let read = |path: &PathBuf| -> Result<Run, String> {
+        let text =
+            crate::file::text(path, crate::file::DATA_BYTES_MAX).map_err(|e| e.to_string())?;
         let document = Document::from_json(&text)?;
         Ok(Run::new(&path.to_string_lossy(), document))
     };

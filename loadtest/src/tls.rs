@@ -1,5 +1,6 @@
 //! TLS of the client: the system's authorities, one file's, or none.
 
+use crate::file;
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -38,9 +39,11 @@ fn roots(ca: Option<&Path>) -> Result<RootCertStore, String> {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         return Ok(roots);
     };
-    let certificates = CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|e| format!("cannot read the authorities in {}: {e}", path.display()))?;
+    let unreadable = |why| format!("cannot read the authorities in {}: {why}", path.display());
+    let pem = file::bytes(path, file::LIST_BYTES_MAX).map_err(|e| unreadable(e.to_string()))?;
+    let certificates = CertificateDer::pem_slice_iter(&pem)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|e| unreadable(e.to_string()))?;
     if roots.add_parsable_certificates(certificates).0 == 0 {
         return Err(format!(
             "{} has no certificate: it must be PEM",

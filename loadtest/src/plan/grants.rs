@@ -1,5 +1,6 @@
 //! Grants and headers from files: secrets are never on a command line, where every process of the machine can read them.
 
+use crate::file;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::path::Path;
 
@@ -16,7 +17,7 @@ pub struct Grant {
 /// # Errors
 /// A sentence that names the file and the line, never the token.
 pub fn read(path: &Path) -> Result<Vec<Grant>, String> {
-    let text = std::fs::read_to_string(path).map_err(|e| {
+    let text = file::text(path, file::LIST_BYTES_MAX).map_err(|e| {
         format!(
             "cannot read the grants' file {}: {e}; it has one grant a line: NAME TOKEN",
             path.display()
@@ -38,7 +39,7 @@ pub fn read(path: &Path) -> Result<Vec<Grant>, String> {
 /// A sentence that names the file and the line, never the value.
 pub fn headers(path: &Path) -> Result<HeaderMap, String> {
     let named = |error: String| format!("{}, {error}", path.display());
-    let text = std::fs::read_to_string(path).map_err(|e| named(e.to_string()))?;
+    let text = file::text(path, file::LIST_BYTES_MAX).map_err(|e| named(e.to_string()))?;
     let mut headers = HeaderMap::new();
     for (at, line) in text.lines().enumerate() {
         let line = line.trim();

@@ -39,7 +39,7 @@ impl Arguments {
     /// A sentence that says what is wrong and where.
     pub fn parse(text: &str) -> Result<Self, String> {
         if let Some(path) = text.strip_prefix('@') {
-            let file = std::fs::read_to_string(path)
+            let file = crate::file::text(path.as_ref(), crate::file::DATA_BYTES_MAX)
                 .map_err(|e| format!("cannot read the arguments' file {path}: {e}"))?;
             let mut lines = Vec::new();
             for (number, line) in file.lines().enumerate() {
