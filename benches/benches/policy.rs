@@ -1,9 +1,9 @@
 //! Judging a call: exact names, globs, conditions and limits, with 10 to 10,000 tools and 1 to 50 conditions.
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
-use proto::policy::{ToolCall, Verdict};
+use proto::policy::{self, ToolCall, Verdict, report};
 use simd_json::prelude::*;
-use std::hint::black_box;
+use std::{hint::black_box, path::Path};
 use tollgate_benches::policies::{
     PATHS, Unused, arguments, call, members as members_of, of_conditions, of_members, of_paths,
     of_tools,
@@ -126,5 +126,49 @@ fn load(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, tools, conditions, paths, members, load);
+/// What a file or a server can make large is refused or done within a second.
+fn large(c: &mut Criterion) {
+    let mut group = c.benchmark_group("policy/large inputs");
+    group.sample_size(10);
+    let long = with_patterns([r"\w".repeat(300_000)].into_iter());
+    let many = with_patterns((0..500).map(|i| format!(r"^\w{{1,16}}-{i}$")));
+    let beyond = with_patterns((0..500).map(|i| format!(r"^.{{1,5000}}-{i}$")));
+    for (name, text, loads) in [
+        ("a pattern of 600 KB", long, false),
+        ("500 patterns", many, true),
+        ("patterns beyond their bound", beyond, false),
+    ] {
+        assert_eq!(policy::load(&text).is_ok(), loads, "{name}");
+        group.bench_function(name, |b| b.iter(|| policy::load(black_box(&text)).is_ok()));
+    }
+    for count in [500, 3_000] {
+        let names = || (0..count).map(|i| format!("list_the_records_of_kind_{i}"));
+        let listed: String = names().map(|name| format!("  {name}: {{}}\n")).collect();
+        let loaded = policy::load(&format!("version: '1'\ndefault: deny\ntools:\n{listed}"));
+        let loaded = loaded.expect("invariant: the policy above is valid");
+        let renamed: Vec<String> = names().map(|name| format!("v2_{name}")).collect();
+        let tools = renamed.iter().map(String::as_str).collect();
+        assert_eq!(report::unmatched(&loaded, &tools).len(), count);
+        group.bench_function(BenchmarkId::new("renamed tools", count), |b| {
+            b.iter(|| report::unmatched(black_box(&loaded), &tools))
+        });
+    }
+    let endless = || daemon::file::document(Path::new("/dev/zero")).is_err();
+    assert!(endless());
+    group.bench_function("a file without an end", |b| b.iter(endless));
+    group.finish();
+}
+
+/// A policy with a tool for each pattern.
+fn with_patterns(patterns: impl Iterator<Item = String>) -> String {
+    let tool = |(i, pattern)| {
+        format!(
+            "  t{i}: {{require: [{{conditions: [{{path: args.a, op: regex, value: '{pattern}'}}]}}]}}\n"
+        )
+    };
+    let tools: String = patterns.enumerate().map(tool).collect();
+    format!("version: '1'\ndefault: deny\ntools:\n{tools}")
+}
+
+criterion_group!(benches, tools, conditions, paths, members, load, large);
 criterion_main!(benches);

@@ -15,6 +15,7 @@ pub mod config;
 pub mod control;
 pub mod downstream;
 pub mod drain;
+pub mod file;
 pub mod freshness;
 pub mod gateway;
 pub mod hash;

@@ -6,6 +6,7 @@ pub mod node;
 mod observe;
 mod shutdown;
 mod sockets;
+mod warnings;
 
 use crate::{
     admin,
@@ -280,7 +281,8 @@ impl Running {
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut admin = Some(admin);
         let mut failed = self.handle.failed();
-        let (mut interrupted, mut warned) = (false, Warned::default());
+        let warnings = tokio::spawn(warnings::log(shared.clone(), SWEEP));
+        let mut interrupted = false;
         let failure = loop {
             tokio::select! {
                 _ = term.recv() => break None,
@@ -299,7 +301,6 @@ impl Running {
                 _ = sweep.tick() => {
                     let now = clock::now();
                     shared.sweep(now);
-                    warned.update(&shared);
                     self.connections.sweep();
                     shared.limiter.sweep(now);
                     allocator::release_unused();
@@ -333,6 +334,7 @@ impl Running {
             // Everything is settled: what was leased and not spent goes back.
             shared.limiter.close(clock::now()).await;
             leases.abort();
+            warnings.abort();
             keeper.abort();
             let _ = admin_stop.send(true);
             if let Some(admin) = admin {
@@ -347,29 +349,6 @@ impl Running {
             _ = int.recv() => std::process::exit(1),
         }
         Ok(exit_code(failure))
-    }
-}
-
-/// The warnings that were logged, and the view and the tools that they are about.
-#[derive(Default)]
-struct Warned {
-    about: (u64, admin::ToolNames),
-    warnings: Vec<String>,
-}
-
-impl Warned {
-    fn update(&mut self, shared: &SharedState) {
-        let Some(view) = shared.views.load() else {
-            return;
-        };
-        let about = (view.revision, shared.catalog.names());
-        if about != self.about {
-            let warnings = admin::warnings(&view, &about.1);
-            for warning in warnings.iter().filter(|new| !self.warnings.contains(new)) {
-                tracing::warn!("{}", warning.escape_debug());
-            }
-            *self = Self { about, warnings };
-        }
     }
 }
 

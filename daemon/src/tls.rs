@@ -1,6 +1,6 @@
 //! TLS of listeners, by rustls: certificate files, optional client certificates.
 
-use crate::settings::TlsFiles;
+use crate::{file, settings::TlsFiles};
 use anyhow::Context;
 use rustls::{
     RootCertStore, ServerConfig,
@@ -21,7 +21,7 @@ pub type ListenerTls = Arc<RwLock<Arc<ServerConfig>>>;
 /// Reads the files and makes a server's configuration with these ALPN protocols.
 pub fn server_config(files: &TlsFiles, alpn: &[&[u8]]) -> anyhow::Result<Arc<ServerConfig>> {
     let certificates = certificates(&files.cert)?;
-    let key = PrivateKeyDer::from_pem_file(&files.key)
+    let key = PrivateKeyDer::from_pem_slice(&pem(&files.key)?)
         .with_context(|| format!("{}: cannot read a private key", files.key.display()))?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ServerConfig::builder_with_provider(provider.clone())
@@ -57,9 +57,12 @@ pub fn server_config(files: &TlsFiles, alpn: &[&[u8]]) -> anyhow::Result<Arc<Ser
     Ok(Arc::new(config))
 }
 
+fn pem(path: &Path) -> anyhow::Result<Vec<u8>> {
+    file::regular(path, file::PEM_BYTES).with_context(|| format!("{}: cannot read", path.display()))
+}
+
 fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let certificates: Vec<_> = CertificateDer::pem_file_iter(file)
-        .with_context(|| format!("{}: cannot read", file.display()))?
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem(file)?)
         .collect::<Result<_, _>>()
         .with_context(|| format!("{}: cannot read a certificate", file.display()))?;
     anyhow::ensure!(

@@ -55,7 +55,7 @@ pub struct View {
     pub control: u64,
     /// Resources of the cluster that cannot be used on this node.
     pub unresolved: Arc<[Unresolved]>,
-    /// What is wrong with servers that are active all the same.
+    /// What is wrong with servers and policies that are active all the same.
     pub warnings: Vec<String>,
     pub bounds: Arc<Bounds>,
     /// Accepted `Host` values beyond loopback names and the listeners' addresses, lower case, without port.

@@ -26,6 +26,10 @@ const HASH_CHARS: usize = "sha256:".len() + 8;
 pub(super) async fn status(state: &AdminState) -> Status {
     let (used_up, node) = tokio::join!(limits::used_up(&state.cluster), node(state));
     let view = state.views.load();
+    let (shown, catalog) = (view.clone(), state.catalog.clone());
+    // Revocations run on this thread, and a server's list can be long.
+    let warnings = tokio::task::spawn_blocking(move || Some(warnings(&*shown?, &catalog.names())));
+    let warnings = warnings.await.ok().flatten().unwrap_or_default();
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;
     let slow_disk = state.cluster.local().slow_disk();
@@ -39,8 +43,7 @@ pub(super) async fn status(state: &AdminState) -> Status {
         servers: view.as_ref().map_or(0, |view| view.servers.len()),
         grants: view.as_ref().map_or(0, |view| by_id(view).len()),
         sessions: state.sessions.count_held(),
-        warnings: (view.iter())
-            .flat_map(|view| warnings(view, &state.catalog.names()))
+        warnings: (warnings.into_iter())
             .chain(slow_disk.map(|slow| format!("SLOW DISK: {slow}")))
             .collect(),
         reload_error: state.reload_error.get(),

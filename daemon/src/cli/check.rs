@@ -8,6 +8,7 @@ use crate::{
     bounds::Bounds,
     clock,
     config::{self, FileProblem, PolicyDocument, raw},
+    file,
 };
 use anyhow::{Context, anyhow, bail, ensure};
 use proto::{
@@ -17,7 +18,6 @@ use proto::{
 use schemars::Schema;
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
@@ -108,16 +108,23 @@ fn read(
     cluster: Option<&ClusterResources>,
     summarise: bool,
 ) -> anyhow::Result<Option<Vec<Arc<PolicyDocument>>>> {
-    let text = fs::read_to_string(path).with_context(|| format!("{}", path.display()))?;
-    let node = match doc::parse(&text) {
-        Ok(node) => node,
+    let text = file::document(path).with_context(|| format!("{}", path.display()))?;
+    let kind = match doc::read(&text) {
+        _ if dialect::is_unindented(&text) => Document::Policy,
+        Ok(document) if document.root.value == Value::Null => {
+            let message =
+                "the file is empty: it is no policy, and as a configuration it has no servers";
+            print_in_file(path, vec![Problem::error(document.root.at, "", message)]);
+            return Ok(None);
+        }
+        Ok(document) => kind_by_keys(&document.root),
         Err(problems) => {
             print_in_file(path, problems);
             return Ok(None);
         }
     };
-    match kind_by_keys(&node) {
-        Document::Config => Ok(read_config(path, cluster, summarise)),
+    match kind {
+        Document::Config => Ok(read_config(path, &text, cluster, summarise)),
         Document::Policy => {
             Ok(read_policy(path, &text, summarise).map(|policy| vec![Arc::new(policy)]))
         }
@@ -146,7 +153,7 @@ fn kind_by_keys(node: &Node) -> Document {
     // The catalogue's pages also print tools without the `tools:` around them.
     let of_tools = ["rules", "limits", "require", "deny_if"];
     let fragment = node.entries().iter().any(|entry| {
-        let inside = |key: &&str| entry.key == **key || entry.value.child(key).is_some();
+        let inside = |key: &&str| entry.key == **key || entry.value.field(key).is_some();
         of_tools.iter().any(inside)
     });
     match sections >= policy && !(fragment && sections == 0) {
@@ -176,10 +183,16 @@ fn print_problems(problems: impl IntoIterator<Item = FileProblem>) -> bool {
 
 fn read_config(
     path: &Path,
+    text: &str,
     cluster: Option<&ClusterResources>,
     summarise: bool,
 ) -> Option<Vec<Arc<PolicyDocument>>> {
-    let loaded = match config::load(path, 1) {
+    let loaded = match path.is_file() {
+        true => config::load(path, 1),
+        // A pipe can be read only once, and has no directory.
+        false => config::load_text(text, Path::new("."), 1),
+    };
+    let loaded = match loaded {
         Ok(loaded) => loaded,
         Err(problems) => {
             print_problems(problems);
@@ -216,12 +229,21 @@ fn read_policy(path: &Path, text: &str, summarise: bool) -> Option<PolicyDocumen
     let file = path.display().to_string();
     if summarise {
         print!("{file}: {summary}");
+        if let Some(indented) = &loaded.indented {
+            println!("  it is read as:");
+            for line in indented.lines() {
+                println!("    {}", line.replace(char::is_control, " "));
+            }
+        }
     }
     Some(PolicyDocument::new(String::new(), file, loaded))
 }
 
 /// Prints what each policy decides about a call; false if the call is refused before any policy.
 fn call(policies: &[Arc<PolicyDocument>], tool: &str, arguments: &str) -> bool {
+    if policies.is_empty() {
+        println!("there is no policy in this file: every call is denied");
+    }
     for policy in policies {
         announce(policy);
         match report::call(&policy.loaded, tool, arguments, clock::now().unix_ms) {
@@ -289,7 +311,7 @@ mod tests {
         use clap::Parser;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(name);
-        fs::write(&path, text).unwrap();
+        std::fs::write(&path, text).unwrap();
         let path = path.display().to_string();
         let line = ["tollgate", "check", &path]
             .into_iter()

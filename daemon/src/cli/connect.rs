@@ -3,7 +3,7 @@
 use super::{LOCAL_ENDPOINTS, http_server};
 use crate::{config, wrap};
 use anyhow::Context as _;
-use std::{fs, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
 /// Arguments of `tollgate connect`.
 #[derive(Debug, clap::Args)]
@@ -29,7 +29,7 @@ pub fn run(mut args: ConnectArgs) -> anyhow::Result<ExitCode> {
     let is_authorization = |header: &String| header.to_lowercase().starts_with("authorization");
     let token = match &args.token_file {
         Some(path) => {
-            let token = fs::read_to_string(path);
+            let token = crate::file::token(path);
             Some(token.with_context(|| format!("cannot read the token in {}", path.display()))?)
         }
         // Other credentials are for another server, which must not see the grant's token.

@@ -8,7 +8,7 @@ mod setup;
 
 use crate::{
     cli::{new_file, unusable},
-    config,
+    config, file,
     hash::fingerprint,
 };
 use anyhow::{Context, bail, ensure};
@@ -99,7 +99,7 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
     }
     for (name, path) in &args.policies {
         let about = || format!("--policy: {path}");
-        let policy = fs::read_to_string(path).with_context(about)?;
+        let policy = file::document(Path::new(path)).with_context(about)?;
         proto::policy::load(&policy)
             .map_err(client::unreadable)
             .with_context(about)?;
@@ -346,7 +346,7 @@ fn write(setup: &Setup, out: &Path, force: bool) -> anyhow::Result<()> {
 }
 
 fn read(path: &Path) -> anyhow::Result<Option<String>> {
-    match fs::read_to_string(path) {
+    match file::document_to_edit(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => bail!("{}: {error}", path.display()),

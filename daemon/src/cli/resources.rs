@@ -4,18 +4,14 @@ use super::{
     status::{Gateway, print_json},
     table::table,
 };
-use anyhow::{Context as _, ensure};
+use crate::file;
+use anyhow::Context as _;
 use bytes::Bytes;
 use proto::{
     admin::control::{self as api, Resource, Resources, Shown, Written, kind_word},
-    control::{BODY_BYTES_MAX, Kind},
+    control::Kind,
 };
-use std::{
-    fs,
-    io::{self, Read as _},
-    path::Path,
-    process::ExitCode,
-};
+use std::{io, path::Path, process::ExitCode};
 
 /// Arguments of listing.
 #[derive(Debug, clap::Args)]
@@ -137,19 +133,11 @@ pub(super) fn explain(done: &str, written: &Written) {
 
 /// A file's content, or that of standard input for `-`.
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
-    let most = BODY_BYTES_MAX as u64 + 1;
-    let mut text = String::new();
     let read = match path == Path::new("-") {
-        true => io::stdin().take(most).read_to_string(&mut text),
-        false => fs::File::open(path).and_then(|file| file.take(most).read_to_string(&mut text)),
+        true => file::text(io::stdin(), file::DOCUMENT_BYTES),
+        false => file::document(path),
     };
-    read.with_context(|| path.display().to_string())?;
-    ensure!(
-        text.len() <= BODY_BYTES_MAX,
-        "{}: a document has at most 4 MiB",
-        path.display()
-    );
-    Ok(text)
+    read.with_context(|| path.display().to_string())
 }
 
 fn row(resource: &Resource) -> Vec<String> {

@@ -15,7 +15,6 @@ use proto::{
 use std::{
     env,
     ffi::OsString,
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -61,7 +60,7 @@ pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
 fn filter(path: &Path, state: Option<PathBuf>) -> anyhow::Result<Filter> {
     // Clients start their servers in directories that their users do not expect.
     let absolute = std::path::absolute(path)?;
-    let text = fs::read_to_string(path)
+    let text = crate::file::document(path)
         .with_context(|| format!("cannot read the policy {}", absolute.display()))?;
     let file = path.canonicalize()?.display().to_string();
     let unusable = |problems: Vec<Problem>| {

@@ -16,18 +16,20 @@ pub mod watch;
 pub use print::print_config;
 pub(crate) use print::yaml;
 pub(crate) use resolve::{
-    Bindings, Entry, GrantDocument, Rejected, Resources, Unusable, is_harmless, is_name, is_secret,
+    Bindings, Entry, GrantDocument, PATTERN_BYTES_MAX, Rejected, Resources, Unusable, is_harmless,
+    is_name, is_secret,
     resource::{self, Reading, Surroundings},
 };
 pub use resolve::{PolicyDocument, default_admin_socket};
 
 use crate::{
+    file,
     settings::{ClusterSettings, Settings},
     view::View,
 };
 use proto::{
     control::Kind,
-    doc::{Pos, Problem, Severity},
+    doc::{self, Pos, Problem, Severity},
 };
 use std::{
     collections::BTreeMap,
@@ -93,10 +95,10 @@ impl FileProblem {
         self.problem.severity == Severity::Error
     }
 
-    fn of_file(path: &Path, message: String) -> Self {
+    fn of_file(path: &Path, problem: Problem) -> Self {
         Self {
             file: path.display().to_string(),
-            problem: Problem::error(Pos { line: 1, column: 1 }, "", message),
+            problem,
         }
     }
 }
@@ -152,7 +154,8 @@ pub struct Local {
 /// Reads only `admin.socket` and `cluster`, so that a command works without the gateway's secrets, and whatever else is
 /// wrong with the file.
 pub fn local(path: &Path) -> Result<Local, Vec<FileProblem>> {
-    let (source, _) = read(path).map_err(|(why, _)| vec![FileProblem::of_file(path, why)])?;
+    let (source, _) =
+        read(path).map_err(|(problem, _)| vec![FileProblem::of_file(path, problem)])?;
     resolve::local(source, &Sources::default())
 }
 
@@ -167,9 +170,9 @@ pub struct Attempt {
 pub fn attempt(path: &Path, revision: u64, running: Option<&Settings>) -> Attempt {
     let (source, own) = match read(path) {
         Ok(read) => read,
-        Err((why, seen)) => {
+        Err((problem, seen)) => {
             return Attempt {
-                outcome: Err(vec![FileProblem::of_file(path, why)]),
+                outcome: Err(vec![FileProblem::of_file(path, problem)]),
                 seen: vec![seen],
             };
         }
@@ -184,14 +187,17 @@ pub fn attempt(path: &Path, revision: u64, running: Option<&Settings>) -> Attemp
 }
 
 /// A configuration's text, and the state of the file when it was read.
-fn read(path: &Path) -> Result<(resolve::Source, Seen), (String, Seen)> {
+fn read(path: &Path) -> Result<(resolve::Source, Seen), (Problem, Seen)> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let bytes = match resolve::read_bounded(&absolute, proto::doc::BYTES_MAX as u64) {
+    let bytes = match file::regular(&absolute, file::DOCUMENT_BYTES) {
         Ok(bytes) => bytes,
-        Err(why) => return Err((why, Seen::unread(absolute))),
+        Err(error) => {
+            let problem = Problem::error(Pos { line: 1, column: 1 }, "", error.to_string());
+            return Err((problem, Seen::unread(absolute)));
+        }
     };
     let seen = Seen::read(absolute.clone(), &bytes);
-    match String::from_utf8(bytes) {
+    match doc::decode(&bytes) {
         Ok(text) => {
             let source = resolve::Source {
                 name: path.display().to_string(),
@@ -200,7 +206,7 @@ fn read(path: &Path) -> Result<(resolve::Source, Seen), (String, Seen)> {
             };
             Ok((source, seen))
         }
-        Err(_) => Err(("not UTF-8".into(), seen)),
+        Err(problem) => Err((problem, seen)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Durations and sizes as people write them, and values that may come from elsewhere.
 
-use proto::doc::suggest;
+use proto::{doc::suggest, time::unit_suffix};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -37,7 +37,9 @@ fn with_unit(text: &str, units: &[(&str, u64)], want: &str) -> Result<u64, Strin
         .unwrap_or(text.len());
     let (digits, unit) = text.split_at_checked(end).unwrap_or((text, ""));
     let number: u64 = digits.parse().map_err(|_| format!("expected {want}"))?;
-    match units.iter().find(|(name, _)| *name == unit.trim_start()) {
+    let word = unit.trim_start();
+    let word = unit_suffix(word).unwrap_or(word);
+    match units.iter().find(|(name, _)| *name == word) {
         Some((_, factor)) => number
             .checked_mul(*factor)
             .ok_or_else(|| "this is too large".to_owned()),
@@ -69,7 +71,7 @@ impl FromStr for HumanDuration {
 impl FromStr for ByteSize {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        with_unit(text, SIZES, SIZE).map(Self)
+        (text.parse().map(Self)).or_else(|_| with_unit(text, SIZES, SIZE).map(Self))
     }
 }
 impl fmt::Display for HumanDuration {
@@ -230,6 +232,8 @@ mod tests {
             ("24h", 86_400_000, "1d"),
             ("0s", 0, "0s"),
             ("5 s", 5_000, "5s"),
+            ("1 Minute", 60_000, "1m"),
+            ("30sec", 30_000, "30s"),
         ] {
             let duration: HumanDuration = text.parse().unwrap();
             assert_eq!(duration.0, Duration::from_millis(ms), "{text}");
@@ -250,7 +254,8 @@ mod tests {
         for (text, hint) in [
             ("5", "expected a duration"),
             ("5x", "expected a duration"),
-            ("5S", "did you mean `5s`"),
+            ("5M", "did you mean `5m`"),
+            ("5 minutes or so", "expected a duration"),
             ("-5s", "expected a duration"),
             ("99999999999999999999d", "expected a duration"),
             ("999999999999999999d", "too large"),

@@ -1,8 +1,7 @@
 //! Watching files: however one changes (written in place, replaced by a rename, its directory's symlink swapped,
 //! removed and made again), one signal is sent when its content has stayed the same for an interval.
 
-use super::resolve::read_bounded;
-use crate::{clock, hash::sha256};
+use crate::{clock, file, hash::sha256};
 use std::{
     fs,
     os::unix::fs::MetadataExt,
@@ -56,7 +55,7 @@ impl Look {
     }
 
     fn at(path: &Path) -> Self {
-        if let Ok(bytes) = read_bounded(path, CONTENT_BYTES) {
+        if let Ok(bytes) = file::regular(path, CONTENT_BYTES) {
             return Look::content(&bytes);
         }
         match fs::metadata(path) {

@@ -166,7 +166,12 @@ impl ViewBuilder {
                 from,
                 resource::stored_server,
             ),
-            refresh(&mut self.policies, Kind::Policy, from, resource::policy),
+            refresh(
+                &mut self.policies,
+                Kind::Policy,
+                from,
+                resource::stored_policy,
+            ),
         ];
         self.epoch += u64::from(changed.contains(&true));
         refresh(&mut self.grants, Kind::Grant, from, resource::grant);
@@ -229,7 +234,8 @@ impl ViewBuilder {
         }
     }
 
-    /// Commands that cannot start, then the warnings about servers of the cluster, which no `check` of a file shows.
+    /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
+    /// shows.
     fn warnings(&self, servers: &BTreeMap<ServerName, Arc<Server>>) -> Vec<String> {
         let why = resource::NEEDS_SAME_USER;
         let (mut stopped, mut others) = (Vec::new(), Vec::new());
@@ -250,8 +256,37 @@ impl ViewBuilder {
                 }
             }
         }
+        stopped.extend(self.policy_faults());
         stopped.extend(others);
         stopped
+    }
+
+    fn policy_faults(&self) -> Vec<String> {
+        let documents = self
+            .policies
+            .values()
+            .filter_map(|cached| cached.value.as_deref());
+        let faults = documents.flat_map(|policy| {
+            policy.faults().take(WHY_MAX).map(|fault| {
+                format!(
+                    "policy {}, line {}: {}. Until it is put again, it denies what this rule may cover",
+                    policy.name, fault.at.line, fault.message
+                )
+            })
+        });
+        let mut faults: Vec<_> = faults.collect();
+        faults.sort_unstable();
+        faults
+    }
+
+    /// The memory of the patterns of the cluster's policies other than this one, bytes.
+    pub(super) fn pattern_bytes_beside(&self, name: &str) -> usize {
+        let documents = self
+            .policies
+            .values()
+            .filter_map(|cached| cached.value.as_deref());
+        let others = documents.filter(|policy| policy.name != name);
+        others.map(|policy| policy.loaded.pattern_bytes).sum()
     }
 
     /// Binds a grant to the servers and policies that there are now.

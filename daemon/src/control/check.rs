@@ -2,7 +2,7 @@
 
 use super::builder::{ViewBuilder, WHY_MAX};
 use crate::{
-    config::{self, FileProblem, Loaded, Surroundings, resource},
+    config::{self, FileProblem, Loaded, PATTERN_BYTES_MAX, Surroundings, resource},
     view::{Unresolved, View},
 };
 use proto::{
@@ -58,9 +58,26 @@ pub(super) fn check_change(
             "the {word} `{name}` {change}; only what is in the cluster can be changed by commands"
         )));
     }
-    // The builder tolerates in a stored server what the first release allows; a new one is held to today's rules.
-    if let (Kind::Server, Some(body)) = (kind, &change.body) {
-        let problems = resource::server(name, body, Surroundings::new(files)).problems;
+    // The builder tolerates in a stored document what earlier releases allow; a new one is held to today's rules.
+    if let Some(body) = &change.body {
+        let with = Surroundings::new(files);
+        let problems = match kind {
+            Kind::Server => resource::server(name, body, with).problems,
+            Kind::Policy => {
+                let reading = resource::policy(name, body, with);
+                let own = reading
+                    .value
+                    .map_or(0, |policy| policy.loaded.pattern_bytes);
+                if own > 0 && own + builder.pattern_bytes_beside(name) > PATTERN_BYTES_MAX {
+                    return Err(Objection::Unreadable(format!(
+                        "with it the patterns of the cluster's policies would need more than {PATTERN_BYTES_MAX} bytes: \
+                         use fewer or smaller ones"
+                    )));
+                }
+                reading.problems
+            }
+            Kind::Grant => Vec::new(),
+        };
         let errors = problems.iter().filter(|found| found.is_error());
         let errors: Vec<_> = errors.take(WHY_MAX).map(FileProblem::to_string).collect();
         if !errors.is_empty() {

@@ -4,6 +4,7 @@
 //! that are revoked or gone are refused at once, also while the ledger cannot be reached.
 
 mod files;
+mod meanwhile;
 
 use super::{
     builder::ViewBuilder,
@@ -110,6 +111,8 @@ pub struct ViewManager {
     late: Option<Instant>,
     builder: ViewBuilder,
     revision: u64,
+    /// The version of the cluster whose revocations are active, where they went ahead of the rest of it.
+    revoked_up_to: u64,
 }
 
 #[derive(Debug)]
@@ -143,6 +146,7 @@ impl ViewManager {
             late: None,
             builder: ViewBuilder::default(),
             revision: 0,
+            revoked_up_to: 0,
         }
     }
 
@@ -224,7 +228,7 @@ impl ViewManager {
         };
         let (next, settings) = (self.revision + 1, self.settings.clone());
         let read = spawn_blocking(move || config::attempt(&path, next, Some(&settings)));
-        let Ok(Attempt { outcome, seen }) = read.await else {
+        let Ok(Attempt { outcome, seen }) = self.following_meanwhile(read).await else {
             return Err("the gateway is stopping".into());
         };
         self.seen.0 = seen;
@@ -358,7 +362,7 @@ impl ViewManager {
             let view = builder.build(&files, &control, 0);
             (view, builder)
         };
-        match spawn_blocking(work).await {
+        match self.revoking_meanwhile(spawn_blocking(work)).await {
             Ok((view, builder)) => {
                 self.builder = builder;
                 Ok(view)
@@ -375,7 +379,7 @@ impl ViewManager {
         let builder = self.builder.clone();
         let view = self.targets.views.load();
         let work = move || check_change(builder, &files, &control, view.as_deref(), &change);
-        spawn_blocking(work)
+        self.following_meanwhile(spawn_blocking(work))
             .await
             .unwrap_or(Err(Objection::Stopping))
     }
@@ -424,7 +428,9 @@ impl ViewManager {
         self.activate(reduced);
     }
 
-    fn activate(&mut self, mut view: View) {
+    fn activate(&mut self, view: View) {
+        // It may have been built before a revocation that is active already.
+        let mut view = self.without_revoked(&view).unwrap_or(view);
         self.revision += 1;
         view.revision = self.revision;
         let targets = &self.targets;

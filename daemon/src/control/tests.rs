@@ -428,3 +428,25 @@ fn a_server_of_a_later_release_is_not_active_without_its_variable() {
         assert!(why.contains("`TOLLGATE_UNSET` is not set"), "{why}");
     }
 }
+
+#[test]
+fn a_stored_policy_with_a_faulty_rule_is_active_with_a_warning_and_cannot_be_put_again() {
+    let (files, mut control) = (files(FILES), log());
+    let faulty = "version: '1'\ndefault: allow\nhide: [“delete_x”]\n";
+    put(&mut control, Kind::Policy, "some", faulty);
+    let view = ViewBuilder::default().build(&files, &control, 1);
+    assert_eq!(failures(&view), Vec::<String>::new());
+    let binding = &held(&view, 2).unwrap().servers["theirs"];
+    let policy = binding.policy.as_ref().unwrap();
+    assert!(!policy.lists("delete_x") && policy.lists("other"));
+    let [warning] = &*view.warnings else {
+        panic!("{:?}", view.warnings)
+    };
+    assert!(warning.starts_with("policy some, line 3: the typographic quote"));
+    let check = |body| {
+        let again = change(Kind::Policy, "some", Some(body));
+        check_change(ViewBuilder::default(), &files, &control, None, &again)
+    };
+    assert!(matches!(check(faulty), Err(Objection::Unreadable(_))));
+    assert_eq!(check(&faulty.replace(['“', '”'], "'")), Ok(Vec::new()));
+}

@@ -175,9 +175,9 @@ impl HttpClient {
         let mut roots = RootCertStore::empty();
         match ca_file {
             Some(file) => {
-                let certificates = rustls::pki_types::CertificateDer::pem_file_iter(file)
+                let pem = crate::file::regular(file, crate::file::PEM_BYTES)
                     .map_err(|e| e.to_string())?;
-                for certificate in certificates {
+                for certificate in rustls::pki_types::CertificateDer::pem_slice_iter(&pem) {
                     roots
                         .add(certificate.map_err(|e| e.to_string())?)
                         .map_err(|e| e.to_string())?;

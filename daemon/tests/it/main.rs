@@ -26,6 +26,7 @@ mod direct;
 mod durable;
 mod earlier_replies;
 mod edges;
+mod files;
 mod grants;
 mod harness;
 mod hostile;

@@ -42,6 +42,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("timer", &[]),
     ("clock", &[]),
     ("tls", &[]),
+    ("file", &[]),
     ("spawner", &[]),
     ("drain", &[]),
     ("freshness", &[]),

@@ -16,8 +16,7 @@ use proto::{
     limit::ledger::Bounds,
 };
 use std::{
-    fs,
-    io::{self, Read as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -236,7 +235,5 @@ fn read(path: &Path) -> anyhow::Result<String> {
 }
 
 fn bounded(from: impl io::Read) -> anyhow::Result<String> {
-    let mut text = String::new();
-    from.take(TOKEN_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    Ok(crate::file::text(from, TOKEN_BYTES_MAX)?)
 }

@@ -5,8 +5,8 @@ use super::{
     command_line::CommandLine,
 };
 use crate::config::{is_harmless, is_name, is_secret};
-use anyhow::{Context, bail};
-use proto::doc::{self, Node, Problem, Value};
+use anyhow::{Context, bail, ensure};
+use proto::doc::{self, Cause, Node, Problem, Value};
 use std::path::Path;
 
 /// A client's file.
@@ -85,12 +85,26 @@ const UNSUPPORTED: &[&str] = &[
 
 impl Document {
     pub(super) fn parse(text: &str, app: App) -> anyhow::Result<Self> {
+        let text = &*doc::without_fence(text);
         let json = match app == App::Codex {
             true => toml_edit::de::from_str::<serde_json::Value>(text)?.to_string(),
-            false => without_comments(text),
+            false => text.to_owned(),
         };
-        let root = doc::parse(&json).map_err(unreadable)?;
+        let doc::Document { root, doubts } = doc::read(&json).map_err(unreadable)?;
+        // No client reads such a file. A value with an invisible character in it is the client's own affair.
+        let is_broken = |problem: &Problem| {
+            let cause = doubts.at(problem.at).map(|doubt| doubt.cause);
+            matches!(
+                cause,
+                Some(Cause::Quote(_) | Cause::Comment | Cause::Escape(_))
+            )
+        };
+        let pasted: Vec<_> = doubts.problems().filter(is_broken).collect();
+        if !pasted.is_empty() {
+            return Err(unreadable(pasted));
+        }
         let Some((key, node)) = KEYS.iter().find_map(|key| Some((*key, root.child(key)?))) else {
+            ensure!(root.value != Value::Null, "the file is empty");
             bail!(
                 "there is neither `mcpServers` nor `servers` in it, nor Zed's `context_servers` or Codex's `mcp_servers`"
             );
@@ -151,47 +165,6 @@ pub(super) fn read(file: &Document, base: &Path) -> anyhow::Result<Client> {
 pub(super) fn unreadable(problems: Vec<Problem>) -> anyhow::Error {
     let lines = problems.iter().map(|p| format!("{}: {}", p.at, p.message));
     anyhow::anyhow!(lines.collect::<Vec<_>>().join("\n"))
-}
-
-/// Blanks out `//` and `/* */` comments, as VS Code's files have them; every other character keeps its place.
-fn without_comments(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut chars = text.chars().peekable();
-    let mut in_text = false;
-    while let Some(c) = chars.next() {
-        match (c, chars.peek().copied()) {
-            ('\\', Some(escaped)) if in_text => {
-                chars.next();
-                out.push(c);
-                out.push(escaped);
-            }
-            ('"', _) => {
-                in_text = !in_text;
-                out.push(c);
-            }
-            ('/', Some('/')) if !in_text => {
-                out.push(' ');
-                while chars.peek().is_some_and(|c| *c != '\n') {
-                    chars.next();
-                    out.push(' ');
-                }
-            }
-            ('/', Some('*')) if !in_text => {
-                chars.next();
-                out.push_str("  ");
-                let mut star = false;
-                for c in chars.by_ref() {
-                    out.push(if c == '\n' { c } else { ' ' });
-                    if star && c == '/' {
-                        break;
-                    }
-                    star = c == '*';
-                }
-            }
-            _ => out.push(c),
-        }
-    }
-    out
 }
 
 struct Reader<'a> {

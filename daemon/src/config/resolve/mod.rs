@@ -13,31 +13,26 @@ mod settings;
 
 use super::{FileProblem, Loaded, Local, Sources, raw, units::HumanDuration, watch::Seen};
 use crate::{
+    file::{self, DOCUMENT_BYTES, PEM_BYTES, SECRET_BYTES},
     settings::{Secret, Settings},
     view::{DefinedIn, View},
 };
 pub(crate) use bind::{Bindings, Entry, Rejected, Resources, Unusable};
 pub(crate) use grants::GrantDocument;
 use policies::CompileSettings;
+pub(crate) use policies::PATTERN_BYTES_MAX;
 pub use policies::PolicyDocument;
-use proto::doc::{self, Node, Pos, Problem, Severity, Spanned, suggest};
+use proto::doc::{self, Document, Node, Pos, Problem, Severity, Spanned, suggest};
 pub(crate) use servers::{is_harmless, is_secret};
 pub use settings::default_admin_socket;
 use std::{
     collections::BTreeMap,
     fmt::Display,
-    fs, io,
     path::{Component, Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-/// Longest file with policies or grants, bytes (the reader of documents has the same bound).
-const DOCUMENT_BYTES: u64 = doc::BYTES_MAX as u64;
-/// Longest certificate or key file, bytes.
-const PEM_BYTES: u64 = 1 << 20;
-/// Longest secret, bytes.
-const SECRET_BYTES: u64 = 64 << 10;
 /// Most problems reported at once.
 const PROBLEMS_MAX: usize = 200;
 /// Longest duration.
@@ -100,7 +95,7 @@ pub(super) fn resolve(
 pub(super) fn local(source: Source, sources: &Sources<'_>) -> Result<Local, Vec<FileProblem>> {
     let mut resolver = Resolver::new(source.name, source.base, sources);
     let node = resolver.parse(&source.text);
-    let section = |key| node.as_ref().and_then(|node| node.child(key));
+    let section = |key| node.as_ref().and_then(|node| node.field(key));
     let admin = section("admin").and_then(|node| resolver.read::<raw::Admin>(node));
     let cluster = section("cluster").and_then(|node| resolver.read::<raw::Cluster>(node));
     let local = Local {
@@ -144,22 +139,24 @@ impl Resolver<'_> {
         running: Option<&Secret>,
     ) -> Result<Loaded, Vec<FileProblem>> {
         let failed = |resolver: &mut Self| std::mem::take(&mut resolver.problems);
-        let node = self.parse(text).ok_or_else(|| failed(self))?;
-        if let Some(at) = client_configuration(&node) {
+        let document = self.document(text).ok_or_else(|| failed(self))?;
+        let node = &document.root;
+        if let Some(at) = client_configuration(node) {
             let message =
                 "an MCP client's configuration: `tollgate import` makes the gateway's from it";
             self.error(at, message);
             return Err(failed(self));
         }
-        let config: raw::Config = self.read(&node).ok_or_else(|| failed(self))?;
+        self.add_doubts(&document, &policies::inline_places(node));
+        let config: raw::Config = self.read(node).ok_or_else(|| failed(self))?;
         let bounds = config
             .bounds
             .resolve(&mut |at, message| self.error(at, message));
         let cluster = self.cluster(&config.cluster);
         let secret = self.secret(&config, &cluster.data_dir, running);
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
-        resources.policies = self.policies(&config, &node, &resources.compile);
-        resources.servers = self.servers(&config, &node, &bounds);
+        resources.policies = self.policies(&config, &document, &resources.compile);
+        resources.servers = self.servers(&config, node, &bounds);
         let servers = resources.usable_servers();
         let endpoints = self.endpoints(&config, &servers).into();
         let (grants, grant_places) = self.grants(&config, &resources);
@@ -174,7 +171,7 @@ impl Resolver<'_> {
             reload_interval: self.reload_interval(&config),
         };
         let (hosts, origins) = (self.hosts(&config), self.origins(&config));
-        self.fill_pointers(&node);
+        self.fill_pointers(node);
         self.settle()?;
         let view = View {
             revision,
@@ -202,9 +199,21 @@ impl Resolver<'_> {
     }
 
     fn parse(&mut self, text: &str) -> Option<Node> {
-        doc::parse(text)
+        let document = self.document(text)?;
+        self.add_doubts(&document, &BTreeMap::new());
+        Some(document.root)
+    }
+
+    fn document(&mut self, text: &str) -> Option<Document> {
+        doc::read(text)
             .map_err(|problems| self.add_all(problems))
             .ok()
+    }
+
+    /// Reports what is oddly written, except at places that another reader judges.
+    fn add_doubts(&mut self, document: &Document, except: &BTreeMap<Pos, String>) {
+        let problems = document.doubts.problems();
+        self.add_all(problems.filter(|p| !except.contains_key(&p.at)).collect());
     }
 
     fn read<T: serde::de::DeserializeOwned>(&mut self, node: &Node) -> Option<T> {
@@ -354,7 +363,7 @@ impl Resolver<'_> {
             return None;
         }
         let full = self.path(path);
-        let read = read_bounded(&full, most);
+        let read = file::regular(&full, most);
         let seen = match &read {
             Ok(bytes) => Seen::read(full.clone(), bytes),
             Err(_) => Seen::unread(full.clone()),
@@ -366,8 +375,12 @@ impl Resolver<'_> {
 
     fn text(&mut self, path: &Spanned<String>) -> Option<String> {
         let bytes = self.file(path, DOCUMENT_BYTES)?;
-        String::from_utf8(bytes)
-            .map_err(|_| self.error(path.at, format!("{}: not UTF-8", path.value)))
+        self.in_file(self.label(path), |resolver| resolver.decode(&bytes))
+    }
+
+    fn decode(&mut self, bytes: &[u8]) -> Option<String> {
+        doc::decode(bytes)
+            .map_err(|problem| self.add_all(vec![problem]))
             .ok()
     }
 
@@ -468,27 +481,6 @@ fn unknown<'a>(what: &str, name: &str, known: impl IntoIterator<Item = &'a str>)
         Some(near) => format!("there is no {what} `{name}`; did you mean `{near}`?"),
         None => format!("there is no {what} `{name}`"),
     }
-}
-
-/// Reads a regular file of bounded length.
-pub(crate) fn read_bounded(path: &Path, most: u64) -> Result<Vec<u8>, String> {
-    use io::Read as _;
-    let read = || -> io::Result<Vec<u8>> {
-        // Checked before it is opened: opening a pipe would wait for its writer.
-        let kind = fs::metadata(path)?;
-        if !kind.is_file() {
-            return Err(io::Error::other("not a regular file"));
-        }
-        let mut bytes = Vec::new();
-        fs::File::open(path)?
-            .take(most + 1)
-            .read_to_end(&mut bytes)?;
-        match bytes.len() as u64 > most {
-            true => Err(io::Error::other(format!("longer than {most} bytes"))),
-            false => Ok(bytes),
-        }
-    };
-    read().map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Policies: each document is read once and compiled once for every server that it is used on.
 
-use super::{Entry, Resolver, Unusable};
+use super::{Entry, Resolver, Unusable, collect_pointers};
 use crate::{bounds::Bounds, config::raw, settings::Secret};
 use proto::{
-    doc::{Node, Problem, pointer_token},
+    doc::{Document, Node, Pos, Problem, Severity, pointer_token},
     id::ServerName,
     limit::HashKey,
     policy::{self, Policy, compile::Site, dialect::Loaded},
@@ -12,6 +12,9 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, PoisonError},
 };
+
+/// Most memory of the patterns of all policies in a node's files, bytes; those of the cluster may take as much again.
+pub(crate) const PATTERN_BYTES_MAX: usize = 128 << 20;
 
 /// A policy's document as it was read.
 #[derive(Debug)]
@@ -49,6 +52,12 @@ impl PolicyDocument {
         }
     }
 
+    /// The errors of a stored policy that is in force all the same, and denies what they may cover.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &Problem> {
+        let remarks = self.loaded.remarks.iter();
+        remarks.filter(|problem| problem.severity == Severity::Error)
+    }
+
     /// The policy for use on a server. Whether there are problems does not depend on the server.
     pub(super) fn compile(
         &self,
@@ -75,14 +84,16 @@ impl Resolver<'_> {
     pub(super) fn policies(
         &mut self,
         config: &raw::Config,
-        node: &Node,
+        document: &Document,
         settings: &CompileSettings,
     ) -> BTreeMap<String, Entry<PolicyDocument>> {
         let mut policies = BTreeMap::new();
+        let (node, mut pattern_bytes) = (&document.root, 0);
         for (name, raw) in config.policies.iter() {
             self.name(name, "policy");
             let mut pointer = String::new();
             let (file, loaded) = match (&raw.file, &raw.inline) {
+                _ if pattern_bytes > PATTERN_BYTES_MAX => (self.file.clone(), None),
                 (Some(path), None) => {
                     let text = self.text(path);
                     (self.label(path), text.map(|text| policy::load(&text)))
@@ -92,10 +103,11 @@ impl Resolver<'_> {
                         pointer_token(&mut pointer, token);
                     }
                     let inline = node
-                        .child("policies")
+                        .field("policies")
                         .and_then(|policies| policies.child(name))
-                        .and_then(|policy| policy.child("inline"));
-                    (self.file.clone(), inline.map(policy::dialect::load_node))
+                        .and_then(|policy| policy.field("inline"));
+                    let load = |inline| policy::dialect::load_inline(inline, &document.doubts);
+                    (self.file.clone(), inline.map(load))
                 }
                 _ => {
                     let message =
@@ -104,6 +116,16 @@ impl Resolver<'_> {
                     (self.file.clone(), None)
                 }
             };
+            if let Some(Ok(loaded)) = &loaded {
+                pattern_bytes += loaded.pattern_bytes;
+                if pattern_bytes > PATTERN_BYTES_MAX {
+                    let message = format!(
+                        "with `{}` the patterns of all policies need more than {PATTERN_BYTES_MAX} bytes: use fewer or smaller ones",
+                        name.value
+                    );
+                    self.error(name.at, message);
+                }
+            }
             let document = self.in_file(file, |resolver| {
                 resolver.policy(name, &pointer, loaded?, settings)
             });
@@ -122,7 +144,12 @@ impl Resolver<'_> {
         settings: &CompileSettings,
     ) -> Option<PolicyDocument> {
         let outcome = loaded.and_then(|loaded| {
-            self.add_all(below(pointer, loaded.remarks.clone()));
+            // The errors of a policy that loaded do not stop it: see `PolicyDocument::faults`.
+            let remarks = loaded
+                .remarks
+                .iter()
+                .filter(|p| p.severity != Severity::Error);
+            self.add_all(below(pointer, remarks.cloned().collect()));
             let document = PolicyDocument::new(name.to_owned(), self.file.clone(), loaded);
             // Some problems are found only here, and a document that no grant uses is checked too.
             document.compile(&ServerName::new("-"), settings)?;
@@ -132,6 +159,19 @@ impl Resolver<'_> {
             .map_err(|problems| self.add_all(below(pointer, problems)))
             .ok()
     }
+}
+
+/// The places inside the inline policies of a configuration.
+pub(super) fn inline_places(config: &Node) -> BTreeMap<Pos, String> {
+    let policies = config.field("policies").map_or(&[][..], Node::entries);
+    let mut places = BTreeMap::new();
+    for inline in policies
+        .iter()
+        .filter_map(|policy| policy.value.field("inline"))
+    {
+        collect_pointers(inline, &mut String::new(), &mut places);
+    }
+    places
 }
 
 /// Problems of an inline policy, with pointers into the whole file.

@@ -19,7 +19,7 @@ use proto::{
     doc::{Entry, Node, Pos, Spanned, Value},
     policy::dialect,
 };
-use std::{path::PathBuf, str};
+use std::path::PathBuf;
 
 /// What a resource is read with.
 #[derive(Clone, Copy)]
@@ -114,9 +114,21 @@ fn read_server(
     })
 }
 
+/// Reads a policy that is about to be put.
 pub(crate) fn policy(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<PolicyDocument> {
-    read(Kind::Policy, name, body, with, |resolver, node| {
-        resolver.policy(name, "", dialect::load_node(node), with.compile)
+    read_text(Kind::Policy, name, body, with, |resolver, text| {
+        resolver.policy(name, "", dialect::load(text), with.compile)
+    })
+}
+
+/// Reads a policy that the cluster has; see [`dialect::load_stored`].
+pub(crate) fn stored_policy(
+    name: &str,
+    body: &[u8],
+    with: Surroundings<'_>,
+) -> Reading<PolicyDocument> {
+    read_text(Kind::Policy, name, body, with, |resolver, text| {
+        resolver.policy(name, "", dialect::load_stored(text), with.compile)
     })
 }
 
@@ -150,6 +162,21 @@ fn read<T>(
     with: Surroundings<'_>,
     step: impl FnOnce(&mut Resolver<'_>, &Node) -> Option<T>,
 ) -> Reading<T> {
+    read_text(kind, name, body, with, |resolver, text| {
+        let node = resolver.parse(text)?;
+        let value = step(resolver, &node);
+        resolver.fill_pointers(&node);
+        value
+    })
+}
+
+fn read_text<T>(
+    kind: Kind,
+    name: &str,
+    body: &[u8],
+    with: Surroundings<'_>,
+    step: impl FnOnce(&mut Resolver<'_>, &str) -> Option<T>,
+) -> Reading<T> {
     let mut resolver = Resolver::new(place(kind, name), PathBuf::from("/"), &with.sources);
     resolver.origin = DefinedIn::Cluster;
     resolver.commands = with.commands;
@@ -159,16 +186,8 @@ fn read<T>(
         at: start,
     };
     resolver.name(&spanned, kind_word(kind));
-    let mut value = None;
-    match str::from_utf8(body) {
-        Ok(text) => {
-            if let Some(node) = resolver.parse(text) {
-                value = step(&mut resolver, &node);
-                resolver.fill_pointers(&node);
-            }
-        }
-        Err(_) => resolver.error(start, "not UTF-8"),
-    }
+    let text = resolver.decode(body);
+    let mut value = text.and_then(|text| step(&mut resolver, &text));
     if let Err(problems) = resolver.settle() {
         resolver.problems = problems;
         value = value.filter(|_| kind == Kind::Grant);

@@ -11,7 +11,7 @@ use crate::{
     settings::Secret,
 };
 use proto::{
-    doc::{Pos, Spanned},
+    doc::{self, Pos, Spanned},
     limit::HashKey,
 };
 use std::{os::unix::fs::PermissionsExt, path::Path, sync::OnceLock};
@@ -33,7 +33,10 @@ impl Resolver<'_> {
     pub(super) fn value(&mut self, text: &Spanned<Text>, own: &[Variable]) -> Option<String> {
         match &text.value {
             Text::Literal(literal) => self.filled(literal, text.at, own),
-            Text::From(reference) => self.reference(reference, text.at),
+            Text::From(reference) => {
+                let value = self.reference(reference, text.at)?;
+                Some(value.replacen('\u{feff}', "", 1))
+            }
         }
     }
 
@@ -136,8 +139,10 @@ impl Resolver<'_> {
         let bytes = self.file(&path, SECRET_BYTES)?;
         let full = self.path(file);
         self.warn_if_public(&path);
-        let Ok(mut text) = String::from_utf8(bytes) else {
-            self.error(at, format!("{}: not UTF-8", full.display()));
+        // A byte order mark of UTF-8 stays here: it is a part of an identity secret that counters are named with.
+        let text = String::from_utf8(bytes).or_else(|error| doc::decode(error.as_bytes()));
+        let Ok(mut text) = text else {
+            self.error(at, format!("{}: neither UTF-8 nor UTF-16", full.display()));
             return None;
         };
         if text.ends_with('\n') {

@@ -44,7 +44,7 @@ impl Resolver<'_> {
         bounds: &Bounds,
     ) -> BTreeMap<String, Entry<Server>> {
         // One that could not be read whole is known all the same.
-        let named = node.child("servers").map_or(&[][..], Node::entries);
+        let named = node.field("servers").map_or(&[][..], Node::entries);
         let named = named
             .iter()
             .map(|entry| (entry.key.clone(), Err(Unusable::Broken)));

@@ -6,7 +6,7 @@ use crate::{
     settings::{Settings, needs_restart},
     tls::{self, ListenerTls},
 };
-use proto::admin::control::kind_word;
+use proto::{admin::control::kind_word, doc::Severity};
 use std::{sync::Arc, time::Instant};
 
 impl ViewManager {
@@ -25,6 +25,12 @@ impl ViewManager {
                 self.late = Some(Instant::now());
             }
             return Err(failed);
+        }
+        let warnings = files.remarks.iter().filter(|remark| {
+            remark.problem.severity == Severity::Warning && !self.files.remarks.contains(remark)
+        });
+        for warning in warnings {
+            tracing::warn!("{}", warning.to_string().escape_debug());
         }
         self.files = files;
         (self.waiting, self.late) = (None, None);

@@ -1,0 +1,77 @@
+//! Keeps up with the cluster while the manager waits for files to be read or policies to be compiled.
+
+use super::ViewManager;
+use crate::{
+    config::{Bindings, Surroundings, resource},
+    view::{DefinedIn, View},
+};
+use proto::control::Kind;
+use std::{pin::pin, time::Duration};
+use tokio::time::timeout;
+
+/// How long a change of the cluster waits for other work.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+impl ViewManager {
+    /// Waits for work on another thread that needs nothing of the manager. Changes of the cluster become active meanwhile.
+    pub(super) async fn following_meanwhile<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        let mut followed = self.targets.views.load().map_or(0, |view| view.control);
+        loop {
+            if let Ok(done) = timeout(PATIENCE, &mut work).await {
+                return done;
+            }
+            let version = self.control().version();
+            if std::mem::replace(&mut followed, version) < version {
+                Box::pin(self.follow_cluster()).await;
+            }
+            self.confirm();
+        }
+    }
+
+    /// Waits for a view to be built on another thread. Grants that the cluster revokes are refused meanwhile.
+    pub(super) async fn revoking_meanwhile<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            if let Ok(done) = timeout(PATIENCE, &mut work).await {
+                return done;
+            }
+            let version = self.control().version();
+            if std::mem::replace(&mut self.revoked_up_to, version) < version
+                && let Some(view) = self.targets.views.load()
+                && let Some(reduced) = self.without_revoked(&view)
+            {
+                self.activate(reduced);
+            }
+            self.confirm();
+        }
+    }
+
+    /// A view without the tokens that the cluster has taken away since it was built; `None` if there are none.
+    pub(super) fn without_revoked(&self, view: &View) -> Option<View> {
+        if view.control >= self.revoked_up_to {
+            return None;
+        }
+        let (control, mut reduced) = (self.control(), None);
+        for (hash, grant) in &view.grants {
+            let stored = control.get(Kind::Grant, &grant.id);
+            let is_same = stored.is_some_and(|stored| stored.version <= view.control);
+            if grant.origin == DefinedIn::File || grant.revoked || is_same {
+                continue;
+            }
+            let body = stored.and_then(|stored| stored.body.as_deref());
+            let with = Surroundings::new(&self.files);
+            let read = body.and_then(|body| resource::grant(&grant.id, body, with).value);
+            let tokens =
+                read.map(|read| read.by_token(DefinedIn::Cluster, false, Bindings::default()));
+            let now = tokens.into_iter().flatten().find(|(own, _)| own == hash);
+            if now.as_ref().is_some_and(|(_, grant)| !grant.revoked) {
+                continue;
+            }
+            let grants = &mut reduced.get_or_insert_with(|| view.clone()).grants;
+            grants.remove(hash);
+            grants.extend(now);
+        }
+        reduced
+    }
+}

@@ -1,0 +1,39 @@
+//! Logs what the lists of the servers show to be wrong in the view, each warning once.
+
+use crate::{admin, gateway::SharedState};
+use std::{sync::Arc, time::Duration};
+
+/// Looks again after every pause. The work grows with the servers' lists, so it stays off the thread that activates views.
+pub(super) async fn log(shared: Arc<SharedState>, pause: Duration) {
+    let mut warned = Warned::default();
+    loop {
+        let shared = shared.clone();
+        let updated = tokio::task::spawn_blocking(move || warned.updated(&shared));
+        warned = updated.await.unwrap_or_default();
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// The warnings that were logged, and the view and the tools that they are about.
+#[derive(Default)]
+struct Warned {
+    about: (u64, admin::ToolNames),
+    warnings: Vec<String>,
+}
+
+impl Warned {
+    fn updated(self, shared: &SharedState) -> Self {
+        let Some(view) = shared.views.load() else {
+            return self;
+        };
+        let about = (view.revision, shared.catalog.names());
+        if about == self.about {
+            return self;
+        }
+        let warnings = admin::warnings(&view, &about.1);
+        for warning in warnings.iter().filter(|new| !self.warnings.contains(new)) {
+            tracing::warn!("{}", warning.escape_debug());
+        }
+        Self { about, warnings }
+    }
+}
