@@ -97,7 +97,7 @@ mod tests {
                 assert!(looks_tagged(&once));
                 assert_eq!(untagged(&once).as_deref(), Some(id));
                 assert_eq!(untagged(&tagged(&once, 5)).as_ref(), Some(&once));
-                let reply = |id| [br#"{"result":{"id":1},"id":"#, id, b"}"].concat();
+                let reply = |id: &[u8]| [br#"{"result":{"id":1},"id":"#, id, b"}"].concat();
                 assert_eq!(restored(&reply(&once)), Some(reply(id)));
             }
         }
