@@ -39,6 +39,8 @@ use std::{
 };
 
 const CA_KEY: &str = "ca.key";
+/// No more of that file is read: a key has a few hundred bytes.
+const KEY_BYTES_MAX: u64 = 64 << 10;
 /// The state that the first start begins with.
 pub(crate) const FIRST_STATE: &str = "first.state";
 
@@ -267,7 +269,9 @@ pub(crate) fn serve_joins(
         return Ok(());
     };
     let path = data.path(CA_KEY);
-    let key = match fs::read_to_string(&path) {
+    let read = fs::File::open(&path)
+        .and_then(|file| std::io::read_to_string(std::io::Read::take(file, KEY_BYTES_MAX)));
+    let key = match read {
         Ok(key) => key,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             identity.authority.take_if(|node| *node == identity.node);

@@ -14,6 +14,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use proto::{
     doc::{self, Node, Problem, Value, suggest},
     policy::{Dialect, dialect, report},
+    printable,
 };
 use schemars::Schema;
 use std::{
@@ -176,7 +177,7 @@ fn print_problems(problems: impl IntoIterator<Item = FileProblem>) -> bool {
     let mut fine = true;
     for problem in problems {
         fine &= !problem.is_error();
-        eprintln!("{problem}");
+        remark!("{problem}");
     }
     fine
 }
@@ -201,21 +202,22 @@ fn read_config(
     };
     print_problems(loaded.remarks.iter().cloned());
     let (view, file) = (&loaded.view, path.display());
+    for warning in super::exposure::of_config(&loaded) {
+        remark!("{file}: warning: {warning}");
+    }
     let conflicts = cluster
         .map(|cluster| cluster.conflicts(&loaded))
         .unwrap_or_default();
     if !conflicts.is_empty() {
-        conflicts
-            .iter()
-            .for_each(|line| eprintln!("{file}: {line}"));
+        conflicts.iter().for_each(|line| remark!("{file}: {line}"));
         return None;
     }
     if summarise {
         let ids: BTreeSet<_> = view.grants.values().map(|grant| &grant.id).collect();
         let (servers, grants, tokens) = (view.servers.len(), ids.len(), view.grants.len());
-        println!("{file}: fine; servers: {servers}, grants: {grants}, tokens: {tokens}");
+        report!("{file}: fine; servers: {servers}, grants: {grants}, tokens: {tokens}");
         if let Some(cluster) = cluster {
-            println!("{file}: {}", cluster.summary());
+            report!("{file}: {}", cluster.summary());
         }
     }
     Some(loaded.policies().cloned().collect())
@@ -228,11 +230,11 @@ fn read_policy(path: &Path, text: &str, summarise: bool) -> Option<PolicyDocumen
     let (summary, loaded) = report.summary.zip(report.loaded)?;
     let file = path.display().to_string();
     if summarise {
-        print!("{file}: {summary}");
+        print!("{}", printable::lines(&format!("{file}: {summary}")));
         if let Some(indented) = &loaded.indented {
-            println!("  it is read as:");
+            report!("  it is read as:");
             for line in indented.lines() {
-                println!("    {}", line.replace(char::is_control, " "));
+                report!("    {}", line.replace('\t', " "));
             }
         }
     }
@@ -242,14 +244,14 @@ fn read_policy(path: &Path, text: &str, summarise: bool) -> Option<PolicyDocumen
 /// Prints what each policy decides about a call; false if the call is refused before any policy.
 fn call(policies: &[Arc<PolicyDocument>], tool: &str, arguments: &str) -> bool {
     if policies.is_empty() {
-        println!("there is no policy in this file: every call is denied");
+        report!("there is no policy in this file: every call is denied");
     }
     for policy in policies {
         announce(policy);
         match report::call(&policy.loaded, tool, arguments, clock::now().unix_ms) {
-            Ok(answer) => print!("{}", answer.to_text(&policy.file)),
+            Ok(answer) => print!("{}", printable::lines(&answer.to_text(&policy.file))),
             Err(why) => {
-                println!("{why}");
+                report!("{why}");
                 return false;
             }
         }
@@ -262,25 +264,25 @@ fn against(old: &[Arc<PolicyDocument>], new: &[Arc<PolicyDocument>]) {
     let among =
         |policies: &[Arc<PolicyDocument>], name: &str| policies.iter().any(|p| p.name == name);
     for gone in old.iter().filter(|policy| !among(new, &policy.name)) {
-        println!("policy {}: is gone; its counters end", gone.name);
+        report!("policy {}: is gone; its counters end", gone.name);
     }
     for policy in new {
         let Some(before) = old.iter().find(|old| old.name == policy.name) else {
-            println!("policy {}: is new", policy.name);
+            report!("policy {}: is new", policy.name);
             continue;
         };
         announce(policy);
         let changes = report::compare(&before.loaded, &policy.loaded);
-        changes.iter().for_each(|change| println!("{change}"));
+        changes.iter().for_each(|change| report!("{change}"));
         if changes.is_empty() {
-            println!("nothing changes");
+            report!("nothing changes");
         }
     }
 }
 
 fn announce(policy: &PolicyDocument) {
     if !policy.name.is_empty() {
-        println!("policy {}:", policy.name);
+        report!("policy {}:", policy.name);
     }
 }
 

@@ -19,6 +19,7 @@ use serde_json::{Map, Value, json};
 use setup::{SECRETS, Setup};
 use std::{
     fs,
+    io::IsTerminal as _,
     io::{self, Write as _},
     os::unix::fs::{DirBuilderExt, MetadataExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf, absolute},
@@ -108,7 +109,7 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
             .get(name)
             .with_context(|| format!("--policy: {shown} has no server `{name}`"))?;
         if is_imported(entry) {
-            eprintln!("remark: {name}: was imported before and keeps its policy");
+            remark!("remark: {name}: was imported before and keeps its policy");
         }
     }
     let program = std::env::current_exe()?.display().to_string();
@@ -118,22 +119,32 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
     };
     let changed = edit::replace(&file, &entries)?;
     if !args.write {
-        println!("{}", changed.trim_end());
+        // What goes to a file must keep every character.
+        match std::io::stdout().is_terminal() {
+            true => changed
+                .lines()
+                .for_each(|line| report!("{}", line.replace('\t', "    "))),
+            false => println!("{}", changed.trim_end()),
+        }
     }
     if entries.is_empty() {
-        eprintln!("nothing new in {shown}");
+        remark!("nothing new in {shown}");
         return Ok(ExitCode::SUCCESS);
     }
     if !args.wrap {
         // The client keeps its file as long as the gateway could not start.
         let path = args.out.join(CONFIG);
-        for remark in config::load(&path, 1).map_err(unusable)?.remarks {
-            eprintln!("{remark}");
+        let loaded = config::load(&path, 1).map_err(unusable)?;
+        for remark in &loaded.remarks {
+            remark!("{remark}");
         }
-        eprintln!(
+        for warning in super::exposure::of_config(&loaded) {
+            remark!("warning: {warning}, or import with --out");
+        }
+        remark!(
             "remark: the client's new configuration has the tokens: keep it out of version control"
         );
-        eprintln!("next: tollgate serve --config {}", path.display());
+        remark!("next: tollgate serve --config {}", path.display());
     }
     if args.write {
         let is_gone = |(name, _): (&String, &Value)| file.servers.get(name).is_none();
@@ -145,7 +156,7 @@ pub fn run(args: ImportArgs) -> anyhow::Result<ExitCode> {
         }
         save(&backup, &original.unwrap_or(file.text), Some(0o600))?;
         save(&args.file, &changed, (!args.wrap).then_some(0o600))?;
-        eprintln!(
+        remark!(
             "written: {shown}; restart its client. `tollgate import {shown} --undo` takes it back"
         );
     }
@@ -157,13 +168,13 @@ fn undo(path: &Path, file: &Document, original: &str) -> anyhow::Result<ExitCode
         // The entries that are replaced may have been edited.
         keep_copy(&path.with_added_extension("before-undo"), &file.text)?;
         save(path, original, None)?;
-        eprintln!(
+        remark!(
             "restored: {}; backups and the gateway's files stay until you delete them",
             path.display()
         );
     }
     for name in imported_names(&Document::parse(original, file.app)?) {
-        eprintln!(
+        remark!(
             "remark: `{name}` still leads through Tollgate: the backup has no other entry of this name"
         );
     }
@@ -180,7 +191,7 @@ fn keep_copy(path: &Path, text: &str) -> anyhow::Result<()> {
         fs::symlink_metadata(path).is_ok()
     });
     save(Path::new(&path), text, None)?;
-    eprintln!("kept: {path}");
+    remark!("kept: {path}");
     Ok(())
 }
 
@@ -207,18 +218,21 @@ fn policy_argument(text: &str) -> anyhow::Result<(String, String)> {
     Ok((server.to_owned(), absolute(file)?.display().to_string()))
 }
 
+/// Where the paths of a client's file start: for `.vscode/mcp.json` and its like, above its folder.
+fn project(file: &Path) -> &Path {
+    let folder = file.parent().unwrap_or(Path::new("/"));
+    let own = [".vscode", ".cursor", ".gemini", ".zed", ".codex"];
+    let above = folder
+        .parent()
+        .filter(|_| own.iter().any(|own| folder.ends_with(own)));
+    above.unwrap_or(folder)
+}
+
 /// Adds the client's servers to the gateway's files.
 fn import(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Entries> {
     let from = absolute(&args.file)?;
-    // Paths in `.vscode/mcp.json` and its like start at the project.
-    let mut base = from.parent().unwrap_or(Path::new("/"));
-    if [".vscode", ".cursor", ".gemini", ".zed", ".codex"]
-        .iter()
-        .any(|folder| base.ends_with(folder))
-    {
-        base = base.parent().unwrap_or(base);
-    }
-    let client = client::read(file, base).with_context(|| args.file.display().to_string())?;
+    let client =
+        client::read(file, project(&from)).with_context(|| args.file.display().to_string())?;
     let path = args.out.join(CONFIG);
     let mut setup = Setup::new(read(&path)?.filter(|_| !args.force));
     let mut entries = Entries::new();
@@ -242,11 +256,11 @@ fn import(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<E
         entries.push((server.written.clone(), entry.collect::<Map<_, _>>().into()));
     }
     for remark in client.remarks.iter().chain(&setup.remarks) {
-        eprintln!("remark: {remark}");
+        remark!("remark: {remark}");
     }
     if !entries.is_empty() {
         write(&setup, &args.out, args.force)?;
-        eprintln!("written: {}", path.display());
+        remark!("written: {}", path.display());
     }
     Ok(entries)
 }
@@ -260,7 +274,7 @@ fn wrap(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Ent
         let Some(Ok(line)) = line
             .map(|(command, arguments)| CommandLine::read(command, arguments.unwrap_or_default()))
         else {
-            eprintln!(
+            remark!(
                 "remark: server `{name}` stays as it is, without a policy: it is not a command"
             );
             continue;
@@ -269,6 +283,18 @@ fn wrap(args: &ImportArgs, file: &Document, program: &str) -> anyhow::Result<Ent
             Some(policy) => policy.to_owned(),
             None => own_policy(name, &args.out)?,
         };
+        let from = absolute(&args.file)?;
+        let folder = project(&from).to_string_lossy();
+        let meant: Vec<_> = line
+            .args
+            .iter()
+            .map(|argument| argument.replace("${workspaceFolder}", &folder))
+            .collect();
+        for warning in
+            super::exposure::of_command(&meant, Some(project(&from)), &[policy.clone().into()])
+        {
+            remark!("warning: server {name}: {warning}, or import with --out");
+        }
         let before = ["wrap", "--policy", &policy, "--", &line.program].map(String::from);
         let mut entry = entry.clone();
         entry["command"] = json!(program);
@@ -298,14 +324,14 @@ fn own_policy(server: &str, out: &Path) -> anyhow::Result<String> {
     }
     let path = folder.join(name + ".yaml");
     if path.exists() {
-        eprintln!(
+        remark!(
             "remark: {server}: gets the policy {}, which exists already",
             path.display()
         );
     } else {
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
         save(&path, &config::yaml(&setup::allow_all()), None)?;
-        eprintln!(
+        remark!(
             "written: {}, which allows every tool; `tollgate policy draft` prints a stricter one",
             path.display()
         );

@@ -1,9 +1,20 @@
 //! The command line: one file a command.
 
+/// Prints one line to standard error. Names in it may come from a file or a server, so they cannot drive the terminal.
+macro_rules! remark {
+    ($($format:tt)*) => { eprintln!("{}", proto::printable::line(&format!($($format)*))) };
+}
+
+/// The same to standard output.
+macro_rules! report {
+    ($($format:tt)*) => { println!("{}", proto::printable::line(&format!($($format)*))) };
+}
+
 pub mod check;
 pub mod cluster;
 pub mod connect;
 pub mod demo;
+mod exposure;
 pub mod grant;
 pub mod import;
 pub mod limits;

@@ -16,7 +16,7 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 pub(super) const EXAMPLES: &str = "Examples:
   tollgate tools tickets
   tollgate tools https://tickets.example.com/mcp --header 'Authorization: Bearer ${TICKETS_TOKEN}'
-  tollgate tools -- npx -y @modelcontextprotocol/server-filesystem .";
+  tollgate tools -- npx -y @modelcontextprotocol/server-filesystem ~/notes";
 
 /// The server whose tools are wanted.
 #[derive(Debug, clap::Args)]

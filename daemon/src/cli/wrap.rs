@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::{Context as _, anyhow};
 use proto::{
-    doc::Problem,
+    doc::{Problem, Severity},
     limit::HashKey,
     policy::{self, compile::Site, report::problems_text},
 };
@@ -23,7 +23,7 @@ use std::{
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Put it in the place of the server's command in your MCP client's configuration. Examples:
-  tollgate wrap --policy files.yaml -- npx -y @modelcontextprotocol/server-filesystem .
+  tollgate wrap --policy ~/policies/files.yaml -- npx -y @modelcontextprotocol/server-filesystem ~/notes
   tollgate wrap --policy tickets.yaml --upstream https://tickets.example.com/mcp"
 )]
 pub struct WrapArgs {
@@ -50,19 +50,22 @@ pub struct WrapArgs {
 
 /// Runs `tollgate wrap`.
 pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
-    let filter = filter(&args.policy, args.state)?;
+    let filter = filter(&args.policy, args.state, &args.command)?;
     match &args.upstream {
         Some(url) => wrap::remote::run(&*http_server(url, &args.headers)?, Some(filter)),
         None => wrap::command::run(&args.command, filter),
     }
 }
 
-fn filter(path: &Path, state: Option<PathBuf>) -> anyhow::Result<Filter> {
+fn filter(path: &Path, state: Option<PathBuf>, command: &[OsString]) -> anyhow::Result<Filter> {
     // Clients start their servers in directories that their users do not expect.
     let absolute = std::path::absolute(path)?;
     let text = crate::file::document(path)
         .with_context(|| format!("cannot read the policy {}", absolute.display()))?;
-    let file = path.canonicalize()?.display().to_string();
+    let file = path
+        .canonicalize()
+        .context("the policy must be a file and no pipe, because its path names its counters")?;
+    let file = file.display().to_string();
     let unusable = |problems: Vec<Problem>| {
         anyhow!(
             "the policy cannot be used\n{}",
@@ -70,6 +73,13 @@ fn filter(path: &Path, state: Option<PathBuf>) -> anyhow::Result<Filter> {
         )
     };
     let loaded = policy::load(&text).map_err(unusable)?;
+    let warnings = loaded
+        .remarks
+        .iter()
+        .filter(|remark| remark.severity == Severity::Warning);
+    for line in problems_text(&warnings.cloned().collect::<Vec<_>>(), &file).lines() {
+        remark!("tollgate: {line}");
+    }
     let site = Site {
         server: "wrap",
         policy: &file,
@@ -81,6 +91,15 @@ fn filter(path: &Path, state: Option<PathBuf>) -> anyhow::Result<Filter> {
     let state = state.or_else(|| default_state(&file));
     let state = state
         .context("there is no home directory to count limits in: name a directory with --state")?;
+    let (arguments, dir) = (
+        command.get(1..).unwrap_or_default(),
+        env::current_dir().ok(),
+    );
+    let mut files = vec![absolute];
+    files.extend((!policy.limits.is_empty()).then(|| state.join("counters.json")));
+    for warning in super::exposure::of_command(arguments, dir.as_deref(), &files) {
+        remark!("tollgate: warning: {warning}");
+    }
     Ok(Filter::new(policy, loaded, state))
 }
 

@@ -112,7 +112,9 @@ impl fmt::Display for FileProblem {
             Severity::Note => "note",
         };
         let (file, at, message) = (&self.file, self.problem.at, &self.problem.message);
-        write!(f, "{file}:{at}: {severity}: {message}")
+        f.write_str(&proto::printable::line(&format!(
+            "{file}:{at}: {severity}: {message}"
+        )))
     }
 }
 

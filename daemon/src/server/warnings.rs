@@ -32,7 +32,7 @@ impl Warned {
         }
         let warnings = admin::warnings(&view, &about.1);
         for warning in warnings.iter().filter(|new| !self.warnings.contains(new)) {
-            tracing::warn!("{}", warning.escape_debug());
+            tracing::warn!("{}", proto::printable::line(warning));
         }
         Self { about, warnings }
     }

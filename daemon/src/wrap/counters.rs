@@ -1,6 +1,7 @@
 //! The counters of a policy, in a file. A call locks it, reads it, and replaces it before the call is forwarded, so limits
 //! hold over any number of processes, whenever they are killed.
 
+use crate::file;
 use proto::{
     limit::{Charge, CounterKey, Kind, Limit, Outcome},
     policy::{Code, Denial, Policy, Usage},
@@ -21,6 +22,8 @@ use std::{
 const VERSION: u32 = 1;
 /// Most counters in a file; each call reads and writes all of them.
 const COUNTERS_MAX: usize = 20_000;
+/// Longest file: a counter takes less than 256 bytes.
+const FILE_BYTES_MAX: u64 = COUNTERS_MAX as u64 * 256;
 /// How long a call waits for the lock. Its holder may have been suspended.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 const LOCK_POLL: Duration = Duration::from_millis(1);
@@ -180,7 +183,7 @@ impl CounterFile {
         }
         check_version(&directory.join("counters.version"))?;
         let path = directory.join("counters.json");
-        let counters = match fs::read(&path) {
+        let counters = match file::regular(&path, FILE_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Counters::default(),
             read => serde_json::from_slice(&read?).map_err(|_| {
                 io::Error::other("counters.json is damaged; delete it to count from zero")
@@ -198,9 +201,9 @@ impl CounterFile {
 
 /// Refuses counters of another format, and marks a directory that has no version yet.
 fn check_version(path: &Path) -> io::Result<()> {
-    let text = match fs::read_to_string(path) {
+    let text = match file::regular(path, FILE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        read => read?,
+        read => String::from_utf8_lossy(&read?).into_owned(),
     };
     match text.trim().parse::<u32>() {
         Ok(VERSION) => Ok(()),

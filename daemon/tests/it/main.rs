@@ -62,6 +62,7 @@ mod snippets;
 mod soak;
 mod stdio;
 mod stored;
+mod terminal;
 mod timeouts;
 mod tls;
 mod units;

@@ -13,10 +13,13 @@ use serde::Deserialize;
 use std::{
     collections::HashMap,
     fs::File,
-    io::{BufRead as _, BufReader, Seek as _, SeekFrom},
+    io::{BufRead as _, BufReader, Read as _, Seek as _, SeekFrom},
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+/// Longest line of an audit log, bytes.
+const LINE_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads the test server's record.
 pub(super) struct Record(Arc<Plan>);
@@ -138,8 +141,21 @@ impl Audit {
             ));
         }
         file.seek(SeekFrom::Start(self.from)).map_err(error)?;
-        for line in BufReader::new(file).lines() {
-            self.lines.extend(charged(&line.map_err(error)?));
+        let (mut file, mut line) = (BufReader::new(file), String::new());
+        while (&mut file)
+            .take(LINE_BYTES_MAX)
+            .read_line(&mut line)
+            .map_err(error)?
+            > 0
+        {
+            if line.len() as u64 == LINE_BYTES_MAX {
+                let path = self.path.display();
+                return Err(format!(
+                    "{path} has a line of over {LINE_BYTES_MAX} bytes: it is no audit log"
+                ));
+            }
+            self.lines.extend(charged(&line));
+            line.clear();
         }
         Ok(())
     }

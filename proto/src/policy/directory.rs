@@ -63,11 +63,12 @@ impl Directory {
 
 /// Whether every server reads this text as the same path, and as nothing but a path.
 fn is_plain(text: &str) -> bool {
+    // Where a variable is empty, `..` leaves another directory.
+    let may_leave = text.contains('$') && text.contains("..");
     begins_plainly(text)
         && !text.ends_with(is_trimmed)
         && !text.contains(|c: char| matches!(c, '\\' | '%') || c.is_control())
-        // Where a variable is empty, `..` leaves another directory.
-        && !(text.contains('$') && text.contains(".."))
+        && !may_leave
 }
 
 /// Several filesystem servers remove these around a path before they open a file.

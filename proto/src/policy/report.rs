@@ -18,6 +18,7 @@ use super::{
 use crate::{
     doc::{Pos, Problem, Severity, suggest},
     limit::{CounterKey, HashKey, Kind, Limit},
+    printable,
     scan::{self, Body, Bounds},
 };
 use std::{collections::BTreeSet, fmt::Write};
@@ -150,9 +151,9 @@ pub fn problems_text(problems: &[Problem], file: &str) -> String {
         };
         let _ = write!(out, "{file}:{}: {severity}: ", problem.at);
         if !problem.pointer.is_empty() {
-            let _ = write!(out, "{}: ", problem.pointer);
+            let _ = write!(out, "{}: ", printable::line(&problem.pointer));
         }
-        let _ = writeln!(out, "{}", problem.message);
+        let _ = writeln!(out, "{}", printable::line(&problem.message));
     }
     out
 }

@@ -18,14 +18,14 @@ pub(super) fn check(loaded: &Loaded) -> anyhow::Result<Vec<FileProblem>> {
         match lister.list(server, &view.bounds) {
             Ok(found) => {
                 let names: Vec<String> = found.into_iter().map(|tool| tool.name).collect();
-                println!("server {name}: {} tools: {}", names.len(), names.join(", "));
+                report!("server {name}: {} tools: {}", names.len(), names.join(", "));
                 tools.insert(name.clone(), BTreeSet::from_iter(names));
             }
             Err(error) => failed.push(format!("server {name}: {error:#}")),
         }
     }
     for warning in crowded_endpoints(view, &tools) {
-        eprintln!("warning: {warning}");
+        remark!("warning: {warning}");
     }
     let mut problems = Vec::new();
     for policy in loaded.policies() {
@@ -46,7 +46,7 @@ pub(super) fn check(loaded: &Loaded) -> anyhow::Result<Vec<FileProblem>> {
     match failed.is_empty() {
         true => Ok(problems),
         false => {
-            problems.iter().for_each(|problem| eprintln!("{problem}"));
+            problems.iter().for_each(|problem| remark!("{problem}"));
             bail!("{}", failed.join("\n"))
         }
     }

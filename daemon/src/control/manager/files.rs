@@ -30,7 +30,7 @@ impl ViewManager {
             remark.problem.severity == Severity::Warning && !self.files.remarks.contains(remark)
         });
         for warning in warnings {
-            tracing::warn!("{}", warning.to_string().escape_debug());
+            tracing::warn!("{}", warning);
         }
         self.files = files;
         (self.waiting, self.late) = (None, None);

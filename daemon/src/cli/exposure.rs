@@ -1,0 +1,78 @@
+//! Warns when a server is given a folder that holds the files which restrain its agents: a tool that writes files could
+//! replace its own policy, and one that reads them could take secrets.
+
+use crate::{config::Loaded, view::Transport};
+use std::path::{Path, PathBuf};
+
+/// A warning for each argument of a command that is a folder with one of `files` in it. `dir` is where the command starts,
+/// if that is known.
+pub(super) fn of_command(
+    arguments: &[impl AsRef<Path>],
+    dir: Option<&Path>,
+    files: &[PathBuf],
+) -> Vec<String> {
+    // A link counts where it stands and where it leads: either could be replaced.
+    let places = |file: &PathBuf| {
+        let file = std::path::absolute(file).ok()?;
+        let beside = file
+            .ancestors()
+            .skip(1)
+            .find_map(|folder| folder.canonicalize().ok())?;
+        Some([
+            file.canonicalize().unwrap_or_else(|_| beside.clone()),
+            beside,
+        ])
+    };
+    let files: Vec<_> = files
+        .iter()
+        .filter_map(|file| Some((file, places(file)?)))
+        .collect();
+    let warning = |argument: &Path| {
+        let folder = folder(argument, dir)?;
+        let (file, _) = files
+            .iter()
+            .find(|(_, places)| places.iter().any(|place| place.starts_with(&folder)))?;
+        Some(format!(
+            "the server is given the folder {}, which holds {}: an agent may be able to read or replace that file. Move it out of the folder",
+            folder.display(),
+            file.display()
+        ))
+    };
+    arguments
+        .iter()
+        .filter_map(|argument| warning(argument.as_ref()))
+        .collect()
+}
+
+/// The folder that an argument names, alone or as the value of an option. Servers expand `~` themselves.
+fn folder(argument: &Path, dir: Option<&Path>) -> Option<PathBuf> {
+    let option = argument.to_str().filter(|text| text.starts_with('-'));
+    let named = option
+        .and_then(|text| text.split_once('='))
+        .map_or(argument, |(_, value)| Path::new(value));
+    let path = match named.strip_prefix("~") {
+        _ if named.as_os_str().is_empty() => return None,
+        Ok(below) => std::env::home_dir()?.join(below),
+        Err(_) if named.is_absolute() => named.to_owned(),
+        Err(_) => dir?.join(named),
+    };
+    path.canonicalize().ok().filter(|path| path.is_dir())
+}
+
+/// The same for every command of a configuration, and all the files that it was read from.
+pub(super) fn of_config(loaded: &Loaded) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, server) in &loaded.view.servers {
+        if let Transport::Stdio(target) = &server.transport {
+            let arguments = target.command.get(1..).unwrap_or_default();
+            let found = of_command(arguments, target.dir.as_deref(), &loaded.files);
+            warnings.extend(
+                found
+                    .iter()
+                    .map(|warning| format!("server {name}: {warning}")),
+            );
+        }
+    }
+    warnings.sort();
+    warnings
+}
