@@ -12,7 +12,9 @@ use crate::{
 use std::borrow::Cow;
 
 /// Most questions of one call that are answered without another charge.
-pub const ROUNDS_MAX: u8 = 10;
+const ROUNDS_MAX: u8 = 10;
+/// How long a question may wait for its answer without another charge.
+pub const QUESTION_LIFE_MS: u64 = 3_600_000;
 
 /// How a request of 2026-07-28 lets its server answer with a task.
 const TASKS: &[&str] = &[
@@ -215,6 +217,8 @@ impl Usage for WithoutRefusals<'_> {
 pub struct PaidCall {
     /// The tool, the counters and the amounts, as one number.
     pub price: u128,
+    /// When it was admitted. It has paid for the windows of that moment.
+    pub unix_ms: u64,
     /// How many of its questions were answered.
     pub rounds: u8,
 }
@@ -222,7 +226,7 @@ pub struct PaidCall {
 impl PaidCall {
     /// `None`: the call takes nothing that it would not give back at its end.
     #[inline]
-    pub fn of(tool: &str, charges: &[Charge<'_>]) -> Option<Self> {
+    pub fn of(tool: &str, charges: &[Charge<'_>], unix_ms: u64) -> Option<Self> {
         let spent = charges.iter().filter(|charge| !counts_in_flight(charge));
         // The keys are hashes, so different amounts do not add up to the same.
         let sum = spent
@@ -233,13 +237,29 @@ impl PaidCall {
             .fold(0_u64, |hash, byte| hash.wrapping_mul(257) ^ u64::from(byte));
         Some(Self {
             price: sum ^ u128::from(name),
+            unix_ms,
             rounds: 0,
         })
     }
 
-    /// The same call after one more answer.
-    pub fn answered(self) -> Self {
+    /// Whether an answer at this time can still continue it.
+    pub fn waits_at(&self, unix_ms: u64) -> bool {
+        self.rounds < ROUNDS_MAX && unix_ms < self.unix_ms.saturating_add(QUESTION_LIFE_MS)
+    }
+
+    /// Whether an answer at this time must still take this charge. One whose window has ended is taken again: questions could
+    /// otherwise be saved up, and all be answered in one window.
+    pub fn still_owes(&self, charge: &Charge<'_>, unix_ms: u64) -> bool {
+        match charge.limit.kind {
+            limit::Kind::InFlight => true,
+            limit::Kind::Rate(window) => window.id(self.unix_ms) != window.id(unix_ms),
+        }
+    }
+
+    /// The same call after an answer at this time.
+    pub fn answered(self, unix_ms: u64) -> Self {
         Self {
+            unix_ms,
             rounds: self.rounds.saturating_add(1),
             ..self
         }

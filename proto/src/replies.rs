@@ -141,6 +141,13 @@ impl Awaited<'_> {
     }
 }
 
+/// Whether the body of an HTTP error comes from something in front of the server, or from its transport, although it has this
+/// id: it is no JSON-RPC, or it is an error with the id 0, which some servers give in the place of `null`.
+pub fn is_transport_error(body: &[u8], id: &[u8]) -> bool {
+    let has = |key: &[u8]| memchr::memmem::find(body, key).is_some();
+    !has(br#""result""#) && (id == b"0" || !has(br#""jsonrpc""#))
+}
+
 /// A search that is much cheaper than reading the result.
 #[inline]
 fn hints_at_sequel(result: &[u8]) -> bool {

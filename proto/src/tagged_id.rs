@@ -43,10 +43,12 @@ pub fn untagged(id: &[u8]) -> Option<Vec<u8>> {
 
 /// Whether a server could take a client's own id for a tagged one, however it is spelled.
 pub fn looks_tagged(id: &[u8]) -> bool {
+    let is_tagged = |digits: &[u8]| integer(digits).is_some_and(|number| number >> 52 == 1);
     id.len() > PREFIX.len()
-        && Value::new(id).as_str().is_none_or(|text| {
-            text.starts_with("tollgate-") || text.bytes().all(|byte| byte.is_ascii_digit())
-        })
+        && match Value::new(id).as_str() {
+            Some(text) => text.starts_with("tollgate-") || is_tagged(text.as_bytes()),
+            None => is_tagged(id),
+        }
 }
 
 /// A whole reply under the client's id; `None`: it is no reply, or its id has no tag.
@@ -61,6 +63,13 @@ pub fn hash_id(id: &[u8], hasher: &mut impl Hasher) {
     match Value::new(id).as_str() {
         Some(text) => text.as_bytes().hash(hasher),
         None if id == b"-0" => b"0"[..].hash(hasher),
+        // JavaScript rounds integers of more digits.
+        None if id.len() > 15 => {
+            let number = str::from_utf8(id)
+                .ok()
+                .and_then(|id| id.parse::<f64>().ok());
+            number.map(f64::to_bits).hash(hasher);
+        }
         None => id.hash(hasher),
     }
 }
@@ -81,6 +90,7 @@ mod tests {
             "1048575",
             "1048576",
             "-3",
+            "1798275714000",
             r#""7""#,
             r#""""#,
             r#""a\"\u00e9""#,

@@ -37,6 +37,8 @@ pub struct Checks<'a> {
     pub binding: &'a Binding,
     /// It continues a call that is charged and in flight.
     pub is_resumed: bool,
+    /// The server asks its own questions of 2026-07-28. Those of a Legacy server are the bridge's, which keeps the call open.
+    pub may_be_asked: bool,
 }
 
 /// What a message that may be sent holds beside its quota.
@@ -111,16 +113,18 @@ impl Checks<'_> {
         let (Some(policy), Some(tool), false) = (policy, subject.tool(), self.is_resumed) else {
             return Ok(admission);
         };
-        admission.paid = (self.era == Era::Modern)
-            .then(|| PaidCall::of(tool, charges))
+        let unix_ms = self.context.now.unix_ms;
+        admission.paid = self
+            .may_be_asked
+            .then(|| PaidCall::of(tool, charges, unix_ms))
             .flatten();
         let mut earlier = None;
         if let Some(paid) = admission.paid.filter(|_| subject.is_answer()) {
             earlier = Box::pin(self.claims().take_question(paid.price)).await;
         }
         if let Some(earlier) = earlier {
-            admission.paid = Some(earlier.answered());
-            charges.retain(|charge| counts_in_flight(charge));
+            admission.paid = Some(earlier.answered(unix_ms));
+            charges.retain(|charge| earlier.still_owes(charge, unix_ms));
         }
         let refused = match limiter.reserve(charges, self.context.now).await {
             Ok(reservation) => {

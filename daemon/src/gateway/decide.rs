@@ -103,6 +103,11 @@ async fn check(
         view: &view,
         binding,
         is_resumed: matches!(message.target, Some(Target::Waiting(_))),
+        may_be_asked: era == Era::Modern
+            && !message
+                .target
+                .as_ref()
+                .is_some_and(Target::is_legacy_bridge),
     };
     if grant.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));

@@ -349,7 +349,11 @@ impl Exchange {
             .recorder
             .take_permits()
             .filter(|taken| !taken.is_empty());
-        let request = self.terms.in_session.take();
+        let request = self
+            .terms
+            .in_session
+            .take()
+            .and_then(RequestInFlight::detached);
         if permits.is_some() || request.is_some() {
             self.keep((permits, request), self.terms.deadline);
         }

@@ -5,6 +5,7 @@ use crate::budget::HeldBytes;
 use bytes::Bytes;
 use proto::{
     limit::Outcome,
+    replies::is_transport_error,
     scan::{
         IdSearch, Value,
         reply::{Reply, Sequel},
@@ -121,9 +122,12 @@ impl JsonReader {
         if !is_first {
             withheld.bytes.extend_from_slice(&piece);
         }
-        let found = withheld
-            .search
-            .next(if is_first { &piece } else { &withheld.bytes });
+        // The body of an error is read whole: it may be no JSON-RPC at all, and have an `id` that means something else.
+        let has_failed = exchange.awaited().has_failed;
+        let so_far: &[u8] = if is_first { &piece } else { &withheld.bytes };
+        let found = (is_last || !has_failed)
+            .then(|| withheld.search.next(so_far))
+            .flatten();
         if found.is_none() && !is_last && !withheld.search.is_over() {
             if is_first {
                 withheld.bytes.extend_from_slice(&piece);
@@ -151,9 +155,10 @@ impl JsonReader {
                 .has_tags()
                 .then(|| tagged_id::untagged(&bytes[id.clone()]))
                 .flatten();
-            exchange
-                .awaited()
-                .is_answered_by(own.as_deref().unwrap_or(&bytes[id.clone()]))?;
+            let theirs = own.as_deref().unwrap_or(&bytes[id.clone()]);
+            if !(has_failed && is_transport_error(&bytes, theirs)) {
+                exchange.awaited().is_answered_by(theirs)?;
+            }
             if let Some(own) = own {
                 let restored = [&bytes[..id.start], &own, &bytes[id.end..]].concat();
                 bytes = exchange.terms.caller.bytes.counted(restored.into());

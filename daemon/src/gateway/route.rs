@@ -55,6 +55,10 @@ pub enum Target {
 }
 
 impl Target {
+    pub fn is_legacy_bridge(&self) -> bool {
+        matches!(self, Self::Server(Way { link: Link::Bridge(bridge), .. }) if bridge.client.era() == Era::Legacy)
+    }
+
     /// The connection to a server that gets the message untranslated.
     pub fn direct(&self) -> Option<&Connection> {
         let Self::Server(Way {
@@ -296,12 +300,7 @@ async fn route_message(
         return Ok(Route::Here(Target::Gateway(own)));
     }
     let route = find(worker, context, dialect, Some(message)).await?;
-    if let Route::Here(Target::Server(Way {
-        link: Link::Bridge(bridge),
-        ..
-    })) = &route
-        && bridge.client.era() == Era::Legacy
-    {
+    if matches!(&route, Route::Here(target) if target.is_legacy_bridge()) {
         if message.method.starts_with("tasks/") {
             return Err(LocalReply::unknown_method(id, dialect.era, message.method));
         }

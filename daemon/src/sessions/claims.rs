@@ -1,32 +1,43 @@
 //! What a reply entitles its grant to, on any node: to use the task that it names, or to continue a call that is paid for.
-//! The ledger keeps claims beside the locations of sessions, under owners of their own, so that they displace none.
+//! The ledger keeps claims beside the locations of sessions, under owners of their own: a grant's claims never count against the
+//! bound on its sessions.
 
 use super::hash;
 use crate::{clock, peers::Peers};
+use dashmap::DashMap;
 use proto::{
-    admit::{PaidCall, ROUNDS_MAX},
+    admit::{PaidCall, QUESTION_LIFE_MS},
     id::{GrantId, ServerName},
-    location::{Locate, LocationKey},
+    location::{LOCATION_BYTES_MAX, Locate, LocationKey},
 };
 use std::{sync::Arc, time::Duration};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
 
 /// A task stays its grant's for this long after it was last used, less `TASK_RENEWAL_MS`.
 const TASK_LIFE_MS: u64 = 24 * 3_600_000;
 const TASK_RENEWAL_MS: u64 = 600_000;
-/// How long a question may wait for its answer without a second charge.
-const QUESTION_LIFE_MS: u64 = 3_600_000;
 /// No reply waits for the ledger, so the next request may overtake its claim. It looks for that for this long.
 const CLAIM_WAIT: Duration = Duration::from_secs(2);
-/// Attempts to change a value that other nodes change too.
-const ATTEMPTS_MAX: usize = 16;
+/// How long a node tries to note a claim while others change the same value.
+const NOTE_WAIT: Duration = Duration::from_secs(30);
 /// Random bytes before a value, by which a node tells its own change from an equal one.
 const STAMP_BYTES: usize = 8;
+/// A call that waits for its answer is written as its time and its rounds.
+const QUESTION_BYTES: usize = 9;
+/// Most calls of one price that wait; the oldest make room.
+const QUESTIONS_MAX: usize = (LOCATION_BYTES_MAX - STAMP_BYTES) / QUESTION_BYTES;
+
+/// A lock for each value that this node is changing, so that its own changes do not compete.
+pub(super) type Turns = DashMap<(u64, u64), Arc<Mutex<()>>>;
 
 /// The claims of one grant at one server.
 #[derive(Clone)]
 pub struct Claims {
     pub(super) peers: Arc<Peers>,
+    pub(super) turns: Arc<Turns>,
     pub(super) grant: GrantId,
     pub(super) server: ServerName,
 }
@@ -44,9 +55,8 @@ impl Claims {
         let (claims, key) = (self.clone(), self.key("task", task.as_bytes()));
         tokio::spawn(async move {
             let now = clock::now().unix_ms.to_le_bytes();
-            claims
-                .change(key, TASK_LIFE_MS, |_| Some((now.into(), ())))
-                .await
+            let noted = claims.change(key, TASK_LIFE_MS, |_| Some((now.into(), ())));
+            timeout(NOTE_WAIT, noted).await
         });
     }
 
@@ -62,29 +72,32 @@ impl Claims {
         true
     }
 
-    /// Notes in the background that a call has ended with a question. The value has one byte for each such call: its rounds.
+    /// Notes in the background that a call has ended with a question.
     pub fn note_question(&self, call: PaidCall) {
         let (claims, key) = (
             self.clone(),
             self.key("question", &call.price.to_le_bytes()),
         );
-        if call.rounds < ROUNDS_MAX {
-            tokio::spawn(async move {
-                let added = |waiting: &[u8]| Some(([waiting, &[call.rounds]].concat(), ()));
-                claims.change(key, QUESTION_LIFE_MS, added).await
-            });
-        }
+        tokio::spawn(async move {
+            let added = |value: &[u8]| {
+                let mut calls = waiting(call.price, value);
+                calls.drain(..calls.len().saturating_sub(QUESTIONS_MAX - 1));
+                calls.push(call);
+                Some((written(&calls), ()))
+            };
+            timeout(NOTE_WAIT, claims.change(key, QUESTION_LIFE_MS, added)).await
+        });
     }
 
     /// Takes a call of this price that waits for its answer. Of all nodes that try at once, one gets it.
     pub async fn take_question(&self, price: u128) -> Option<PaidCall> {
         let key = self.key("question", &price.to_le_bytes());
-        let taken = |waiting: &[u8]| {
-            let (rounds, rest) = waiting.split_last()?;
-            Some((rest.to_vec(), *rounds))
+        let taken = |value: &[u8]| {
+            let mut calls = waiting(price, value);
+            let newest = calls.pop()?;
+            Some((written(&calls), newest))
         };
-        let rounds = patiently(async || self.change(key, QUESTION_LIFE_MS, taken).await).await?;
-        Some(PaidCall { price, rounds })
+        patiently(async || self.change(key, QUESTION_LIFE_MS, taken).await).await
     }
 
     /// Replaces a value by what `change` makes of it. `None`: that has declined, or the ledger did not take it.
@@ -94,8 +107,10 @@ impl Claims {
         life_ms: u64,
         change: impl Fn(&[u8]) -> Option<(Vec<u8>, T)>,
     ) -> Option<T> {
+        let turn = self.turns.entry((key.owner, key.id)).or_default().clone();
+        let _turn = turn.lock().await;
         let mut expected = self.peers.location(key).await;
-        for _ in 0..ATTEMPTS_MAX {
+        loop {
             let present = expected
                 .as_deref()
                 .and_then(|value| value.get(STAMP_BYTES..));
@@ -114,8 +129,23 @@ impl Claims {
                 held => expected = Some(held),
             }
         }
-        None
     }
+}
+
+/// The calls in a value that can still be continued, oldest first.
+fn waiting(price: u128, value: &[u8]) -> Vec<PaidCall> {
+    let read = |[time @ .., rounds]: &[u8; QUESTION_BYTES]| PaidCall {
+        price,
+        unix_ms: u64::from_le_bytes(*time),
+        rounds: *rounds,
+    };
+    let (calls, now) = (value.as_chunks().0.iter().map(read), clock::now());
+    calls.filter(|call| call.waits_at(now.unix_ms)).collect()
+}
+
+fn written(calls: &[PaidCall]) -> Vec<u8> {
+    let bytes = |call: &PaidCall| call.unix_ms.to_le_bytes().into_iter().chain([call.rounds]);
+    calls.iter().flat_map(bytes).collect()
 }
 
 /// Tries again, at growing intervals, until `CLAIM_WAIT` has passed.

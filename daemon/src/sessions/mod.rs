@@ -137,6 +137,7 @@ type Account = (Option<GrantId>, ServerName);
 
 pub struct Sessions {
     pub requests: RequestIds,
+    claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
     profiles: DashMap<ServerName, (Arc<Server>, Arc<Profile>)>,
@@ -149,6 +150,7 @@ impl Sessions {
     pub fn new(peers: Arc<Peers>) -> Self {
         Self {
             requests: RequestIds::default(),
+            claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),
             profiles: DashMap::new(),
@@ -161,6 +163,7 @@ impl Sessions {
     pub fn claims(&self, grant: &GrantId, server: &ServerName) -> Claims {
         Claims {
             peers: self.peers.clone(),
+            turns: self.claim_turns.clone(),
             grant: grant.clone(),
             server: server.clone(),
         }
@@ -393,6 +396,8 @@ impl Sessions {
         self.profiles
             .retain(|server, _| view.servers.contains_key(server));
         self.held_by.sweep();
+        self.claim_turns
+            .retain(|_, turn| Arc::strong_count(turn) > 1);
     }
 
     pub fn release_all(&self) {

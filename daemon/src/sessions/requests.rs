@@ -1,5 +1,5 @@
-//! The requests that this node has in flight in sessions at HTTP servers, by their ids. Each holds a permit, which bounds the
-//! table.
+//! The requests that this node has in flight in sessions at HTTP servers, by their ids. Each holds a permit or is one of
+//! `DETACHED_MAX`, which bounds the table.
 
 use super::Session;
 use crate::clock;
@@ -9,14 +9,27 @@ use proto::tagged_id::{hash_id, looks_tagged};
 use smallvec::SmallVec;
 use std::{
     hash::{BuildHasher, Hasher},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
+
+/// A request whose stream has ended stays in the table only while that has fewer ids than this.
+const DETACHED_MAX: usize = 65_536;
 
 /// The tag of each request with an id, oldest first; `None`: the server has the client's own id.
 type Tags = SmallVec<[Option<u32>; 2]>;
 
 #[derive(Clone, Default)]
-pub struct RequestIds(Arc<DashMap<u64, Tags, RandomState>>);
+pub struct RequestIds(Arc<Table>);
+
+#[derive(Default)]
+struct Table {
+    ids: DashMap<u64, Tags, RandomState>,
+    /// A request was forgotten that its server may still answer, so no id is certain to be unique any more.
+    has_forgotten: AtomicBool,
+}
 
 /// A request's place in the table. It must be kept for as long as the server may answer.
 pub struct RequestInFlight {
@@ -28,7 +41,7 @@ pub struct RequestInFlight {
 
 impl RequestIds {
     fn key(&self, session: &Session, id: &[u8]) -> u64 {
-        let mut hasher = self.0.hasher().build_hasher();
+        let mut hasher = self.0.ids.hasher().build_hasher();
         hasher.write_u64(session.key);
         hash_id(id, &mut hasher);
         hasher.finish()
@@ -38,8 +51,9 @@ impl RequestIds {
     /// send in the same session.
     pub fn begin(&self, session: &Session, id: &[u8], has_peers: bool) -> RequestInFlight {
         let key = self.key(session, id);
-        let mut tags = self.0.entry(key).or_default();
-        let needs_tag = has_peers || !tags.is_empty() || looks_tagged(id);
+        let mut tags = self.0.ids.entry(key).or_default();
+        let needs_tag =
+            has_peers || !tags.is_empty() || looks_tagged(id) || self.0.has_forgotten.load(Relaxed);
         let tag = needs_tag.then(|| clock::request_id().0 as u32);
         tags.push(tag);
         RequestInFlight {
@@ -51,13 +65,22 @@ impl RequestIds {
 
     /// The tag of the newest request with this id; `None`: this node has no such request.
     pub fn tag_of(&self, session: &Session, id: &[u8]) -> Option<Option<u32>> {
-        self.0.get(&self.key(session, id))?.last().copied()
+        self.0.ids.get(&self.key(session, id))?.last().copied()
+    }
+}
+
+impl RequestInFlight {
+    /// The place for a request whose stream has ended without its reply; `None`: the table has no room for it.
+    pub fn detached(self) -> Option<Self> {
+        let has_room = self.table.0.ids.len() < DETACHED_MAX;
+        self.table.0.has_forgotten.fetch_or(!has_room, Relaxed);
+        has_room.then_some(self)
     }
 }
 
 impl Drop for RequestInFlight {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut tags) = self.table.0.entry(self.key) {
+        if let Entry::Occupied(mut tags) = self.table.0.ids.entry(self.key) {
             match tags.get().len() {
                 1 => drop(tags.remove()),
                 _ => tags.get_mut().retain(|tag| *tag != self.tag),

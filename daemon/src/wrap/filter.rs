@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{bounds::Bounds, catalog::Catalog, clock, upstream::duplex::CANCEL_GRACE};
 use proto::{
-    admit::{Caller, PaidCall, ROUNDS_MAX, Subject, admit, counts_in_flight, narrowed},
+    admit::{Caller, PaidCall, Subject, admit, narrowed},
     id::ServerName,
     limit::{self, Charge, Outcome},
     mcp::{self, Era},
@@ -43,6 +43,8 @@ pub struct Filter {
 struct Charged {
     receipts: Vec<Receipt>,
     paid: Option<PaidCall>,
+    /// The place in `questions` of the call that it continues.
+    answers: Option<usize>,
 }
 
 struct PendingRequest {
@@ -102,8 +104,7 @@ impl Filter {
             log_denial("denied", name, &denial);
             id.map(|_| subject.denied(&denial, Some(&self.policy), id, era, request))
         })?;
-        let earlier = |call: &PaidCall| Some(call.answered()) == charged.paid;
-        if let Some(at) = self.questions.iter().position(earlier) {
+        if let Some(at) = charged.answers {
             self.questions.remove(at);
         }
         let is_counted = |receipt: &Receipt| {
@@ -180,13 +181,15 @@ impl Filter {
         if let Some(denial) = shadow {
             log_denial("would deny", name, &denial);
         }
-        let mut paid = PaidCall::of(name, &charges);
-        let mut waiting = self.questions.iter().filter(|_| subject.is_answer());
-        if let Some(earlier) =
-            waiting.find(|call| paid.is_some_and(|paid| paid.price == call.price))
-        {
-            paid = Some(earlier.answered());
-            charges.retain(|charge| counts_in_flight(charge));
+        let unix_ms = caller.unix_ms;
+        let mut paid = PaidCall::of(name, &charges, unix_ms);
+        let answers = paid.filter(|_| subject.is_answer()).and_then(|paid| {
+            let is_continued = |call: &PaidCall| call.price == paid.price && call.waits_at(unix_ms);
+            self.questions.iter().rposition(is_continued)
+        });
+        if let Some(earlier) = answers.map(|at| self.questions[at]) {
+            paid = Some(earlier.answered(unix_ms));
+            charges.retain(|charge| earlier.still_owes(charge, unix_ms));
         }
         if let Some(charge) = charges
             .iter()
@@ -203,7 +206,11 @@ impl Filter {
             .map(|file| file.save(&counters))
         {
             Some(Err(error)) => self.without_counters(&error),
-            None | Some(Ok(())) => Ok(Charged { receipts, paid }),
+            None | Some(Ok(())) => Ok(Charged {
+                receipts,
+                paid,
+                answers,
+            }),
         }
     }
 
@@ -282,9 +289,7 @@ impl Filter {
                 self.state.display()
             ));
         }
-        if let (Some(Sequel::Question), Some(paid)) = (&passed.sequel, request.charged.paid)
-            && paid.rounds < ROUNDS_MAX
-        {
+        if let (Some(Sequel::Question), Some(paid)) = (&passed.sequel, request.charged.paid) {
             self.questions
                 .drain(..self.questions.len().saturating_sub(REQUESTS_MAX));
             self.questions.push(paid);

@@ -82,6 +82,66 @@ fn a_call_with_a_question_is_charged_once_and_its_answer_counts_once_on_every_wa
 }
 
 #[test]
+fn a_question_that_was_answered_pays_for_no_further_call_on_any_way_in() {
+    let world = World::start(vec![
+        json!({ "version": "1", "default": "allow", "tools": budget() }),
+    ]);
+    std::thread::scope(|scope| {
+        for mut agent in modern_agents(&world) {
+            scope.spawn(move || {
+                let question = agent.request("tools/call", paying(60, None));
+                agent.request("tools/call", paying(60, Some(&question)));
+                let mut pretended = paying(60, None);
+                pretended["inputResponses"] = json!({});
+                assert_eq!(
+                    denial(&agent.request("tools/call", pretended)),
+                    Some("limit"),
+                    "{:?}",
+                    agent.way
+                );
+            });
+        }
+    });
+}
+
+#[test]
+fn many_questions_at_once_are_each_paid_for_but_only_within_their_windows() {
+    let (server, token) = (only(Eras::Modern), new_token());
+    let limits = json!([
+        { "counter": "all", "window": "366d", "max": 24 },
+        { "counter": "now", "window": "1s", "max": 24 },
+    ]);
+    let gate = Gate::start(&config(
+        &json!({ "s": { "url": server.url() } }),
+        &json!({ "ask": { "limits": limits } }),
+        &[&token],
+    ));
+    let client = gate.client("s", &token);
+    let ask = || client.modern("tools/call", paying(1, None)).message();
+    let questions = std::thread::scope(|scope| {
+        [(); 24]
+            .map(|()| scope.spawn(ask))
+            .map(|asked| asked.join().unwrap())
+    });
+    std::thread::sleep(std::time::Duration::from_millis(1_100));
+    for question in &questions {
+        let done = client
+            .modern("tools/call", paying(1, Some(question)))
+            .message();
+        assert!(text(&done).starts_with("answered"), "{done}");
+    }
+    // Each answer has paid the short limit again, and the long one not.
+    let lines = gate.audit(48, |line| line["tool"] == "ask");
+    let charges = |count| {
+        lines
+            .iter()
+            .filter(|line| line["limits"].as_array().map(Vec::len) == Some(count))
+            .count()
+    };
+    assert_eq!([charges(2), charges(1)], [24, 24]);
+}
+
+#[test]
 fn an_answer_is_free_on_another_node_and_only_for_the_grant_that_was_asked() {
     let (server, tokens) = (only(Eras::Modern), [new_token(), new_token()]);
     let nodes = two_nodes(&config(

@@ -6,6 +6,7 @@ use crate::{
     harness::*,
     peers::EverythingHttp,
     ports::free_port,
+    review::{Scripted, reply},
 };
 use serde_json::{Value, json};
 use std::{
@@ -278,5 +279,29 @@ fn a_surplus_reply_of_any_size_form_or_status_reaches_no_other_grant_and_refunds
             (&json!("error"), &json!("charged")),
             "{line}"
         );
+    }
+}
+
+#[test]
+fn an_error_whose_id_names_no_request_passes_and_is_refunded() {
+    for body in [
+        r#"{"id":"too_many_requests","message":"slow down"}"#,
+        r#"{"jsonrpc":"2.0","id":0,"error":{"code":-32000,"message":"slow down"}}"#,
+        r#"{"jsonrpc":"2.0","id":"server-error","error":{"code":-32000,"message":"slow down"}}"#,
+    ] {
+        let server = Scripted::start(move |_, _, stream| {
+            reply(stream, "429 Slow", "application/json", body)
+        });
+        let limit = json!({ "limits": [{ "counter": "calls", "window": "366d", "max": 1 }] });
+        let token = new_token();
+        let gate = server.gate(
+            &token,
+            &json!({ "version": "1", "default": "allow", "all_tools": limit }),
+            "",
+        );
+        for _ in 0..2 {
+            let answer = gate.client("s", &token).call("echo", json!({}));
+            assert_eq!((answer.status, &*answer.text()), (429, body));
+        }
     }
 }
