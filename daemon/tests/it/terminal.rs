@@ -56,17 +56,17 @@ fn names_from_servers_and_files_drive_no_terminal_and_forge_no_line() {
         tempfile::tempdir().unwrap(),
         format!("http://{}/mcp", server.address),
     );
-    let write =
-        |name: &str, content: Value| fs::write(dir.path().join(name), content.to_string()).unwrap();
+    // As escapes the characters count as meant, so that they get as far as a message.
+    let write = |name: &str, content: Value| {
+        let text = proto::printable::json(&content.to_string()).into_owned();
+        fs::write(dir.path().join(name), text).unwrap();
+    };
     write("config.json", json!({ "servers": { "s": { "url": url } } }));
     write(
         "key.json",
         json!({ "version": "1", "default": "allow", HOSTILE: 1 }),
     );
-    write(
-        "section.json",
-        json!({ "servers": { HOSTILE: { "url": url } } }),
-    );
+    write("section.json", json!({ "servers": {}, HOSTILE: 1 }));
     write(
         "client.json",
         json!({ "mcpServers": { HOSTILE: { "url": url } } }),

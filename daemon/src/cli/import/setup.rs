@@ -130,7 +130,7 @@ pub(super) fn allow_all() -> Value {
 
 fn label(from: &str, written: &str) -> String {
     let mut label = format!("{written} (imported from {from})");
-    label.retain(|c| !c.is_control());
+    label.retain(|c| !proto::printable::is_active(c));
     if label.len() > LABEL_BYTES {
         // A later import finds the grant by its label.
         let end = format!("… {}", fingerprint(&label));
