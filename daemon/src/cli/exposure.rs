@@ -1,7 +1,10 @@
 //! Warns when a server is given a folder that holds the files which restrain its agents: a tool that writes files could
 //! replace its own policy, and one that reads them could take secrets.
 
-use crate::{config::Loaded, view::Transport};
+use crate::{
+    config::Loaded,
+    view::{RunAs, Transport},
+};
 use std::path::{Path, PathBuf};
 
 /// A warning for each argument of a command that is a folder with one of `files` in it. `dir` is where the command starts,
@@ -65,7 +68,15 @@ pub(super) fn of_config(loaded: &Loaded) -> Vec<String> {
     for (name, server) in &loaded.view.servers {
         if let Transport::Stdio(target) = &server.transport {
             let arguments = target.command.get(1..).unwrap_or_default();
-            let found = of_command(arguments, target.dir.as_deref(), &loaded.files);
+            // A command with the gateway's user starts where the gateway does, which is presumably here.
+            let here = std::env::current_dir()
+                .ok()
+                .filter(|_| target.run_as == RunAs::Gateway);
+            let found = of_command(
+                arguments,
+                target.dir.clone().or(here).as_deref(),
+                &loaded.files,
+            );
             warnings.extend(
                 found
                     .iter()
