@@ -144,7 +144,7 @@ origins: []
 bounds:
   # Largest request body. Beyond: 413. Default: `4MiB`; from `1KiB` to `1GiB`.
   body_bytes: 4MiB
-  # Largest reply that must be held whole: a filtered list, a message of a stdio server, one SSE event. Default:
+  # Largest reply that must be held whole: a filtered list, a message of a stdio server, one SSE event, an error, compressed JSON, JSON whose id comes last. Default:
   # `16MiB`; from `1KiB` to `1GiB`.
   reply_bytes: 16MiB
   # Most memory for request bodies that are still coming and events that clients have not read yet. Messages up to

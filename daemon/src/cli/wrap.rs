@@ -23,7 +23,7 @@ use std::{
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Put it in the place of the server's command in your MCP client's configuration. Examples:
-  tollgate wrap --policy ~/policies/files.yaml -- npx -y @modelcontextprotocol/server-filesystem ~/notes
+  tollgate wrap --policy ~/files.yaml -- npx -y @modelcontextprotocol/server-filesystem ~/notes
   tollgate wrap --policy tickets.yaml --upstream https://tickets.example.com/mcp"
 )]
 pub struct WrapArgs {

@@ -15,7 +15,7 @@ const NAME_BYTES_MAX: usize = 128;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:
-  tollgate policy draft -- npx -y @modelcontextprotocol/server-filesystem . > files.yaml")]
+  tollgate policy draft -- npx -y @modelcontextprotocol/server-filesystem ~/notes > ~/files.yaml")]
 pub(super) struct DraftArgs {
     /// The format of the policy
     #[arg(long, value_enum, default_value = "native")]

@@ -22,9 +22,7 @@ const VARYING: &[&str] = &[
 fn skipped() -> bool {
     let is_missing = libfaketime().is_none();
     if is_missing {
-        let why = "libfaketime is missing (Debian: libfaketime)";
-        assert!(std::env::var_os("CI").is_none(), "{why}");
-        eprintln!("skipped: {why}");
+        crate::peers::skipped("libfaketime is missing (Debian: libfaketime)");
     }
     is_missing
 }
