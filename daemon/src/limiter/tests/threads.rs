@@ -19,9 +19,19 @@ fn eight_threads_are_admitted_exactly_max_calls_in_every_window() {
             }
         }
     };
+    // A stalled holder denies without waiting, so the caller lets its runtime deliver the lease and the clock
+    // pass a back-off. The bound keeps the clock in its window, and turns a hang into a failure.
+    let pauses = AtomicU64::new(0);
+    let pause = async || {
+        assert!(pauses.fetch_add(1, Ordering::AcqRel) < 20_000, "no quota");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let passed = lock(&limiter.clock).unix_ms - START.unix_ms;
+        limiter.at(later(passed + 1));
+    };
     std::thread::scope(|threads| {
         for thread in 0..8u64 {
-            let (limiter, limit, shared, book) = (&limiter, &limit, &shared, &book);
+            let (limiter, limit, shared) = (&limiter, &limit, &shared);
+            let (book, pause) = (&book, &pause);
             threads.spawn(move || {
                 run(async {
                     for window in 0..3 {
@@ -33,14 +43,14 @@ fn eight_threads_are_admitted_exactly_max_calls_in_every_window() {
                                 Ok(tickets) if call % 5 == 0 => book(tickets, Outcome::Unsent, now),
                                 Ok(tickets) => book(tickets, Outcome::Acted, now),
                                 // With eight threads on a small machine the call may time out.
-                                Err(no) if no.code == Code::Unreachable => {}
+                                Err(no) if no.code == Code::Unreachable => pause().await,
                                 Err(no) => {
                                     assert_eq!((no.index, no.code), (0, Code::Limit));
                                     // Other threads may still give units back, so only a refused call for one unit ends
                                     // the loop.
                                     match limiter.reserve(&[charge(limit, 1)], now).await {
                                         Ok(tickets) => book(tickets, Outcome::Acted, now),
-                                        Err(no) if no.code == Code::Unreachable => {}
+                                        Err(no) if no.code == Code::Unreachable => pause().await,
                                         Err(_) => break,
                                     }
                                 }
