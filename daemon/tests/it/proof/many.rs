@@ -26,8 +26,8 @@ fn a_million_units_in_amounts_of_a_thousand_are_admitted_exactly() {
     if skipped() {
         return;
     }
-    not_across_a_week();
     let net = Net::new(3);
+    not_across_a_week();
     let upstream = record(&net);
     let set = grants("million", 1);
     let policy = json!({ "version": "1", "default": "allow", "tools": { "echo": { "limits": [
@@ -80,9 +80,9 @@ fn ten_thousand_grants_at_once_each_have_their_own_exact_limit() {
     if skipped() {
         return;
     }
-    not_across_a_week();
     const GRANTS: usize = 10_000;
     let net = Net::new(3);
+    not_across_a_week();
     let upstream = record(&net);
     let set = grants("many", GRANTS);
     let told = Told {

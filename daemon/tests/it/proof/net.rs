@@ -13,12 +13,17 @@ use std::{
     os::fd::AsFd,
     process::{Command, Stdio},
     sync::{
-        Mutex,
+        Condvar, Mutex,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
 
 static MADE: AtomicUsize = AtomicUsize::new(0);
+
+/// The callers of one network keep a core busy, and with more networks than this the voters starve on a small machine.
+const AT_ONCE: usize = 2;
+static IN_USE: Mutex<usize> = Mutex::new(0);
+static FREED: Condvar = Condvar::new();
 
 /// The namespaces; they vanish with this value.
 pub struct Net {
@@ -45,8 +50,11 @@ pub fn obstacle() -> Option<String> {
 }
 
 impl Net {
-    /// This many hosts around a hub.
+    /// This many hosts around a hub. Waits while [`AT_ONCE`] networks exist.
     pub fn new(hosts: usize) -> Self {
+        *FREED
+            .wait_while(IN_USE.lock().unwrap(), |in_use| *in_use >= AT_ONCE)
+            .unwrap() += 1;
         let tag = format!("tg{}x{}", std::process::id(), MADE.fetch_add(1, Relaxed));
         let net = Self {
             tag,
@@ -153,6 +161,8 @@ impl Drop for Net {
         for name in names {
             let _ = Command::new("ip").args(["netns", "del", &name]).status();
         }
+        *IN_USE.lock().unwrap() -= 1;
+        FREED.notify_one();
     }
 }
 
