@@ -1,6 +1,6 @@
 //! A full disk: nothing acknowledged is lost, and nothing more is acknowledged.
 
-use crate::harness::{LIMIT, begin, lease_request, open, run};
+use crate::harness::{FORK_OR_REOPEN, LIMIT, begin, lease_request, open, run};
 use cluster::{
     handle::{Error, Failure},
     wire::Counters,
@@ -15,6 +15,7 @@ const LEASES_MAX: u128 = 50_000;
 
 #[test]
 fn what_was_acknowledged_before_the_disk_was_full_is_there_when_it_has_room_again() {
+    let _turn = FORK_OR_REOPEN.lock();
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().display();
     // In a mount namespace of its own, which ends with the process.

@@ -18,13 +18,17 @@ use proto::{
 use std::{
     net::{SocketAddr, UdpSocket},
     path::Path,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 use tempfile::TempDir;
 
 /// Timeout for everything in a test.
 pub const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A process that is being started shares the lock of every open log for a moment, so that a log which is closed just
+/// then cannot be opened again. A test holds this while it starts processes, or reopens a log many times.
+pub static FORK_OR_REOPEN: Mutex<()> = Mutex::new(());
 
 /// A limit of 10 a day.
 pub const LIMIT: Definition = Definition {
