@@ -391,7 +391,12 @@ impl Driver {
 
     /// Sends the node's own requests that are due, and publishes its status.
     fn refresh(&mut self, now: Now) {
-        if self.freshness.is_due(now) {
+        if self.voter.is_none()
+            && self.client.session().is_none()
+            && self.client.refusal().is_none()
+        {
+            self.freshness.wait_for_session(now);
+        } else if self.freshness.is_due(now) {
             let (request, deadline_ns) = self.freshness.next_request(now);
             let ticket = self.client.send_request(request, deadline_ns, now);
             self.waiting.insert(ticket, Waiter::Freshness(now));

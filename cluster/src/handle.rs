@@ -7,6 +7,7 @@ mod locations;
 mod results;
 mod shared;
 mod spent;
+mod tables;
 mod time;
 
 pub use crate::replica::Stop;
@@ -21,8 +22,8 @@ pub use time::LedgerClock;
 
 use crate::transport::{Stats, Watcher};
 use crate::wire::{
-    Counters, DEFINITIONS_MAX, LogPosition, Operate, Push, RETURNS_MAX, Request, Response, Row,
-    Status,
+    CONSOLE_RULES, Counters, DEFINITIONS_MAX, LogPosition, Operate, Push, RETURNS_MAX, Request,
+    Response, Row, Status,
 };
 use crate::{join::Token, lock::lock};
 use proto::{
@@ -314,6 +315,9 @@ impl Handle {
         let own = self.node();
         let removes_itself = matches!(&operate, Operate::Remove { nodes } if nodes.contains(&own));
         let request = Request::Operate(operate);
+        if request.rules_min() >= CONSOLE_RULES {
+            self.require_console_rules(REQUEST_TIMEOUT).await?;
+        }
         let response = self
             .send_request(request, self.deadline_ns(REQUEST_TIMEOUT))
             .await;

@@ -1,4 +1,5 @@
-//! The replicated state machine: ledger, control plane, locations and members. It is deterministic and never panics.
+//! The replicated state machine: ledger, control plane, locations, approvals, vault and members. It is deterministic and
+//! never panics.
 //!
 //! Every result depends only on the log and the state, so the same entries produce the same state on every voter.
 //! Voters compare hashes to verify that.
@@ -13,14 +14,17 @@ use crate::{
     codec::{self, CodecError},
     error::Newer,
     membership::Configuration,
+    wire::CONSOLE_RULES,
 };
 use members::Members;
 use proto::{
+    approval::Approvals,
     command::{Batch, Command, MemberRefusal, NodeId, RULES_VERSION, Reply, Role},
-    control::Control,
+    control::{Change, Control, History, Kind, Page, Position},
     limit::ledger::{Bounds, Ledger},
     location::Locations,
     time::Now,
+    vault::Vault,
 };
 
 /// Why the machine cannot continue.
@@ -60,6 +64,9 @@ pub struct Machine {
     ledger: Ledger,
     control: Control,
     locations: Locations,
+    history: History,
+    approvals: Approvals,
+    vault: Vault,
 }
 
 impl Machine {
@@ -89,6 +96,9 @@ impl Machine {
             ledger: Ledger::new(bounds),
             control: Control::default(),
             locations: Locations::default(),
+            history: History::default(),
+            approvals: Approvals::default(),
+            vault: Vault::default(),
         }
     }
 
@@ -115,6 +125,8 @@ impl Machine {
             .for_each(|node| self.ledger.remove_node(*node));
         self.ledger.recover_used_up(now.unix_ms);
         self.members = self.members.into_new_cluster(node, name, address);
+        // A yes may have been spent after this state was copied.
+        self.approvals = Approvals::default();
         self.cluster = cluster;
         self.index = 1;
         self
@@ -137,7 +149,7 @@ impl Machine {
         Ok(batch
             .commands
             .iter()
-            .map(|command| self.apply_command(command))
+            .map(|command| self.apply_command(command, batch.rules_version))
             .collect())
     }
 
@@ -152,7 +164,7 @@ impl Machine {
         self.index = index;
     }
 
-    fn apply_command(&mut self, command: &Command) -> Reply {
+    fn apply_command(&mut self, command: &Command, rules: u32) -> Reply {
         let done = |result| match result {
             Ok(()) => Reply::Done,
             Err(refusal) => Reply::Refused(refusal),
@@ -222,18 +234,40 @@ impl Machine {
                 }
                 Reply::Done
             }
-            Command::Control(change) => match self.control.apply(change, self.ledger.now_ms()) {
-                Ok(version) => Reply::Version(version),
-                Err(refusal) => Reply::Control(refusal),
-            },
-            Command::Member(member) => match self.members.apply(member, self.ledger.now_ms()) {
-                Ok(None) => Reply::Done,
-                Ok(Some(removed)) => {
-                    self.ledger.remove_node(removed);
-                    Reply::Done
+            Command::Control(change) => self.change_control(change, rules),
+            Command::Approval(change) => {
+                Reply::Approval(Box::new(self.approvals.apply(change, self.ledger.now_ms())))
+            }
+            Command::Store(change) => {
+                Reply::Stored(self.vault.apply(change, self.index, self.ledger.now_ms()))
+            }
+            Command::Member(member) => {
+                match self.members.apply(member, self.ledger.now_ms(), rules) {
+                    Ok(None) => Reply::Done,
+                    Ok(Some(removed)) => {
+                        self.ledger.remove_node(removed);
+                        Reply::Done
+                    }
+                    Err(refusal) => Reply::Member(refusal),
                 }
-                Err(refusal) => Reply::Member(refusal),
-            },
+            }
+        }
+    }
+
+    fn change_control(&mut self, change: &Change, rules: u32) -> Reply {
+        let former = self.control.get(change.kind, &change.name);
+        let is_kept = rules >= CONSOLE_RULES && change.kind == Kind::Policy;
+        let former = former
+            .filter(|former| is_kept && former.body != change.body)
+            .cloned();
+        match self.control.apply(change, self.ledger.now_ms()) {
+            Ok(version) => {
+                if let Some(former) = former {
+                    self.history.push(former);
+                }
+                Reply::Version(version)
+            }
+            Err(refusal) => Reply::Control(refusal),
         }
     }
 
@@ -283,6 +317,27 @@ impl Machine {
     pub fn locations(&self) -> &Locations {
         &self.locations
     }
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+    pub fn approvals(&self) -> &Approvals {
+        &self.approvals
+    }
+    pub fn vault(&self) -> &Vault {
+        &self.vault
+    }
+    /// The changes of the control plane for a node. A lease client of an earlier release gets the kinds that it can read.
+    pub(crate) fn page_for(&self, node: NodeId, after: Position, bytes_max: usize) -> Page {
+        let mut page = self.control.page(after, bytes_max);
+        let is_client = self
+            .member(node)
+            .is_some_and(|entry| entry.role == Role::Client);
+        if let Some(known) = self.ledger.rules_max_of(node).filter(|_| is_client) {
+            page.resources
+                .retain(|resource| resource.kind.rules_min() <= known);
+        }
+        page
+    }
     pub fn configuration(&self) -> &Configuration {
         self.members.configuration()
     }
@@ -312,6 +367,13 @@ impl Machine {
 
     /// Equal on every voter at the same index.
     pub fn hash(&self) -> u64 {
+        let tables = [
+            self.control.hash(),
+            self.locations.hash(),
+            self.history.hash(),
+            self.approvals.hash(),
+            self.vault.hash(),
+        ];
         let parts = [
             self.index,
             self.cluster as u64,
@@ -319,8 +381,8 @@ impl Machine {
             u64::from(self.rules_version),
             self.members.hash(),
             self.ledger.hash(),
-            // One part, so that a state without locations has the same hash in versions that have none.
-            self.control.hash().wrapping_add(self.locations.hash()),
+            // One part, so that a state without the later tables has the same hash in versions that lack them.
+            tables.into_iter().fold(0, u64::wrapping_add),
         ];
         let bytes: Vec<u8> = parts.iter().flat_map(|part| part.to_le_bytes()).collect();
         fnv(&bytes)
@@ -335,7 +397,8 @@ impl Machine {
     pub(crate) fn image_bytes(&self) -> u64 {
         const RECORD_BYTES: usize = 48;
         let records = self.ledger.counters() + self.control.len() + self.locations.entries().len();
-        (records * RECORD_BYTES + self.control.bytes()) as u64
+        let documents = self.control.bytes() + self.history.bytes() + self.vault.bytes();
+        (records * RECORD_BYTES + documents) as u64
     }
 
     /// Pretends that this build knows other rules, for tests of upgrades.
@@ -347,6 +410,7 @@ impl Machine {
     #[cfg(feature = "faults")]
     pub fn with_faults(mut self, faults: proto::faults::Faults) -> Self {
         self.ledger = self.ledger.with_faults(faults);
+        self.approvals.faults = faults;
         self
     }
 }

@@ -6,6 +6,7 @@
 
 pub use proto::limit::ledger::{Conflict, Counters, Holding, REPORTS_MAX, ROWS_MAX, Row, UsedUp};
 use proto::{
+    approval::{self, Approval},
     command::{MemberRefusal, NodeId, Role},
     control::{self, Page, Position},
     limit::{
@@ -14,6 +15,7 @@ use proto::{
         ledger::{Definition, LeaseStatus, NodeSession, Refusal},
     },
     location::{Locate, LocationKey},
+    vault,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -25,6 +27,8 @@ pub const RETURNS_MAX: usize = 512;
 pub const SPENT_RULES: u32 = 3;
 /// The version of the rules since which the locations of clients' sessions are kept.
 pub const LOCATION_RULES: u32 = 4;
+/// The version of the rules since which there are approvals, the vault and the history of policies.
+pub const CONSOLE_RULES: u32 = 5;
 pub const DEFINITIONS_MAX: usize = 512;
 /// Bytes of resources in one page of the control plane, unless a single one is larger.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -87,6 +91,19 @@ pub enum Request {
     /// Reads where a client's session is; linearizable.
     Location(LocationKey),
     Locate(Locate),
+    /// Changes an approval. An answer is accepted from voters only.
+    Approval(approval::Change),
+    /// Reads approvals; linearizable.
+    Approvals(approval::Query),
+    /// Changes a record of the vault.
+    Store(vault::Change),
+    /// Reads records of the vault; linearizable.
+    Vault(vault::Query),
+    /// Reads the earlier versions of a policy that are older than `before`; linearizable.
+    History {
+        name: String,
+        before: u64,
+    },
 }
 
 impl Request {
@@ -97,6 +114,12 @@ impl Request {
             | Request::UsedUp
             | Request::Operate(Operate::OpenWindows { .. }) => SPENT_RULES,
             Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
+            Request::Approval(_)
+            | Request::Approvals(_)
+            | Request::Store(_)
+            | Request::Vault(_)
+            | Request::History { .. } => CONSOLE_RULES,
+            Request::Operate(Operate::Control(change)) => change.kind.rules_min(),
             _ => 1,
         }
     }
@@ -276,6 +299,16 @@ pub enum Response {
     UsedUp(Option<UsedUp>),
     /// To [`Request::Location`] and [`Request::Locate`].
     Location(Option<Arc<[u8]>>),
+    /// To [`Request::Approval`].
+    Approval(Box<Result<Approval, approval::Refusal>>),
+    /// To [`Request::Approvals`].
+    Approvals(approval::Page),
+    /// To [`Request::Store`].
+    Stored(Result<Option<vault::Record>, vault::Refusal>),
+    /// To [`Request::Vault`].
+    Vault(vault::Page),
+    /// To [`Request::History`]: newest first; empty after the last.
+    History(Vec<control::Resource>),
 }
 
 /// What voters send each other outside Raft; may be lost.

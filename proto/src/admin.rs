@@ -1,10 +1,18 @@
 //! The admin API: every call with its request and its reply, as plain data. Never a token, a whole hash or an
 //! upstream's secret, but for the one reply that hands over a join token.
 
+pub mod approvals;
 pub mod control;
+pub mod figures;
 pub mod members;
+pub mod people;
+pub mod policies;
+pub mod servers;
+pub mod stop;
+pub mod trail;
 
 use crate::command::Role;
+use people::AdminRole;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -12,6 +20,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub trait AdminCall: Serialize + DeserializeOwned {
     const FORM: Form;
     const PATH: &'static str;
+    /// The lowest role that may send it.
+    const ROLE: AdminRole = AdminRole::Admin;
     type Reply: Serialize + DeserializeOwned;
 }
 
@@ -40,6 +50,7 @@ impl Form {
 pub struct Route {
     pub form: Form,
     pub path: &'static str,
+    pub role: AdminRole,
     /// What it does, in one sentence.
     pub about: &'static str,
     pub request: fn(&mut SchemaGenerator) -> Schema,
@@ -47,10 +58,11 @@ pub struct Route {
 }
 
 macro_rules! calls {
-    ($(#[doc = $about:literal] $form:ident $path:literal $request:ty => $reply:ty;)+) => {
+    ($(#[doc = $about:literal] $role:ident $form:ident $path:literal $request:ty => $reply:ty;)+) => {
         $(impl AdminCall for $request {
             const FORM: Form = Form::$form;
             const PATH: &'static str = $path;
+            const ROLE: AdminRole = AdminRole::$role;
             type Reply = $reply;
         })+
 
@@ -58,6 +70,7 @@ macro_rules! calls {
         pub const ROUTES: &[Route] = &[$(Route {
             form: Form::$form,
             path: $path,
+            role: AdminRole::$role,
             about: $about.trim_ascii(),
             request: <$request as JsonSchema>::json_schema,
             reply: SchemaGenerator::subschema_for::<$reply>,
@@ -67,54 +80,96 @@ macro_rules! calls {
 
 calls! {
     /// Shows the gateway's state.
-    Get "/v1/status" GetStatus => Status;
+    Viewer Get "/v1/status" GetStatus => Status;
     /// Shows the servers, policies and grants of the active view.
-    Get "/v1/view" GetView => View;
+    Viewer Get "/v1/view" GetView => View;
     /// Lists the grants of the active view.
-    Get "/v1/grants" GetGrants => Grants;
+    Viewer Get "/v1/grants" GetGrants => Grants;
+    /// Shows who calls, and in which role.
+    Viewer Get "/v1/me" people::GetMe => people::Me;
     /// Reads the configuration again.
-    Post "/v1/reload" Reload => Reloaded;
+    Operator Post "/v1/reload" Reload => Reloaded;
     /// Lists the sessions that hold a process or a connection.
-    Get "/v1/sessions" GetSessions => Sessions;
+    Viewer Get "/v1/sessions" GetSessions => Sessions;
     /// Closes a session's process or connection.
-    Post "/v1/sessions/end" EndSession => members::Done;
+    Operator Post "/v1/sessions/end" EndSession => members::Done;
 
     /// Shows counters that match `filter`, or the `top` fullest.
-    Get "/v1/limits" GetLimits => Limits;
+    Viewer Get "/v1/limits" GetLimits => Limits;
     /// Shows what dead nodes held of a counter, and with `allow_excess` gives it back.
-    Post "/v1/limits/credit" members::Credit => members::Credited;
+    Operator Post "/v1/limits/credit" members::Credit => members::Credited;
     /// Starts a counter's present window anew.
-    Post "/v1/limits/reset" members::Reset => members::Done;
+    Operator Post "/v1/limits/reset" members::Reset => members::Done;
     /// Opens the windows that count as used up, of limits whose name contains `limit`.
-    Post "/v1/limits/open" members::OpenWindows => members::Done;
+    Operator Post "/v1/limits/open" members::OpenWindows => members::Done;
 
     /// Lists grants, policies or servers.
-    Get "/v1/control" control::List => control::Resources;
+    Viewer Get "/v1/control" control::List => control::Resources;
+    /// Finds grants, policies or servers, a page at a time.
+    Viewer Get "/v1/control/search" control::Search => control::SearchPage;
     /// Shows one grant, policy or server.
-    Get "/v1/control/resource" control::Show => control::Shown;
+    Viewer Get "/v1/control/resource" control::Show => control::Shown;
+    /// Shows one grant with its servers and policies.
+    Viewer Get "/v1/grants/one" GetGrant => Grant;
     /// Puts the request's body into the cluster: a policy's text, or a grant or server as JSON.
-    Document "/v1/control/put" control::Put => control::Written;
+    Admin Document "/v1/control/put" control::Put => control::Written;
     /// Deletes a grant, policy or server from the cluster.
-    Document "/v1/control/delete" control::Delete => control::Written;
+    Admin Document "/v1/control/delete" control::Delete => control::Written;
     /// Makes the cluster's servers, policies and grants equal to the request's body, which `tollgate apply --pack` prints.
-    Document "/v1/control/apply" control::Apply => control::Applied;
+    Admin Document "/v1/control/apply" control::Apply => control::Applied;
     /// Gives a grant another token; the old one stays valid for `overlap_ms`.
-    Post "/v1/control/rotate" control::Rotate => control::Written;
+    Admin Post "/v1/control/rotate" control::Rotate => control::Written;
     /// Changes a grant's servers, label and end.
-    Post "/v1/control/amend" control::Amend => control::Written;
+    Admin Post "/v1/control/amend" control::Amend => control::Written;
     /// Revokes a grant.
-    Post "/v1/control/revoke" control::Revoke => control::Written;
+    Admin Post "/v1/control/revoke" control::Revoke => control::Written;
+
+    /// Compares the policy in the request's body with the present one, and changes nothing.
+    Viewer Document "/v1/policies/compare" policies::ComparePolicy => policies::Compared;
+    /// Lists the last versions of a policy.
+    Viewer Get "/v1/policies/history" policies::GetHistory => policies::History;
+    /// Stores an earlier version of a policy as its newest.
+    Admin Post "/v1/policies/rollback" policies::Rollback => control::Written;
+
+    /// Shows how servers are doing, over all nodes.
+    Viewer Get "/v1/servers/health" servers::GetHealth => servers::HealthList;
+    /// Connects to a server, or to the one whose document is the request's body.
+    Admin Document "/v1/servers/test" servers::TestServer => servers::Tested;
+    /// Lists a server's tools with their risk.
+    Viewer Get "/v1/servers/tools" servers::GetTools => servers::Tools;
+
+    /// Lists the calls that wait for a person's yes, or those that did.
+    Viewer Get "/v1/approvals" approvals::GetApprovals => approvals::Approvals;
+    /// Shows one approval.
+    Viewer Get "/v1/approvals/one" approvals::GetApproval => approvals::Approval;
+    /// Approves or refuses a call.
+    Approver Post "/v1/approvals/answer" approvals::AnswerApproval => approvals::Approval;
+
+    /// Lists the stops in force.
+    Viewer Get "/v1/stops" stop::GetStops => stop::Stops;
+    /// Stops a grant, a tool, a server or all calls, on every node.
+    Operator Post "/v1/stops/put" stop::PutStop => stop::Confirmed;
+    /// Ends a stop.
+    Operator Post "/v1/stops/resume" stop::Resume => stop::Confirmed;
+
+    /// Finds lines in the audit trail of all nodes.
+    Viewer Get "/v1/audit" trail::GetAudit => trail::AuditPage;
+    /// Counts the calls in the audit trail of all nodes.
+    Viewer Get "/v1/audit/usage" trail::GetUsage => trail::Usage;
+
+    /// Shows calls, denials and latency of all nodes over the last hour.
+    Viewer Get "/v1/figures" figures::GetFigures => figures::Figures;
 
     /// Shows the cluster and its members.
-    Get "/v1/cluster" members::GetCluster => members::Cluster;
+    Viewer Get "/v1/cluster" members::GetCluster => members::Cluster;
     /// Makes a token with which one node can join.
-    Post "/v1/cluster/token" members::NewToken => members::Token;
+    Admin Post "/v1/cluster/token" members::NewToken => members::Token;
     /// Removes nodes, by name or id.
-    Post "/v1/cluster/remove" members::Remove => members::Done;
+    Admin Post "/v1/cluster/remove" members::Remove => members::Done;
     /// Copies the state into a new file on the gateway's machine.
-    Post "/v1/cluster/snapshot" members::Snapshot => members::Snapped;
+    Admin Post "/v1/cluster/snapshot" members::Snapshot => members::Snapped;
     /// Accepts the present time after clocks jumped.
-    Post "/v1/cluster/accept-clock" members::AcceptClock => members::Done;
+    Admin Post "/v1/cluster/accept-clock" members::AcceptClock => members::Done;
 }
 
 /// How requests to a path are sent; `None`: there is no such path.
@@ -135,6 +190,12 @@ pub struct GetView {}
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetGrants {}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GetGrant {
+    pub id: String,
+}
 
 /// Reads the configuration again.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
@@ -370,6 +431,13 @@ pub struct Counter {
     pub lost: String,
     /// Who leased how much, for limits that the ledger holds.
     pub holders: Vec<members::Holder>,
+}
+
+/// A node whose part is missing from a reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Unheard {
+    pub node: String,
+    pub why: String,
 }
 
 /// The reply to a request that failed, with a 4xx or 5xx status.

@@ -3,6 +3,7 @@
 //! Applying a batch is deterministic and never fails as a whole: each command has its own [`Reply`].
 
 use crate::{
+    approval::{self, Approval},
     control,
     limit::{
         CounterKey, Identity,
@@ -11,6 +12,7 @@ use crate::{
         },
     },
     location::Locate,
+    vault,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -24,7 +26,9 @@ pub use crate::id::NodeId;
 /// 3. Nodes report what they have spent, and windows that count as used up can be opened: [`Command::ReportSpent`] and
 ///    [`Command::OpenWindows`]. Where amounts are whole, leases are whole.
 /// 4. The locations of clients' sessions: [`Command::Locate`].
-pub const RULES_VERSION: u32 = 4;
+/// 5. [`Command::Approval`], [`Command::Store`], the history of policies, and the kinds of resources after
+///    [`control::Kind::Server`]. The ids of removed nodes make room for later ones.
+pub const RULES_VERSION: u32 = 5;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its
@@ -134,6 +138,10 @@ pub enum Command {
     },
     /// Records where a client's session is. Since version 4 of the rules.
     Locate(Locate),
+    /// Changes an approval. Since version 5 of the rules.
+    Approval(approval::Change),
+    /// Changes a record of the vault. Since version 5 of the rules.
+    Store(vault::Change),
 }
 
 /// A change of the cluster's members.
@@ -186,6 +194,10 @@ pub enum Reply {
     Member(MemberRefusal),
     /// `Locate`: the location that holds.
     Location(Option<Arc<[u8]>>),
+    /// `Approval`: the approval afterwards.
+    Approval(Box<Result<Approval, approval::Refusal>>),
+    /// `Store`: the record afterwards.
+    Stored(Result<Option<vault::Record>, vault::Refusal>),
 }
 
 /// Why a change of the cluster's members was refused.

@@ -49,10 +49,14 @@ pub enum Fault {
     LeftoverIgnored,
     /// Replica: nodes hear nothing from the leader while a commit is slow. Caught by: slow disks deny nobody.
     SilentWhileCommitting,
+    /// Approvals: a yes that is spent admits another attempt. Caught by: one yes is at most one execution.
+    YesUsedTwice,
+    /// Approvals: an attempt that did not get the yes gives it back. Caught by: one yes is at most one execution.
+    ReleaseByAnyAttempt,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 19] = [
+    pub const ALL: [Fault; 21] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -72,6 +76,8 @@ impl Fault {
         Fault::DistanceIgnored,
         Fault::LeftoverIgnored,
         Fault::SilentWhileCommitting,
+        Fault::YesUsedTwice,
+        Fault::ReleaseByAnyAttempt,
     ];
 }
 

@@ -11,6 +11,8 @@
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?
 //! - `command`: which changes are replicated?
+//! - `approval`: has a person said yes to this call, and is that yes spent?
+//! - `vault`: which credentials for servers does the cluster store?
 //! - `location`: where does a server keep a session?
 //! - `control`: which grants, policies and servers does the cluster store?
 //! - `policy`: what does a policy say about this call?
@@ -31,6 +33,7 @@
 
 pub mod admin;
 pub mod admit;
+pub mod approval;
 pub mod audit;
 pub mod command;
 pub mod control;
@@ -54,3 +57,4 @@ pub mod rng;
 pub mod scan;
 pub mod tagged_id;
 pub mod time;
+pub mod vault;

@@ -29,7 +29,9 @@ impl ResponseTimes {
             | Request::Lease { .. }
             | Request::Return { .. }
             | Request::ReportSpent { .. }
-            | Request::Locate(_) => {
+            | Request::Locate(_)
+            | Request::Approval(_)
+            | Request::Store(_) => {
                 self.is_stuck = false;
                 if let Some(ns) = request.age_ns(from, now) {
                     self.round_trip = self.round_trip.committed(ns);

@@ -4,10 +4,12 @@ use super::{Machine, MachineError, members::Members};
 use crate::codec::{self, CodecError};
 use bytes::BytesMut;
 use proto::{
+    approval::Approval,
     command::RULES_VERSION,
     control::{self, Control},
     limit::ledger::{self, Bounds, Frozen, Ledger},
     location::LocationEntry,
+    vault,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -23,6 +25,9 @@ pub struct Image {
     ledger: Frozen,
     control: Control,
     locations: Vec<LocationEntry>,
+    history: Vec<control::Resource>,
+    approvals: Vec<Approval>,
+    vault: Vec<vault::Record>,
 }
 
 /// Identifies a state. It is the data of a Raft snapshot, while the state itself is in a file.
@@ -34,7 +39,7 @@ pub struct Manifest {
     pub hash: u64,
 }
 
-/// The first record: everything except ledger, control plane and locations.
+/// The first record: everything except the tables.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Head {
     cluster: u128,
@@ -49,6 +54,9 @@ enum Piece {
     Control(control::Record),
     End,
     Location(LocationEntry),
+    Former(control::Resource),
+    Approval(Approval),
+    Vault(vault::Record),
 }
 
 impl Manifest {
@@ -77,6 +85,9 @@ impl Image {
             ledger: machine.ledger.freeze(),
             control: machine.control.clone(),
             locations: machine.locations.entries().cloned().collect(),
+            history: machine.history.versions().cloned().collect(),
+            approvals: machine.approvals.entries().cloned().collect(),
+            vault: machine.vault.records().cloned().collect(),
         }
     }
 
@@ -86,7 +97,13 @@ impl Image {
         let ledger = self.ledger.records().map(Piece::Ledger);
         let control = self.control.records().map(Piece::Control);
         let locations = self.locations.iter().cloned().map(Piece::Location);
-        let pieces = head.chain(ledger).chain(control).chain(locations);
+        let pieces = head
+            .chain(ledger)
+            .chain(control)
+            .chain(locations)
+            .chain(self.history.iter().cloned().map(Piece::Former))
+            .chain(self.approvals.iter().cloned().map(Piece::Approval))
+            .chain(self.vault.iter().cloned().map(Piece::Vault));
         let mut pieces = pieces.chain(std::iter::once(Piece::End));
         let mut scratch = BytesMut::new();
         std::iter::from_fn(move || {
@@ -149,26 +166,23 @@ impl Loader {
         if head.rules_version > self.rules_max {
             return Err(MachineError::Rules(head.rules_version));
         }
-        let records =
-            std::iter::from_fn(|| match pieces.take(|p| matches!(p, Piece::Ledger(_)))? {
-                Piece::Ledger(record) => Some(record),
-                _ => None,
-            });
-        let ledger = Ledger::load(self.bounds, records);
+        /// The next records, as long as they are of one kind.
+        macro_rules! records {
+            ($kind:path) => {
+                std::iter::from_fn(|| match pieces.take(|piece| matches!(piece, $kind(_)))? {
+                    $kind(record) => Some(record),
+                    _ => None,
+                })
+            };
+        }
+        let ledger = Ledger::load(self.bounds, records!(Piece::Ledger));
         let ledger = ledger.map_err(|error| MachineError::Damaged(error.to_string()))?;
-        let records =
-            std::iter::from_fn(|| match pieces.take(|p| matches!(p, Piece::Control(_)))? {
-                Piece::Control(record) => Some(record),
-                _ => None,
-            });
-        let control = Control::load(records);
+        let control = Control::load(records!(Piece::Control));
         let control = control.map_err(|error| MachineError::Damaged(error.to_string()))?;
-        let entries =
-            std::iter::from_fn(|| match pieces.take(|p| matches!(p, Piece::Location(_)))? {
-                Piece::Location(entry) => Some(entry),
-                _ => None,
-            });
-        let locations = entries.collect();
+        let locations = records!(Piece::Location).collect();
+        let history = records!(Piece::Former).collect();
+        let approvals = records!(Piece::Approval).collect();
+        let vault = records!(Piece::Vault).collect();
         if pieces.take(|piece| matches!(piece, Piece::End)).is_none() {
             return Err(pieces.error("its last record is missing"));
         }
@@ -181,6 +195,9 @@ impl Loader {
             ledger,
             control,
             locations,
+            history,
+            approvals,
+            vault,
         };
         if machine.hash() != manifest.hash || self.manifest != manifest {
             return Err(pieces.error("its hash does not match"));

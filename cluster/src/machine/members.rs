@@ -4,13 +4,15 @@ use super::fnv;
 use crate::{
     codec,
     membership::{Configuration, LEARNERS_MAX, VOTERS_MAX},
+    wire::CONSOLE_RULES,
 };
 use proto::command::{Member, MemberRefusal, NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MEMBERS_MAX: usize = 1_024;
-/// Most former members whose ids are remembered. Beyond them no node can join.
+/// Most former members whose ids are remembered. Beyond them one makes room; before version 5 of the rules no node
+/// can join.
 const REMOVED_MAX: usize = 65_536;
 /// Most unused tokens.
 const TOKENS_MAX: usize = 64;
@@ -85,8 +87,13 @@ impl Members {
         &mut self,
         change: &Member,
         now_ms: u64,
+        rules: u32,
     ) -> Result<Option<NodeId>, MemberRefusal> {
         self.tokens.retain(|_, token| token.expires_ms > now_ms);
+        // A node whose id is forgotten is still no member: it is rejected, only not told why.
+        while rules >= CONSOLE_RULES && self.removed.len() >= REMOVED_MAX {
+            self.removed.pop_first();
+        }
         match change {
             Member::Token {
                 hash,
@@ -255,6 +262,11 @@ mod tests {
             members.join(Some([1; 32]), NodeId(3), entry)
         };
         assert_eq!(join(&mut full), Err(MemberRefusal::Full));
+        for (rules, joined) in [(4, Err(MemberRefusal::Full)), (5, Ok(()))] {
+            let mut members = full.clone();
+            let _ = members.apply(&Member::Remove { node: NodeId(2) }, 0, rules);
+            assert_eq!(join(&mut members), joined);
+        }
         assert_eq!(
             join(&mut full.into_new_cluster(NodeId(2), "b", "b:1")),
             Ok(())

@@ -19,6 +19,7 @@ use crate::{
 #[cfg(feature = "faults")]
 use proto::faults::Fault;
 use proto::{
+    approval,
     command::{Batch, COMMANDS_MAX, Command, Member, MemberRefusal, NodeId, Role},
     limit::ledger::{NodeSession, Refusal},
     time::Now,
@@ -107,6 +108,7 @@ impl Replica {
             return self.respond(requester, Response::Member(MemberRefusal::Rules));
         }
         let read = |kind| PendingRead { requester, kind };
+        let one = |command| PendingProposal::new(Some(requester), vec![command]);
         match request {
             Request::Fresh { have } => {
                 self.time_requested = true;
@@ -121,10 +123,22 @@ impl Replica {
             Request::Status => self.proposals.reads.push(read(ReadKind::Status)),
             Request::UsedUp => self.proposals.reads.push(read(ReadKind::UsedUp)),
             Request::Location(key) => self.proposals.reads.push(read(ReadKind::Location(key))),
-            Request::Locate(locate) => {
-                let proposal = PendingProposal::new(Some(requester), vec![Command::Locate(locate)]);
-                self.enqueue(requester, proposal, now);
+            Request::Approvals(query) => {
+                self.proposals.reads.push(read(ReadKind::Approvals(query)))
             }
+            Request::Vault(query) => self.proposals.reads.push(read(ReadKind::Vault(query))),
+            Request::History { name, before } => {
+                let history = ReadKind::History { name, before };
+                self.proposals.reads.push(read(history));
+            }
+            Request::Approval(approval::Change::Answer { .. }) if role != Role::Voter => {
+                self.respond(requester, Response::Forbidden)
+            }
+            Request::Locate(locate) => self.enqueue(requester, one(Command::Locate(locate)), now),
+            Request::Approval(change) => {
+                self.enqueue(requester, one(Command::Approval(change)), now)
+            }
+            Request::Store(change) => self.enqueue(requester, one(Command::Store(change)), now),
             Request::Members => {
                 let members = self.members();
                 self.respond(requester, members);
@@ -433,7 +447,7 @@ impl Replica {
             let response = match read.kind {
                 ReadKind::Fresh(have) => Response::Fresh {
                     at: self.at(),
-                    page: self.machine.control().page(have, PAGE_BYTES),
+                    page: self.machine.page_for(read.requester.node, have, PAGE_BYTES),
                     members_version: self.machine.members_version(),
                 },
                 ReadKind::Counters(counters) => {
@@ -445,6 +459,13 @@ impl Replica {
                 ReadKind::UsedUp => Response::UsedUp(self.machine.ledger().used_up()),
                 ReadKind::Location(key) => {
                     Response::Location(self.machine.locations().get(key, self.machine.now_ms()))
+                }
+                ReadKind::Approvals(query) => {
+                    Response::Approvals(self.machine.approvals().read(query, self.machine.now_ms()))
+                }
+                ReadKind::Vault(query) => Response::Vault(self.machine.vault().read(&query)),
+                ReadKind::History { name, before } => {
+                    Response::History(self.machine.history().page(&name, before, PAGE_BYTES))
                 }
             };
             self.respond(read.requester, response);

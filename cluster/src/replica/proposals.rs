@@ -6,9 +6,11 @@ use crate::{
     wire::{Counters, LogPosition, Request, Response},
 };
 use proto::{
+    approval,
     command::{BATCH_BYTES_MAX, COMMANDS_MAX, Command, Member, NodeId, Reply},
     control::Position,
     location::LocationKey,
+    vault,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -82,6 +84,9 @@ pub(super) enum ReadKind {
     Status,
     UsedUp,
     Location(LocationKey),
+    Approvals(approval::Query),
+    Vault(vault::Query),
+    History { name: String, before: u64 },
 }
 
 /// Removals in progress.
@@ -322,6 +327,8 @@ pub(super) fn response(replies: &[Reply], at: LogPosition) -> Response {
         },
         Some(Reply::Credited(units)) => Response::Credited(*units),
         Some(Reply::Location(location)) => Response::Location(location.clone()),
+        Some(Reply::Approval(result)) => Response::Approval(result.clone()),
+        Some(Reply::Stored(result)) => Response::Stored(result.clone()),
         Some(Reply::Version(version)) => Response::Version(*version),
         Some(Reply::Refused(refusal)) => Response::Refused(*refusal),
         Some(Reply::Control(refusal)) => Response::Control(*refusal),

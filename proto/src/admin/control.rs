@@ -12,6 +12,26 @@ pub struct List {
     pub kind: Kind,
 }
 
+/// Shows a part of a kind's resources.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Search {
+    pub kind: Kind,
+    /// Only those whose name or label contains this, in any case.
+    pub text: Option<String>,
+    #[serde(default)]
+    pub skip: usize,
+    pub limit: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SearchPage {
+    /// By name.
+    pub resources: Vec<Resource>,
+    /// How many match in all.
+    pub total: usize,
+}
+
 /// Shows one.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -101,6 +121,9 @@ pub fn kind_word(kind: Kind) -> &'static str {
         Kind::Grant => "grant",
         Kind::Policy => "policy",
         Kind::Server => "server",
+        Kind::Access => "access",
+        Kind::Stop => "stop",
+        Kind::Revocation => "revocation",
     }
 }
 

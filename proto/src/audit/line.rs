@@ -46,6 +46,7 @@ impl Record {
         }
         field!(out, "grant", *text(&self.grant));
         field!(out, "label", if self.label.as_deref().map(text));
+        field!(out, "person", if self.person.as_deref().map(text));
         field!(out, "session", if self.session.as_deref().map(text));
         field!(out, "server", *text(&self.server));
         field!(out, "era", if self.era.map(era).map(Word));
@@ -61,6 +62,9 @@ impl Record {
             json::Value::write(&*text(name), out);
             field!(out, "revision", **revision);
             out.push(b'}');
+        }
+        if let Some(id) = self.approval {
+            field!(out, "approval", *id.to_string());
         }
         if !self.argument_keys.0.is_empty() {
             out.extend_from_slice(b",\"argument_keys\":");
@@ -154,6 +158,8 @@ mod tests {
             source: Some([127, 0, 0, 1].into()),
             grant: GrantId::new("ci"),
             label: Some("the \"CI\"\nrobot".into()),
+            person: None,
+            approval: None,
             session: Some("00112233aabbccdd".into()),
             server: ServerName::new("flux"),
             era: Some(Era::Legacy),

@@ -4,6 +4,7 @@ mod json;
 mod line;
 
 use crate::{
+    approval::ApprovalId,
     id::{GrantId, NodeId, RequestId, ServerName},
     limit::Settled,
     mcp::Era,
@@ -31,6 +32,8 @@ pub struct Record {
     pub via: Option<NodeId>,
     pub grant: GrantId,
     pub label: Option<Arc<str>>,
+    /// Who signed in, if the caller is a person.
+    pub person: Option<Arc<str>>,
     /// The Legacy session's name, 16 hexadecimal digits. Its id is not recorded: it is half a credential.
     pub session: Option<String>,
     pub server: ServerName,
@@ -52,6 +55,8 @@ pub struct Record {
     pub rule: Option<String>,
     /// The policy's name and revision.
     pub policy: Option<(Arc<str>, Arc<str>)>,
+    /// The approval that the call waited for, or spent.
+    pub approval: Option<ApprovalId>,
     pub argument_keys: ArgumentKeys,
     /// HTTP status sent to the client.
     pub status: u16,

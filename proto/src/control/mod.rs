@@ -11,8 +11,10 @@
 //! Deleted resources are remembered for a while, so that readers learn of them. A reader that is older than the newest
 //! forgotten deletion starts from the beginning.
 
+mod history;
 mod state;
 
+pub use history::{History, VERSIONS_MAX};
 pub use state::{Control, LoadError, Record, Stale};
 
 use serde::{Deserialize, Serialize};
@@ -53,6 +55,22 @@ pub enum Kind {
     Policy,
     /// A server: JSON as an entry of `servers` in the configuration.
     Server,
+    /// An access set: JSON as an entry of `access` in the configuration.
+    Access,
+    /// An operator's stop of calls.
+    Stop,
+    /// Refuses the people whose claims match.
+    Revocation,
+}
+
+impl Kind {
+    /// The version of the rules since which nodes can read it.
+    pub fn rules_min(self) -> u32 {
+        match self {
+            Self::Grant | Self::Policy | Self::Server => 1,
+            Self::Access | Self::Stop | Self::Revocation => 5,
+        }
+    }
 }
 
 /// One resource at its newest version.

@@ -347,7 +347,7 @@ impl Control {
 }
 
 impl Resource {
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.body.as_ref().map_or(0, |body| body.len())
     }
 
@@ -358,12 +358,15 @@ impl Resource {
             && self.bytes() <= BODY_BYTES_MAX
     }
 
-    fn digest(&self) -> u64 {
+    pub(super) fn digest(&self) -> u64 {
         Digest::new("resource")
             .word(match self.kind {
                 Kind::Grant => 0,
                 Kind::Policy => 1,
                 Kind::Server => 2,
+                Kind::Access => 3,
+                Kind::Stop => 4,
+                Kind::Revocation => 5,
             })
             .bytes(self.name.as_bytes())
             .word(self.version)

@@ -30,6 +30,10 @@ pub enum Code {
     /// The call could not be recorded.
     Audit,
     Overloaded,
+    /// The call needs a person's yes, and has none.
+    Approval,
+    /// An operator has stopped such calls.
+    Stopped,
 }
 
 impl Code {
@@ -44,6 +48,8 @@ impl Code {
             Code::Unreachable => "unreachable",
             Code::Audit => "audit",
             Code::Overloaded => "overloaded",
+            Code::Approval => "approval",
+            Code::Stopped => "stopped",
         }
     }
 }

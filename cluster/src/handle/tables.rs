@@ -1,0 +1,91 @@
+//! Approvals, the vault and the history of policies: tables that only voters have, and that any node asks the leader for.
+//! Before the cluster applies [`CONSOLE_RULES`], every request fails with [`MemberRefusal::Rules`].
+
+use super::{Handle, LEASE_TIMEOUT, REQUEST_TIMEOUT, error_of};
+use crate::{
+    error::Error,
+    wire::{CONSOLE_RULES, Request, Response},
+};
+use proto::{
+    approval::{self, Approval},
+    command::MemberRefusal,
+    control::Resource,
+    vault,
+};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A call waits for these requests, but should outlast an election.
+const CALL_TIMEOUT: Duration = LEASE_TIMEOUT.saturating_mul(3);
+
+impl Handle {
+    /// Changes an approval. Only voters may send an answer. [`Error::Unreachable`]: it may or may not be changed.
+    pub async fn change_approval(
+        &self,
+        change: approval::Change,
+    ) -> Result<Result<Approval, approval::Refusal>, Error> {
+        match self.ask(Request::Approval(change), CALL_TIMEOUT).await? {
+            Response::Approval(result) => Ok(*result),
+            other => Err(error_of(other)),
+        }
+    }
+
+    /// Reads approvals; linearizable.
+    pub async fn approvals(&self, query: approval::Query) -> Result<approval::Page, Error> {
+        match self.ask(Request::Approvals(query), LEASE_TIMEOUT).await? {
+            Response::Approvals(page) => Ok(page),
+            other => Err(error_of(other)),
+        }
+    }
+
+    /// Writes or deletes a record of the vault. After [`Error::Unreachable`] the same change can be sent again.
+    pub async fn change_vault(
+        &self,
+        change: vault::Change,
+    ) -> Result<Result<Option<vault::Record>, vault::Refusal>, Error> {
+        match self.ask(Request::Store(change), REQUEST_TIMEOUT).await? {
+            Response::Stored(result) => Ok(result),
+            other => Err(error_of(other)),
+        }
+    }
+
+    /// Reads records of the vault; linearizable.
+    pub async fn vault(&self, query: vault::Query) -> Result<vault::Page, Error> {
+        match self.ask(Request::Vault(query), CALL_TIMEOUT).await? {
+            Response::Vault(page) => Ok(page),
+            other => Err(error_of(other)),
+        }
+    }
+
+    /// The versions of a policy that were replaced or deleted, newest first. The present one is in [`Handle::control`].
+    pub async fn history(&self, name: &str) -> Result<Vec<Resource>, Error> {
+        let mut versions: Vec<Resource> = Vec::new();
+        loop {
+            let request = Request::History {
+                name: name.to_owned(),
+                before: versions.last().map_or(u64::MAX, |last| last.version),
+            };
+            match self.ask(request, REQUEST_TIMEOUT).await? {
+                Response::History(page) if page.is_empty() => return Ok(versions),
+                Response::History(page) => versions.extend(page),
+                other => return Err(error_of(other)),
+            }
+        }
+    }
+
+    /// Fails unless every voter knows the requests and resources that are new in [`CONSOLE_RULES`].
+    pub(super) async fn require_console_rules(&self, patience: Duration) -> Result<(), Error> {
+        match timeout(patience, self.applies_rules(CONSOLE_RULES)).await {
+            Ok(Ok(true)) => Ok(()),
+            Ok(Ok(false)) => Err(Error::Member(MemberRefusal::Rules)),
+            Ok(Err(error)) => Err(error),
+            Err(_elapsed) => Err(Error::Unreachable),
+        }
+    }
+
+    async fn ask(&self, request: Request, patience: Duration) -> Result<Response, Error> {
+        let until_ns = self.deadline_ns(patience);
+        self.require_console_rules(patience).await?;
+        self.send_request(request, until_ns).await
+    }
+}

@@ -1,0 +1,132 @@
+//! Calls about tool calls that wait for a person's yes.
+
+use crate::{approval, time::rfc3339};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct GetApprovals {
+    /// Lists those that are answered, used or expired, newest first. Otherwise the open ones, oldest first.
+    pub closed: bool,
+    pub skip: u32,
+    /// At most 100.
+    pub limit: Option<u32>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GetApproval {
+    pub id: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AnswerApproval {
+    pub id: String,
+    pub yes: bool,
+    /// After a no the agent is told this.
+    #[serde(default)]
+    pub note: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Approvals {
+    pub approvals: Vec<Approval>,
+    /// How many match in all.
+    pub total: u32,
+    /// How many are open.
+    pub open: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Approval {
+    pub id: String,
+    /// `open`, `approved`, `refused`, `used` or `expired`.
+    pub state: String,
+    pub grant: String,
+    pub label: Option<String>,
+    pub person: Option<String>,
+    pub server: String,
+    pub tool: String,
+    pub policy: String,
+    /// The rule's place in its policy.
+    pub rule: String,
+    pub message: String,
+    /// As JSON text; none for a viewer.
+    pub arguments: Option<String>,
+    /// The people who may answer; empty: every approver.
+    pub by: Vec<String>,
+    /// How many different people must say yes.
+    pub needs: u8,
+    pub answers: Vec<Answer>,
+    /// RFC 3339.
+    pub asked: String,
+    /// When it expires, or its refusal ends, or it was used; RFC 3339.
+    pub until: String,
+    /// The request that spent the yes, as the audit trail names it.
+    pub request: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Answer {
+    pub by: String,
+    pub yes: bool,
+    pub note: String,
+    /// RFC 3339.
+    pub time: String,
+}
+
+impl Approval {
+    pub fn new(approval: &approval::Approval, with_arguments: bool) -> Self {
+        let question = (*approval.question).clone();
+        let answers = approval.answers.iter().map(|(at_ms, answer)| Answer {
+            by: answer.by.clone(),
+            yes: answer.yes,
+            note: answer.note.clone(),
+            time: rfc3339(*at_ms),
+        });
+        Self {
+            id: approval.id.to_string(),
+            state: approval.state.as_str().to_owned(),
+            grant: question.grant,
+            label: question.label,
+            person: question.person,
+            server: question.server,
+            tool: question.tool,
+            policy: question.policy,
+            rule: question.rule,
+            message: question.message,
+            arguments: with_arguments.then_some(question.arguments),
+            by: question.by,
+            needs: question.needs,
+            answers: answers.collect(),
+            asked: rfc3339(approval.asked_ms),
+            until: rfc3339(approval.until_ms),
+            request: (approval.used_by).map(|(_, request)| format!("{request:032x}")),
+        }
+    }
+}
+
+impl Approvals {
+    pub fn new(page: &approval::Page, with_arguments: bool) -> Self {
+        let approvals = page.approvals.iter();
+        Self {
+            approvals: approvals
+                .map(|approval| Approval::new(approval, with_arguments))
+                .collect(),
+            total: page.total,
+            open: page.open.len() as u32,
+        }
+    }
+}
+
+impl GetApprovals {
+    pub fn query(self) -> approval::Query {
+        approval::Query::List {
+            open: !self.closed,
+            skip: self.skip,
+            most: self.limit.unwrap_or(u32::MAX),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! How servers are doing, and which tools they have.
+
+use super::Unheard;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct GetHealth {
+    /// None: all.
+    pub server: Option<String>,
+    /// Asks no other node.
+    pub local: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HealthList {
+    /// By name.
+    pub servers: Vec<Health>,
+    pub unheard: Vec<Unheard>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Health {
+    pub server: String,
+    pub state: HealthState,
+    /// RFC 3339.
+    pub last_success: Option<String>,
+    /// RFC 3339.
+    pub last_failure: Option<String>,
+    /// That failure in words.
+    pub last_error: Option<String>,
+    /// Requests and failures of the last minutes.
+    pub calls: u64,
+    pub errors: u64,
+    pub p50_us: Option<u64>,
+    pub p99_us: Option<u64>,
+    /// How many tools it listed last.
+    pub tools: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthState {
+    /// Nobody has used it yet.
+    #[default]
+    Unused,
+    Healthy,
+    /// Some requests fail.
+    Degraded,
+    /// The last request failed.
+    Failing,
+}
+
+/// Connects to a server and lists its tools. A body is a server's document, which is tried instead of the one of this name.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TestServer {
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Tested {
+    /// Why it cannot be used, and what to do; none: it answered.
+    pub error: Option<String>,
+    pub tools: usize,
+    pub took_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GetTools {
+    pub server: String,
+    /// Only tools whose name contains this.
+    pub search: Option<String>,
+    #[serde(default)]
+    pub skip: usize,
+    /// None: all.
+    pub limit: Option<usize>,
+    /// Asks the server even if its list is known.
+    #[serde(default)]
+    pub refresh: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Tools {
+    pub tools: Vec<Tool>,
+    /// How many match in all.
+    pub total: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Tool {
+    pub name: String,
+    pub description: String,
+    /// What it probably does, as `tollgate tools` says.
+    pub class: String,
+    pub risk: Risk,
+    /// Why it has this risk.
+    pub reason: String,
+    /// The JSON Schema of its arguments.
+    pub input_schema: serde_json::Value,
+}
+
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    Low,
+    Medium,
+    High,
+    Critical,
+}
+
+impl Risk {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Low => "low",
+            Self::Medium => "medium",
+            Self::High => "high",
+            Self::Critical => "critical",
+        }
+    }
+}
