@@ -4,6 +4,7 @@
 //! stage) → [`upstream`].
 
 pub mod admin;
+pub mod approvals;
 pub mod attempts;
 pub mod audit;
 pub mod bounds;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
+    sync::{Mutex, mpsc},
     time::{Instant, sleep, timeout},
 };
 
@@ -23,6 +24,9 @@ const WAIT: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(5);
 /// Between two attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// Most calls of other nodes that wait for the admin plane.
+const ADMIN_STREAMS_MAX: usize = 64;
 
 const READY: u8 = 1;
 const STOPPING: u8 = 0;
@@ -35,6 +39,9 @@ pub struct Preface {
     pub hops: u8,
     /// It may belong to a call in flight, as an answer or a session's stream does. A node that stops still serves those.
     pub continues_call: bool,
+    /// It is a call of the admin API.
+    #[serde(default)]
+    pub is_admin: bool,
 }
 
 /// Why a node received nothing.
@@ -50,12 +57,17 @@ pub struct Peers {
     handle: Handle,
     /// Nodes that do not reply: when that was first noticed, and when last.
     silent: DashMap<NodeId, (Instant, Instant)>,
+    to_admin: mpsc::Sender<Relayed>,
+    for_admin: Mutex<mpsc::Receiver<Relayed>>,
 }
 
 impl Peers {
     pub fn new(handle: Handle) -> Self {
+        let (to_admin, for_admin) = mpsc::channel(ADMIN_STREAMS_MAX);
         Self {
             handle,
+            to_admin,
+            for_admin: Mutex::new(for_admin),
             silent: DashMap::new(),
         }
     }
@@ -149,6 +161,20 @@ impl Peers {
     /// The next stream of another node; `None`: there will be none.
     pub async fn accept(&self) -> Option<Relayed> {
         self.handle.relay().accept().await
+    }
+
+    /// Hands a greeted stream to the admin plane. With a full queue it ends.
+    pub fn pass_to_admin(&self, relayed: Relayed) {
+        let _ = self.to_admin.try_send(relayed);
+    }
+
+    pub async fn accept_admin(&self) -> Option<Relayed> {
+        self.for_admin.lock().await.recv().await
+    }
+
+    /// The cluster, for the tables that are not about sessions.
+    pub fn handle(&self) -> &Handle {
+        &self.handle
     }
 }
 

@@ -255,6 +255,8 @@ impl Running {
             data_dir: self.settings.cluster.data_dir.clone(),
             limiter: shared.limiter.clone(),
             audit: shared.audit.clone(),
+            desk: shared.desk.clone(),
+            peers: shared.peers.clone(),
             metrics: shared.metrics.clone(),
             manager: view_requests.clone(),
             reload_error: self.reload_error.clone(),

@@ -13,7 +13,11 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use tokio::{net::UnixStream, time::timeout};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::UnixStream,
+    time::timeout,
+};
 
 /// How long a whole exchange may take.
 const EXCHANGE_WAIT: Duration = Duration::from_secs(35);
@@ -56,17 +60,7 @@ pub async fn call_with<C: AdminCall>(
         path: socket.to_owned(),
         cause: cause.to_string(),
     };
-    let query = || {
-        let query = serde_html_form::to_string(request).map_err(|error| unreadable(&error))?;
-        Ok(format!("{}?{query}", C::PATH))
-    };
-    let (target, body) = match C::FORM {
-        Form::Get | Form::Document => (query()?, document),
-        Form::Post => {
-            let body = serde_json::to_vec(request).map_err(|error| unreadable(&error))?;
-            (C::PATH.to_owned(), body.into())
-        }
-    };
+    let (target, body) = encode(request, document).map_err(|error| unreadable(&error))?;
     let reply = match send(socket, C::FORM.method(), &target, body).await {
         Err(ClientError::Rejected { error, .. })
             if error.strip_prefix("there is no ") == Some(C::PATH) =>
@@ -93,6 +87,23 @@ pub async fn call_with<C: AdminCall>(
     }
     earlier::complete(C::PATH, &mut reply);
     serde_json::from_value(reply).map_err(unknown)
+}
+
+/// The target and the body of a request.
+pub(super) fn encode<C: AdminCall>(
+    request: &C,
+    document: Bytes,
+) -> Result<(String, Bytes), String> {
+    match C::FORM {
+        Form::Get | Form::Document => {
+            let query = serde_html_form::to_string(request).map_err(|error| error.to_string())?;
+            Ok((format!("{}?{query}", C::PATH), document))
+        }
+        Form::Post => {
+            let body = serde_json::to_vec(request).map_err(|error| error.to_string())?;
+            Ok((C::PATH.to_owned(), body.into()))
+        }
+    }
 }
 
 /// Sends one request and returns the body of a 200.
@@ -127,8 +138,8 @@ pub async fn send(
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
-async fn exchange(
-    stream: UnixStream,
+pub(super) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     method: Method,
     target: &str,
     body: Bytes,

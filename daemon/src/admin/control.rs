@@ -112,6 +112,9 @@ pub(super) fn put_action(kind: Kind) -> &'static str {
         Kind::Grant => "grant.put",
         Kind::Policy => "policy.put",
         Kind::Server => "server.put",
+        Kind::Access => "access.put",
+        Kind::Stop => "stop.put",
+        Kind::Revocation => "revocation.put",
     }
 }
 
@@ -121,6 +124,9 @@ pub(super) fn delete_action(kind: Kind) -> &'static str {
         Kind::Grant => "grant.delete",
         Kind::Policy => "policy.delete",
         Kind::Server => "server.delete",
+        Kind::Access => "access.delete",
+        Kind::Stop => "stop.delete",
+        Kind::Revocation => "revocation.delete",
     }
 }
 
@@ -272,6 +278,7 @@ impl Active {
 /// What the view has of a kind, by origin and name.
 fn active(view: &View, kind: Kind, at_ms: u64) -> BTreeMap<(DefinedIn, &str), Active> {
     match kind {
+        Kind::Access | Kind::Stop | Kind::Revocation => BTreeMap::new(),
         Kind::Server => {
             let servers = view.servers.values();
             let row = |server: &Arc<Server>| Active::new("active", show::summary(server));
@@ -302,6 +309,20 @@ fn active(view: &View, kind: Kind, at_ms: u64) -> BTreeMap<(DefinedIn, &str), Ac
                 .map(|grant| ((grant.origin, &*grant.id), row(grant)))
                 .collect()
         }
+    }
+}
+
+pub(super) fn search(state: &AdminState, request: &api::Search) -> api::SearchPage {
+    let text = request.text.as_deref().unwrap_or_default().to_lowercase();
+    let mut found = list(state, request.kind).resources;
+    found.retain(|resource| resource.name.to_lowercase().contains(&text));
+    api::SearchPage {
+        total: found.len(),
+        resources: found
+            .into_iter()
+            .skip(request.skip)
+            .take(request.limit)
+            .collect(),
     }
 }
 

@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 /// The status of the reply, and a sentence for the operator.
-pub(super) type AdminError = (StatusCode, String);
+pub type AdminError = (StatusCode, String);
 
 pub(super) fn bad(why: impl Into<String>) -> AdminError {
     (StatusCode::BAD_REQUEST, why.into())
@@ -11,4 +11,8 @@ pub(super) fn bad(why: impl Into<String>) -> AdminError {
 
 pub(super) fn conflict(why: impl Into<String>) -> AdminError {
     (StatusCode::CONFLICT, why.into())
+}
+
+pub(super) fn unwritten() -> AdminError {
+    (StatusCode::NOT_IMPLEMENTED, "not written yet".into())
 }

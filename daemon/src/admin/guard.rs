@@ -1,15 +1,17 @@
 //! Which callers are accepted: no browser, and over TCP only those with the token or a client certificate.
 
+use super::error::AdminError;
 use crate::hash::hash_token;
 use http::{HeaderMap, StatusCode, header};
-use proto::grant::TokenHash;
+use proto::{admin::people::AdminRole, grant::TokenHash, id::NodeId};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-pub(super) struct Caller {
+pub struct Caller {
     pub(super) proof: Proof,
     /// Its name in audit lines and resources: `uid:0`, `token`, `certificate:` and 16 digits of its SHA-256.
-    pub(super) name: Arc<str>,
+    pub name: Arc<str>,
+    pub role: AdminRole,
 }
 
 impl Caller {
@@ -19,7 +21,27 @@ impl Caller {
         Self {
             proof: Proof::Connection,
             name: name.into(),
+            role: AdminRole::Admin,
         }
+    }
+
+    /// A voter that gathers the answers of all nodes.
+    pub(super) fn node(node: NodeId) -> Self {
+        Self {
+            proof: Proof::Connection,
+            name: format!("node:{:016x}", node.0).into(),
+            role: AdminRole::Viewer,
+        }
+    }
+
+    /// Errors: its role is lower than this one.
+    pub(super) fn require(&self, role: AdminRole) -> Result<(), AdminError> {
+        if self.role >= role {
+            return Ok(());
+        }
+        let (name, has, needs) = (&self.name, self.role.as_str(), role.as_str());
+        let why = format!("this needs the role {needs}, and {name} has {has}: see `admin.people`");
+        Err((StatusCode::FORBIDDEN, why))
     }
 
     /// A caller over TCP, known by a certificate that was verified, or else by the token that every request must carry.
@@ -35,6 +57,7 @@ impl Caller {
         Self {
             proof,
             name: name.into(),
+            role: AdminRole::Admin,
         }
     }
 }

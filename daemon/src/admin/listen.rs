@@ -1,7 +1,7 @@
 //! The admin API's sockets.
 
 use super::{
-    AdminState,
+    AdminState, fleet,
     guard::{Caller, Proof},
     routes,
     tls::Certificates,
@@ -27,7 +27,9 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, UnixListener},
-    sync::{Semaphore, watch},
+    runtime::LocalOptions,
+    sync::{Semaphore, oneshot, watch},
+    task::spawn_local,
     time::{sleep, timeout},
 };
 
@@ -72,8 +74,34 @@ impl Listeners {
         self.tcp.as_ref()?.0.local_addr().ok()
     }
 
-    /// Serves until `shutdown` turns true.
+    /// Serves until `shutdown` turns true, on a thread of its own: a long reply must not hold up leases or views.
     pub async fn serve(
+        self,
+        state: Arc<AdminState>,
+        shutdown: watch::Receiver<bool>,
+    ) -> anyhow::Result<()> {
+        let (mut ended, end) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("admin".into());
+        thread.spawn(move || {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = match runtime.enable_all().build_local(LocalOptions::default()) {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(ended.send(Err(error.into()))),
+            };
+            let served = runtime.block_on(async {
+                spawn_local(fleet::serve(state.clone()));
+                tokio::select! {
+                    served = self.accept(state, shutdown) => served,
+                    () = ended.closed() => Ok(()),
+                }
+            });
+            runtime.shutdown_background();
+            let _ = ended.send(served);
+        })?;
+        end.await.context("admin: its thread failed")?
+    }
+
+    async fn accept(
         self,
         state: Arc<AdminState>,
         shutdown: watch::Receiver<bool>,
@@ -91,7 +119,7 @@ impl Listeners {
                 };
                 let state = state.clone();
                 let caller = Caller::local(stream.peer_cred().ok().map(|peer| peer.uid()));
-                tokio::spawn(async move {
+                spawn_local(async move {
                     converse(stream, state, caller).await;
                     drop(permit);
                 });
@@ -112,7 +140,7 @@ impl Listeners {
                 };
                 let acceptor = certificates.as_mut().map(Certificates::acceptor);
                 let state = state.clone();
-                tokio::spawn(async move {
+                spawn_local(async move {
                     match acceptor {
                         None => converse(stream, state, Caller::remote(proof, None)).await,
                         Some(acceptor) => {
@@ -159,7 +187,7 @@ async fn accepted<T>(accepted: io::Result<T>) -> Option<T> {
 }
 
 /// One connection, one request.
-async fn converse<S>(stream: S, state: Arc<AdminState>, caller: Caller)
+pub(super) async fn converse<S>(stream: S, state: Arc<AdminState>, caller: Caller)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {

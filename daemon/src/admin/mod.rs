@@ -2,37 +2,53 @@
 //!
 //! `listen` makes the sockets, `guard` rejects callers without proof, `routes` has a line for each call; `operate`
 //! writes an audit line for each change; `quorum` tells why the cluster cannot make one; `client` sends requests,
-//! and `earlier` completes the replies of earlier releases for it.
+//! and `earlier` completes the replies of earlier releases for it. `api` makes the same calls in this process, and `fleet`
+//! on other nodes.
 
+mod api;
 mod apply;
+mod approvals;
 mod client;
 mod cluster;
 mod control;
 mod earlier;
 mod error;
+mod figures;
+mod fleet;
 mod guard;
+mod history;
 mod limits;
 mod listen;
 mod names;
 mod operate;
+mod people;
 mod quorum;
 mod routes;
+mod servers;
 mod show;
+mod stop;
 mod tls;
+mod trail;
 mod warnings;
 
+pub use api::Api;
 pub use client::{ClientError, call, call_with, send};
+pub use error::AdminError;
+pub use guard::Caller;
 pub use listen::Listeners;
+pub use routes::Handler;
 pub use show::shortened;
 pub use warnings::{ToolNames, crowded_endpoints, warnings};
 
 use crate::{
+    approvals::Desk,
     audit::Audit,
     catalog::Catalog,
     control::{ReloadError, ViewRequest},
     freshness::Freshness,
     limiter::Limiter,
     metrics::Metrics,
+    peers::Peers,
     sessions::Sessions,
     settings::AdminSettings,
     view::ActiveView,
@@ -53,6 +69,8 @@ pub struct AdminState {
     pub freshness: Arc<Freshness>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
+    pub desk: Arc<Desk>,
+    pub peers: Arc<Peers>,
     pub metrics: Arc<Metrics>,
     pub reload_error: Arc<ReloadError>,
     pub manager: mpsc::Sender<ViewRequest>,

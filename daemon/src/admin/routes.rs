@@ -15,8 +15,8 @@ use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt as _, Full, Limited};
 use proto::{
     admin::{
-        self, AdminCall, EndSession, Failure, Form, GetGrants, GetLimits, GetSessions, GetStatus,
-        GetView, Grants, Limits, Reload, Reloaded, Sessions,
+        self, AdminCall, EndSession, Failure, Form, GetGrant, GetGrants, GetLimits, GetSessions,
+        GetStatus, GetView, Grants, Limits, Reload, Reloaded, Sessions,
         control::{Amend, Apply, Delete, FOLDER_BYTES_MAX, List, Put, Revoke, Rotate, Show},
         members::{
             AcceptClock, Credit, Done, GetCluster, NewToken, OpenWindows, Remove, Reset, Snapshot,
@@ -76,16 +76,43 @@ where
     replied.unwrap_or_else(failure)
 }
 
-/// Reads each request as its own type and replies with the type that belongs to it.
-macro_rules! replies {
-    ($head:ident, $body:ident; $($request:ty as $name:pat => $reply:expr;)+) => {
-        match $head.uri.path() {
-            $(<$request as AdminCall>::PATH => {
-                let $name: $request = read($head, &$body)?;
-                let reply: <$request as AdminCall>::Reply = $reply;
-                Ok(json(&reply))
-            })+
-            path => Err((StatusCode::NOT_FOUND, format!("there is no {path}"))),
+/// A call that the gateway carries out.
+pub trait Handler: AdminCall + Send + 'static {
+    /// Checks the caller's role first.
+    fn handle(
+        self,
+        state: &AdminState,
+        caller: &Caller,
+        document: Bytes,
+    ) -> impl Future<Output = Result<Self::Reply, AdminError>>;
+}
+
+/// Makes each request a [`Handler`], and `route`, which reads a request as its own type and writes the reply that belongs to it.
+macro_rules! handlers {
+    ($state:ident, $caller:ident, $body:ident; $($request:ty as $name:pat => $reply:expr;)+) => {
+        $(impl Handler for $request {
+            #[allow(unused_variables, reason = "not every call needs all three")]
+            async fn handle(self, $state: &AdminState, $caller: &Caller, $body: Bytes) -> Result<Self::Reply, AdminError> {
+                $caller.require(Self::ROLE)?;
+                let $name = self;
+                let reply: Self::Reply = $reply;
+                Ok(reply)
+            }
+        })+
+
+        async fn route(state: &AdminState, caller: &Caller, head: &Parts, body: Bytes) -> Result<AdminReply, AdminError> {
+            match head.uri.path() {
+                $(<$request as AdminCall>::PATH => {
+                    caller.require(<$request as AdminCall>::ROLE)?;
+                    let request: $request = read(head, &body)?;
+                    Ok(json(&Box::pin(request.handle(state, caller, body)).await?))
+                })+
+                admin::METRICS => {
+                    let kind = "text/plain; version=0.0.4; charset=utf-8";
+                    Ok(with_body(kind, state.metrics.render().into_bytes()))
+                }
+                path => Err((StatusCode::NOT_FOUND, format!("there is no {path}"))),
+            }
         }
     };
 }
@@ -101,44 +128,57 @@ async fn end_session(state: &AdminState, caller: &Caller, name: &str) -> Result<
     audited(state, caller, "sessions.end", Some(name), change).await
 }
 
-async fn route(
-    state: &AdminState,
-    caller: &Caller,
-    head: &Parts,
-    body: Bytes,
-) -> Result<AdminReply, AdminError> {
-    if head.uri.path() == admin::METRICS {
-        let kind = "text/plain; version=0.0.4; charset=utf-8";
-        return Ok(with_body(kind, state.metrics.render().into_bytes()));
-    }
-    replies! { head, body;
-        GetStatus as _ => show::status(state).await;
-        GetView as _ => show::view(&*active(state)?, clock::now().unix_ms);
-        GetGrants as _ => Grants { grants: show::grants(&*active(state)?, clock::now().unix_ms) };
-        Reload as _ => reload(state).await?;
-        GetSessions as _ => Sessions { sessions: state.sessions.rows() };
-        EndSession as request => end_session(state, caller, &request.session).await?;
+handlers! { state, caller, body;
+    GetStatus as _ => show::status(state).await;
+    GetView as _ => show::view(&*active(state)?, clock::now().unix_ms);
+    GetGrants as _ => Grants { grants: show::grants(&*active(state)?, clock::now().unix_ms) };
+    GetGrant as request => grant(state, &request.id)?;
+    admin::people::GetMe as _ => admin::people::Me { name: caller.name.to_string(), role: caller.role };
+    Reload as _ => reload(state).await?;
+    GetSessions as _ => Sessions { sessions: state.sessions.rows() };
+    EndSession as request => end_session(state, caller, &request.session).await?;
 
-        GetLimits as query => limits(state, &query).await;
-        Credit as request => limits::change::credit(state, caller, request).await?;
-        Reset as request => limits::change::reset(state, caller, request).await?;
-        OpenWindows as request => limits::change::open_windows(state, caller, request).await?;
+    GetLimits as query => limits(state, &query).await;
+    Credit as request => limits::change::credit(state, caller, request).await?;
+    Reset as request => limits::change::reset(state, caller, request).await?;
+    OpenWindows as request => limits::change::open_windows(state, caller, request).await?;
 
-        List as request => control::list(state, request.kind);
-        Show as request => control::show(state, &request)?;
-        Put as request => control::put(state, caller, request, &body).await?;
-        Delete as request => control::delete(state, caller, request).await?;
-        Apply as request => apply::apply(state, caller, request, &body).await?;
-        Rotate as request => control::rotate(state, caller, request).await?;
-        Amend as request => control::amend(state, caller, request).await?;
-        Revoke as request => control::revoke(state, caller, request).await?;
+    List as request => control::list(state, request.kind);
+    admin::control::Search as request => control::search(state, &request);
+    Show as request => control::show(state, &request)?;
+    Put as request => control::put(state, caller, request, &body).await?;
+    Delete as request => control::delete(state, caller, request).await?;
+    Apply as request => apply::apply(state, caller, request, &body).await?;
+    Rotate as request => control::rotate(state, caller, request).await?;
+    Amend as request => control::amend(state, caller, request).await?;
+    Revoke as request => control::revoke(state, caller, request).await?;
 
-        GetCluster as _ => cluster::status(state).await;
-        NewToken as request => cluster::token(state, caller, request).await?;
-        Remove as request => cluster::remove(state, caller, request).await?;
-        Snapshot as request => cluster::snapshot(state, caller, request).await?;
-        AcceptClock as _ => cluster::accept_clock(state, caller).await?;
-    }
+    admin::policies::ComparePolicy as request => super::history::compare(state, caller, request, &body).await?;
+    admin::policies::GetHistory as request => super::history::history(state, caller, request).await?;
+    admin::policies::Rollback as request => super::history::rollback(state, caller, request).await?;
+
+    admin::servers::GetHealth as request => super::servers::health(state, caller, request).await?;
+    admin::servers::TestServer as request => super::servers::test(state, caller, request, &body).await?;
+    admin::servers::GetTools as request => super::servers::tools(state, caller, request).await?;
+
+    admin::approvals::GetApprovals as request => super::approvals::list(state, caller, request).await?;
+    admin::approvals::GetApproval as request => super::approvals::show(state, caller, request).await?;
+    admin::approvals::AnswerApproval as request => super::approvals::answer(state, caller, request).await?;
+
+    admin::stop::GetStops as request => super::stop::list(state, caller, request).await?;
+    admin::stop::PutStop as request => super::stop::stop(state, caller, request).await?;
+    admin::stop::Resume as request => super::stop::resume(state, caller, request).await?;
+
+    admin::trail::GetAudit as request => super::trail::find(state, caller, request).await?;
+    admin::trail::GetUsage as request => super::trail::usage(state, caller, request).await?;
+
+    admin::figures::GetFigures as request => super::figures::figures(state, caller, request).await?;
+
+    GetCluster as _ => cluster::status(state).await;
+    NewToken as request => cluster::token(state, caller, request).await?;
+    Remove as request => cluster::remove(state, caller, request).await?;
+    Snapshot as request => cluster::snapshot(state, caller, request).await?;
+    AcceptClock as _ => cluster::accept_clock(state, caller).await?;
 }
 
 fn read<C: AdminCall>(head: &Parts, body: &[u8]) -> Result<C, AdminError> {
@@ -163,6 +203,12 @@ async fn limits(state: &AdminState, query: &GetLimits) -> Limits {
         view: view.as_deref(),
     };
     limits::shown(&from, query, now).await
+}
+
+fn grant(state: &AdminState, id: &str) -> Result<admin::Grant, AdminError> {
+    let grants = show::grants(&*active(state)?, clock::now().unix_ms);
+    let found = grants.into_iter().find(|grant| grant.id == id);
+    found.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no grant `{id}`")))
 }
 
 fn active(state: &AdminState) -> Result<Arc<View>, AdminError> {

@@ -97,6 +97,8 @@ fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
             Arc::new(crate::clock::now),
         )),
         audit: Audit::start(AuditSettings { sink, queue: 8 }).unwrap(),
+        desk: Arc::new(Desk::in_directory(dir.path().to_owned())),
+        peers: Peers::none().into(),
         metrics: Metrics::new(),
         manager: reload,
         reload_error: Arc::default(),

@@ -94,6 +94,8 @@ fn record(n: u128) -> Record {
         source: None,
         grant: GrantId::new("g"),
         label: None,
+        person: None,
+        approval: None,
         session: None,
         server: ServerName::new("s"),
         era: None,

@@ -65,6 +65,7 @@ impl Loaded {
             Kind::Server => self.resources.servers.contains_key(name),
             Kind::Policy => self.resources.policies.contains_key(name),
             Kind::Grant => self.grant_places.contains_key(name),
+            Kind::Access | Kind::Stop | Kind::Revocation => false,
         }
     }
 }

@@ -147,6 +147,7 @@ impl ViewBuilder {
             Kind::Server => self.servers.get(name).map(|cached| &cached.remarks),
             Kind::Policy => self.policies.get(name).map(|cached| &cached.remarks),
             Kind::Grant => self.grants.get(name).map(|cached| &cached.remarks),
+            Kind::Access | Kind::Stop | Kind::Revocation => None,
         };
         lines(remarks.into_iter().flatten())
     }

@@ -158,7 +158,7 @@ fn check_document(
                 }
                 reading.problems
             }
-            Kind::Grant => Vec::new(),
+            Kind::Grant | Kind::Access | Kind::Stop | Kind::Revocation => Vec::new(),
         };
         let errors = problems.iter().filter(|found| found.is_error());
         let errors: Vec<_> = errors.take(WHY_MAX).map(FileProblem::to_string).collect();

@@ -123,7 +123,7 @@ fn rank(action: Action, kind: Kind) -> u8 {
         (Action::Delete, _) => 4,
         (_, Kind::Server) => 1,
         (_, Kind::Policy) => 2,
-        (_, Kind::Grant) => 3,
+        (_, Kind::Grant | Kind::Access | Kind::Stop | Kind::Revocation) => 3,
     }
 }
 

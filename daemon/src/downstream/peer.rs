@@ -35,6 +35,9 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
             let Some(preface) = peers::greet(&mut relayed.stream, is_ready).await else {
                 return;
             };
+            if preface.is_admin {
+                return worker.shared.peers.pass_to_admin(relayed);
+            }
             let info = ConnectionInfo {
                 peer: preface.client,
                 local: (Ipv4Addr::LOCALHOST, 0).into(),

@@ -149,6 +149,8 @@ impl Checks<'_> {
             | Code::Hidden
             | Code::Default
             | Code::NoPolicy
+            | Code::Approval
+            | Code::Stopped
             | Code::Audit) => Denial::new(
                 other,
                 "(gateway)",

@@ -62,6 +62,7 @@ pub enum PassError {
 impl Passed<'_> {
     fn preface(&self, context: &RequestContext) -> Preface {
         Preface {
+            is_admin: false,
             client: context.connection.peer,
             hops: context
                 .connection

@@ -15,6 +15,7 @@ use crate::{
 };
 use http::Method;
 use proto::{
+    approval::ApprovalId,
     audit::{ArgumentKeys, LimitLine, Record, Rejection, bounded_tool},
     id::{GrantId, RequestId},
     limit::{Outcome, Settled},
@@ -68,6 +69,8 @@ impl Recorder {
             source: Some(context.connection.peer.ip()),
             grant: caller.grant.id.clone(),
             label: caller.grant.label.clone(),
+            person: None,
+            approval: None,
             session: None,
             server: caller.server.clone(),
             era: None,
@@ -166,6 +169,14 @@ impl Recorder {
     /// Notes the policy that is evaluated.
     pub fn policy(&mut self, policy: &Policy) {
         self.record.policy = Some((policy.name.clone(), policy.revision.clone()));
+    }
+    /// Notes who signed in.
+    pub fn person(&mut self, person: Arc<str>) {
+        self.record.person = Some(person);
+    }
+    /// Notes the approval that the call waits for, or spends.
+    pub fn approval(&mut self, id: ApprovalId) {
+        self.record.approval = Some(id);
     }
     /// Notes the denial that shadow mode does not enforce.
     pub fn shadow(&mut self, denial: &Denial<'_>) {

@@ -5,6 +5,7 @@ use super::{
     context::RequestContext,
 };
 use crate::{
+    approvals::Desk,
     attempts::Attempts,
     audit::Audit,
     bounds::Bounds,
@@ -37,6 +38,7 @@ pub struct SharedState {
     pub freshness: Arc<Freshness>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
+    pub desk: Arc<Desk>,
     pub metrics: Arc<Metrics>,
     pub sessions: Arc<Sessions>,
     pub peers: Arc<Peers>,
@@ -102,6 +104,7 @@ impl SharedState {
             freshness,
             limiter,
             audit,
+            desk: Desk::in_cluster(peers.handle().clone()).into(),
             metrics,
             sessions: Sessions::new(peers.clone()).into(),
             peers,

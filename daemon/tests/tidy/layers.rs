@@ -25,6 +25,7 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
     ("control", &["gateway"]),
+    ("approvals", &["gateway"]),
     ("sessions", &["Policy", "cluster"]),
     ("catalog", &["Grant", "GrantId", "Policy"]),
     ("upstream", &["Grant", "GrantId", "policy"]),

@@ -224,6 +224,8 @@ fn audit_lines() -> Vec<u8> {
         via: Some(NodeId(1)),
         grant: GrantId::new("g"),
         label: Some("l".into()),
+        person: Some("p".into()),
+        approval: Some(proto::approval::ApprovalId::new(1)),
         session: Some("s".into()),
         server: ServerName::new("s"),
         era: Some(Era::Modern),

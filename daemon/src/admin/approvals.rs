@@ -1,0 +1,86 @@
+//! Shows the calls that wait for a person's yes, and takes the answers.
+
+use super::{
+    AdminState,
+    error::{AdminError, bad},
+    guard::Caller,
+    operate::{ChangeError, ChangeResult, audited},
+    quorum,
+};
+use crate::approvals::DeskError;
+use http::StatusCode;
+use proto::{
+    admin::{
+        approvals::{AnswerApproval, Approval, Approvals, GetApproval, GetApprovals},
+        people::AdminRole,
+    },
+    approval::Refusal,
+};
+
+pub(super) async fn list(
+    state: &AdminState,
+    caller: &Caller,
+    request: GetApprovals,
+) -> Result<Approvals, AdminError> {
+    let page = state.desk.read(request.query()).await;
+    let page = page.map_err(|error| failed("approvals", error).error)?;
+    Ok(Approvals::new(&page, sees_arguments(caller)))
+}
+
+pub(super) async fn show(
+    state: &AdminState,
+    caller: &Caller,
+    request: GetApproval,
+) -> Result<Approval, AdminError> {
+    let approval = state.desk.get(request.id.parse().map_err(bad)?).await;
+    let approval = approval.map_err(|error| failed(&request.id, error).error)?;
+    Ok(Approval::new(&approval, sees_arguments(caller)))
+}
+
+pub(super) async fn answer(
+    state: &AdminState,
+    caller: &Caller,
+    request: AnswerApproval,
+) -> Result<Approval, AdminError> {
+    let id = request.id.parse().map_err(bad)?;
+    let change = quorum::change(&state.cluster, async {
+        let answered = state
+            .desk
+            .answer(id, &caller.name, request.yes, &request.note);
+        let approval = answered.await.map_err(|error| failed(&request.id, error))?;
+        let question = &approval.question;
+        let call = format!(
+            "{}/{} for {}",
+            question.server, question.tool, question.grant
+        );
+        Ok(ChangeResult {
+            reply: Approval::new(&approval, true),
+            version: None,
+            detail: Some(match request.note.is_empty() {
+                true => call,
+                false => format!("{call}: {}", request.note),
+            }),
+        })
+    });
+    let action = match request.yes {
+        true => "approval.approve",
+        false => "approval.refuse",
+    };
+    audited(state, caller, action, Some(&id.to_string()), change).await
+}
+
+fn sees_arguments(caller: &Caller) -> bool {
+    caller.role >= AdminRole::Approver
+}
+
+fn failed(id: &str, error: DeskError) -> ChangeError {
+    let status = match error {
+        DeskError::Cluster(error) => return error.into(),
+        DeskError::Refused(Refusal::Unknown) => StatusCode::NOT_FOUND,
+        DeskError::Refused(Refusal::NotNamed) => StatusCode::FORBIDDEN,
+        DeskError::Refused(Refusal::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+        DeskError::Refused(_) => StatusCode::CONFLICT,
+        DeskError::Directory(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    ChangeError::refused((status, format!("{id}: {error}")))
+}

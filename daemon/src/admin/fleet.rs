@@ -1,0 +1,105 @@
+//! The same call on every other node. It travels as HTTP on a stream between nodes, and only voters may send one.
+
+use super::{AdminState, client, guard::Caller, listen};
+use crate::peers::Preface;
+use ::cluster::handle::KnownMember;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http::StatusCode;
+use proto::{
+    admin::{AdminCall, Failure, Unheard},
+    command::Role,
+};
+use std::{net::Ipv4Addr, sync::Arc, time::Duration};
+use tokio::{
+    task::spawn_local,
+    time::{Instant, timeout, timeout_at},
+};
+
+/// Most nodes that are asked at once.
+const AT_ONCE: usize = 256;
+/// How long a reply may take to reach the node that asked.
+const DELIVERY_WAIT: Duration = Duration::from_secs(5);
+
+/// What the other nodes said, by their names.
+pub(super) struct Replies<R> {
+    pub(super) replies: Vec<(String, R)>,
+    pub(super) unheard: Vec<Unheard>,
+}
+
+/// Asks all other nodes, and waits for them at most `patience`. They take the caller for a viewer. The request must not make
+/// them ask in turn.
+pub(super) async fn ask<C: AdminCall>(
+    state: &AdminState,
+    request: &C,
+    patience: Duration,
+) -> Replies<C::Reply> {
+    let until = Instant::now() + patience;
+    let mut members = state.cluster.members().await;
+    members.retain(|member| member.node != state.cluster.node());
+    members.sort_by(|one, other| one.name.cmp(&other.name));
+    let asked = stream::iter(members).map(|member| async move {
+        let reply = timeout_at(until, ask_one(state, &member, request)).await;
+        let node = match member.name.is_empty() {
+            true => format!("{:016x}", member.node.0),
+            false => member.name,
+        };
+        (
+            node,
+            reply.unwrap_or_else(|_| Err("it did not reply in time".into())),
+        )
+    });
+    let (mut replies, mut unheard) = (Vec::new(), Vec::new());
+    for (node, reply) in asked.buffered(AT_ONCE).collect::<Vec<_>>().await {
+        match reply {
+            Ok(reply) => replies.push((node, reply)),
+            Err(why) => unheard.push(Unheard { node, why }),
+        }
+    }
+    Replies { replies, unheard }
+}
+
+async fn ask_one<C: AdminCall>(
+    state: &AdminState,
+    member: &KnownMember,
+    request: &C,
+) -> Result<C::Reply, String> {
+    if state.cluster.role() == Role::Client {
+        return Err("a lease client asks no other node: run the command on a voter".into());
+    }
+    let preface = Preface {
+        client: (Ipv4Addr::LOCALHOST, 0).into(),
+        hops: 1,
+        continues_call: false,
+        is_admin: true,
+    };
+    let stream = state.peers.try_connect(member.node, preface).await;
+    let stream = stream.map_err(|_| "it cannot be reached")?;
+    let (target, body) = client::encode(request, Bytes::new())?;
+    let exchanged = client::exchange(stream, C::FORM.method(), &target, body).await;
+    match exchanged.map_err(|_| "its connection broke")? {
+        (StatusCode::OK, body) => {
+            serde_json::from_slice(&body).map_err(|_| "its reply cannot be read".into())
+        }
+        (_, body) => Err(match serde_json::from_slice(&body) {
+            Ok(Failure { error }) if !error.ends_with(C::PATH) => error,
+            _ => "it runs an earlier release".into(),
+        }),
+    }
+}
+
+/// Answers the calls of voters, for as long as the admin plane runs.
+pub(super) async fn serve(state: Arc<AdminState>) {
+    while let Some(mut relayed) = state.peers.accept_admin().await {
+        if !state.cluster.voters().contains_key(&relayed.origin) {
+            continue;
+        }
+        let state = state.clone();
+        spawn_local(async move {
+            let (delivered, caller) = (relayed.delivered(), Caller::node(relayed.origin));
+            listen::converse(&mut relayed.stream, state, caller).await;
+            drop(relayed);
+            let _ = timeout(DELIVERY_WAIT, delivered).await;
+        });
+    }
+}
