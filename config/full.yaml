@@ -338,6 +338,25 @@ log:
   # variable `TOLLGATE_LOG` overrules it. Default: `info`.
   level: info
 
+# Spans for an OpenTelemetry collector. A key that is left out is taken from its standard environment variable.
+telemetry:
+  # The collector's URL for OTLP over HTTP, e.g. `http://127.0.0.1:4318`; `/v1/traces` is added unless it ends in that.
+  # `none` exports nothing. Default: `OTEL_EXPORTER_OTLP_ENDPOINT`, else none.
+  otlp: none
+  # The share of requests without a parent span that is exported, 0 to 1. Default: `OTEL_TRACES_SAMPLER_ARG`, else 1.
+  #sample: 0.01
+  # The `service.name` of all spans. Default: `OTEL_SERVICE_NAME`, else `tollgate`.
+  #service: tollgate
+  # Headers added to every request to the collector. Default: `OTEL_EXPORTER_OTLP_HEADERS`, else none.
+  #headers: { Authorization: { file: secrets/collector, prefix: "Bearer " } }
+  # PEM file with the authorities to trust for `otlp`. Default: `OTEL_EXPORTER_OTLP_CERTIFICATE`, else the system's.
+  #ca_file: collector-ca.pem
+  # How long one request to the collector may take, at least `100ms`. Default: `OTEL_EXPORTER_OTLP_TIMEOUT`, else `10s`.
+  #timeout: 10s
+  # Requests whose spans may wait for the collector, 1 to 1,048,576; those of further ones are dropped. Default:
+  # `OTEL_BSP_MAX_QUEUE_SIZE`, else 8192.
+  #queue: 8192
+
 # The secret with which counters' names are hashed, at least 16 bytes; the same on every node of a cluster, which
 # refuses others. Changing it starts every counter anew. Default: the cluster's own, in `cluster.data_dir`.
 #identity_secret: { file: secrets/identity }

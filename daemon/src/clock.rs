@@ -16,6 +16,12 @@ pub fn now() -> Now {
     Now { unix_ms, boot_ns }
 }
 
+/// Reads the wall clock alone, nanoseconds since 1970.
+pub fn unix_ns() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| since.as_nanos() as u64)
+}
+
 /// Calls `then` with the present time as HTTP writes it (RFC 9110 §5.6.7). It is formatted once a second.
 pub fn with_http_date(then: impl FnOnce(&str)) {
     thread_local! {

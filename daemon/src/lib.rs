@@ -31,6 +31,7 @@ pub mod seal;
 pub mod server;
 pub mod sessions;
 pub mod settings;
+pub mod spans;
 pub mod spawner;
 pub mod sys;
 pub mod timer;

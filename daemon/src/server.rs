@@ -27,6 +27,7 @@ use crate::{
     peers::Peers,
     seal::Sealer,
     settings::Settings,
+    spans::Spans,
     spawner::Spawner,
     sys,
     tls::{self, ListenerTls},
@@ -125,7 +126,11 @@ impl Server {
             Peers::new(handle.clone()),
             Sealer::new(&settings.secret.key),
         );
-        let shared = SharedState::new(freshness, limiter, audit, metrics, stdio, peers, sealer);
+        let mut shared = SharedState::new(freshness, limiter, audit, metrics, stdio, peers, sealer);
+        if let Some(telemetry) = &settings.telemetry {
+            let (metrics, catalog) = (shared.metrics.clone(), shared.catalog.clone());
+            shared.spans = Some(Spans::start(telemetry, handle.name(), metrics, catalog)?);
+        }
         let shared = Arc::new(shared);
         let connections = Arc::new(Connections::new(loaded.view.bounds.connections));
         Ok(Self {
@@ -337,6 +342,9 @@ impl Running {
             shared.audit.close().await;
             // Everything is settled: what was leased and not spent goes back.
             shared.limiter.close(clock::now()).await;
+            if let Some(spans) = &shared.spans {
+                spans.close().await;
+            }
             leases.abort();
             warnings.abort();
             keeper.abort();

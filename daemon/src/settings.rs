@@ -1,5 +1,6 @@
 //! What a process is set up with, as data: `config` fills it in, the modules are started with their part of it.
 
+use http::{HeaderName, HeaderValue, Uri};
 use ipnet::IpNet;
 use proto::{command::Role, grant::TokenHash, limit::HashKey};
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
@@ -14,6 +15,8 @@ pub struct Settings {
     pub admin: AdminSettings,
     pub cluster: ClusterSettings,
     pub log: LogSettings,
+    /// `None`: no spans are exported.
+    pub telemetry: Option<TelemetrySettings>,
     /// The secret that identities and keys of limits are hashed with.
     pub secret: Secret,
     /// How often files are checked for changes; `None` = only on SIGHUP.
@@ -153,6 +156,29 @@ impl Default for LogSettings {
     }
 }
 
+/// Where spans are exported to, and which.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TelemetrySettings {
+    /// With the path for traces.
+    pub url: Uri,
+    /// Their values are marked sensitive.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+    pub ca_file: Option<PathBuf>,
+    /// The client certificate and its key.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// The share of requests that is sampled, 0 to 1.
+    pub sample: f64,
+    /// Whether the flag of a request's parent overrules `sample`.
+    pub follows_parent: bool,
+    pub service: Option<String>,
+    /// Further attributes of the resource.
+    pub attributes: Vec<(String, String)>,
+    /// For one request to the collector.
+    pub timeout: Duration,
+    /// Requests whose spans may wait, at least 1.
+    pub queue: usize,
+}
+
 /// A node's place in its cluster. Once the node has started or joined a cluster, its data directory overrules `role`
 /// and `join`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -208,6 +234,7 @@ pub fn needs_restart(old: &Settings, new: &Settings) -> Vec<String> {
         ("admin", old.admin != new.admin),
         ("cluster", old.cluster != new.cluster),
         ("log", old.log != new.log),
+        ("telemetry", old.telemetry != new.telemetry),
         (
             "identity_secret",
             old.secret.configured != new.secret.configured

@@ -57,4 +57,5 @@ pub mod rng;
 pub mod scan;
 pub mod tagged_id;
 pub mod time;
+pub mod trace;
 pub mod vault;

@@ -49,6 +49,7 @@ pub struct Awaited<'a> {
 pub struct Passed<'m> {
     /// What it means for the charges, if it is the awaited reply.
     pub outcome: Option<Outcome>,
+    pub kind: Kind,
     pub is_progress: bool,
     pub sequel: Option<Sequel>,
     /// Its `result`, if it could be read strictly.
@@ -84,6 +85,7 @@ impl Awaited<'_> {
                 if let Some(reply) = loose::read(decoded.as_deref().unwrap_or(bytes)) {
                     passed.outcome =
                         self.outcome(reply.kind, Some(reply.id), reply.is_tool_error)?;
+                    passed.kind = reply.kind;
                 } else if let Some(id) = IdSearch::of_reply(bytes).and_then(|id| bytes.get(id)) {
                     self.is_answered_by(id)?;
                 }
@@ -93,6 +95,7 @@ impl Awaited<'_> {
             Err(refusal) => return Err(unreadable(*refusal)),
         };
         passed.outcome = self.outcome(message.kind, message.id, message.is_tool_error)?;
+        passed.kind = message.kind;
         passed.is_progress = message.method == "notifications/progress";
         passed.result = message.result;
         if self.may_go_on && message.may_go_on {

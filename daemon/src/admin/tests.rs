@@ -205,7 +205,7 @@ async fn what_was_counted_is_on_the_metrics_page() {
         .state
         .metrics
         .server(&ServerName::new("flux"))
-        .finished("deny", "limit", 10);
+        .finished("deny", "limit", 10, true);
     let page = running.get(admin::METRICS).await.unwrap();
     let page = std::str::from_utf8(&page).unwrap();
     for line in [

@@ -53,6 +53,10 @@ struct Tool {
 }
 
 impl Tools {
+    pub fn has(&self, tool: &str) -> bool {
+        self.by_name.contains_key(tool)
+    }
+
     pub fn types(&self, tool: &str) -> Option<&ArgumentTypes> {
         self.by_name.get(tool)?.types.as_deref()
     }

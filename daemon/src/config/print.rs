@@ -7,7 +7,9 @@ use super::{
     units::{ByteSize, HumanDuration, SecretRef, Text},
 };
 use crate::{
-    settings::{AdminSettings, AuditSettings, AuditSink, ClusterSettings, Listener},
+    settings::{
+        AdminSettings, AuditSettings, AuditSink, ClusterSettings, Listener, TelemetrySettings,
+    },
     view::{Server, Transport, View},
 };
 use proto::{
@@ -89,6 +91,7 @@ fn active(loaded: &Loaded) -> Config {
     }
     fill_audit(&mut typed.audit, &settings.audit, base);
     fill_admin(&mut typed.admin, &settings.admin, base);
+    fill_telemetry(&mut typed.telemetry, settings.telemetry.as_ref(), base);
     fill_cluster(&mut typed.cluster, &settings.cluster, base);
     for (name, raw) in &mut typed.servers.0 {
         if let Some(server) = view.servers.get(name.value.as_str()) {
@@ -140,6 +143,28 @@ fn listener(listener: &Listener) -> raw::Listener {
             .map(|network| at(network.to_string()))
             .collect(),
     }
+}
+
+fn fill_telemetry(raw: &mut raw::Telemetry, active: Option<&TelemetrySettings>, base: &Path) {
+    for (_, text) in raw.headers.iter_mut().flat_map(|all| &mut all.value.0) {
+        match &mut text.value {
+            Text::From(reference) => locate(reference, base),
+            Text::Literal(value) => *value = HIDDEN.to_owned(),
+        }
+    }
+    let Some(active) = active else {
+        raw.otlp = some("none".to_owned());
+        return;
+    };
+    // What was filled in may be a secret.
+    let typed = raw.otlp.take().filter(|url| url.contains("${"));
+    let url = typed.map_or_else(|| active.url.to_string(), |url| url.value);
+    raw.otlp = some(without_secrets(&url));
+    raw.sample = some(active.sample);
+    raw.service = active.service.clone().map(at);
+    raw.ca_file = active.ca_file.as_deref().map(path);
+    raw.timeout = some(HumanDuration(active.timeout));
+    raw.queue = some(active.queue as u64);
 }
 
 fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {

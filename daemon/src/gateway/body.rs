@@ -401,6 +401,7 @@ impl State {
             polled.map_err(|detail| {
                 let recorder = &mut passing.exchange.recorder;
                 tracing::info!(request = %recorder.request(), detail, "a reply was cut");
+                recorder.explain("upstream_protocol", &detail);
                 recorder.failed("upstream_protocol", "cut");
                 Cut
             })

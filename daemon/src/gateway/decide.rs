@@ -172,12 +172,15 @@ async fn check(
     {
         edits.keep_ids_apart(&mut terms, session);
     }
+    if recorder.trace().is_some() {
+        edits.carry_trace(recorder, message.target.as_ref());
+    }
     let body = edits.finish(bytes)?;
     (terms.permits, terms.paid, terms.calls_tool) = (admission.permits, admission.paid, calls_tool);
     terms.shares_tasks = shares_tasks && calls_tool && (era == Era::Modern || envelope.task);
     terms.target = message.target.take();
     let endless = terms.kind.is_endless();
-    let call = Call {
+    let mut call = Call {
         body,
         expects: id.map(|id| ExpectedReply {
             id,
@@ -190,6 +193,9 @@ async fn check(
         timeout: binding.server.timeout,
         latest: terms.latest,
     };
+    if let Some(trace) = recorder.trace() {
+        trace.carry_on(&mut call.headers);
+    }
     terms.outgoing = Some(match requester(&terms, &message.dialect, Some(envelope)) {
         Some(requester) => Outgoing::Bridged(Box::new((call, requester))),
         None => Outgoing::Call(call),

@@ -1,7 +1,10 @@
 //! The few edits that an admitted message gets on its way to the server. Each scans its result again.
 
-use super::{error::LocalReply, exchange::Terms};
-use crate::{sessions::Session, view::Binding};
+use super::{error::LocalReply, exchange::Terms, record::Recorder, route::Target};
+use crate::{
+    sessions::{Link, Session},
+    view::Binding,
+};
 use bytes::Bytes;
 use proto::{
     admit,
@@ -87,6 +90,24 @@ impl<'a> Edits<'a> {
                     Sender::Client,
                 ))
             });
+        }
+    }
+
+    /// Makes the CLIENT span of a sampled request the parent in its `_meta`.
+    #[inline(never)]
+    pub fn carry_trace(&mut self, recorder: &mut Recorder, target: Option<&Target>) {
+        let bridged = match target {
+            Some(Target::Server(way)) => match &way.link {
+                Link::Bridge(bridge) => Some(bridge.client.version),
+                Link::Direct(_) => None,
+            },
+            Some(Target::Initialize | Target::Waiting(_) | Target::Unavailable(_)) => None,
+            Some(Target::End(_) | Target::Gateway(_)) | None => return,
+        };
+        let (request, now_ns) = (recorder.request(), recorder.read_ns());
+        let trace = recorder.trace();
+        if let Some(parent) = trace.and_then(|trace| trace.sending(bridged, request, now_ns)) {
+            self.apply(|message, bounds| splice::with_traceparent(message, parent, bounds));
         }
     }
 

@@ -74,6 +74,7 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             }
             let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
             tracing::info!(%request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
+            exchange.recorder.explain(error.kind.label(), &error.detail);
             let outcome = if error.unsent {
                 Outcome::Unsent
             } else {

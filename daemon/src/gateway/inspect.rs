@@ -8,7 +8,7 @@ use proto::{
     mcp::merged,
     replies::is_transport_error,
     scan::{
-        IdSearch, Value,
+        IdSearch, Kind, Value,
         repair::{self, Repaired},
         reply::{Reply, Sequel},
     },
@@ -58,7 +58,7 @@ fn read(bytes: &[u8], exchange: &mut Exchange) -> Result<Option<Bytes>, String> 
         terms.answered = true;
         terms.in_session = None;
     }
-    finish(exchange, passed.outcome, passed.sequel);
+    finish(exchange, passed.outcome, passed.kind, passed.sequel);
     Ok(passed.edited.or(restored).map(Bytes::from))
 }
 
@@ -79,9 +79,9 @@ fn note_links(terms: &Terms, result: Option<&[u8]>) {
 
 /// Settles before the last bytes leave, so that a client's next call finds the refund made.
 #[inline]
-fn finish(exchange: &mut Exchange, outcome: Option<Outcome>, sequel: Option<Sequel>) {
+fn finish(exchange: &mut Exchange, outcome: Option<Outcome>, kind: Kind, sequel: Option<Sequel>) {
     if let Some(outcome) = outcome {
-        exchange.recorder.settle(outcome);
+        exchange.recorder.result(outcome, kind, exchange.terms.sent);
     }
     let terms = &exchange.terms;
     match (sequel, terms.paid) {
@@ -225,7 +225,7 @@ impl JsonReader {
         if let Ok(read) = reply.finish() {
             let outcome =
                 (exchange.awaited()).outcome(read.kind, read.id.as_deref(), read.is_tool_error)?;
-            finish(exchange, outcome, sequel);
+            finish(exchange, outcome, read.kind, sequel);
         }
         Ok(())
     }
@@ -239,6 +239,6 @@ fn read_whole(bytes: &[u8], exchange: &mut Exchange) -> Result<bool, String> {
     }
     let passed = exchange.awaited().read(bytes)?;
     note_links(&exchange.terms, passed.result);
-    finish(exchange, passed.outcome, passed.sequel);
+    finish(exchange, passed.outcome, passed.kind, passed.sequel);
     Ok(passed.outcome.is_some())
 }

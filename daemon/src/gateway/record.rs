@@ -10,8 +10,9 @@ use crate::{
     audit::{Audit, AuditPermit},
     clock,
     limiter::{Charged, Reservation},
-    metrics::{Metrics, ServerMetrics, Stage},
+    metrics::{HTTP_ERROR, Metrics, ServerMetrics, Stage},
     sessions::Session,
+    spans::Trace,
 };
 use http::Method;
 use proto::{
@@ -19,9 +20,9 @@ use proto::{
     audit::{ArgumentKeys, LimitLine, Record, Rejection, bounded_tool},
     id::{GrantId, RequestId},
     limit::{Outcome, Settled},
-    mcp::Era,
+    mcp::{Era, MODERN},
     policy::{Denial, Policy},
-    scan::Envelope,
+    scan::{Envelope, Kind},
     time::Now,
 };
 use std::sync::Arc;
@@ -46,6 +47,8 @@ pub struct Recorder {
     left_ns: Option<u64>,
     forwarded: bool,
     reservation: Option<Reservation>,
+    /// `None`: no spans are exported.
+    trace: Option<Box<Trace>>,
 }
 
 impl Recorder {
@@ -112,6 +115,10 @@ impl Recorder {
             left_ns: None,
             forwarded: false,
             reservation: None,
+            trace: shared.spans.as_ref().map(|spans| {
+                let server = caller.upstream.as_ref().map(|(server, _)| server);
+                Trace::begin(spans, &context.headers, server)
+            }),
         })
     }
 
@@ -122,8 +129,14 @@ impl Recorder {
     pub fn has_permit(&self) -> bool {
         self.permit.is_some()
     }
+    pub fn trace(&mut self) -> Option<&mut Trace> {
+        self.trace.as_deref_mut()
+    }
     /// Notes the message of the body.
     pub fn message(&mut self, message: &Envelope<'_>, batch_index: Option<u32>) {
+        if let Some(trace) = &mut self.trace {
+            trace.message(message);
+        }
         let record = &mut self.record;
         record.bytes_in = message.raw.len() as u64;
         record.batch_index = batch_index;
@@ -143,11 +156,21 @@ impl Recorder {
         if let Some(session) = session {
             record.session = Some(session.name.to_string());
         }
+        if let Some(trace) = &mut self.trace {
+            match (session, era) {
+                (Some(session), _) => trace.version(session.version),
+                (None, Era::Modern) => trace.version(MODERN[0]),
+                (None, Era::Legacy) => {}
+            }
+        }
     }
     /// Notes the server that was chosen at an endpoint for several.
     pub fn server(&mut self, caller: &Caller) {
         self.record.server = caller.server.clone();
         self.server = caller.metrics.clone();
+        if let Some(trace) = &mut self.trace {
+            trace.server(caller.upstream.as_ref().map(|(server, _)| server));
+        }
     }
     /// Waits while the request is passed on. The other node records it, unless that fails.
     pub async fn passing<T, E>(
@@ -216,7 +239,53 @@ impl Recorder {
         record.bytes_out = reply.body.len() as u64;
         record.end = "complete";
         if reply.decision == "error" && reply.side == "upstream" {
-            self.server.upstream_error(reply.label);
+            self.server_failed(reply.label);
+        }
+        if let Some(trace) = self.trace.as_mut().filter(|_| reply.decision != "allow") {
+            trace.local_error(&reply.body);
+        }
+    }
+    /// Keeps for operators why the server has failed.
+    pub fn explain(&self, code: &'static str, detail: &str) {
+        self.server.health.explain(code, detail);
+    }
+    fn server_failed(&self, code: &'static str) {
+        self.server.upstream_error(code);
+        // A server that has only lost a session is there again.
+        if code != "session_restarted" {
+            self.server.health.failed(code, clock::now().unix_ms);
+        }
+    }
+    /// Notes the reply to the request, and settles. `was_sent`: it went to the server or to the bridge.
+    #[inline]
+    pub fn result(&mut self, outcome: Outcome, kind: Kind, was_sent: bool) {
+        if self.record.tool.is_some() || was_sent && !self.may_be_answered_here() {
+            let took_ms = self.read_ns.wrapping_sub(self.arrived.boot_ns) / 1_000_000;
+            self.server.health.succeeded(self.arrived.unix_ms + took_ms);
+        }
+        if let Some(trace) = self.trace.as_mut().filter(|_| outcome != Outcome::Acted) {
+            trace.server_error(match kind {
+                Kind::Error(code) => Some(code),
+                Kind::Result | Kind::Request | Kind::Notification => None,
+            });
+        }
+        self.settle(outcome);
+    }
+    /// Whether the bridge may reply without the server, which then says nothing about its health.
+    fn may_be_answered_here(&self) -> bool {
+        let method = self.record.method.as_deref();
+        matches!(method, Some("server/discover" | "subscriptions/listen"))
+    }
+    /// Notes an HTTP error that the client has received from the server, if it means that the server does not work.
+    #[cold]
+    fn relayed_error(&self, status: u16) {
+        let record = &self.record;
+        let must_exist = matches!(record.method.as_deref(), Some("tools/call" | "initialize"));
+        let has_failed = status >= 500 || must_exist && matches!(status, 404 | 405);
+        if has_failed && record.verb == "POST" && record.decision != "error" {
+            self.explain(HTTP_ERROR, &format!("HTTP {status}"));
+            self.server.health.failed(HTTP_ERROR, clock::now().unix_ms);
+            self.server.count_error(record.tool.is_some());
         }
     }
     /// Gives the permit back until the end: a stream without an end of its own would keep others from theirs.
@@ -231,7 +300,7 @@ impl Recorder {
     }
     /// Notes an upstream's failure in the middle of its reply.
     pub fn failed(&mut self, code: &'static str, end: &'static str) {
-        self.server.upstream_error(code);
+        self.server_failed(code);
         self.record.decision = "error";
         self.record.code = Some(code);
         self.record.side = Some("upstream");
@@ -332,6 +401,9 @@ impl Drop for Recorder {
         if self.is_passed_on {
             return;
         }
+        if let Some(status @ 404..) = self.record.upstream_status {
+            self.relayed_error(status);
+        }
         let record = &mut self.record;
         let now_ns = self.left_ns.unwrap_or_else(clock::boot_ns);
         record.latency_us = now_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
@@ -346,7 +418,11 @@ impl Drop for Recorder {
             record.decision,
             record.code.unwrap_or("none"),
             record.latency_us,
+            record.tool.is_some(),
         );
+        if let Some(trace) = self.trace.take() {
+            trace.finish(record, self.arrived.boot_ns);
+        }
         if let Some(permit) = self.permit.take() {
             permit.write(record);
         } else if let Some(audit) = self.late.take() {

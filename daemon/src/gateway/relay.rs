@@ -199,6 +199,7 @@ fn reject(exchange: Exchange, row: Rejection) -> Response<ResponseBody> {
 fn refuse(exchange: Exchange, detail: &str) -> Response<ResponseBody> {
     let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
     tracing::warn!(%request, %server, detail, "a server's reply was refused");
+    exchange.recorder.explain(error::REPLY.label, detail);
     reject(exchange, error::REPLY)
 }
 

@@ -19,6 +19,7 @@ use crate::{
     permit::{Permit, Permits, PermitsBy},
     seal::Sealer,
     sessions::{Access, Holder, Sessions},
+    spans::Spans,
     upstream::{Upstreams, bridge::WaitingCalls, stdio},
     view::{ActiveView, Grant},
 };
@@ -40,6 +41,8 @@ pub struct SharedState {
     pub audit: Audit,
     pub desk: Arc<Desk>,
     pub metrics: Arc<Metrics>,
+    /// `None`: none are exported.
+    pub spans: Option<Arc<Spans>>,
     pub sessions: Arc<Sessions>,
     pub peers: Arc<Peers>,
     sealer: Sealer,
@@ -106,6 +109,7 @@ impl SharedState {
             audit,
             desk: Desk::in_cluster(peers.handle().clone()).into(),
             metrics,
+            spans: None,
             sessions: Sessions::new(peers.clone()).into(),
             peers,
             sealer,

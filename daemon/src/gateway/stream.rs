@@ -96,6 +96,7 @@ pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, o
         End::Failed(code, how, detail) => {
             let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
             tracing::info!(%request, %server, code, detail, "event stream ended early");
+            exchange.recorder.explain(code, &detail);
             exchange.recorder.failed(code, how);
             if code == error::TIMEOUT.label && !exchange.terms.answered {
                 exchange.time_out();

@@ -79,18 +79,36 @@ impl Histogram {
         shard.sum_ns.fetch_add(nanos, Relaxed);
     }
 
+    /// The count of each bucket, the one without a bound last.
+    pub(super) fn counts(&self) -> impl Iterator<Item = u64> {
+        (0..=self.bounds_ns.len()).map(|bucket| self.sum_of(|shard| &shard.counts[bucket]))
+    }
+
     /// Appends the series' lines, with a label or without.
     pub(super) fn render(&self, name: &str, label: Option<(&str, &str)>, out: &mut String) {
-        let label = label.map(|(key, value)| format!("{key}=\"{}\"", sanitize_label_value(value)));
-        let inside = label.as_ref().map(|label| format!("{label},"));
-        let inside = inside.unwrap_or_default();
-        let label = label
-            .map(|label| format!("{{{label}}}"))
-            .unwrap_or_default();
+        Self::render_sum(&[self], name, label.as_slice(), out);
+    }
+
+    /// Appends one series for histograms with the same bounds.
+    pub(super) fn render_sum(
+        parts: &[&Self],
+        name: &str,
+        labels: &[(&str, &str)],
+        out: &mut String,
+    ) {
+        let labels = labels.iter();
+        let inside: String = labels
+            .map(|(key, value)| format!("{key}=\"{}\",", sanitize_label_value(value)))
+            .collect();
+        let label = inside.strip_suffix(',').map(|all| format!("{{{all}}}"));
+        let label = label.unwrap_or_default();
+        let bounds_ns = parts.first().map_or(&[][..], |part| part.bounds_ns);
         let mut total = 0;
-        for bucket in 0..=self.bounds_ns.len() {
-            total += self.sum_of(|shard| &shard.counts[bucket]);
-            let _ = match self.bounds_ns.get(bucket) {
+        for bucket in 0..=bounds_ns.len() {
+            for part in parts {
+                total += part.sum_of(|shard| &shard.counts[bucket]);
+            }
+            let _ = match bounds_ns.get(bucket) {
                 Some(ns) => writeln!(
                     out,
                     "{name}_bucket{{{inside}le=\"{}\"}} {total}",
@@ -99,7 +117,8 @@ impl Histogram {
                 None => writeln!(out, "{name}_bucket{{{inside}le=\"+Inf\"}} {total}"),
             };
         }
-        let sum = seconds(self.sum_of(|shard| &shard.sum_ns));
+        let sums = parts.iter().map(|part| part.sum_of(|shard| &shard.sum_ns));
+        let sum = seconds(sums.fold(0, u64::wrapping_add));
         let _ = writeln!(out, "{name}_sum{label} {sum}");
         let _ = writeln!(out, "{name}_count{label} {total}");
     }

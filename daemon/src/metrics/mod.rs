@@ -1,9 +1,14 @@
 //! Metrics: handles made once; labels are only names of the configuration and words of the code.
 
+mod counts;
+mod health;
 mod histogram;
 mod ledger;
+mod operations;
 mod table;
 
+pub use counts::{Counts, LATENCY_BUCKETS, latency_quantile_us};
+pub use health::{HTTP_ERROR, Health, LastError};
 pub use ledger::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures};
 pub use table::{Kind, Row, TABLE};
 
@@ -13,11 +18,15 @@ use metrics::{Counter, Gauge, Key, Label, Level, Metadata, Recorder as _};
 use metrics_exporter_prometheus::{
     PrometheusBuilder, PrometheusHandle, PrometheusRecorder, formatting,
 };
+use operations::Operations;
 use proto::{admin::AuditStatus, id::ServerName};
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{
+        Arc, OnceLock, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use table::*;
@@ -36,6 +45,8 @@ pub struct Metrics {
     stages: [Histogram; Stage::ALL.len()],
     refusals: Words<1>,
     identify_failures: Words<1>,
+    operations: Operations,
+    spans_dropped: Words<1>,
     ledger: Arc<Ledger>,
     audit: OnceLock<Box<dyn Fn() -> AuditStatus + Send + Sync>>,
 }
@@ -47,7 +58,12 @@ pub struct ServerMetrics {
     allowed: Counter,
     requests: Words<2>,
     upstream_errors: Words<1>,
-    request: Histogram,
+    /// The latency of calls of tools, and of all other requests, some of which last for hours.
+    latency: [Histogram; 2],
+    /// Requests that were denied or failed, and called no tool.
+    stopped: AtomicU64,
+    errors: AtomicU64,
+    pub health: Health,
     in_flight: Gauge,
     processes: Gauge,
     stdio_skipped: Counter,
@@ -91,6 +107,8 @@ impl Metrics {
             stages: Stage::ALL.map(|_| Histogram::new(STAGE_BOUNDS_NS)),
             refusals: Words::new(&registry, REFUSALS, vec![], ["reason"]),
             identify_failures: Words::new(&registry, IDENTIFY_FAILURES, vec![], ["reason"]),
+            operations: Operations::new(),
+            spans_dropped: Words::new(&registry, SPANS_DROPPED, vec![], ["reason"]),
             ledger: Arc::new(Ledger::new(&registry)),
             audit: OnceLock::new(),
             registry,
@@ -123,6 +141,26 @@ impl Metrics {
         servers.entry(name.clone()).or_insert_with(made).clone()
     }
 
+    /// Every server that has handles.
+    pub fn servers(&self) -> Vec<(ServerName, Arc<ServerMetrics>)> {
+        let servers = self.servers.read().unwrap_or_else(PoisonError::into_inner);
+        let all = servers.iter();
+        all.map(|(name, own)| (name.clone(), own.clone())).collect()
+    }
+
+    /// Adds the time of a request by its method and the kind of its error, both words of the code.
+    #[inline]
+    pub fn operation(&self, method: &'static str, error: Option<&'static str>, nanos: u64) {
+        self.operations.record(method, error, nanos);
+    }
+    pub fn spans_exported(&self, spans: u64) {
+        self.registry
+            .counter(SPANS_EXPORTED, vec![])
+            .increment(spans);
+    }
+    pub fn spans_dropped(&self, reason: &'static str, spans: u64) {
+        self.spans_dropped.add([reason], spans);
+    }
     /// Adds one stage's time.
     pub fn stage(&self, stage: Stage, nanos: u64) {
         self.stages[stage as usize].record(nanos);
@@ -201,11 +239,11 @@ impl Metrics {
                 REQUEST => {
                     let servers = self.servers.read();
                     for (server, metrics) in &*servers.unwrap_or_else(PoisonError::into_inner) {
-                        metrics
-                            .request
-                            .render(name, Some(("server", server)), &mut out);
+                        let parts = metrics.latency.each_ref();
+                        Histogram::render_sum(&parts, name, &[("server", server)], &mut out);
                     }
                 }
+                OPERATION => self.operations.render(name, &mut out),
                 _ => self.ledger.render(name, &mut out),
             }
         }
@@ -221,7 +259,10 @@ impl ServerMetrics {
             allowed: requests.counter(["allow", "none"]),
             requests,
             upstream_errors: Words::new(registry, UPSTREAM_ERRORS, server(), ["code"]),
-            request: Histogram::new(REQUEST_BOUNDS_NS),
+            latency: [(); 2].map(|()| Histogram::new(REQUEST_BOUNDS_NS)),
+            stopped: AtomicU64::new(0),
+            errors: AtomicU64::new(0),
+            health: Health::default(),
             in_flight: registry.gauge(IN_FLIGHT, server()),
             processes: registry.gauge(PROCESSES, server()),
             stdio_skipped: registry.counter(STDIO_SKIPPED, server()),
@@ -230,12 +271,46 @@ impl ServerMetrics {
     }
 
     /// Counts a request that ended; both words are the code's own (`none` where there is no code).
-    pub fn finished(&self, decision: &'static str, code: &'static str, latency_us: u64) {
-        self.request.record(latency_us.saturating_mul(1_000));
-        match (decision, code) {
-            ("allow", "none") => self.allowed.increment(1),
-            _ => self.requests.count([decision, code]),
+    pub fn finished(
+        &self,
+        decision: &'static str,
+        code: &'static str,
+        latency_us: u64,
+        is_call: bool,
+    ) {
+        self.latency[usize::from(!is_call)].record(latency_us.saturating_mul(1_000));
+        if (decision, code) == ("allow", "none") {
+            return self.allowed.increment(1);
         }
+        match decision {
+            "error" => self.count_error(is_call),
+            "deny" if !is_call => drop(self.stopped.fetch_add(1, Relaxed)),
+            _ => {}
+        }
+        self.requests.count([decision, code]);
+    }
+    /// Counts a failure for [`ServerMetrics::counts`] alone.
+    pub fn count_error(&self, is_call: bool) {
+        self.stopped.fetch_add(u64::from(!is_call), Relaxed);
+        self.errors.fetch_add(1, Relaxed);
+    }
+    /// What was counted since the process started.
+    pub fn counts(&self) -> Counts {
+        let mut counts = Counts {
+            errors: self.errors.load(Relaxed),
+            ..Counts::default()
+        };
+        let words = self.requests.counters.read();
+        for (&[decision, code], (_, count)) in &*words.unwrap_or_else(PoisonError::into_inner) {
+            if decision == "deny" {
+                counts.denials.insert(code, count.load(Relaxed));
+            }
+        }
+        for (bucket, count) in counts.latency.iter_mut().zip(self.latency[0].counts()) {
+            *bucket = count;
+        }
+        counts.calls = counts.latency.iter().sum::<u64>() + self.stopped.load(Relaxed);
+        counts
     }
     /// Counts a call that was forwarded and has not ended.
     pub fn call_started(&self) {
@@ -263,7 +338,8 @@ struct Words<const N: usize> {
     common: Vec<Label>,
     /// The labels whose values are the words.
     labels: [&'static str; N],
-    counters: RwLock<HashMap<[&'static str; N], Counter, RandomState>>,
+    /// Each with its value, which the exporter's counter does not tell.
+    counters: RwLock<HashMap<[&'static str; N], (Counter, AtomicU64), RandomState>>,
 }
 
 impl<const N: usize> Words<N> {
@@ -290,9 +366,17 @@ impl<const N: usize> Words<N> {
     }
 
     fn count(&self, words: [&'static str; N]) {
+        self.add(words, 1);
+    }
+
+    fn add(&self, words: [&'static str; N], n: u64) {
+        let add = |(counter, value): &(Counter, AtomicU64)| {
+            counter.increment(n);
+            value.fetch_add(n, Relaxed);
+        };
         let counters = self.counters.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(counter) = counters.get(&words) {
-            return counter.increment(1);
+            return add(counter);
         }
         drop(counters);
         let mut counters = self
@@ -300,10 +384,10 @@ impl<const N: usize> Words<N> {
             .write()
             .unwrap_or_else(PoisonError::into_inner);
         if counters.len() >= WORDS_MAX && !counters.contains_key(&words) {
-            return self.counter([OTHER; N]).increment(1);
+            return self.counter([OTHER; N]).increment(n);
         }
-        let made = || self.counter(words);
-        counters.entry(words).or_insert_with(made).increment(1);
+        let made = || (self.counter(words), AtomicU64::new(0));
+        add(counters.entry(words).or_insert_with(made));
     }
 }
 

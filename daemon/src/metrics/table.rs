@@ -130,6 +130,12 @@ metrics! {
         "Calls refused because the audit queue had no room in time.";
     AUDIT_SUPPRESSED: Counter "tollgate_audit_suppressed_total" []
         "Rejections that have no audit line of their own, only a share in a suppressed count.";
+    OPERATION: Histogram "mcp_server_operation_duration_seconds" ["mcp_method_name", "error_type"]
+        "Seconds from a request's arrival to the end of its reply, as OpenTelemetry's conventions for MCP define it; only while spans are exported.";
+    SPANS_EXPORTED: Counter "tollgate_spans_exported_total" []
+        "Spans that the collector has taken.";
+    SPANS_DROPPED: Counter "tollgate_spans_dropped_total" ["reason"]
+        "Spans that were lost, by reason: queue (it was full), collector (it did not take them), rate (over 100 requests a second had a sampled parent or failed).";
     BUILD: Gauge "tollgate_build_info" ["version"]
         "Always 1; the version of this build.";
 }

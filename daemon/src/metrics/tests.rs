@@ -5,9 +5,12 @@ use super::*;
 fn counted() -> Arc<Metrics> {
     let metrics = Metrics::new();
     let server = metrics.server(&ServerName::new("flux"));
-    server.finished("allow", "none", 1_500);
-    server.finished("allow", "none", 1_500);
-    server.finished("deny", "limit", 20);
+    server.finished("allow", "none", 1_500, true);
+    server.finished("allow", "none", 1_500, false);
+    server.finished("deny", "limit", 20, true);
+    metrics.operation("tools/call", None, 1_500);
+    metrics.operation("tools/call", Some("limit"), 20);
+    metrics.spans_dropped("queue", 2);
     server.call_started();
     server.call_started();
     server.call_ended();
@@ -148,7 +151,8 @@ fn a_server_has_one_set_of_handles() {
 #[test]
 fn names_follow_the_conventions() {
     for row in TABLE {
-        assert!(row.name.starts_with("tollgate_"), "{}", row.name);
+        let is_ours = row.name.starts_with("tollgate_");
+        assert!(is_ours || row.name == OPERATION, "{}", row.name);
         assert_eq!(
             row.kind == Kind::Counter,
             row.name.ends_with("_total"),

@@ -70,6 +70,7 @@ mod slow_disks;
 mod smuggling;
 mod snippets;
 mod soak;
+mod spans;
 mod stdio;
 mod stored;
 mod terminal;

@@ -24,6 +24,7 @@ enum Set {
     Node,
     Python,
     PythonModern,
+    Otlp,
 }
 
 impl Set {
@@ -33,6 +34,7 @@ impl Set {
             Set::Node => ("package.json", "node"),
             Set::Python => ("requirements.txt", "python"),
             Set::PythonModern => ("requirements-modern.txt", "python-modern"),
+            Set::Otlp => ("requirements-otlp.txt", "otlp"),
         }
     }
 
@@ -40,7 +42,9 @@ impl Set {
     fn usable(self) -> Result<(), String> {
         match self {
             Set::Node => finish(Command::new("node").arg("--version")),
-            Set::Python | Set::PythonModern => finish(Command::new("python3").arg("--version")),
+            Set::Python | Set::PythonModern | Set::Otlp => {
+                finish(Command::new("python3").arg("--version"))
+            }
         }
     }
 
@@ -58,7 +62,7 @@ impl Set {
                 ];
                 finish(Command::new("npm").args(npm).arg("--prefix").arg(dir))
             }
-            Set::Python | Set::PythonModern => {
+            Set::Python | Set::PythonModern | Set::Otlp => {
                 finish(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
                 let pip = ["install", "--quiet", "--disable-pip-version-check", "-r"];
                 finish(Command::new(dir.join("bin/pip")).args(pip).arg(manifest))
@@ -128,7 +132,7 @@ fn finish(command: &mut Command) -> Result<(), String> {
 }
 
 /// Waits for the end, at most this long, then kills: success, standard output, standard error.
-fn output(mut child: Child, most: Duration) -> (bool, String, String) {
+pub fn output(mut child: Child, most: Duration) -> (bool, String, String) {
     fn drain(pipe: Option<impl std::io::Read + Send + 'static>) -> mpsc::Receiver<String> {
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
@@ -252,6 +256,11 @@ fn node_server(name: &str) -> Option<Vec<String>> {
 pub fn flux_pro() -> Option<String> {
     let program = installed(Set::Python)?.join("bin/mcp-flux-pro");
     Some(program.to_str().unwrap().into())
+}
+
+/// The program of PyPI `oteltap`, which receives spans.
+pub fn oteltap() -> Option<PathBuf> {
+    Some(installed(Set::Otlp)?.join("bin/oteltap"))
 }
 
 /// `server-everything` over streamable HTTP, until dropped.

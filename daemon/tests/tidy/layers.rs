@@ -27,6 +27,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("control", &["gateway"]),
     ("approvals", &["gateway"]),
     ("sessions", &["Policy", "cluster"]),
+    ("spans", &[]),
     ("catalog", &["Grant", "GrantId", "Policy"]),
     ("upstream", &["Grant", "GrantId", "policy"]),
     ("limiter", &["mcp", "scan"]),

@@ -55,6 +55,8 @@ pub struct Envelope<'a> {
     pub input_responses: Option<&'a [u8]>,
     /// `params._meta.progressToken` as written (a string or integer), if present.
     pub progress_token: Option<&'a [u8]>,
+    /// `params._meta.traceparent` as written (a string), if present.
+    pub traceparent: Option<&'a [u8]>,
     /// `result` as written, if this is a result.
     pub result: Option<&'a [u8]>,
     /// Whether a tool failed (`result.isError` is true).

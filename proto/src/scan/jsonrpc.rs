@@ -277,6 +277,7 @@ fn meta<'a, K: Kernel>(r: &mut Reader<'a, K>, e: &mut Envelope<'a>) -> Result<()
                     _ => fault,
                 })?);
             }
+            (b"traceparent", Type::String) => e.traceparent = Some(r.value(false)?),
             (META_VERSION | META_CAPABILITIES, _) => {
                 return Err(misfit(r, Reason::MetaType));
             }

@@ -4,6 +4,7 @@ use super::{
     Body, Bounds, Envelope, Kind, Reason, Refusal, Sender, Value, jsonrpc::read, text::folds_to,
     value::Type,
 };
+use crate::trace::TraceParent;
 use std::borrow::Cow;
 
 /// Replaces the message's id with `id` (raw JSON) and, if there is one, its progress token.
@@ -73,6 +74,17 @@ pub fn with_initialize_version(
         .filter(|old| old.kind() == Type::String)
         .map(|old| (old.raw(), version.as_bytes()));
     rewritten(message, &[edit], bounds, from)
+}
+
+/// Replaces `params._meta.traceparent`. `None`: there is none.
+pub fn with_traceparent(
+    message: &Envelope<'_>,
+    parent: TraceParent,
+    bounds: &Bounds,
+) -> Option<Result<Vec<u8>, Refusal>> {
+    let (old, new) = (message.traceparent?, format!("\"{parent}\""));
+    let edit = Some((old, new.as_bytes()));
+    Some(rewritten(message, &[edit], bounds, Sender::Client))
 }
 
 /// Empties the lists of roots (directories that the client offers) in a client's answers to the server. `None`: there are

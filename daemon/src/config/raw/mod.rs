@@ -4,10 +4,12 @@
 mod bounds;
 mod cluster;
 mod servers;
+mod telemetry;
 
 pub use self::cluster::{Cluster, Join, Role};
 pub use bounds::Bounds;
 pub use servers::{Endpoint, Processes, Roots, Server, User};
+pub use telemetry::Telemetry;
 
 use super::units::{ByteSize, HumanDuration, SecretRef};
 use proto::doc::{Entries, OneOrMany, Spanned};
@@ -61,6 +63,9 @@ pub struct Config {
     /// The gateway's log messages, on standard error.
     #[serde(deserialize_with = "or_default")]
     pub log: Log,
+    /// Spans for an OpenTelemetry collector.
+    #[serde(deserialize_with = "or_default")]
+    pub telemetry: Telemetry,
     /// The secret with which counters' names are hashed, at least 16 bytes; the same on every node of a cluster, which
     /// refuses others. Changing it starts every counter anew. Default: the cluster's own, in `cluster.data_dir`.
     pub identity_secret: Option<Spanned<SecretRef>>,

@@ -11,6 +11,7 @@ pub(crate) mod resource;
 mod secrets;
 mod servers;
 mod settings;
+mod telemetry;
 
 use super::{FileProblem, Loaded, Local, Sources, raw, units::HumanDuration, watch::Seen};
 use crate::{
@@ -169,6 +170,7 @@ impl Resolver<'_> {
             admin: self.admin(&config.admin),
             cluster,
             log: self.log(&config.log),
+            telemetry: self.telemetry(&config.telemetry),
             secret,
             reload_interval: self.reload_interval(&config),
         };

@@ -187,7 +187,7 @@ impl Resolver<'_> {
         Some((self.path(cert), self.path(key)))
     }
 
-    fn url(&mut self, url: &Spanned<String>) -> Option<Uri> {
+    pub(super) fn url(&mut self, url: &Spanned<String>) -> Option<Uri> {
         let url = &Spanned {
             value: self.filled(url, url.at, &[])?,
             at: url.at,
@@ -229,7 +229,10 @@ impl Resolver<'_> {
         false
     }
 
-    fn headers(&mut self, headers: &Entries<Spanned<Text>>) -> Vec<(HeaderName, HeaderValue)> {
+    pub(super) fn headers(
+        &mut self,
+        headers: &Entries<Spanned<Text>>,
+    ) -> Vec<(HeaderName, HeaderValue)> {
         let mut resolved: Vec<(HeaderName, HeaderValue)> = Vec::new();
         for (name, text) in headers.iter() {
             let parsed = HeaderName::from_bytes(name.as_bytes());
