@@ -16,6 +16,7 @@ pub mod config;
 pub mod control;
 pub mod downstream;
 pub mod drain;
+pub mod figures;
 pub mod file;
 pub mod freshness;
 pub mod gateway;

@@ -19,6 +19,7 @@ use crate::{
     control::{self, ViewManager, ViewRequest},
     downstream::{self, Connections, Listening},
     drain::{Drain, Phase},
+    figures::Sampler,
     freshness::Freshness,
     gateway::{SharedState, Worker},
     http_client,
@@ -253,6 +254,8 @@ impl Running {
         let (view_requests, received_requests) = mpsc::channel(control::VIEW_REQUESTS_MAX);
         let (admin_stop, admin_stopped) = watch::channel(false);
         let draining = Arc::new(AtomicBool::new(false));
+        let sampler = Sampler::new(shared.metrics.clone(), shared.views.clone());
+        tokio::task::spawn_local(sampler.clone().run());
         let state = admin::AdminState {
             views: shared.views.clone(),
             freshness: shared.freshness.clone(),
@@ -263,6 +266,8 @@ impl Running {
             desk: shared.desk.clone(),
             peers: shared.peers.clone(),
             metrics: shared.metrics.clone(),
+            figures: admin::FleetFigures::new(sampler),
+            servers: admin::Servers::new(shared.stdio.clone()),
             manager: view_requests.clone(),
             reload_error: self.reload_error.clone(),
             started: Instant::now(),

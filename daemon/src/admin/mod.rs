@@ -23,6 +23,7 @@ mod names;
 mod operate;
 mod people;
 mod quorum;
+mod remembered;
 mod routes;
 mod servers;
 mod show;
@@ -34,9 +35,11 @@ mod warnings;
 pub use api::Api;
 pub use client::{ClientError, call, call_with, send};
 pub use error::AdminError;
+pub use figures::FleetFigures;
 pub use guard::Caller;
 pub use listen::Listeners;
 pub use routes::Handler;
+pub use servers::Servers;
 pub use show::shortened;
 pub use warnings::{ToolNames, crowded_endpoints, warnings};
 
@@ -72,6 +75,8 @@ pub struct AdminState {
     pub desk: Arc<Desk>,
     pub peers: Arc<Peers>,
     pub metrics: Arc<Metrics>,
+    pub figures: FleetFigures,
+    pub servers: Servers,
     pub reload_error: Arc<ReloadError>,
     pub manager: mpsc::Sender<ViewRequest>,
     pub started: Instant,

@@ -2,28 +2,279 @@
 
 use super::{
     AdminState,
-    error::{AdminError, unwritten},
+    error::{AdminError, conflict},
+    figures::{add_latency, quantiles_us},
     guard::Caller,
+    operate::{ChangeError, ChangeResult, audited},
+    remembered::Remembered,
 };
-use proto::admin::servers::{GetHealth, GetTools, HealthList, TestServer, Tested, Tools};
+use crate::{
+    catalog::{Described, Descriptions, describe},
+    clock,
+    control::ViewRequest,
+    upstream::{Context, Upstreams, stdio},
+    view::{Server, View},
+};
+use http::StatusCode;
+use proto::{
+    admin::servers::{
+        GetHealth, GetTools, Health, HealthList, HealthState, TestServer, Tested, Tools,
+    },
+    control::Kind,
+    id::ServerName,
+    time::{parse_rfc3339, rfc3339},
+};
+use std::{
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::oneshot;
+
+/// A server whose last request succeeded is degraded if one has failed within this time, and one in so many of the last
+/// minutes' requests.
+const DEGRADED_MS: u64 = 60_000;
+const DEGRADED_ONE_IN: u64 = 20;
+/// Most names of servers in a message.
+const NAMES_MAX: usize = 20;
+/// A list of tools that is younger than this counts as refreshed: a viewer cannot keep a command starting.
+const REFRESH_PAUSE: Duration = Duration::from_secs(1);
+
+/// The admin plane's way to servers, and what it remembers of them.
+pub struct Servers {
+    stdio: Arc<stdio::Pool>,
+    tools: Arc<Descriptions>,
+    others: Remembered<GetHealth>,
+}
+
+impl Servers {
+    pub fn new(stdio: Arc<stdio::Pool>) -> Self {
+        Self {
+            stdio,
+            tools: Arc::default(),
+            others: Remembered::default(),
+        }
+    }
+}
 
 pub(super) async fn health(
-    _: &AdminState,
+    state: &AdminState,
     _: &Caller,
-    _: GetHealth,
+    request: GetHealth,
 ) -> Result<HealthList, AdminError> {
-    Err(unwritten())
+    let view = active(state)?;
+    let mut list = HealthList::default();
+    let names: Vec<&ServerName> = match request.server.as_deref() {
+        None => view.servers.keys().collect(),
+        // It is stored, but not active on this node.
+        Some(name) if inactive(&view, name).is_some() => Vec::new(),
+        Some(name) => vec![&find(&view, name)?.name],
+    };
+    state.figures.own.sample();
+    list.servers
+        .extend(names.into_iter().map(|name| own_health(state, name)));
+    if !request.local {
+        let all = GetHealth {
+            server: None,
+            local: true,
+        };
+        let others = state.servers.others.ask(state, all).await;
+        for theirs in others.replies.iter().flat_map(|(_, all)| &all.servers) {
+            if let Ok(at) = (list.servers).binary_search_by(|own| own.server.cmp(&theirs.server)) {
+                add(&mut list.servers[at], theirs);
+            }
+        }
+        list.unheard.clone_from(&others.unheard);
+    }
+    let now_ms = clock::now().unix_ms;
+    for health in &mut list.servers {
+        health.state = judge(health, now_ms);
+        (health.p50_us, health.p99_us) = quantiles_us(&health.latency);
+        if !request.local || health.p50_us.is_none() {
+            health.latency = Vec::new();
+        }
+    }
+    Ok(list)
+}
+
+fn own_health(state: &AdminState, name: &ServerName) -> Health {
+    let (success_ms, error) = state.metrics.health(name).unwrap_or_default();
+    let counts = state.figures.own.recent(name);
+    let listed = || state.catalog.tools(name)?.count();
+    Health {
+        server: name.to_string(),
+        last_success: success_ms.map(rfc3339),
+        last_failure: error.as_ref().map(|error| rfc3339(error.unix_ms)),
+        last_error: error.map(|error| error.reason),
+        calls: counts.calls.saturating_sub(counts.denials.values().sum()),
+        errors: counts.errors,
+        latency: counts.latency.into(),
+        tools: state.servers.tools.count(name).or_else(listed),
+        ..Health::default()
+    }
+}
+
+/// Times in RFC 3339 with a fixed number of digits are ordered as texts.
+fn add(sum: &mut Health, theirs: &Health) {
+    sum.last_success = sum.last_success.take().max(theirs.last_success.clone());
+    if theirs.last_failure > sum.last_failure {
+        sum.last_failure.clone_from(&theirs.last_failure);
+        sum.last_error.clone_from(&theirs.last_error);
+    }
+    sum.calls = sum.calls.saturating_add(theirs.calls);
+    sum.errors = sum.errors.saturating_add(theirs.errors);
+    sum.tools = sum.tools.or(theirs.tools);
+    add_latency(&mut sum.latency, &theirs.latency);
+}
+
+fn judge(health: &Health, now_ms: u64) -> HealthState {
+    let unix_ms = |time: &Option<String>| parse_rfc3339(time.as_ref()?).ok();
+    let fails_often = health.errors > 0 && health.errors >= health.calls.div_ceil(DEGRADED_ONE_IN);
+    match (unix_ms(&health.last_success), unix_ms(&health.last_failure)) {
+        (None, None) => HealthState::Unused,
+        (success_ms, failure_ms) if failure_ms >= success_ms => HealthState::Failing,
+        (_, Some(failure_ms)) if fails_often && now_ms < failure_ms + DEGRADED_MS => {
+            HealthState::Degraded
+        }
+        _ => HealthState::Healthy,
+    }
 }
 
 pub(super) async fn test(
-    _: &AdminState,
-    _: &Caller,
-    _: TestServer,
-    _: &[u8],
+    state: &AdminState,
+    caller: &Caller,
+    request: TestServer,
+    document: &[u8],
 ) -> Result<Tested, AdminError> {
-    Err(unwritten())
+    let (view, began) = (active(state)?, Instant::now());
+    let tested = |described: Described| Tested {
+        tools: described.as_ref().map_or(0, |tools| tools.len()),
+        error: described.err(),
+        took_ms: began.elapsed().as_millis() as u64,
+    };
+    if document.trim_ascii().is_empty() {
+        let server = find(&view, &request.name)?;
+        return Ok(tested(
+            listed(state, &view, server, Some(Duration::ZERO)).await,
+        ));
+    }
+    // It is recorded like a change: a document can start a command, or send this node's secrets to a URL.
+    let attempt = async {
+        let server = read(state, &request.name, document).await;
+        let server = server.map_err(ChangeError::refused)?;
+        let described = describe(server.into(), context(state, &view)).await;
+        let described = described.map_err(|error| error.advice);
+        Ok(ChangeResult::plain(tested(
+            described.map(|list| list.tools),
+        )))
+    };
+    audited(state, caller, "server.test", Some(&request.name), attempt).await
 }
 
-pub(super) async fn tools(_: &AdminState, _: &Caller, _: GetTools) -> Result<Tools, AdminError> {
-    Err(unwritten())
+/// Reads a document by the rules for one that is put.
+async fn read(state: &AdminState, name: &str, document: &[u8]) -> Result<Server, AdminError> {
+    let (reply, replied) = oneshot::channel();
+    let request = ViewRequest::ReadServer {
+        name: name.to_owned(),
+        document: document.to_vec(),
+        reply,
+    };
+    let _ = state.manager.send(request).await;
+    let stopping = |_| {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the gateway is stopping".into(),
+        )
+    };
+    let read = replied.await.map_err(stopping)?;
+    read.map_err(|objection| (StatusCode::UNPROCESSABLE_ENTITY, objection.to_string()))
+}
+
+pub(super) async fn tools(
+    state: &AdminState,
+    _: &Caller,
+    request: GetTools,
+) -> Result<Tools, AdminError> {
+    let view = active(state)?;
+    let server = find(&view, &request.server)?;
+    let all = listed(
+        state,
+        &view,
+        server,
+        request.refresh.then_some(REFRESH_PAUSE),
+    )
+    .await;
+    let all = all.map_err(|why| {
+        let why = format!("the server `{}` did not list its tools: {why}", server.name);
+        (StatusCode::BAD_GATEWAY, why)
+    })?;
+    let search = request.search.unwrap_or_default().trim().to_lowercase();
+    let matching = all.iter();
+    let matching: Vec<_> = matching
+        .filter(|tool| search.is_empty() || tool.name.to_lowercase().contains(&search))
+        .collect();
+    let page = matching.iter().skip(request.skip);
+    let page = page.take(request.limit.unwrap_or(usize::MAX));
+    Ok(Tools {
+        tools: page.map(|tool| (*tool).clone()).collect(),
+        total: matching.len(),
+    })
+}
+
+async fn listed(
+    state: &AdminState,
+    view: &View,
+    server: &Arc<Server>,
+    age_max: Option<Duration>,
+) -> Described {
+    let (known, metrics) = (&state.servers.tools, state.metrics.server(&server.name));
+    known.retain(|name| view.servers.contains_key(name));
+    known
+        .tools(server, context(state, view), metrics, age_max)
+        .await
+}
+
+fn context(state: &AdminState, view: &View) -> Context {
+    Context {
+        upstreams: Upstreams {
+            http: Rc::default(),
+            stdio: state.servers.stdio.clone(),
+        },
+        bounds: view.bounds.clone(),
+        share: None,
+    }
+}
+
+fn active(state: &AdminState) -> Result<Arc<View>, AdminError> {
+    let missing = || {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no view is active yet".into(),
+        )
+    };
+    state.views.load().ok_or_else(missing)
+}
+
+/// Why a stored server is not active on this node.
+fn inactive(view: &View, name: &str) -> Option<String> {
+    let mut all = view.unresolved.iter();
+    let found = all.find(|found| found.kind == Kind::Server && found.name == name)?;
+    Some(found.why.join("; ")).filter(|_| !view.servers.contains_key(name))
+}
+
+fn find<'v>(view: &'v View, name: &str) -> Result<&'v Arc<Server>, AdminError> {
+    if let Some(server) = view.servers.get(name) {
+        return Ok(server);
+    }
+    if let Some(why) = inactive(view, name) {
+        let why = format!("the server `{name}` is not active on this node: {why}");
+        return Err(conflict(why));
+    }
+    let names: Vec<&str> = view.servers.keys().map(|name| &**name).collect();
+    let known = match names.len() {
+        1..=NAMES_MAX => format!("there are: {}", names.join(", ")),
+        _ => "see `tollgate server list`".to_owned(),
+    };
+    let why = format!("the gateway has no server `{name}`; {known}");
+    Err((StatusCode::NOT_FOUND, why))
 }

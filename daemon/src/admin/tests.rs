@@ -86,6 +86,9 @@ fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
     let views = Arc::new(ActiveView::default());
     views.activate(Arc::new(sample()));
     let (reload, reloads) = mpsc::channel(1);
+    let metrics = Metrics::new();
+    let sampler = crate::figures::Sampler::new(metrics.clone(), views.clone());
+    let stdio = crate::upstream::stdio::Pool::new(metrics.clone(), Default::default());
     let state = AdminState {
         views,
         freshness: Arc::new(Freshness::new(LONG)),
@@ -99,7 +102,9 @@ fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
         audit: Audit::start(AuditSettings { sink, queue: 8 }).unwrap(),
         desk: Arc::new(Desk::in_directory(dir.path().to_owned())),
         peers: Peers::none().into(),
-        metrics: Metrics::new(),
+        metrics,
+        figures: FleetFigures::new(sampler),
+        servers: Servers::new(stdio.into()),
         manager: reload,
         reload_error: Arc::default(),
         started: Instant::now(),

@@ -3,7 +3,10 @@
 //! Its name, its arguments and its description each give a class or none, and the most dangerous counts. The server's
 //! hints come last, because they are the easiest to get wrong.
 
+mod risk;
 mod words;
+
+pub use risk::Assessment;
 
 use super::ToolDefinition;
 use ToolClass::*;
@@ -30,23 +33,7 @@ pub enum ToolClass {
 
 impl ToolClass {
     pub fn of(tool: &ToolDefinition) -> Self {
-        let signs = Signs::of(tool);
-        let name = signs.by_name();
-        let found = [name, signs.by_arguments(name), signs.by_description(name)];
-        let (read_only, destructive) = (
-            tool.annotations["readOnlyHint"].as_bool(),
-            tool.annotations["destructiveHint"] == true,
-        );
-        let class = match found.into_iter().flatten().max() {
-            Some(class) => class,
-            None if read_only == Some(true) => Read,
-            None => Write,
-        };
-        // No higher than that: servers set these hints for a click, and for whatever overwrites a file.
-        match destructive || read_only == Some(false) {
-            true => class.max(Write),
-            false => class,
-        }
+        Signs::of(tool).class(tool)
     }
 
     pub fn as_str(self) -> &'static str {
@@ -84,6 +71,25 @@ impl<'a> Signs<'a> {
             about,
             arguments,
             vocabulary: Vocabulary::new(&context),
+        }
+    }
+
+    fn class(&self, tool: &ToolDefinition) -> ToolClass {
+        let name = self.by_name();
+        let found = [name, self.by_arguments(name), self.by_description(name)];
+        let (read_only, destructive) = (
+            tool.annotations["readOnlyHint"].as_bool(),
+            tool.annotations["destructiveHint"] == true,
+        );
+        let class = match found.into_iter().flatten().max() {
+            Some(class) => class,
+            None if read_only == Some(true) => Read,
+            None => Write,
+        };
+        // No higher than that: servers set these hints for a click, and for whatever overwrites a file.
+        match destructive || read_only == Some(false) {
+            true => class.max(Write),
+            false => class,
         }
     }
 

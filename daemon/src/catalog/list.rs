@@ -3,7 +3,7 @@
 use crate::{
     bounds::Bounds,
     spawner::Spawner,
-    upstream::{Context, client::Client},
+    upstream::{Context, Error, client::Client},
     view::Server,
 };
 use anyhow::{Context as _, anyhow};
@@ -59,32 +59,37 @@ impl Lister {
             bounds: Arc::new(bounds.clone()),
             ..self.context.clone()
         };
-        let mut pages = Vec::new();
-        let listed = self.runtime.block_on(async {
-            let client = Client::open(server, None, Capabilities::default(), &context)
-                .await?
-                .client;
-            let listed = client.list_tools(&context, |page| pages.push(page)).await;
-            client.close(&context).await;
-            listed
-        });
-        listed.map_err(|error| anyhow!(error.detail))?;
-        let mut tools = BTreeMap::new();
-        let mut number = 0;
-        for page in pages {
-            let page = String::from_utf8_lossy(&page);
-            let page: Page<'_> = serde_json::from_str(&page).context("it sent no list of tools")?;
-            for entry in page.tools {
-                number += 1;
-                let mut tool = read_entry(entry.get(), number);
-                if tools.get(&tool.name).is_some_and(|other| *other != tool) {
-                    tool = faulty(tool.name, "it is listed twice, differently".into());
-                }
-                tools.insert(tool.name.clone(), tool);
-            }
-        }
-        Ok(tools.into_values().collect())
+        let listed = self.runtime.block_on(pages(server, &context));
+        definitions(&listed.map_err(|error| anyhow!(error.detail))?)
     }
+}
+
+/// Opens a connection, takes all pages of the server's tools, and closes it.
+pub(super) async fn pages(server: &Server, context: &Context) -> Result<Vec<Vec<u8>>, Error> {
+    let greeted = Client::open(server, None, Capabilities::default(), context).await?;
+    let (client, mut pages) = (greeted.client, Vec::new());
+    let listed = client.list_tools(context, |page| pages.push(page)).await;
+    client.close(context).await;
+    listed.map(|()| pages)
+}
+
+/// The tools of all pages, in the order of their names.
+pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<ToolDefinition>> {
+    let mut tools = BTreeMap::new();
+    let mut number = 0;
+    for page in pages {
+        let page = String::from_utf8_lossy(page);
+        let page: Page<'_> = serde_json::from_str(&page).context("it sent no list of tools")?;
+        for entry in page.tools {
+            number += 1;
+            let mut tool = read_entry(entry.get(), number);
+            if tools.get(&tool.name).is_some_and(|other| *other != tool) {
+                tool = faulty(tool.name, "it is listed twice, differently".into());
+            }
+            tools.insert(tool.name.clone(), tool);
+        }
+    }
+    Ok(tools.into_values().collect())
 }
 
 /// A page of a list, whose entries are read one by one: an odd one costs no other.

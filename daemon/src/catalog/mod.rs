@@ -1,13 +1,15 @@
 //! The tools of each server, as its last lists declared them. Policies check the types of arguments against them.
 
 mod class;
+mod described;
 mod list;
 mod listings;
 mod merged;
 mod names;
 mod rank;
 
-pub use class::ToolClass;
+pub use class::{Assessment, ToolClass};
+pub use described::{Described, Descriptions, ListError, ToolList, describe};
 pub use list::{Lister, ToolDefinition};
 pub use listings::{Fetched, LIST_WAIT, Listings, OWN_LIST};
 pub use merged::{ListKind, Listed, Listing, may_be_shortened};
@@ -53,6 +55,11 @@ struct Tool {
 }
 
 impl Tools {
+    /// How many there are, if the whole list has passed.
+    pub fn count(&self) -> Option<usize> {
+        self.is_whole.then_some(self.by_name.len())
+    }
+
     pub fn has(&self, tool: &str) -> bool {
         self.by_name.contains_key(tool)
     }

@@ -43,8 +43,8 @@ pub struct CheckArgs {
     /// Show what changes in the policies, compared with this older file
     #[arg(long, value_name = "OLD")]
     against: Option<PathBuf>,
-    /// Show the tools that each server of a configuration has now, and report names in policies that no server has. This
-    /// starts servers that are commands
+    /// Show the tools that each server of a configuration, and of its running gateway, has now, and report names in policies
+    /// that no server has. This starts servers that are commands
     #[arg(long)]
     live: bool,
     /// Report names of a configuration that are in the cluster too, as the gateway with this admin socket knows it
@@ -90,7 +90,7 @@ fn check(path: &Path, args: &CheckArgs) -> anyhow::Result<bool> {
                 path.display()
             )
         })?;
-        fine &= print_problems(live::check(&loaded)?);
+        fine &= print_problems(live::check(&loaded, args.cluster_of.as_deref())?);
     }
     if let Some(tool) = &args.call {
         fine &= call(&policies, tool, &args.args);

@@ -17,16 +17,16 @@ use std::{io, path::Path, process::ExitCode};
 #[derive(Debug, clap::Args)]
 pub(super) struct List {
     #[command(flatten)]
-    gateway: Gateway,
+    pub(super) gateway: Gateway,
 }
 
 /// Arguments of showing one.
 #[derive(Debug, clap::Args)]
 pub(super) struct Show {
     /// Its name
-    name: String,
+    pub(super) name: String,
     #[command(flatten)]
-    gateway: Gateway,
+    pub(super) gateway: Gateway,
 }
 
 /// What a document is put under.
@@ -172,7 +172,7 @@ fn resources_text(resources: &[Resource]) -> String {
     text + &lines.collect::<String>()
 }
 
-fn list_text(all: &Resources) -> String {
+pub(super) fn list_text(all: &Resources) -> String {
     if all.resources.is_empty() {
         return "none, neither in the files nor in the cluster\n".to_owned();
     }
@@ -183,7 +183,7 @@ fn list_text(all: &Resources) -> String {
     }
 }
 
-fn show_text(shown: &Shown) -> String {
+pub(super) fn show_text(shown: &Shown) -> String {
     let text = resources_text(&shown.resources);
     match &shown.document {
         Some(document) => format!("{text}\n{}\n", document.trim_end()),

@@ -1,8 +1,22 @@
 //! `tollgate server`
 
-use super::resources::{self, Delete, Destination, List, Show};
-use anyhow::bail;
-use proto::{control::Kind, doc};
+pub(super) mod health;
+
+use super::{
+    resources::{self, Delete, Destination, List, Show},
+    status::Gateway,
+    table::plain,
+};
+use anyhow::{bail, ensure};
+use health::WithHealth;
+use proto::{
+    admin::{
+        control::{self as api, Resource},
+        servers::{HealthList, TestServer},
+    },
+    control::Kind,
+    doc,
+};
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
@@ -22,10 +36,30 @@ enum Command {
     Put(Put),
     /// Delete a server from the cluster; no grant of the cluster may use it
     Delete(Delete),
-    /// List servers, those of the files and those of the cluster
+    /// List servers with their health, those of the files and those of the cluster
     List(List),
-    /// Show a server; with the document as it was put if it is in the cluster
+    /// Show a server and its health; with the document as it was put if it is in the cluster
     Show(Show),
+    /// Let the gateway connect to a server and list its tools; exit with 1 if that fails
+    Test(Test),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tollgate server test tickets
+  tollgate server test tickets tickets.yaml
+  tollgate server test --url https://tickets.example.com/mcp")]
+struct Test {
+    /// A server of the gateway; with FILE or --url, the name that it would get
+    #[arg(required_unless_present = "url")]
+    name: Option<String>,
+    /// A document as for `put`, which is tried and not stored; `-` for standard input
+    file: Option<PathBuf>,
+    /// A URL to try, instead of a document
+    #[arg(long, conflicts_with = "file")]
+    url: Option<String>,
+    #[command(flatten)]
+    gateway: Gateway,
 }
 
 #[derive(Debug, clap::Args)]
@@ -52,9 +86,72 @@ pub fn run(args: ServerArgs) -> anyhow::Result<ExitCode> {
             resources::put_at(Kind::Server, &put.destination, body)
         }
         Command::Delete(args) => resources::delete(Kind::Server, &args),
-        Command::List(args) => resources::list(Kind::Server, &args),
-        Command::Show(args) => resources::show(Kind::Server, &args),
+        Command::List(args) => list(&args.gateway),
+        Command::Show(args) => show(&args.gateway, args.name.clone()),
+        Command::Test(args) => test(&args),
     }
+}
+
+fn list(gateway: &Gateway) -> anyhow::Result<ExitCode> {
+    let listed = gateway.call(&api::List { kind: Kind::Server })?;
+    gateway.print(&WithHealth::ask(gateway, listed, None), |all| {
+        let (mut listed, known) = (all.reply.clone(), all.health.clone().unwrap_or_default());
+        add_health(&mut listed.resources, &known);
+        let lines = health::problems(&known).into_iter();
+        lines.fold(resources::list_text(&listed), |text, line| {
+            text + "\n" + &line + "\n"
+        })
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Says of each active server in few words how it is doing.
+fn add_health(servers: &mut [Resource], known: &HealthList) {
+    for server in servers.iter_mut().filter(|server| server.why.is_empty()) {
+        if let Some(own) = known.servers.iter().find(|own| own.server == server.name) {
+            server.state = format!("{}, {}", server.state, health::brief(own));
+        }
+    }
+}
+
+fn show(gateway: &Gateway, name: String) -> anyhow::Result<ExitCode> {
+    let kind = Kind::Server;
+    let shown = gateway.call(&api::Show {
+        kind,
+        name: name.clone(),
+    })?;
+    gateway.print(&WithHealth::ask(gateway, shown, Some(name)), |one| {
+        let known = one.health.clone().unwrap_or_default();
+        let parts = known.servers.iter().map(health::details);
+        let parts = parts.chain(health::unheard(&known).map(|line| line + "\n"));
+        parts.fold(resources::show_text(&one.reply), |text, part| {
+            text + "\n" + &part
+        })
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn test(args: &Test) -> anyhow::Result<ExitCode> {
+    let name = args.name.as_deref().unwrap_or("server");
+    ensure!(
+        !name.contains("://"),
+        "that is a URL: tollgate server test --url {name}"
+    );
+    let document = match (&args.file, &args.url) {
+        (Some(file), _) => read(file)?.to_string(),
+        (None, Some(url)) => serde_json::json!({ "url": url }).to_string(),
+        (None, None) => String::new(),
+    };
+    let request = TestServer { name: name.into() };
+    let tested = args.gateway.call_with(&request, document.into())?;
+    args.gateway.print(&tested, |tested| match &tested.error {
+        Some(why) => format!("{name} FAILED: {}\n", plain(why)),
+        None => format!(
+            "{name} answered in {} ms; tools: {}\n",
+            tested.took_ms, tested.tools
+        ),
+    })?;
+    Ok(ExitCode::from(u8::from(tested.error.is_some())))
 }
 
 /// A document is replicated as JSON, whatever it was written in.

@@ -2,6 +2,7 @@
 
 use super::{
     limits::used_up_text,
+    server::health::{self, WithHealth},
     table::{plain, table},
 };
 use crate::{admin, config::default_admin_socket};
@@ -54,6 +55,15 @@ pub struct Gateway {
 }
 
 impl Gateway {
+    /// The gateway at this socket.
+    pub(super) fn at(socket: PathBuf) -> Self {
+        Self {
+            socket: Some(socket),
+            config: None,
+            json: false,
+        }
+    }
+
     /// Sends a request and returns the reply.
     pub(super) fn call<C: AdminCall>(&self, request: &C) -> anyhow::Result<C::Reply> {
         self.call_with(request, Bytes::new())
@@ -142,12 +152,15 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
         args.gateway.show(&GetView {}, view_text)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let status = args.gateway.show(&GetStatus {}, |status| {
+    let shown = WithHealth::ask(&args.gateway, args.gateway.call(&GetStatus {})?, None);
+    let status = &shown.reply;
+    args.gateway.print(&shown, |shown| {
+        let servers = shown.health.as_ref().map(health::summary);
         let warnings = status
             .warnings
             .iter()
             .map(|warning| format!("warning: {}\n", plain(warning)));
-        status_text(status) + &warnings.collect::<String>()
+        status_text(status) + &servers.unwrap_or_default() + &warnings.collect::<String>()
     })?;
     let fine = status.ready && status.reload_error.is_none();
     Ok(ExitCode::from(u8::from(!fine)))

@@ -1,17 +1,24 @@
 //! `tollgate tools`
 
-use super::{remote::RemoteArgs, table::table, unusable};
+use super::{remote::RemoteArgs, status::Gateway, table::table, unusable};
 use crate::{
+    admin::ClientError,
     bounds::Bounds,
-    catalog::{Lister, ToolClass, ToolDefinition},
+    catalog::{Assessment, Lister, ToolDefinition},
     config, logs,
     settings::LogSettings,
     view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
-use anyhow::Context as _;
-use proto::id::ServerName;
+use anyhow::{Context as _, anyhow};
+use proto::{admin::servers::GetTools, id::ServerName};
 use serde_json::Value;
-use std::{path::PathBuf, process::ExitCode, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// The configuration that is read unless another is named.
+const CONFIG: &str = "tollgate.yaml";
 
 pub(super) const EXAMPLES: &str = "Examples:
   tollgate tools tickets
@@ -21,12 +28,15 @@ pub(super) const EXAMPLES: &str = "Examples:
 /// The server whose tools are wanted.
 #[derive(Debug, clap::Args)]
 pub struct ToolsArgs {
-    /// A server of the configuration, or a URL
+    /// A server of the configuration or of the cluster, or a URL
     #[arg(value_name = "SERVER|URL", required_unless_present = "command")]
     server: Option<String>,
-    /// The configuration that has SERVER
-    #[arg(short, long, value_name = "FILE", default_value = "tollgate.yaml")]
-    config: PathBuf,
+    /// The configuration that has SERVER, or whose gateway has it [default: tollgate.yaml]
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The admin socket of a gateway that has SERVER, and lists its tools
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["config", "command"])]
+    socket: Option<PathBuf>,
     /// A header for URL; ${NAME} is replaced by that environment variable
     #[arg(
         long = "header",
@@ -44,47 +54,28 @@ pub struct ToolsArgs {
 /// Runs `tollgate tools`.
 pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
     let row = |tool: ToolDefinition| {
-        let class = match tool.fault {
-            Some(_) => "unknown".to_owned(),
-            None => ToolClass::of(&tool).as_str().to_owned(),
-        };
-        let arguments = arguments(&tool);
-        [tool.name, class, arguments]
+        let (assessed, arguments) = (Assessment::of(&tool), arguments(&tool));
+        let (class, risk) = (assessed.class_word(), assessed.risk.as_str());
+        let reason = assessed.reason.into();
+        [tool.name, class.into(), risk.into(), reason, arguments]
     };
     let rows = args.list()?.into_iter().map(row);
-    print!(
-        "{}",
-        table(&["TOOL", "CLASS", "ARGUMENTS (* REQUIRED)"], &[], rows)
-    );
+    let heading = ["TOOL", "CLASS", "RISK", "BECAUSE", "ARGUMENTS (* REQUIRED)"];
+    print!("{}", table(&heading, &[], rows));
     Ok(ExitCode::SUCCESS)
 }
 
 impl ToolsArgs {
     pub(super) fn list(&self) -> anyhow::Result<Vec<ToolDefinition>> {
-        let mut bounds = Arc::<Bounds>::default();
-        let server = match &self.server {
-            None => Arc::new(own_command(&self.command, &bounds)),
-            Some(url) if url.contains("://") => self.remote.server(url, &self.headers)?,
-            Some(name) => {
-                let view = config::load(&self.config, 1).map_err(unusable)?.view;
-                bounds = view.bounds.clone();
-                view.servers.get(&**name).cloned().with_context(|| {
-                    let names: Vec<&str> = view.servers.keys().map(|name| &**name).collect();
-                    format!(
-                        "{} has no server `{name}`; it has: {}",
-                        self.config.display(),
-                        names.join(", ")
-                    )
-                })?
+        let bounds = Bounds::default();
+        let tools = match (&self.server, &self.socket) {
+            (None, _) => list_here(&own_command(&self.command, &bounds), &bounds)?,
+            (Some(url), _) if url.contains("://") => {
+                list_here(&*self.remote.server(url, &self.headers)?, &bounds)?
             }
+            (Some(name), Some(socket)) => list_by_gateway(&Gateway::at(socket.clone()), name)?,
+            (Some(name), None) => self.list_named(name)?,
         };
-        // A command that fails says why on its standard error.
-        logs::init(&LogSettings {
-            json: false,
-            level: "warn,daemon::upstream::stdio::pipes=info".into(),
-        })?;
-        let listed = Lister::start()?.list(&server, &bounds);
-        let tools = listed.context("the server did not list its tools")?;
         for tool in &tools {
             if let Some(fault) = &tool.fault {
                 remark!("warning: tool {}: {fault}", tool.name);
@@ -92,6 +83,55 @@ impl ToolsArgs {
         }
         Ok(tools)
     }
+
+    /// A server of the configuration needs no gateway. Any other may be stored in the cluster.
+    fn list_named(&self, name: &str) -> anyhow::Result<Vec<ToolDefinition>> {
+        let path = self.config.as_deref().unwrap_or(Path::new(CONFIG));
+        let (socket, missing) = if self.config.is_none() && !path.exists() {
+            let socket = config::default_admin_socket();
+            (Some(socket), format!("there is no {CONFIG} here"))
+        } else {
+            let loaded = config::load(path, 1).map_err(unusable)?;
+            let view = &loaded.view;
+            if let Some(server) = view.servers.get(name) {
+                return list_here(server, &view.bounds);
+            }
+            let names: Vec<&str> = view.servers.keys().map(|name| &**name).collect();
+            let names = Some(names.join(", ")).filter(|names| !names.is_empty());
+            let (path, names) = (path.display(), names.as_deref().unwrap_or("none"));
+            let missing = format!("{path} has no server `{name}`; it has: {names}");
+            (loaded.settings.admin.unix, missing)
+        };
+        let gateway = Gateway::at(socket.with_context(|| missing.clone())?);
+        list_by_gateway(&gateway, name).map_err(|error| match error.downcast_ref() {
+            Some(ClientError::Rejected { .. }) => error,
+            _ => anyhow!("{missing}. For a server of the cluster: {error}"),
+        })
+    }
+}
+
+fn list_here(server: &Server, bounds: &Bounds) -> anyhow::Result<Vec<ToolDefinition>> {
+    // A command that fails says why on its standard error.
+    logs::init(&LogSettings {
+        json: false,
+        level: "warn,daemon::upstream::stdio::pipes=info".into(),
+    })?;
+    let listed = Lister::start()?.list(server, bounds);
+    listed.context("the server did not list its tools")
+}
+
+/// The tools that a server has now. The gateway asks it, with the credentials and as the user that it has there.
+pub(super) fn list_by_gateway(
+    gateway: &Gateway,
+    name: &str,
+) -> anyhow::Result<Vec<ToolDefinition>> {
+    let request = GetTools {
+        server: name.to_owned(),
+        refresh: true,
+        ..GetTools::default()
+    };
+    let tools = gateway.call(&request)?.tools;
+    Ok(tools.into_iter().map(ToolDefinition::from).collect())
 }
 
 fn own_command(command: &[String], bounds: &Bounds) -> Server {

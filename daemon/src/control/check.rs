@@ -3,7 +3,7 @@
 use super::builder::{ViewBuilder, WHY_MAX};
 use crate::{
     config::{self, FileProblem, Loaded, PATTERN_BYTES_MAX, Surroundings, resource},
-    view::{Unresolved, View},
+    view::{Server, Unresolved, View},
 };
 use proto::{
     admin::control::kind_word,
@@ -167,6 +167,16 @@ fn check_document(
         }
     }
     Ok(())
+}
+
+/// Reads a server's document by the rules for one that is put.
+pub(super) fn read_server(files: &Loaded, name: &str, body: &[u8]) -> Result<Server, Objection> {
+    let reading = resource::server(name, body, Surroundings::new(files));
+    reading.value.ok_or_else(|| {
+        let errors = reading.problems.iter().filter(|found| found.is_error());
+        let errors: Vec<_> = errors.take(WHY_MAX).map(FileProblem::to_string).collect();
+        Objection::Unreadable(errors.join("\n"))
+    })
 }
 
 /// Why a resource is not active, each line beginning with the resource.

@@ -8,7 +8,7 @@ mod meanwhile;
 
 use super::{
     builder::ViewBuilder,
-    check::{Objection, check_changes},
+    check::{Objection, check_changes, read_server},
 };
 use crate::{
     clock,
@@ -18,7 +18,7 @@ use crate::{
     metrics::Metrics,
     settings::Settings,
     tls::ListenerTls,
-    view::{ActiveView, View},
+    view::{ActiveView, Server, View},
 };
 use arc_swap::ArcSwapOption;
 use cluster::handle::Handle;
@@ -64,6 +64,12 @@ pub enum ViewRequest {
         changes: Vec<Change>,
         /// Warnings and notes, or why it cannot.
         reply: oneshot::Sender<Result<Vec<String>, Objection>>,
+    },
+    /// Reads a server's document as if it were put, and stores nothing.
+    ReadServer {
+        name: String,
+        document: Vec<u8>,
+        reply: oneshot::Sender<Result<Server, Objection>>,
     },
 }
 
@@ -204,6 +210,10 @@ impl ViewManager {
                     }
                     Some(ViewRequest::Check { changes, reply }) => {
                         let _ = reply.send(self.check(changes).await);
+                    }
+                    Some(ViewRequest::ReadServer { name, document, reply }) => {
+                        let files = self.files.clone();
+                        spawn_blocking(move || drop(reply.send(read_server(&files, &name, &document))));
                     }
                     None => return,
                 },

@@ -12,7 +12,7 @@ pub struct Counts {
     pub calls: u64,
     pub errors: u64,
     pub denials: BTreeMap<&'static str, u64>,
-    /// Calls of tools by their latency.
+    /// Forwarded calls of tools by their latency.
     pub latency: [u64; LATENCY_BUCKETS],
 }
 

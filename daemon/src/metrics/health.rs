@@ -56,12 +56,7 @@ impl Health {
 
     /// Gives the next failure with this code its reason.
     pub fn explain(&self, code: &'static str, detail: &str) {
-        let detail = proto::printable::line(detail);
-        let detail = &detail[..detail.floor_char_boundary(REASON_BYTES_MAX)];
-        let reason = match detail.is_empty() {
-            true => summary(code).to_owned(),
-            false => format!("{}: {detail}", summary(code)),
-        };
+        let reason = reason(code, detail);
         lock(&self.errors).announced = Some((code, reason));
     }
 
@@ -99,6 +94,15 @@ impl Health {
 /// The code of an HTTP error that the server has sent and its client has received.
 pub const HTTP_ERROR: &str = "upstream_status";
 
+/// A failure in words, on one line.
+pub fn reason(code: &str, detail: &str) -> String {
+    let detail = proto::printable::line(detail);
+    match &detail[..detail.floor_char_boundary(REASON_BYTES_MAX)] {
+        "" => summary(code).to_owned(),
+        detail => format!("{}: {detail}", summary(code)),
+    }
+}
+
 fn summary(code: &str) -> &'static str {
     match code {
         "upstream_connect" => "it cannot be reached",
@@ -107,6 +111,7 @@ fn summary(code: &str) -> &'static str {
         "upstream_redirect" => "it answered with a redirect",
         "upstream_credentials" => "it refused the gateway's credentials",
         "session_gone" => "it keeps losing its sessions",
+        "overloaded" => "the gateway has no room for it",
         HTTP_ERROR => "it answered with an error",
         _ => "it failed",
     }

@@ -8,7 +8,7 @@ mod operations;
 mod table;
 
 pub use counts::{Counts, LATENCY_BUCKETS, latency_quantile_us};
-pub use health::{HTTP_ERROR, Health, LastError};
+pub use health::{HTTP_ERROR, Health, LastError, reason};
 pub use ledger::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures};
 pub use table::{Kind, Row, TABLE};
 
@@ -58,9 +58,9 @@ pub struct ServerMetrics {
     allowed: Counter,
     requests: Words<2>,
     upstream_errors: Words<1>,
-    /// The latency of calls of tools, and of all other requests, some of which last for hours.
+    /// The latency of forwarded calls of tools, and of all other requests, some of which last for hours.
     latency: [Histogram; 2],
-    /// Requests that were denied or failed, and called no tool.
+    /// Of those others: calls of tools, and requests that were denied or failed.
     stopped: AtomicU64,
     errors: AtomicU64,
     pub health: Health,
@@ -146,6 +146,12 @@ impl Metrics {
         let servers = self.servers.read().unwrap_or_else(PoisonError::into_inner);
         let all = servers.iter();
         all.map(|(name, own)| (name.clone(), own.clone())).collect()
+    }
+
+    /// When a server last succeeded, and its last error; `None`: it has no handles yet.
+    pub fn health(&self, name: &ServerName) -> Option<(Option<u64>, Option<LastError>)> {
+        let servers = self.servers.read().unwrap_or_else(PoisonError::into_inner);
+        Some(servers.get(name)?.health.read())
     }
 
     /// Adds the time of a request by its method and the kind of its error, both words of the code.
@@ -278,14 +284,17 @@ impl ServerMetrics {
         latency_us: u64,
         is_call: bool,
     ) {
-        self.latency[usize::from(!is_call)].record(latency_us.saturating_mul(1_000));
+        let nanos = latency_us.saturating_mul(1_000);
         if (decision, code) == ("allow", "none") {
+            self.latency[usize::from(!is_call)].record(nanos);
             return self.allowed.increment(1);
         }
-        match decision {
-            "error" => self.count_error(is_call),
-            "deny" if !is_call => drop(self.stopped.fetch_add(1, Relaxed)),
-            _ => {}
+        let was_forwarded = is_call && !matches!(decision, "deny" | "refuse");
+        self.latency[usize::from(!was_forwarded)].record(nanos);
+        if decision == "error" {
+            self.count_error(is_call);
+        } else if !was_forwarded && (is_call || decision == "deny") {
+            self.stopped.fetch_add(1, Relaxed);
         }
         self.requests.count([decision, code]);
     }

@@ -227,7 +227,7 @@ fn an_odd_tool_is_named_and_denied_and_costs_no_other() {
     let table = printed(&["tools"]);
     let table = table.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        table.contains("get_number unknown get_sound read"),
+        table.contains("get_number unknown high its definition cannot be read get_sound read low"),
         "{table}"
     );
     let policy = proto::policy::load(&printed(&["policy", "draft"]))

@@ -28,6 +28,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("approvals", &["gateway"]),
     ("sessions", &["Policy", "cluster"]),
     ("spans", &[]),
+    ("figures", &[]),
     ("catalog", &["Grant", "GrantId", "Policy"]),
     ("upstream", &["Grant", "GrantId", "policy"]),
     ("limiter", &["mcp", "scan"]),

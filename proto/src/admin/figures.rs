@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct GetFigures {
     /// How far back, at most an hour. None: as far as there are figures, and at least a minute.
@@ -22,6 +22,9 @@ pub struct Figures {
     pub points: Vec<Point>,
     /// All points as one.
     pub total: Point,
+    /// The second of the oldest figures that there are, since 1970.
+    #[serde(default)]
+    pub oldest_s: Option<u64>,
     pub unheard: Vec<Unheard>,
 }
 
@@ -29,13 +32,16 @@ pub struct Figures {
 pub struct Point {
     /// Its beginning, seconds since 1970.
     pub unix_s: u64,
-    /// All requests, whatever became of them.
+    /// Calls of tools, whatever became of them, and other requests that were denied or failed.
     pub calls: u64,
     /// Denials by their code.
     pub denied: BTreeMap<String, u64>,
     /// Requests that a server failed.
     pub errors: u64,
-    /// None: there was no request.
+    /// Of calls of tools that were forwarded; none: there was none.
     pub p50_us: Option<u64>,
     pub p99_us: Option<u64>,
+    /// With `local`, for adding up nodes: calls in each bucket of `tollgate_request_seconds`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub latency: Vec<u64>,
 }

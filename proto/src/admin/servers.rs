@@ -4,7 +4,7 @@ use super::Unheard;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct GetHealth {
     /// None: all.
@@ -30,11 +30,14 @@ pub struct Health {
     pub last_failure: Option<String>,
     /// That failure in words.
     pub last_error: Option<String>,
-    /// Requests and failures of the last minutes.
+    /// Calls that were not denied, and failures, in the last five minutes.
     pub calls: u64,
     pub errors: u64,
     pub p50_us: Option<u64>,
     pub p99_us: Option<u64>,
+    /// With `local`, for adding up nodes: calls in each bucket of `tollgate_request_seconds`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub latency: Vec<u64>,
     /// How many tools it listed last.
     pub tools: Option<usize>,
 }
@@ -100,6 +103,9 @@ pub struct Tool {
     pub reason: String,
     /// The JSON Schema of its arguments.
     pub input_schema: serde_json::Value,
+    /// The server's own hints.
+    #[serde(default)]
+    pub annotations: serde_json::Value,
 }
 
 #[derive(

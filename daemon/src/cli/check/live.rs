@@ -1,21 +1,47 @@
 //! `tollgate check --live`: the names in policies against the tools that servers have now.
 
 use crate::{
-    admin::crowded_endpoints,
+    admin::{ClientError, crowded_endpoints},
     catalog::Lister,
+    cli::{status::Gateway, tools::list_by_gateway},
     config::{FileProblem, Loaded},
 };
 use anyhow::bail;
-use proto::policy::report;
-use std::collections::{BTreeMap, BTreeSet};
+use proto::{
+    admin::{GetView, View},
+    id::ServerName,
+    policy::report,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 /// Prints the tools of each server. Returns warnings about names that no server of their policy has; `Err`: a server could
 /// not be reached, after all others were.
-pub(super) fn check(loaded: &Loaded) -> anyhow::Result<Vec<FileProblem>> {
+pub(super) fn check(loaded: &Loaded, socket: Option<&Path>) -> anyhow::Result<Vec<FileProblem>> {
     let lister = Lister::start()?;
     let (view, mut tools, mut failed) = (&loaded.view, BTreeMap::new(), Vec::new());
-    for (name, server) in &view.servers {
-        match lister.list(server, &view.bounds) {
+    let running = running(socket.or(loaded.settings.admin.unix.as_deref()));
+    let of_files = view.servers.iter();
+    let of_files = of_files.map(|(name, server)| (name.clone(), lister.list(server, &view.bounds)));
+    let of_cluster = running.iter().flat_map(|(gateway, active)| {
+        let stored = active.servers.iter().filter(|server| {
+            server.origin == "cluster" && !view.servers.contains_key(&*server.name)
+        });
+        stored.map(|server| {
+            (
+                ServerName::new(&server.name),
+                list_by_gateway(gateway, &server.name),
+            )
+        })
+    });
+    for (name, listed) in of_files.chain(of_cluster) {
+        match listed {
+            // A gateway of an earlier release cannot list tools.
+            Err(error) if matches!(error.downcast_ref(), Some(ClientError::NoRoute { .. })) => {
+                remark!("server {name}: not checked: {error}");
+            }
             Ok(found) => {
                 let names: Vec<String> = found.into_iter().map(|tool| tool.name).collect();
                 report!("server {name}: {} tools: {}", names.len(), names.join(", "));
@@ -31,7 +57,12 @@ pub(super) fn check(loaded: &Loaded) -> anyhow::Result<Vec<FileProblem>> {
     for policy in loaded.policies() {
         let used = view.policies.keys();
         let servers = used.filter(|(name, _)| **name == *policy.name);
-        let known: Option<Vec<_>> = servers.map(|(_, server)| tools.get(server)).collect();
+        let active = running.iter().flat_map(|(_, active)| &active.policies);
+        let active = active.filter(|used| *used.name == *policy.name);
+        let stored = active.filter(|used| !view.servers.contains_key(&*used.server));
+        let stored = stored.filter_map(|used| tools.get(&*used.server)).map(Some);
+        let of_files = servers.map(|(_, server)| tools.get(server));
+        let known: Option<Vec<_>> = of_files.chain(stored).collect();
         // Without the tools of each of its servers nothing is certain, nor without a server.
         let Some(known) = known.filter(|known| !known.is_empty()) else {
             continue;
@@ -50,4 +81,11 @@ pub(super) fn check(loaded: &Loaded) -> anyhow::Result<Vec<FileProblem>> {
             bail!("{}", failed.join("\n"))
         }
     }
+}
+
+/// The gateway at this socket with its view, if one runs. Only it knows the servers of its cluster.
+fn running(socket: Option<&Path>) -> Option<(Gateway, View)> {
+    let gateway = Gateway::at(socket?.to_owned());
+    let view = gateway.call(&GetView {}).ok()?;
+    Some((gateway, view))
 }

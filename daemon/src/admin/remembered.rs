@@ -1,0 +1,48 @@
+//! What the other nodes have replied, kept for a second: however many people look, a node is asked once a second at most.
+
+use super::{
+    AdminState,
+    fleet::{self, Replies},
+};
+use proto::admin::AdminCall;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::sync::Mutex;
+
+const KEPT: Duration = Duration::from_secs(1);
+/// How long a node may take until it counts as not heard.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Replies by the request that they answer. The lock is held while nodes are asked, which bounds their number.
+pub(super) struct Remembered<C: AdminCall>(Mutex<Vec<Entry<C>>>);
+
+struct Entry<C: AdminCall> {
+    request: C,
+    replied: Instant,
+    replies: Arc<Replies<C::Reply>>,
+}
+
+impl<C: AdminCall> Default for Remembered<C> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<C: AdminCall + PartialEq> Remembered<C> {
+    pub(super) async fn ask(&self, state: &AdminState, request: C) -> Arc<Replies<C::Reply>> {
+        let mut entries = self.0.lock().await;
+        entries.retain(|entry| entry.replied.elapsed() < KEPT);
+        if let Some(entry) = entries.iter().find(|entry| entry.request == request) {
+            return entry.replies.clone();
+        }
+        let replies = Arc::new(fleet::ask(state, &request, PATIENCE).await);
+        entries.push(Entry {
+            request,
+            replied: Instant::now(),
+            replies: replies.clone(),
+        });
+        replies
+    }
+}

@@ -1,0 +1,235 @@
+//! Servers' tools as operators see them, with class and risk. The gateway lists them in its own name, and remembers them.
+
+use super::{
+    Assessment, ToolDefinition,
+    list::{definitions, pages},
+};
+use crate::{
+    clock, lock,
+    metrics::{ServerMetrics, reason},
+    upstream::{Context, Error, ErrorKind},
+    view::{Server, Transport},
+};
+use proto::{admin::servers::Tool, id::ServerName};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+use tokio::{
+    sync::watch,
+    task::{spawn_blocking, spawn_local},
+    time::timeout,
+};
+
+/// How long a server may take to start and to list its tools.
+const LIST_WAIT: Duration = Duration::from_secs(30);
+/// An older list is still shown, while the server is asked again.
+const FRESH: Duration = Duration::from_secs(300);
+/// For how long a failure is the answer.
+const FAILURE_FRESH: Duration = Duration::from_secs(3);
+/// Bytes of JSON that all lists together had, beyond which the oldest are forgotten.
+const BYTES_MAX: usize = 32 << 20;
+
+/// A server's tools in the order of their names, or why there are none and what to do.
+pub type Described = Result<Arc<[Tool]>, String>;
+
+pub struct ToolList {
+    pub tools: Arc<[Tool]>,
+    bytes: usize,
+}
+
+pub struct ListError {
+    /// What has happened, and what to do.
+    pub advice: String,
+    cause: Error,
+}
+
+#[derive(Default)]
+pub struct Descriptions(Mutex<HashMap<ServerName, Entry>>);
+
+struct Entry {
+    server: Arc<Server>,
+    known: Option<Known>,
+    /// Set while the server is asked: everybody waits for the same reply.
+    asking: Option<watch::Receiver<Option<Described>>>,
+}
+
+struct Known {
+    at: Instant,
+    described: Described,
+    bytes: usize,
+}
+
+impl Descriptions {
+    /// How many tools a server had when it was last asked.
+    pub fn count(&self, server: &ServerName) -> Option<usize> {
+        let entries = lock(&self.0);
+        let described = &entries.get(server)?.known.as_ref()?.described;
+        Some(described.as_ref().ok()?.len())
+    }
+
+    /// Forgets servers that are gone.
+    pub fn retain(&self, is_there: impl Fn(&ServerName) -> bool) {
+        lock(&self.0).retain(|server, _| is_there(server));
+    }
+
+    /// A server's tools. Without `age_max` any list that is known will do. What the server is asked counts for its health.
+    pub async fn tools(
+        self: &Arc<Self>,
+        server: &Arc<Server>,
+        context: Context,
+        metrics: Arc<ServerMetrics>,
+        age_max: Option<Duration>,
+    ) -> Described {
+        let mut asking = {
+            let mut entries = lock(&self.0);
+            let new = || Entry {
+                server: server.clone(),
+                known: None,
+                asking: None,
+            };
+            let entry = entries.entry(server.name.clone()).or_insert_with(new);
+            if entry.server != *server {
+                *entry = new();
+            }
+            let known = entry.known.as_ref();
+            let stale = known.filter(|known| age_max.is_none() && known.described.is_ok());
+            let stale = stale.map(|known| known.described.clone());
+            if let Some(known) = known.filter(|known| known.is_fresh(age_max)) {
+                return known.described.clone();
+            }
+            let ask = || self.clone().ask(server.clone(), context, metrics);
+            let asking = entry.asking.get_or_insert_with(ask).clone();
+            if let Some(stale) = stale {
+                return stale;
+            }
+            asking
+        };
+        let replied = asking.wait_for(Option::is_some).await;
+        let described = replied.ok().and_then(|described| described.clone());
+        described.unwrap_or_else(|| Err("the gateway is stopping".into()))
+    }
+
+    /// Asks in a task of its own, which goes on when the operator leaves.
+    fn ask(
+        self: Arc<Self>,
+        server: Arc<Server>,
+        context: Context,
+        metrics: Arc<ServerMetrics>,
+    ) -> watch::Receiver<Option<Described>> {
+        let (reply, replied) = watch::channel(None);
+        spawn_local(async move {
+            let listed = describe(server.clone(), context).await;
+            let (health, now_ms) = (&metrics.health, clock::now().unix_ms);
+            match &listed {
+                Ok(_) => health.succeeded(now_ms),
+                // The gateway's own bounds say nothing about the server.
+                Err(error) if error.cause.kind.label() == ErrorKind::Overloaded.label() => {}
+                Err(ListError { cause, .. }) => {
+                    health.explain(cause.kind.label(), &cause.detail);
+                    health.failed(cause.kind.label(), now_ms);
+                }
+            }
+            let known = Known {
+                at: Instant::now(),
+                bytes: listed.as_ref().map_or(0, |list| list.bytes),
+                described: listed.map(|list| list.tools).map_err(|error| error.advice),
+            };
+            let described = known.described.clone();
+            self.note(&server, known);
+            reply.send_replace(Some(described));
+        });
+        replied
+    }
+
+    fn note(&self, server: &Arc<Server>, known: Known) {
+        let mut entries = lock(&self.0);
+        let entry = entries.get_mut(&server.name);
+        if let Some(entry) = entry.filter(|entry| entry.server == *server) {
+            (entry.known, entry.asking) = (Some(known), None);
+        }
+        let mut all: Vec<_> = entries.values_mut().map(|entry| &mut entry.known).collect();
+        all.sort_by_key(|known| std::cmp::Reverse(known.as_ref().map(|known| known.at)));
+        let mut newer_bytes = 0;
+        for known in all {
+            let is_beyond = newer_bytes > BYTES_MAX;
+            newer_bytes += known.as_ref().map_or(0, |known| known.bytes);
+            known.take_if(|_| is_beyond);
+        }
+    }
+}
+
+impl Known {
+    fn is_fresh(&self, age_max: Option<Duration>) -> bool {
+        let usual = match self.described {
+            Ok(_) => FRESH,
+            Err(_) => FAILURE_FRESH,
+        };
+        self.at.elapsed() < age_max.unwrap_or(usual)
+    }
+}
+
+/// Connects to a server and lists its tools.
+pub async fn describe(server: Arc<Server>, context: Context) -> Result<ToolList, ListError> {
+    let listed = timeout(LIST_WAIT, Box::pin(pages(&server, &context))).await;
+    let late = |_| Error::unsent(ErrorKind::Timeout, format!("nothing within {LIST_WAIT:?}"));
+    let failed = |cause: Error| ListError {
+        advice: advice(&server, &cause),
+        cause,
+    };
+    let pages = listed.map_err(late).flatten().map_err(failed)?;
+    // Thousands of tools take a while, and revocations run on this thread.
+    let read = spawn_blocking(move || {
+        let tools = definitions(&pages)?.into_iter().map(Tool::from).collect();
+        let bytes = pages.iter().map(Vec::len).sum();
+        Ok(ToolList { tools, bytes })
+    });
+    let read: anyhow::Result<_> = read.await.unwrap_or_else(|error| Err(error.into()));
+    read.map_err(|error| failed(Error::broken(format!("{error:#}"))))
+}
+
+fn advice(server: &Server, error: &Error) -> String {
+    let is_command = matches!(server.transport, Transport::Stdio(_));
+    let advice = match error.kind {
+        ErrorKind::Overloaded | ErrorKind::Descriptors => "Try again later",
+        ErrorKind::Timeout if is_command => {
+            "A command that installs itself first may need a second try"
+        }
+        _ if is_command => {
+            "Check its `command`; the gateway's log has what it wrote to standard error"
+        }
+        ErrorKind::Credentials | ErrorKind::OAuth => "Check its credentials",
+        ErrorKind::Connect | ErrorKind::Timeout => "Check its `url`, and that it runs",
+        ErrorKind::Forbidden => "Check its `ca_file` and its `proxy`",
+        _ => "Check that its `url` is the endpoint for MCP, which mostly ends in /mcp",
+    };
+    format!("{}. {advice}", reason(error.kind.label(), &error.detail))
+}
+
+impl From<ToolDefinition> for Tool {
+    fn from(tool: ToolDefinition) -> Self {
+        let assessed = Assessment::of(&tool);
+        Self {
+            class: assessed.class_word().to_owned(),
+            risk: assessed.risk,
+            reason: tool.fault.unwrap_or_else(|| assessed.reason.to_owned()),
+            name: tool.name,
+            description: tool.description.unwrap_or_default(),
+            input_schema: tool.input_schema,
+            annotations: tool.annotations,
+        }
+    }
+}
+
+impl From<Tool> for ToolDefinition {
+    fn from(tool: Tool) -> Self {
+        Self {
+            name: tool.name,
+            description: Some(tool.description).filter(|text| !text.is_empty()),
+            input_schema: tool.input_schema,
+            annotations: tool.annotations,
+            fault: (tool.class == Assessment::UNKNOWN).then_some(tool.reason),
+        }
+    }
+}
