@@ -410,7 +410,7 @@ impl Machine {
     #[cfg(feature = "faults")]
     pub fn with_faults(mut self, faults: proto::faults::Faults) -> Self {
         self.ledger = self.ledger.with_faults(faults);
-        self.approvals.faults = faults;
+        (self.approvals.faults, self.vault.faults) = (faults, faults);
         self
     }
 }

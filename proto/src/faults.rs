@@ -53,10 +53,12 @@ pub enum Fault {
     YesUsedTwice,
     /// Approvals: an attempt that did not get the yes gives it back. Caught by: one yes is at most one execution.
     ReleaseByAnyAttempt,
+    /// Vault: a record is replaced whatever its version is. Caught by: a credential is renewed by one node.
+    StaleWriteAccepted,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 21] = [
+    pub const ALL: [Fault; 22] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -78,6 +80,7 @@ impl Fault {
         Fault::SilentWhileCommitting,
         Fault::YesUsedTwice,
         Fault::ReleaseByAnyAttempt,
+        Fault::StaleWriteAccepted,
     ];
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Unlike the control plane it is not copied to every node, and a change builds no view: nodes read the records that they need.
 
-use crate::digest::Digest;
+use crate::{digest::Digest, faulty::planted};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
@@ -70,6 +70,8 @@ pub struct Vault {
     records: BTreeMap<Arc<str>, Record>,
     bytes: usize,
     sum: u64,
+    #[cfg(feature = "faults")]
+    pub faults: crate::faults::Faults,
 }
 
 impl Vault {
@@ -85,7 +87,9 @@ impl Vault {
             return Ok(known);
         }
         let version = known.as_ref().map_or(0, |known| known.version);
-        if change.expect.is_some_and(|expected| expected != version) {
+        if change.expect.is_some_and(|expected| expected != version)
+            && !planted!(self, StaleWriteAccepted)
+        {
             return Err(Refusal::Changed(known));
         }
         let Some(value) = change.value.clone() else {

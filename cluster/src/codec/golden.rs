@@ -8,6 +8,7 @@ use ::raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType, MessageType,
 };
 use proto::{
+    approval::{self, Answer, ApprovalId, Approvals, Fingerprint, Question},
     command::{Command, Member, MemberRefusal, NodeId, Role},
     control::{Change, Kind, Page, Position, Resource},
     limit::{
@@ -16,6 +17,7 @@ use proto::{
         ledger::{Definition, Group, LeaseStatus, NodeSession, Refusal},
     },
     location::{Locate, LocationKey},
+    vault::{self, Vault},
 };
 use protobuf::Message as _;
 use std::fmt::Write as _;
@@ -326,6 +328,102 @@ fn locate() -> Locate {
     }
 }
 
+/// The life of an approval.
+fn approval_changes() -> [approval::Change; 5] {
+    let (id, fingerprint, attempt) = (ApprovalId::new(9), Fingerprint([3; 32]), 4);
+    let question = Question {
+        grant: "g".into(),
+        label: Some("l".into()),
+        person: Some("p".into()),
+        server: "s".into(),
+        tool: "t".into(),
+        policy: "y".into(),
+        rule: "r".into(),
+        message: "m".into(),
+        arguments: "{}".into(),
+        by: vec!["ops".into()],
+        needs: 1,
+    };
+    let answer = Answer {
+        by: "ops".into(),
+        yes: true,
+        note: "n".into(),
+        nonce: 5,
+    };
+    [
+        approval::Change::Ask {
+            id,
+            fingerprint,
+            question: question.into(),
+            life_ms: 6,
+        },
+        approval::Change::Answer { id, answer },
+        approval::Change::Release { id, attempt: 3 },
+        approval::Change::Use {
+            id,
+            fingerprint,
+            attempt,
+            request: 7,
+        },
+        approval::Change::Notified { id, webhook: 8 },
+    ]
+}
+
+fn store() -> vault::Change {
+    vault::Change {
+        key: "k".into(),
+        expect: Some(0),
+        value: Some([1, 2].into()),
+    }
+}
+
+fn commands_of_rules_5() -> Vec<Command> {
+    let kinds = [Kind::Access, Kind::Stop, Kind::Revocation];
+    let resources = kinds.map(|kind| Command::Control(Change { kind, ..change() }));
+    let approvals = approval_changes().map(Command::Approval).into_iter();
+    approvals
+        .chain([Command::Store(store())])
+        .chain(resources)
+        .collect()
+}
+
+/// The responses have approvals and records as snapshots do.
+fn exchanges_of_rules_5() -> Vec<(Request, Response)> {
+    let (mut approvals, mut vault) = (Approvals::default(), Vault::default());
+    let mut all: Vec<_> = approval_changes()
+        .into_iter()
+        .map(|change| {
+            let result = approvals.apply(&change, AT.now_ms).into();
+            (Request::Approval(change), Response::Approval(result))
+        })
+        .collect();
+    let query = approval::Query::List {
+        open: false,
+        skip: 0,
+        most: 1,
+    };
+    let (name, key) = ("images".to_owned(), vault::Query::One("k".into()));
+    all.extend([
+        (
+            Request::Approvals(query),
+            Response::Approvals(approvals.read(query, AT.now_ms)),
+        ),
+        (
+            Request::Store(store()),
+            Response::Stored(vault.apply(&store(), 2, AT.now_ms)),
+        ),
+        (
+            Request::Vault(key.clone()),
+            Response::Vault(vault.read(&key)),
+        ),
+        (
+            Request::History { name, before: 3 },
+            Response::History(Vec::new()),
+        ),
+    ]);
+    all
+}
+
 /// Encoded samples by name, starting with the version.
 pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
@@ -373,10 +471,19 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
             &ToRequester::Response(300, &Response::Location(locate().expected)),
         )
     });
+    for (number, (request, response)) in exchanges_of_rules_5().iter().enumerate() {
+        add(format!("request {number} of rules 5"), &|b| {
+            put_request(b, 300, request)
+        });
+        add(format!("answer {number} of rules 5"), &|b| {
+            put_response(b, &ToRequester::Response(300, response))
+        });
+    }
     for (name, rules_version, commands) in [
         ("batch", 1, commands()),
         ("batch of rules 3", 3, commands_of_rules_3()),
         ("batch of rules 4", 4, vec![Command::Locate(locate())]),
+        ("batch of rules 5", 5, commands_of_rules_5()),
     ] {
         let batch = Batch {
             now_ms: AT.now_ms,
@@ -421,7 +528,8 @@ fn what_version_1_wrote_is_read() {
             _ => decode_batch(&frame).is_ok_and(|batch| match batch.rules_version {
                 1 => batch.commands == commands(),
                 3 => batch.commands == commands_of_rules_3(),
-                _ => batch.commands == [Command::Locate(locate())],
+                4 => batch.commands == [Command::Locate(locate())],
+                _ => batch.commands == commands_of_rules_5(),
             }),
         };
         assert!(read, "{name}");

@@ -4,6 +4,7 @@
 use super::{
     plan::{Disturbance, Plan},
     seeds::run_with,
+    tables::{ONE_EXECUTION, ONE_RENEWAL},
 };
 use proto::faults::Fault;
 
@@ -11,7 +12,7 @@ use proto::faults::Fault;
 const SEEDS: u64 = 4_000;
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 19] = [
+const TABLE: [(Fault, &[Disturbance], &str); 22] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -91,6 +92,9 @@ const TABLE: [(Fault, &[Disturbance], &str); 19] = [
     ),
     (Fault::LeftoverIgnored, &[], "a call that fits is admitted"),
     (Fault::SilentWhileCommitting, &[], "slow disks deny nobody"),
+    (Fault::YesUsedTwice, &[], ONE_EXECUTION),
+    (Fault::ReleaseByAnyAttempt, &[], ONE_EXECUTION),
+    (Fault::StaleWriteAccepted, &[], ONE_RENEWAL),
 ];
 
 #[test]

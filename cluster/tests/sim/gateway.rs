@@ -50,6 +50,7 @@ enum SentRequest {
     Fresh(u64),
     Members,
     Operate(Operate),
+    Tables(Request),
     Bye,
     Forge,
 }
@@ -163,6 +164,12 @@ impl Gateway {
     pub fn operate(&mut self, operate: Operate, now: Now) {
         let request = Request::Operate(operate.clone());
         self.send_request(request, TIMEOUT_NS, SentRequest::Operate(operate), now);
+    }
+
+    /// Sends a request about approvals or the vault.
+    pub fn ask_tables(&mut self, request: Request, patience_ns: u64, now: Now) {
+        let pending = SentRequest::Tables(request.clone());
+        self.send_request(request, patience_ns, pending, now);
     }
 
     /// Defines the configured limits in the ledger.
@@ -530,6 +537,9 @@ impl World {
                     .collect();
                 // A joining node knows no members yet.
                 gateway.take_voters(voters, now);
+            }
+            (SentRequest::Tables(request), response) => {
+                self.tables_answered(host, request, response)
             }
             (SentRequest::Bye, _) => self.stop(host),
             (SentRequest::Operate(operate), response) => self.operated(host, &operate, response),

@@ -52,6 +52,10 @@ scenes! {
     RulesRaised = "rolling upgrades that raised the rules",
     ClockWaited = "clusters whose clock an operator accepted",
     ClockSetBack = "replicated clocks set back",
+    // Approvals and credentials.
+    YesSpent = "calls forwarded for a yes",
+    YesReleased = "yeses given back",
+    CredentialRenewed = "credentials renewed",
     // Quota.
     Window = "windows in which something was charged",
     UsedUp = "windows used up to the last unit",

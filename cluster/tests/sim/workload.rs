@@ -40,6 +40,7 @@ impl World {
         let pause_ns = self.pause_ns();
         let run = self.hosts[host].run;
         self.later(pause_ns, Event::Call { host, run });
+        self.call_of_tables(host);
         let now = self.now(host);
         let rests = self.rng.below(16) == 0;
         if let Some(gateway) = self.gateway(host)

@@ -11,6 +11,7 @@ use super::{
     net::{Net, Packet},
     plan::Plan,
     scenes::{Counts, Scene, Scenes},
+    tables::Tables,
     voter::Voter,
 };
 use cluster::{
@@ -97,6 +98,7 @@ pub struct World {
     /// How the leader went after that, if it did.
     pub departure: Option<Departure>,
     pub calm: Calm,
+    pub tables: Tables,
     pub done: bool,
     pub faults: proto::faults::Faults,
     pub trace: bool,
@@ -130,6 +132,7 @@ impl World {
             heal_until_ns: 0,
             departure: None,
             calm: Calm::default(),
+            tables: Tables::default(),
             done: false,
             faults: Default::default(),
             trace: false,

@@ -1,5 +1,6 @@
 //! The rules, tested through the crate's public face.
 
+mod approval_table;
 mod layers;
 mod mcp;
 mod pair;
