@@ -141,6 +141,21 @@ grants:
 # Files that hold further grants, each a list as under `grants` of at most 4 MiB (about 25,000 grants). Default: none.
 grants_files: []
 
+# Calls that wait for a person's yes.
+approvals:
+  # How long a call is held before its agent is told to call again, at most `10m`; `0s` = not at all. Default: `45s`.
+  hold: 45s
+  # The dashboard's address as people reach it, for the links in notifications. Default: none.
+  # dashboard: https://gate.example.com:7421
+  # Webhooks that are told of each approval that opens, at most 16. Default: none.
+  notify: []
+  # - url: https://hooks.example.com/tollgate
+  #   secret: { env: WEBHOOK_SECRET }
+  #   format: standard
+  #   arguments: false
+  #   proxy: none
+  #   ca_file: hooks-ca.pem
+
 # Host names, without port, that the gateway answers to beyond loopback names and its listeners' addresses. Default:
 # none.
 hosts: []

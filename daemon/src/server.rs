@@ -9,7 +9,7 @@ mod sockets;
 mod warnings;
 
 use crate::{
-    admin,
+    admin, approvals,
     audit::Audit,
     clock,
     config::{
@@ -283,6 +283,8 @@ impl Running {
             tokio::task::spawn_local(leaders::report(self.handle.clone()));
         }
         let admin = tokio::task::spawn_local(admin_listeners.serve(Arc::new(state), admin_stopped));
+        let (views, desk) = (shared.views.clone(), shared.desk.clone());
+        tokio::task::spawn_local(approvals::notify(views, desk, self.handle.clone()));
         let interval = self.settings.reload_interval;
         let interval = interval.filter(|_| self.seen.is_some());
         let seen = self.seen.unwrap_or_default();

@@ -1,7 +1,9 @@
 //! The immutable view: the grants, policies, servers and bounds that requests are checked by. It is replaced whole.
 
+mod approvals;
 mod remote;
 
+pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 
 use crate::bounds::Bounds;
@@ -60,6 +62,7 @@ pub struct View {
     pub unresolved: Arc<[Unresolved]>,
     /// What is wrong with servers and policies that are active all the same.
     pub warnings: Vec<String>,
+    pub approvals: Arc<ApprovalSettings>,
     pub bounds: Arc<Bounds>,
     /// Accepted `Host` values beyond loopback names and the listeners' addresses, lower case, without port.
     pub hosts: Vec<String>,

@@ -11,6 +11,7 @@ macro_rules! report {
 }
 
 mod apply;
+mod approvals;
 pub mod check;
 pub mod cluster;
 pub mod connect;
@@ -82,6 +83,9 @@ pub enum Command {
     Policy(policy::PolicyArgs),
     /// Put servers into the cluster
     Server(server::ServerArgs),
+    /// List the calls that wait for a person's yes, and answer them
+    #[command(after_help = approvals::EXAMPLES)]
+    Approvals(approvals::ApprovalsArgs),
     /// Print a shell's completions of these commands
     #[command(after_help = manual::EXAMPLES)]
     Completions(manual::CompletionsArgs),
@@ -131,6 +135,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Grant(args) => grant::run(args),
         Command::Policy(args) => policy::run(args),
         Command::Server(args) => server::run(args),
+        Command::Approvals(args) => approvals::run(args),
         Command::Completions(args) => manual::completions(&args, Cli::command()),
         Command::Manual(args) => manual::pages(&args, Cli::command()),
         Command::Apply(args) => apply::run(&args),

@@ -89,6 +89,7 @@ fn active(loaded: &Loaded) -> Config {
     if let Some(secret) = &mut typed.identity_secret {
         locate(&mut secret.value, base);
     }
+    fill_approvals(&mut typed.approvals, view, base);
     fill_audit(&mut typed.audit, &settings.audit, base);
     fill_admin(&mut typed.admin, &settings.admin, base);
     fill_telemetry(&mut typed.telemetry, settings.telemetry.as_ref(), base);
@@ -165,6 +166,21 @@ fn fill_telemetry(raw: &mut raw::Telemetry, active: Option<&TelemetrySettings>, 
     raw.ca_file = active.ca_file.as_deref().map(path);
     raw.timeout = some(HumanDuration(active.timeout));
     raw.queue = some(active.queue as u64);
+fn fill_approvals(raw: &mut raw::Approvals, view: &View, base: &Path) {
+    raw.hold = some(HumanDuration(view.approvals.hold));
+    for webhook in &mut raw.notify {
+        webhook.url.value = without_secrets(&webhook.url);
+        webhook.proxy = webhook
+            .proxy
+            .take()
+            .map(|proxy| at(without_credentials(&proxy)));
+        if let Some(secret) = &mut webhook.secret {
+            locate(&mut secret.value, base);
+        }
+        if let Some(file) = &mut webhook.ca_file {
+            make_absolute(file, base);
+        }
+    }
 }
 
 fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {

@@ -229,6 +229,7 @@ impl ViewBuilder {
             grants,
             servers,
             endpoints: files.view.endpoints.clone(),
+            approvals: files.view.approvals.clone(),
             bounds: files.view.bounds.clone(),
             hosts: files.view.hosts.clone(),
             origins: files.view.origins.clone(),

@@ -1,12 +1,14 @@
 //! The configuration as typed. Every key's comment is its documentation: meaning, default, minimum, unit; the JSON
 //! Schema and the reference page are made from them.
 
+mod approvals;
 mod bounds;
 mod cluster;
 mod servers;
 mod telemetry;
 
 pub use self::cluster::{Cluster, Join, Role};
+pub use approvals::{Approvals, Webhook};
 pub use bounds::Bounds;
 pub use servers::{Endpoint, Processes, Roots, Server, User};
 pub use telemetry::Telemetry;
@@ -40,6 +42,9 @@ pub struct Config {
     /// none.
     #[serde(deserialize_with = "or_default")]
     pub grants_files: Vec<Spanned<String>>,
+    /// Calls that wait for a person's yes.
+    #[serde(deserialize_with = "or_default")]
+    pub approvals: Approvals,
     /// Host names, without port, that the gateway answers to beyond loopback names and its listeners' addresses.
     /// Default: none.
     #[serde(deserialize_with = "or_default")]

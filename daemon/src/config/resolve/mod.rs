@@ -1,5 +1,6 @@
 //! From the configuration as typed to settings and a view, with every problem and its place.
 
+mod approvals;
 mod bind;
 mod cluster;
 mod command;
@@ -161,6 +162,7 @@ impl Resolver<'_> {
         resources.policies = self.policies(&config, &document, &resources.compile);
         resources.servers = self.servers(&config, node, &bounds);
         let servers = resources.usable_servers();
+        let approvals = self.approvals(&config.approvals).into();
         let endpoints = self.endpoints(&config, &servers).into();
         let (grants, grant_places) = self.grants(&config, &resources);
         let settings = Settings {
@@ -186,6 +188,7 @@ impl Resolver<'_> {
             grants,
             servers,
             endpoints,
+            approvals,
             bounds: Arc::new(bounds),
             hosts,
             origins,

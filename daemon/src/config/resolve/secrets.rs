@@ -118,7 +118,7 @@ impl Resolver<'_> {
         }
     }
 
-    fn reference(&mut self, reference: &SecretRef, at: Pos) -> Option<String> {
+    pub(super) fn reference(&mut self, reference: &SecretRef, at: Pos) -> Option<String> {
         let value = match (&reference.file, &reference.env) {
             (Some(file), None) => self.secret_file(file, at)?,
             (None, Some(name)) => self.variable(name, at)?,

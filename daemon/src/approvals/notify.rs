@@ -1,0 +1,148 @@
+//! Tells webhooks of each approval that opens. The leading voter does, apart from every call, and records each delivery in the
+//! cluster: its successor repeats only what was in flight.
+
+use super::{Desk, message};
+use crate::{
+    clock, hash,
+    http_client::HttpClient,
+    view::{ActiveView, View, Webhook},
+};
+use cluster::handle::Handle;
+use futures_util::future::join_all;
+use http::Method;
+use proto::{
+    approval::{Approval, ApprovalId, Change, State},
+    http1::{FieldName, RequestHead},
+};
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How often the leader looks for new approvals.
+const LOOK_PAUSE: Duration = Duration::from_millis(500);
+/// How long a webhook may take.
+const REPLY_WAIT: Duration = Duration::from_secs(15);
+/// The pause after a failure doubles from a second up to this.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(64);
+
+/// Runs until it is dropped.
+pub async fn notify(views: Arc<ActiveView>, desk: Arc<Desk>, cluster: Handle) {
+    let mut changes = views.subscribe();
+    while let Some(view) = views.load() {
+        let sender = |webhook| Sender {
+            webhook,
+            view: &view,
+            desk: &desk,
+            cluster: &cluster,
+        };
+        let sending = async {
+            let senders = view.approvals.webhooks.iter().map(sender);
+            join_all(senders.map(Sender::run)).await;
+            std::future::pending::<()>().await;
+        };
+        let is_other = |_: &u64| {
+            views
+                .load()
+                .is_none_or(|new| new.approvals != view.approvals)
+        };
+        tokio::select! {
+            () = sending => {}
+            changed = changes.wait_for(is_other) => if changed.is_err() {
+                return;
+            },
+        }
+    }
+}
+
+enum Delivery {
+    Done,
+    Failed { pause: Duration, due: Instant },
+}
+
+struct Sender<'a> {
+    webhook: &'a Webhook,
+    view: &'a View,
+    desk: &'a Desk,
+    cluster: &'a Handle,
+}
+
+impl Sender<'_> {
+    async fn run(self) {
+        let mut known: HashMap<ApprovalId, Delivery> = HashMap::new();
+        loop {
+            sleep(LOOK_PAUSE).await;
+            if self.cluster.local().leader != Some(self.cluster.node()) {
+                continue;
+            }
+            let Ok(page) = self.desk.read(Desk::OPEN_IDS).await else {
+                continue;
+            };
+            known.retain(|id, _| page.open.contains(id));
+            for id in page.open {
+                let pause = match known.get(&id) {
+                    None => Duration::from_secs(1),
+                    Some(Delivery::Failed { pause, due }) if *due <= Instant::now() => {
+                        (2 * *pause).min(RETRY_PAUSE_MAX)
+                    }
+                    Some(_) => continue,
+                };
+                let delivery = match self.deliver(id).await {
+                    Ok(()) => Delivery::Done,
+                    Err(why) => {
+                        if !known.contains_key(&id) {
+                            let host = &self.webhook.target.host;
+                            tracing::warn!(%id, host, why, "a webhook was not told of an approval; it is tried again while that is open");
+                        }
+                        let due = Instant::now() + pause;
+                        Delivery::Failed { pause, due }
+                    }
+                };
+                known.insert(id, delivery);
+            }
+        }
+    }
+
+    async fn deliver(&self, id: ApprovalId) -> Result<(), String> {
+        let digest = hash::sha256(self.webhook.target.url.to_string().as_bytes());
+        let webhook = u64::from_le_bytes(digest.first_chunk().copied().unwrap_or_default());
+        let approval = self.desk.get(id).await.map_err(|error| error.to_string())?;
+        if approval.state == State::Open && !approval.notified.contains(&webhook) {
+            self.post(&approval).await?;
+            // If this is lost, only another leader sends the message again.
+            let _ = self.desk.change(Change::Notified { id, webhook }).await;
+        }
+        Ok(())
+    }
+
+    async fn post(&self, approval: &Approval) -> Result<(), String> {
+        let (target, dashboard) = (&self.webhook.target, &self.view.approvals.dashboard);
+        let body = message::body(self.webhook, approval, dashboard.as_deref());
+        let mut request = RequestHead {
+            method: Method::POST,
+            uri: target.path.clone(),
+            ..RequestHead::default()
+        };
+        let headers = &mut request.headers;
+        headers.insert(FieldName::Host, &target.host);
+        headers.insert(FieldName::UserAgent, "tollgate");
+        headers.insert(FieldName::ContentType, "application/json");
+        if let Some(key) = &self.webhook.key {
+            // The id of an approval alone is used again after a day.
+            let id = format!("{}_{}", approval.id, approval.asked_ms);
+            let unix_s = clock::now().unix_ms / 1_000;
+            let signature = message::signature(key, &id, unix_s, &body);
+            headers.insert_named("webhook-id", &id);
+            headers.insert_named("webhook-timestamp", &unix_s.to_string());
+            headers.insert_named("webhook-signature", &signature);
+        }
+        let (client, deadline) = (HttpClient::default(), Instant::now() + REPLY_WAIT);
+        let bounds = &self.view.bounds;
+        let sent = client.send_again(&target.pool, &mut request, body.into(), deadline, bounds);
+        match sent.await.map_err(|error| error.detail)?.status {
+            status if status.is_success() => Ok(()),
+            status if status.is_redirection() => Err(format!(
+                "it answered {status}, and redirects are not followed: configure the final URL"
+            )),
+            status => Err(format!("it answered {status}")),
+        }
+    }
+}
