@@ -166,6 +166,8 @@ fn fill_telemetry(raw: &mut raw::Telemetry, active: Option<&TelemetrySettings>, 
     raw.ca_file = active.ca_file.as_deref().map(path);
     raw.timeout = some(HumanDuration(active.timeout));
     raw.queue = some(active.queue as u64);
+}
+
 fn fill_approvals(raw: &mut raw::Approvals, view: &View, base: &Path) {
     raw.hold = some(HumanDuration(view.approvals.hold));
     for webhook in &mut raw.notify {
