@@ -9,6 +9,7 @@ use crate::clock;
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     hkdf::{HKDF_SHA256, Prk, Salt},
+    hmac,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use proto::limit::HashKey;
@@ -63,7 +64,32 @@ impl Sealer {
     pub fn open(&self, sealed: &[u8], context: &[&[u8]], unix_ms: u64) -> Option<Vec<u8>> {
         let mut bytes = [0; SEALED_MAX / 4 * 3];
         let length = URL_SAFE_NO_PAD.decode_slice(sealed, &mut bytes).ok()?;
-        let [VERSION, issued, rest @ ..] = &mut bytes[..length] else {
+        self.open_decoded(&mut bytes[..length], context, unix_ms)
+    }
+
+    /// The same for what travels in a body, and may be longer than [`PLAIN_MAX`].
+    pub fn open_any_length(
+        &self,
+        sealed: &[u8],
+        context: &[&[u8]],
+        unix_ms: u64,
+    ) -> Option<Vec<u8>> {
+        self.open_decoded(&mut URL_SAFE_NO_PAD.decode(sealed).ok()?, context, unix_ms)
+    }
+
+    /// HMAC-SHA-256 of these parts, the same on every node and in every month.
+    pub fn keyed_hash(&self, parts: &[&[u8]]) -> [u8; 32] {
+        let info: [&[u8]; 1] = [b"tollgate fingerprint"];
+        let key = self.secret.expand(&info, hmac::HMAC_SHA256);
+        let key = hmac::Key::from(key.expect("invariant: HKDF yields 32 bytes"));
+        let mut hash = [0; 32];
+        hash.copy_from_slice(hmac::sign(&key, associated(parts).as_ref()).as_ref());
+        hash
+    }
+
+    #[inline]
+    fn open_decoded(&self, bytes: &mut [u8], context: &[&[u8]], unix_ms: u64) -> Option<Vec<u8>> {
+        let [VERSION, issued, rest @ ..] = bytes else {
             return None;
         };
         // The clock of another node may be ahead.

@@ -172,6 +172,9 @@ pub fn admit<'a>(
             match policy.evaluate(&call, usage) {
                 Verdict::Admit { charges, shadow } => Denial::of_task(&charges)
                     .map_or(Verdict::Admit { charges, shadow }, Verdict::Deny),
+                Verdict::Hold(hold) => {
+                    Denial::of_task(&hold.charges).map_or(Verdict::Hold(hold), Verdict::Deny)
+                }
                 denied @ Verdict::Deny(_) => denied,
             }
         }

@@ -5,6 +5,7 @@
 //!
 //! A module imports only modules below it in this list (a test checks it):
 //!
+//! - `held`: what does a call that waits for a person need next, and what is its agent told?
 //! - `admit`: may this caller send this message, and what does it cost?
 //! - `replies`: which request does a reply answer, what may its client see, and what does it mean for the charges?
 //! - `tagged_id`: how is the id of a request made unique, and restored?
@@ -43,6 +44,7 @@ pub mod doc;
 pub mod faults;
 mod faulty;
 pub mod grant;
+pub mod held;
 pub mod http1;
 pub mod id;
 pub mod limit;

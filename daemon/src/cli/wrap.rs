@@ -3,7 +3,9 @@
 use super::remote::RemoteArgs;
 use crate::{
     bounds::Bounds,
+    config::units::HumanDuration,
     hash::fingerprint,
+    view::ApprovalSettings,
     wrap::{self, Filter},
 };
 use anyhow::{Context as _, anyhow};
@@ -33,6 +35,9 @@ pub struct WrapArgs {
     /// Where limits are counted [default: a directory for the policy in ~/.local/state/tollgate/wrap]
     #[arg(long, alias = "state-dir", value_name = "DIR")]
     state: Option<PathBuf>,
+    /// How long a call waits for your approval before the client is told to call again [default: 45s]
+    #[arg(long, value_name = "DURATION")]
+    hold: Option<HumanDuration>,
     /// A server at a URL, instead of a command
     #[arg(long, value_name = "URL", conflicts_with = "command")]
     upstream: Option<String>,
@@ -56,7 +61,11 @@ pub struct WrapArgs {
 
 /// Runs `tollgate wrap`.
 pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
-    let filter = filter(&args.policy, args.state, &args.command)?;
+    let hold = args
+        .hold
+        .map_or(ApprovalSettings::default().hold, |hold| hold.0);
+    let server = format!("{:?} {:?}", args.upstream, args.command);
+    let filter = filter(&args.policy, args.state, &args.command)?.holding(&server, hold);
     match &args.upstream {
         Some(url) => wrap::remote::run(args.remote.server(url, &args.headers)?, Some(filter)),
         None => wrap::command::run(&args.command, filter),
@@ -103,6 +112,7 @@ fn filter(path: &Path, state: Option<PathBuf>, command: &[OsString]) -> anyhow::
     );
     let mut files = vec![absolute];
     files.extend((!policy.limits.is_empty()).then(|| state.join("counters.json")));
+    files.extend(policy.asks_people().then(|| state.join("approvals.json")));
     for warning in super::exposure::of_command(arguments, dir.as_deref(), &files) {
         remark!("tollgate: warning: {warning}");
     }

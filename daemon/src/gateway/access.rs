@@ -10,6 +10,7 @@ use crate::{
 };
 use http::Uri;
 use proto::{
+    held::Origin,
     http1::{FieldName, Fields},
     id::ServerName,
 };
@@ -50,6 +51,16 @@ impl Caller {
     /// Whether it calls an endpoint for several servers, none of which is chosen.
     pub fn is_merged(&self) -> bool {
         self.upstream.is_none()
+    }
+
+    /// What a yes to one of its calls is bound to.
+    pub fn origin(&self) -> Origin<'_> {
+        Origin {
+            server: &self.server,
+            grant: &self.grant.id,
+            label: self.grant.label.as_deref(),
+            person: None,
+        }
     }
 
     pub fn path(&self) -> String {

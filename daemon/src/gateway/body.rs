@@ -224,6 +224,17 @@ pub async fn pipe(
     context: &RequestContext,
     out: &EventSender,
 ) {
+    pipe_edited(reply, id, context, out, |message| message).await;
+}
+
+/// The same, with each message as `edit` returns it.
+pub async fn pipe_edited(
+    reply: Response<ResponseBody>,
+    id: Option<&[u8]>,
+    context: &RequestContext,
+    out: &EventSender,
+    edit: impl Fn(Vec<u8>) -> Vec<u8>,
+) {
     let (status, mut messages) = (reply.status, messages(reply, context));
     let send = async |mut message: Vec<u8>| {
         // Line breaks are white space between tokens, and some clients read only one line of an event.
@@ -245,7 +256,7 @@ pub async fn pipe(
     }
     loop {
         let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
-            Ok(Ok(Some(message))) => send(message).await,
+            Ok(Ok(Some(message))) => send(edit(message)).await,
             Ok(Err(error)) if id.is_some() => {
                 send(mcp::error(id, -32603, &error.detail, None)).await;
                 false

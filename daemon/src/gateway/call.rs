@@ -1,5 +1,8 @@
 //! A message's way from the route to the reply.
 
+mod hold;
+mod sequel;
+
 use super::{
     body::{ResponseBody, respond},
     context::RequestContext,
@@ -134,6 +137,9 @@ pub async fn begin(
     let dialect = route::dialect(shared, context, envelope)?;
     recorder.dialect(dialect.era, dialect.session.as_ref());
     let route = match route::direct(worker, context, envelope, &dialect) {
+        direct if envelope.request_state || envelope.method.is_empty() => {
+            Box::pin(hold::route(worker, context, envelope, &dialect, direct)).await?
+        }
         Some(route) => route,
         None => Box::pin(route::route(worker, context, envelope, &dialect)).await?,
     };
@@ -160,15 +166,18 @@ pub async fn begin(
             Target::Gateway(OwnMessage::Cancel(_) | OwnMessage::SetLevel(_))
         );
     if let (Some(id), Some(session)) = (envelope.cancelled_request_id(), &dialect.session)
-        && target
-            .direct()
-            .is_some_and(|connection| connection.session_id().is_some())
-        && shared.peers.are_possible()
-        && shared.sessions.requests.tag_of(session, id).is_none()
+        && let Some(connection) = target.direct()
     {
-        // Only the node that has sent the request knows its tag.
-        is_for_all = true;
-        if context.connection.via.is_some() {
+        let may_be_held_elsewhere = hold::cancel(shared, context, session.key, id);
+        is_for_all = match connection.session_id() {
+            // Only the node that has sent the request knows its tag.
+            Some(_) => {
+                shared.peers.are_possible()
+                    && shared.sessions.requests.tag_of(session, id).is_none()
+            }
+            None => may_be_held_elsewhere && !connection.is_held(),
+        };
+        if is_for_all && context.connection.via.is_some() {
             target = Target::Gateway(OwnMessage::Other);
         }
     }
@@ -200,9 +209,10 @@ pub async fn finish(
     loop {
         let attempt = match (next, &kept) {
             (Ok(Next::Forward(admitted)), _) if is_large => {
-                Box::pin(forgetting(&mut kept, exchange(worker, admitted, recorder))).await
+                let attempt = exchange(worker, admitted, recorder, || ());
+                Box::pin(forgetting(&mut kept, attempt)).await
             }
-            (Ok(Next::Forward(admitted)), _) => exchange(worker, admitted, recorder).await,
+            (Ok(Next::Forward(admitted)), _) => exchange(worker, admitted, recorder, || ()).await,
             (Ok(Next::Pass(to)), Some(request)) => {
                 Box::pin(pass_on(worker, context, request, *to, recorder)).await
             }
@@ -210,6 +220,9 @@ pub async fn finish(
                 recorder,
                 id: to.id,
             }),
+            (Err(_), Some(Request::Message(body))) if context.clearance.get().is_some() => {
+                return Box::pin(hold::run(worker, context, body.clone(), recorder)).await;
+            }
             (Err(reply), _) => return reject(shared, context, recorder, reply),
         };
         let again = match attempt {
@@ -312,22 +325,29 @@ pub fn reject(
 }
 
 /// Forwards the message and relays the reply. If the client leaves before the reply begins, the exchange goes on without it
-/// for as long as the server works.
-fn exchange(
+/// for as long as the server works. `on_unsent` is called if the server has certainly not executed it.
+fn exchange<F: FnOnce() + 'static>(
     worker: &Rc<Worker>,
     admitted: Admitted,
     recorder: Box<Recorder>,
-) -> impl Future<Output = Attempt> + use<> {
+    on_unsent: F,
+) -> impl Future<Output = Attempt> + use<F> {
     let (left, own) = (admitted.client_left(), worker.clone());
     let exchanging = async move {
         match forward(&own, admitted, recorder).await {
             (Forwarded::Reply(reply), exchange) => Ok(relay(reply, exchange).await),
-            (Forwarded::Local(reply), exchange) if exchange.terms.is_abandoned() => {
+            (Forwarded::Local(reply), exchange) => {
+                if !exchange.terms.sent {
+                    on_unsent();
+                }
+                if !exchange.terms.is_abandoned() {
+                    return Ok(respond(exchange.reject(reply)));
+                }
                 exchange.end_abandoned();
                 Ok(respond(reply))
             }
-            (Forwarded::Local(reply), exchange) => Ok(respond(exchange.reject(reply))),
             (Forwarded::Again, mut exchange) => {
+                on_unsent();
                 exchange.recorder.returned();
                 Err(Again {
                     recorder: exchange.recorder,

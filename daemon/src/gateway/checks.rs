@@ -14,8 +14,9 @@ use crate::{
 use futures_util::future::join_all;
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
+    held::HeldCall,
     mcp::{self, Era},
-    policy::{Code, Denial, Verdict},
+    policy::{Code, Denial, Hold, Verdict},
     scan::Envelope,
 };
 use smallvec::SmallVec;
@@ -95,7 +96,12 @@ impl Checks<'_> {
         let mut verdict = admit(&subject, policy, &caller, limiter.usage());
         let (charges, shadow) = match &mut verdict {
             Verdict::Deny(denial) => return Err(denied(denial, recorder)),
-            Verdict::Admit { charges, shadow } => (charges, shadow),
+            Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
+            Verdict::Hold(hold) => match self.is_cleared(hold) {
+                Ok(true) => (&mut hold.charges, None),
+                Ok(false) => return Err(LocalReply::held("(gateway)")),
+                Err(denial) => return Err(denied(&denial, recorder)),
+            },
         };
         if let Some(denial) = shadow {
             recorder.shadow(denial);
@@ -158,6 +164,21 @@ impl Checks<'_> {
             ),
         };
         Err(denied(&denial, recorder))
+    }
+
+    /// Whether a call that the policy holds has every yes that it needs. If not, the context keeps it for `call::hold`.
+    #[cold]
+    fn is_cleared(&self, hold: &Hold<'_>) -> Result<bool, Denial<'static>> {
+        let Some(policy) = &self.binding.policy else {
+            return Err(Denial::no_policy());
+        };
+        // The call that it continues is running, so it was approved.
+        if self.is_resumed {
+            return Ok(true);
+        }
+        let origin = self.context.caller.origin();
+        let call = HeldCall::new(hold, self.message, policy, &origin, &self.shared.sealer)?;
+        Ok(self.context.clearance().borrow_mut().lets_pass(call))
     }
 
     fn claims(&self) -> Claims {

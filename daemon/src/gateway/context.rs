@@ -2,8 +2,13 @@
 
 use super::access::Caller;
 use crate::{clock, permit::Permit, view::View};
-use proto::{http1::Fields, id::NodeId, time::Now};
-use std::{net::SocketAddr, rc::Rc, sync::Arc};
+use proto::{held::Clearance, http1::Fields, id::NodeId, time::Now};
+use std::{
+    cell::{OnceCell, RefCell},
+    net::SocketAddr,
+    rc::Rc,
+    sync::Arc,
+};
 
 /// The two addresses of a client's connection.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +43,8 @@ pub struct RequestContext {
     pub permit: Option<Permit>,
     /// The position of its message in a batch.
     pub batch_index: Option<u32>,
+    /// Only a call that is held, or continues one, has this.
+    pub clearance: OnceCell<Box<RefCell<Clearance>>>,
 }
 
 impl RequestContext {
@@ -54,6 +61,7 @@ impl RequestContext {
             read_ns: now.boot_ns,
             permit: None,
             batch_index: None,
+            clearance: OnceCell::new(),
         })
     }
 
@@ -66,6 +74,11 @@ impl RequestContext {
                 .grant
                 .try_take(self.view.bounds.calls_grant);
         }
+    }
+
+    /// From here on the request takes the way of held calls.
+    pub fn clearance(&self) -> &RefCell<Clearance> {
+        self.clearance.get_or_init(Box::default)
     }
 
     pub fn set_now(&mut self, now: Now) {

@@ -353,6 +353,11 @@ impl LocalReply {
         }
     }
 
+    /// For a call that waits for a person by this rule. It has no message yet.
+    pub fn held(rule: &str) -> Self {
+        Self::denied(&Denial::new(Code::Approval, rule, ""), true, Vec::new())
+    }
+
     /// A server failed before it replied.
     pub fn upstream(error: &upstream::Error, id: Option<&[u8]>) -> Self {
         match error.kind {

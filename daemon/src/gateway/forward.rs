@@ -86,6 +86,7 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             )
         }
     };
+    exchange.terms.sent = outcome != Outcome::Unsent;
     exchange.recorder.settle(outcome);
     forwarded
 }

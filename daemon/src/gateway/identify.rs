@@ -69,6 +69,7 @@ pub fn identify(
         read_ns,
         permit,
         batch_index: None,
+        clearance: Default::default(),
     }))
 }
 

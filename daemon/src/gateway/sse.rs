@@ -206,15 +206,14 @@ pub async fn post(
         Ok(message) => message.request_id().map(<[u8]>::to_vec),
         Err(reply) => return reject(shared, &context, recorder, reply),
     };
-    // A reply that waits for a client that does not read counts as a call.
-    let Some(permit) = context.permit.as_ref().map(|permit| permit.another()) else {
+    if context.permit.is_none() {
         return reject(
             shared,
             &context,
             recorder,
             error::CALLS_GRANT.reply(id.as_deref()),
         );
-    };
+    }
     context.headers.remove(FieldName::McpSessionId);
     if let Some(session) = &*client.session.borrow() {
         context.headers.insert(FieldName::McpSessionId, session);
@@ -224,7 +223,14 @@ pub async fn post(
         return merge::run(&worker, &mut context, request, recorder).await;
     }
     spawn_local(async move {
-        let reply = merge::run(&worker, &mut context, request, recorder).await;
+        // A call that is held ends with its client. One that was forwarded goes on without it.
+        let reply = tokio::select! {
+            biased;
+            reply = merge::run(&worker, &mut context, request, recorder) => reply,
+            () = client.out.closed() => return,
+        };
+        // A reply that waits for a client that does not read counts as a call.
+        let permit = context.caller.calls.grant.try_take(usize::MAX);
         if let Some(id) = reply.headers.get(FieldName::McpSessionId) {
             client.session.send_replace(Some(id.into()));
         }

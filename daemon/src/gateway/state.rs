@@ -45,7 +45,7 @@ pub struct SharedState {
     pub spans: Option<Arc<Spans>>,
     pub sessions: Arc<Sessions>,
     pub peers: Arc<Peers>,
-    sealer: Sealer,
+    pub sealer: Sealer,
     pub waiting: Arc<WaitingCalls>,
     /// Each holds a permit for its stream.
     pub sse_clients: DashMap<u128, SseClient>,
@@ -81,6 +81,9 @@ pub struct InFlight {
     pub calls: Permits,
     pub calls_of_grants: PermitsBy<GrantId>,
     pub calls_to_servers: PermitsBy<ServerName>,
+    /// Calls that wait for a person, and have none of the permits above.
+    pub held: Permits,
+    pub held_of_grants: PermitsBy<GrantId>,
     /// With the server, for those that the stream of an endpoint for several servers consists of.
     streams_of_grants: PermitsBy<(GrantId, Option<ServerName>)>,
 }
@@ -182,6 +185,7 @@ impl SharedState {
             .retain_readers(|grant, server| alive.contains(&(grant, server)));
         self.in_flight.calls_of_grants.sweep();
         self.in_flight.calls_to_servers.sweep();
+        self.in_flight.held_of_grants.sweep();
         self.in_flight.streams_of_grants.sweep();
         self.bytes.sweep();
         self.metrics.set_sessions(self.sessions.count_held());

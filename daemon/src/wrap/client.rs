@@ -2,7 +2,9 @@
 
 use super::{
     INVALID_REQUEST, MESSAGE_BYTES_MAX,
+    approvals::Passage,
     filter::{Filter, Rejected, refused},
+    hold::{HeldRequest, Holds},
     log,
 };
 use crate::{bounds::Bounds, lock};
@@ -14,6 +16,7 @@ use proto::{
 use std::{
     io::{self, Read, Write},
     sync::Mutex,
+    thread,
 };
 
 pub(super) struct Client {
@@ -28,15 +31,33 @@ impl Client {
     }
 
     /// Reads until the client closes its end. Admitted messages go to `forward`; others are answered.
-    pub(super) fn read(&self, mut forward: impl FnMut(Vec<u8>)) {
-        read_lines(io::stdin(), |line| match self.check(line) {
-            Ok(message) => forward(message),
+    pub(super) fn read(&self, forward: impl FnMut(Vec<u8>) + Send) {
+        let forward = Mutex::new(forward);
+        let send = &|checked: Result<Vec<u8>, Rejected>| match checked {
+            Ok(message) => (*lock(&forward))(message),
             Err(Some(reply)) => print(&reply),
             Err(None) => {}
+        };
+        let holds = self
+            .filter
+            .as_ref()
+            .and_then(|filter| Holds::of(filter, print));
+        let holds = holds.as_ref();
+        thread::scope(|scope| {
+            let hold = |request: HeldRequest| {
+                scope.spawn(move || holds.map(|holds| send(holds.wait(request))));
+            };
+            read_lines(io::stdin(), |line| send(self.check(line, holds, hold)));
+            holds.into_iter().for_each(Holds::close);
         });
     }
 
-    fn check(&self, line: &[u8]) -> Result<Vec<u8>, Rejected> {
+    fn check(
+        &self,
+        line: &[u8],
+        holds: Option<&Holds<'_>>,
+        hold: impl FnOnce(HeldRequest),
+    ) -> Result<Vec<u8>, Rejected> {
         let read = scan::read(line, &Bounds::default().scan(), Sender::Client);
         let body = match read {
             Ok(body) => body,
@@ -54,7 +75,10 @@ impl Client {
             }
         };
         match (body, &self.filter) {
-            (Body::One(message), Some(filter)) => lock(filter).check(&message),
+            (Body::One(message), Some(filter)) => match holds {
+                Some(holds) => holds.check(&message, hold),
+                None => lock(filter).check(&message, &mut Passage::default()),
+            },
             (Body::One(message), None) => Ok(message.raw.to_vec()),
             (Body::Batch(_), _) => {
                 let why = "Batches are not supported: send one message on each line";

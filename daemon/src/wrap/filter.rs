@@ -6,16 +6,18 @@
 
 use super::{
     INTERNAL_ERROR, REQUESTS_MAX,
+    approvals::{Approvals, ApprovedCall, ORIGIN, Passage},
     counters::{CounterFile, Counters, Receipt},
     log,
 };
 use crate::{bounds::Bounds, catalog::Catalog, clock, upstream::duplex::CANCEL_GRACE};
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, narrowed},
+    held::HeldCall,
     id::ServerName,
     limit::{self, Charge, Outcome},
     mcp::{self, Era},
-    policy::{ArgumentTypes, Code, Denial, Loaded, Policy, Verdict, report},
+    policy::{ArgumentTypes, Code, Denial, Hold, Loaded, Policy, Verdict, report},
     replies::{Asked, Awaited, is_same_id},
     scan::{self, Body, Envelope, IdSearch, Sender, Value, loose, repair, reply::Sequel, splice},
 };
@@ -24,7 +26,8 @@ use std::{
     collections::{HashMap, VecDeque},
     io,
     path::PathBuf,
-    time::Instant,
+    sync::Arc,
+    time::{Duration, Instant},
 };
 
 pub struct Filter {
@@ -44,6 +47,8 @@ pub struct Filter {
     lookalikes: VecDeque<u64>,
     /// Calls that have ended with a question, oldest first.
     questions: Vec<PaidCall>,
+    /// If the policy asks people.
+    approvals: Option<Arc<Approvals>>,
 }
 
 /// What an admitted message has taken.
@@ -62,6 +67,7 @@ struct PendingRequest {
     asked: Asked,
     charged: Charged,
     cancelled: Option<Instant>,
+    approved: Option<Box<ApprovedCall>>,
 }
 
 /// The reply to a message that is not forwarded; `None`: nobody waits for one.
@@ -80,11 +86,27 @@ impl Filter {
             pending: HashMap::new(),
             lookalikes: VecDeque::new(),
             questions: Vec::new(),
+            approvals: None,
         }
     }
 
-    /// Checks a message of the client, and returns what the server is sent.
-    pub(super) fn check(&mut self, message: &Envelope<'_>) -> Result<Vec<u8>, Rejected> {
+    /// Lets calls to this server, a command or a URL, wait for a person for so long at a time.
+    pub fn holding(mut self, server: &str, hold: Duration) -> Self {
+        let approvals = || Approvals::new(self.state.clone(), server, hold).into();
+        self.approvals = self.policy.asks_people().then(approvals);
+        self
+    }
+
+    pub(super) fn approvals(&self) -> Option<Arc<Approvals>> {
+        self.approvals.clone()
+    }
+
+    /// Checks a message of the client, and returns what the server is sent. A call that is held is left in `passage`.
+    pub(super) fn check(
+        &mut self,
+        message: &Envelope<'_>,
+        passage: &mut Passage,
+    ) -> Result<Vec<u8>, Rejected> {
         let era = (message.meta_version.as_ref()).map_or(Era::Legacy, |_| Era::Modern);
         let id = message.request_id();
         // The client and the server negotiate their version without this process.
@@ -109,7 +131,12 @@ impl Filter {
             subject.tool().unwrap_or(message.method),
         );
         let types = tools.as_ref().and_then(|tools| tools.types(name));
-        let charged = self.charge(&subject, types, name).map_err(|denial| {
+        let clear = |hold: &Hold<'_>| self.clear(hold, message, passage);
+        let charged = self.charge(&subject, types, name, clear);
+        if passage.clearance.holds() {
+            return Err(None);
+        }
+        let charged = charged.map_err(|denial| {
             log_denial("denied", name, &denial);
             id.map(|_| subject.denied(&denial, Some(&self.policy), id, era, request))
         })?;
@@ -153,15 +180,43 @@ impl Filter {
             Some(_) => return Err(Some(failed("The request cannot be edited"))),
         };
         let forwarded = forwarded.map_err(|refusal| failed(refusal.reason.text()))?;
+        let mut approved = passage.approved.take();
+        if let Some(yes) = approved.as_mut().and_then(|call| call.yes.as_mut()) {
+            yes.may_be_sent = true;
+        }
         let request = PendingRequest {
             id: id.to_vec(),
             era,
             asked,
             charged,
             cancelled: None,
+            approved,
         };
         self.pending.insert(private, request);
         Ok(forwarded)
+    }
+
+    /// Fails unless a call that the policy holds has every yes that it needs.
+    fn clear(
+        &self,
+        hold: &Hold<'_>,
+        call: &Envelope<'_>,
+        passage: &mut Passage,
+    ) -> Result<(), Denial<'static>> {
+        let held = || {
+            Denial::new(
+                Code::Approval,
+                "(gateway)",
+                "This call needs a person's yes",
+            )
+        };
+        let sealer = &self.approvals.as_ref().ok_or_else(held)?.sealer;
+        let call = HeldCall::new(hold, call, &self.policy, &ORIGIN, sealer)?;
+        passage
+            .clearance
+            .lets_pass(call)
+            .then_some(())
+            .ok_or_else(held)
     }
 
     /// Has a message decided, and saves its charges. `name` is for the log.
@@ -170,6 +225,7 @@ impl Filter {
         subject: &Subject<'a>,
         types: Option<&'a ArgumentTypes>,
         name: &str,
+        clear: impl FnOnce(&Hold<'_>) -> Result<(), Denial<'static>>,
     ) -> Result<Charged, Denial<'a>> {
         let policy = &self.policy;
         let mut limits = policy.limits.iter();
@@ -192,6 +248,10 @@ impl Filter {
         let (mut charges, shadow) = match admit(subject, Some(policy), &caller, &counters) {
             Verdict::Deny(denial) => return Err(denial),
             Verdict::Admit { charges, shadow } => (charges, shadow),
+            Verdict::Hold(hold) => {
+                clear(&hold)?;
+                (hold.charges, None)
+            }
         };
         if let Some(denial) = shadow {
             log_denial("would deny", name, &denial);
@@ -332,7 +392,16 @@ impl Filter {
             self.catalog.note(&self.server, list);
             self.warn_of_unmatched_names(list);
         }
-        let reply = loose::with_id(passed.edited.as_deref().unwrap_or(message), &request.id);
+        let question = request.approved.and_then(|mut approved| {
+            if let Some(yes) = &mut approved.yes {
+                yes.may_be_sent = outcome != Outcome::Unsent;
+            }
+            self.approvals
+                .as_ref()?
+                .with_sequel(&approved.call, message)
+        });
+        let edited = question.or(passed.edited);
+        let reply = loose::with_id(edited.as_deref().unwrap_or(message), &request.id);
         let reply = reply.unwrap_or_else(|refusal| refused(&request.id, refusal.reason.text()));
         Some(reply.into())
     }

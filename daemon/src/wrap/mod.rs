@@ -3,13 +3,16 @@
 //! ```text
 //! stdin ──► client ──► filter ──► command, or remote ──► server
 //! stdout ◄─ client ◄── filter ◄──────────────────────────┘
+//!                        ├── hold, for calls that wait for a person
 //!                        └── counters, in a file that all wraps of a policy share
 //! ```
 
+mod approvals;
 mod client;
 pub mod command;
 mod counters;
 mod filter;
+mod hold;
 pub mod remote;
 
 pub use filter::Filter;
@@ -22,6 +25,7 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const REQUESTS_MAX: usize = 1_024;
 
 const INVALID_REQUEST: i64 = -32600;
+const INVALID_PARAMS: i64 = -32602;
 const INTERNAL_ERROR: i64 = -32603;
 
 /// Writes a line to standard error, which clients keep as the server's log, or close.

@@ -134,6 +134,10 @@ fn evaluate(policy: &Policy, tool: &str, arguments: Option<&[u8]>) {
                     shadow.as_ref()
                 }
                 Verdict::Deny(denial) => Some(denial),
+                Verdict::Hold(hold) => {
+                    assert!(policy.lists(tool) && !hold.questions.is_empty());
+                    None
+                }
             };
             for era in [Era::Modern, Era::Legacy] {
                 let Some(denial) = denial else { continue };

@@ -298,6 +298,6 @@ fn admitted(
     };
     match policy.evaluate(&call, &Fresh) {
         Verdict::Admit { charges, .. } => Some(charges.iter().map(|c| (c.key, c.amount)).collect()),
-        Verdict::Deny(_) => None,
+        Verdict::Deny(_) | Verdict::Hold(_) => None,
     }
 }

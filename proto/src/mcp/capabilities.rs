@@ -103,6 +103,12 @@ impl Capabilities {
         self.paths().any(|path| path == [needed])
     }
 
+    /// Whether the client shows forms to its user. One that names no mode of elicitation does.
+    pub fn shows_forms(&self) -> bool {
+        let has = |mode: &str| self.paths().any(|path| path == ["elicitation", mode]);
+        self.answers("elicitation/create") && (has("form") || !has("url"))
+    }
+
     pub fn to_json(&self) -> Value {
         let mut declared = json!({});
         for path in self.paths() {

@@ -51,6 +51,7 @@ pub struct Policy {
     pub(super) list_denied: bool,
     pub(super) terse: bool,
     pub(super) reads_arguments: bool,
+    pub(super) asks_people: bool,
     /// See [`Policy::list_revision`].
     pub(super) list_revision: u64,
 }
@@ -78,6 +79,15 @@ pub(super) enum Check {
     Require(Box<[Condition]>),
     DenyIf(Box<[Condition]>),
     Charge(LimitCharge, Amount, Option<Argument>),
+    Approve(Box<ApprovalRule>),
+}
+
+#[derive(Debug)]
+pub(super) struct ApprovalRule {
+    pub conditions: Box<[Condition]>,
+    pub approval: ir::Approval,
+    /// The whole step, as JSON.
+    pub meaning: String,
 }
 
 /// What one call counts.
@@ -154,6 +164,10 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         list_denied: policy.list_denied,
         terse: policy.terse,
         reads_arguments,
+        asks_people: !policy.shadow
+            && policy
+                .steps()
+                .any(|(_, step)| step.what.approval().is_some()),
         list_revision: list_revision(policy),
         limits: compiler.limits,
     })
@@ -168,6 +182,8 @@ fn plan(policy: &ir::Policy, own: &[Arc<Step>], all: &[Arc<Step>], paths: Arc<Pa
     };
     let mut steps: Vec<Arc<Step>> = first.iter().chain(second).cloned().collect();
     steps.sort_by_key(|step| match (policy.dialect, &step.what) {
+        // Nobody is asked about a call that would be denied.
+        (_, Check::Approve(_)) => 3,
         (Dialect::Native, Check::Deny | Check::DenyIf(_)) => 0,
         (Dialect::Native, Check::Require(_)) => 1,
         (Dialect::Native, Check::Charge(..)) => 2,
@@ -352,6 +368,11 @@ impl<'p> Compiler<'p> {
                     Quantifier::Any,
                     paths,
                 )?)),
+                ir::Check::Approve(approval) => push(Check::Approve(Box::new(ApprovalRule {
+                    conditions: self.conditions(&approval.conditions, Quantifier::Any, paths)?,
+                    approval: approval.clone(),
+                    meaning: serde_json::to_string(step).unwrap_or_default(),
+                }))),
                 ir::Check::Limit(limit) => {
                     for take in takes {
                         let amount = match &limit.amount {

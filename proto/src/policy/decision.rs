@@ -1,6 +1,6 @@
 //! Verdicts, and the messages that agents receive for denials.
 
-use super::{Policy, compile::Methods, text};
+use super::{Policy, compile::Methods, hold::Hold, text};
 use crate::{
     id::RequestId,
     limit::{Charge, Kind, Limit},
@@ -83,6 +83,8 @@ pub enum Verdict<'a> {
         shadow: Option<Denial<'a>>,
     },
     Deny(Denial<'a>),
+    /// The call waits for a person.
+    Hold(Box<Hold<'a>>),
 }
 
 impl Policy {

@@ -7,6 +7,7 @@ use super::{
     compile::{Amount, Check, LimitCharge, Methods, Step},
     condition::{Argument, Condition, counter_fits},
     decision::{Code, Denial, Verdict},
+    hold::{Hold, Question},
     schema, text,
     value::{self, ValueRefusal},
 };
@@ -38,11 +39,80 @@ impl Policy {
                     shadow: None,
                 }
             }
-            Err(denial) if self.shadow => Verdict::Admit {
+            Err(denial) if denial.code == Code::Approval => match self.hold(call, usage, charges) {
+                Ok(hold) if self.shadow => Verdict::Admit {
+                    charges: hold.charges,
+                    shadow: Some(denial),
+                },
+                Ok(hold) => Verdict::Hold(hold),
+                Err(denial) => self.denied(denial),
+            },
+            Err(denial) => self.denied(denial),
+        }
+    }
+
+    fn denied<'a>(&self, denial: Denial<'a>) -> Verdict<'a> {
+        match self.shadow {
+            true => Verdict::Admit {
                 charges: Charges::new(),
                 shadow: Some(denial),
             },
-            Err(denial) => Verdict::Deny(denial),
+            false => Verdict::Deny(denial),
+        }
+    }
+
+    /// Finds all questions for a call that has passed the other steps, and that one rule holds.
+    #[cold]
+    fn hold<'a>(
+        &'a self,
+        call: &ToolCall<'a>,
+        usage: &dyn Usage,
+        mut charges: Charges<'a>,
+    ) -> Result<Box<Hold<'a>>, Denial<'a>> {
+        charges.sort_by_key(narrowness);
+        for charge in charges.iter().filter(|charge| charge.amount > 0) {
+            let (limit, key) = (charge.limit, charge.key);
+            // Calls that are in flight now may have ended when the answer comes.
+            if !limit.counts_only
+                && limit.kind != Kind::InFlight
+                && let Some(hint) = usage.known_refusal(limit, key, charge.amount, call.unix_ms)
+            {
+                let remaining = limit
+                    .max
+                    .saturating_sub(usage.used(limit, key, call.unix_ms));
+                return Err(self.limit_denial(limit, remaining, hint));
+            }
+        }
+        let mut hold = Box::new(Hold {
+            charges,
+            questions: Vec::new(),
+            hide: Vec::new(),
+        });
+        if let Some(plan) = self.tools.find(call.tool).or(self.unlisted.as_ref()) {
+            let arguments = &mut Arguments::new(call.arguments, call.types, &plan.paths);
+            for step in &plan.steps {
+                if let Check::Approve(rule) = &step.what
+                    && all_hold(step, &rule.conditions, arguments, usage, call.unix_ms)?
+                {
+                    let approval = &rule.approval;
+                    hold.add(Question::new(
+                        &step.rule,
+                        &step.message,
+                        approval,
+                        &rule.meaning,
+                    ));
+                    hold.hide.extend(&approval.hide);
+                }
+            }
+        }
+        match hold.questions.is_empty() {
+            // A counter that a condition reads has moved since the first reading.
+            true => Err(Denial::new(
+                Code::Approval,
+                "(gateway)",
+                "A counter changed while the call was judged: call again",
+            )),
+            false => Ok(hold),
         }
     }
 
@@ -75,6 +145,11 @@ impl Policy {
     /// Whether any rule reads arguments: only then do the types matter that tools declare for them.
     pub fn reads_arguments(&self) -> bool {
         self.reads_arguments
+    }
+
+    /// Whether any call can be held for a person.
+    pub fn asks_people(&self) -> bool {
+        self.asks_people
     }
 
     /// Whether it says anything about single tools.
@@ -182,6 +257,13 @@ impl Policy {
                     let amount = units(step, take, amount, arguments)?;
                     let key = key_value(step, take, key.as_ref(), arguments)?;
                     charges.push(self.charge(take, amount, key, call, usage)?);
+                    false
+                }
+                // These steps are the last, so the charges are complete.
+                Check::Approve(rule) => {
+                    if all_hold(step, &rule.conditions, arguments, usage, call.unix_ms)? {
+                        return Err(Denial::new(Code::Approval, &*step.rule, &*step.message));
+                    }
                     false
                 }
             };

@@ -11,6 +11,11 @@ use serde::{Serialize, Serializer};
 
 /// Most distinct `key` values of a limit for each grant and window, unless the document sets another bound.
 pub const KEYS_MAX: u32 = 1_000;
+/// How long an approval lasts unless its rule says so, and at most; milliseconds.
+pub const APPROVAL_MS: u64 = 30 * 60_000;
+pub const APPROVAL_MS_MAX: u64 = 24 * 3_600_000;
+/// Most people that a rule names, or needs.
+pub const APPROVERS_MAX: usize = 16;
 
 /// The dialect of a document. It is recognised by its keys, never by the file's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -139,6 +144,33 @@ pub enum Check {
     DenyIf(Vec<Condition>),
     /// Counts, and denies beyond a bound.
     Limit(Limit),
+    /// Holds the call for a person's yes if all conditions hold. Evaluated after all other steps.
+    Approve(Approval),
+}
+
+/// A rule that makes calls wait for a person.
+#[derive(Clone, Debug, Serialize)]
+pub struct Approval {
+    /// None: it applies to every call.
+    pub conditions: Vec<Condition>,
+    pub asked: Asked,
+    /// Who may answer, sorted; none: every approver.
+    pub by: Vec<String>,
+    /// How many different people must say yes.
+    pub needs: u8,
+    pub expires_ms: u64,
+    /// The arguments that the person does not see.
+    pub hide: Vec<Path>,
+}
+
+/// Who is asked about a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Asked {
+    /// `approve`: people who answer through the admin API.
+    Approvers,
+    /// `confirm`: the client's own user, by elicitation.
+    User,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -245,6 +277,7 @@ impl Check {
     pub(super) fn conditions(&self) -> &[Condition] {
         match self {
             Check::Require(conditions) | Check::DenyIf(conditions) => conditions,
+            Check::Approve(approval) => &approval.conditions,
             Check::Deny | Check::Limit(_) => &[],
         }
     }
@@ -252,7 +285,14 @@ impl Check {
     pub(super) fn limit(&self) -> Option<&Limit> {
         match self {
             Check::Limit(limit) => Some(limit),
-            Check::Deny | Check::Require(_) | Check::DenyIf(_) => None,
+            Check::Deny | Check::Require(_) | Check::DenyIf(_) | Check::Approve(_) => None,
+        }
+    }
+
+    pub(super) fn approval(&self) -> Option<&Approval> {
+        match self {
+            Check::Approve(approval) => Some(approval),
+            Check::Deny | Check::Require(_) | Check::DenyIf(_) | Check::Limit(_) => None,
         }
     }
 }

@@ -7,7 +7,7 @@
 //! A file imports only files below it in this list (a test checks it):
 //!
 //! - `report`: what `tollgate check` prints
-//! - `evaluate`, `decision`: a call is admitted with its charges, or denied with a reason
+//! - `evaluate`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
 //! - `compile`, `arguments`, `condition`, `value`, `call`, `schema`, `keys`: what evaluation works on
 //! - `dialect`: how the three dialects are read
 //! - `validate`, `text`: what is wrong with a policy, and how its rules read in English
@@ -26,6 +26,7 @@ pub mod dialect;
 mod directory;
 mod evaluate;
 mod glob;
+mod hold;
 pub mod ir;
 mod keys;
 pub mod number;
@@ -42,6 +43,7 @@ pub use compile::{Policy, compile};
 pub use decision::{Code, Denial, Verdict};
 pub use dialect::{Loaded, load};
 pub use evaluate::METHODS_ALWAYS;
+pub use hold::{Hold, Question};
 pub use ir::Dialect;
 pub use keys::Keys;
 pub use schema::ArgumentTypes;

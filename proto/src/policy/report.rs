@@ -7,7 +7,7 @@ mod compare;
 pub use compare::{Change, CounterChange, compare};
 
 use super::{
-    Loaded, Verdict,
+    Code, Loaded, Question, Verdict,
     call::{ToolCall, Usage},
     compile::{Policy, Site, compile},
     dialect,
@@ -91,6 +91,8 @@ pub struct Summary {
     pub shadow: bool,
     /// Each limit with its rule's id and a description; a session limit includes its companion.
     pub limits: Vec<(String, String)>,
+    /// Each rule that asks a person, with its id and a description.
+    pub approvals: Vec<(String, String)>,
     /// Which methods are allowed without a tool's rules.
     pub methods: String,
 }
@@ -163,6 +165,15 @@ fn summary(policy: &ir::Policy, compiled: &Policy, sessions_per_grant: u32) -> S
         let limit = step.what.limit()?;
         Some((step.rule.clone(), limit_text(limit, sessions_per_grant)))
     });
+    let approvals = policy.steps().filter_map(|(_, step)| {
+        let rule = step.what.approval()?;
+        let calls = match rule.conditions.as_slice() {
+            [] => "every call".to_owned(),
+            conditions => format!("a call where {}", text::list(conditions)),
+        };
+        let demand = text::demand(rule.asked, &rule.by, rule.needs, rule.expires_ms);
+        Some((step.rule.clone(), format!("{calls} needs {demand}")))
+    });
     Summary {
         dialect: policy.dialect,
         revision: compiled.revision.to_string(),
@@ -171,6 +182,7 @@ fn summary(policy: &ir::Policy, compiled: &Policy, sessions_per_grant: u32) -> S
         hidden: policy.hide.len(),
         shadow: policy.shadow,
         limits: limits.collect(),
+        approvals: approvals.collect(),
         methods: match &policy.methods {
             ir::Methods::All => {
                 "all methods that the protocol version knows are allowed without a rule, but for tools/call"
@@ -219,6 +231,9 @@ impl std::fmt::Display for Summary {
         for (rule, limit) in &self.limits {
             writeln!(f, "  {rule}: {limit}")?;
         }
+        for (rule, approval) in &self.approvals {
+            writeln!(f, "  {rule}: {}", printable::line(approval))?;
+        }
         Ok(())
     }
 }
@@ -265,7 +280,7 @@ fn limit_text(limit: &ir::Limit, sessions_per_grant: u32) -> String {
 pub struct CallReport {
     /// Whether it is forwarded.
     pub admitted: bool,
-    /// `admit`, or the denial's code.
+    /// `admit`, `approval` if it waits for a person, or the denial's code.
     pub code: &'static str,
     /// The rule that decided, if one did, and its position in the document.
     pub rule: Option<(String, Pos)>,
@@ -273,6 +288,8 @@ pub struct CallReport {
     pub message: Option<String>,
     /// The charges: each with its rule's id, the amount, and how it is counted.
     pub charges: Vec<String>,
+    /// What it waits for: each with its rule's id.
+    pub questions: Vec<String>,
 }
 
 /// Evaluates one call as the gateway does. Its arguments are read as strictly; an error is the reason why they would be
@@ -330,7 +347,20 @@ pub fn call(
             rule: listed(loaded, tool),
             message: None,
             charges: charges.iter().map(charge_text).collect(),
+            questions: Vec::new(),
         },
+        Verdict::Hold(hold) => {
+            let first = hold.questions.first();
+            let needs = |asked: &Question<'_>| format!("{}: needs {}", asked.rule, asked.demand());
+            CallReport {
+                admitted: false,
+                code: Code::Approval.as_str(),
+                rule: first.map(|first| (first.rule.to_owned(), place(loaded, first.rule))),
+                message: first.map(|first| first.message.clone()),
+                charges: hold.charges.iter().map(charge_text).collect(),
+                questions: hold.questions.iter().map(needs).collect(),
+            }
+        }
     })
 }
 
@@ -339,8 +369,12 @@ fn denied(loaded: &Loaded, denial: &super::Denial<'_>, shadow: bool) -> CallRepo
         admitted: shadow,
         code: denial.code.as_str(),
         rule: Some((denial.rule.to_string(), place(loaded, &denial.rule))),
-        message: Some(denial.text()),
+        message: Some(match denial.code == Code::Approval {
+            true => denial.message.to_string(),
+            false => denial.text(),
+        }),
         charges: Vec::new(),
+        questions: Vec::new(),
     }
 }
 
@@ -410,6 +444,8 @@ impl CallReport {
     pub fn to_text(&self, file: &str) -> String {
         let mut out = match (self.admitted, self.code) {
             (true, "admit") => "admitted".to_owned(),
+            (true, "approval") => "admitted in shadow mode; would be held".to_owned(),
+            (false, "approval") => "held".to_owned(),
             (true, code) => format!("admitted in shadow mode; would be denied ({code})"),
             (false, code) => format!("denied ({code})"),
         };
@@ -417,7 +453,12 @@ impl CallReport {
             let _ = write!(out, " by {rule} at {file}:{at}");
         }
         out.push('\n');
-        for line in self.message.iter().chain(&self.charges) {
+        for line in self
+            .message
+            .iter()
+            .chain(&self.questions)
+            .chain(&self.charges)
+        {
             let _ = writeln!(out, "  {line}");
         }
         out

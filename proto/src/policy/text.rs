@@ -1,7 +1,7 @@
 //! The sentences that agents receive if the author of a policy wrote none.
 
-use super::ir::{Check, Condition, Literal, Step, Subject, Test};
-use crate::limit::{Kind, Limit};
+use super::ir::{Asked, Check, Condition, Literal, Step, Subject, Test};
+use crate::limit::{Kind, Limit, Window};
 use std::{borrow::Cow, fmt::Write};
 
 /// Longest sentence made from a rule, characters.
@@ -15,6 +15,18 @@ pub(super) fn refusal(step: &Step, terse: bool) -> String {
         return message.clone();
     }
     let text = match (&step.name, &step.what) {
+        (name, Check::Approve(approval)) => {
+            let what = match approval.asked {
+                Asked::Approvers => "approval",
+                Asked::User => "confirmation",
+            };
+            match name {
+                _ if terse => format!("This call needs {what}"),
+                Some(name) => format!("The policy's rule \"{name}\" requires {what}"),
+                None if approval.conditions.is_empty() => format!("This tool needs {what}"),
+                None => format!("Calls need {what} where {}", list(&approval.conditions)),
+            }
+        }
         _ if terse => "A rule of the policy refuses this call".to_owned(),
         (Some(name), _) => format!("The policy's rule \"{name}\" refuses this call"),
         (None, Check::Deny) => "The policy denies this tool".to_owned(),
@@ -32,6 +44,27 @@ pub(super) fn refusal(step: &Step, terse: bool) -> String {
         }
     };
     text.chars().take(DESCRIPTION_MAX).collect()
+}
+
+/// Who must say yes to a call.
+pub(super) fn demand(asked: Asked, by: &[String], needs: u8, expires_ms: u64) -> String {
+    let who = match (asked, needs, by) {
+        (Asked::User, ..) => {
+            return "a confirmation in the client, which a program can give too".to_owned();
+        }
+        (Asked::Approvers, 1, []) => "any approver".to_owned(),
+        (Asked::Approvers, _, []) => format!("{needs} approvers"),
+        (Asked::Approvers, 1, _) => by.join(" or "),
+        (Asked::Approvers, _, _) if usize::from(needs) == by.len() => by.join(" and "),
+        (Asked::Approvers, _, _) => format!("{needs} of {}", by.join(", ")),
+    };
+    let within = Window::Duration(expires_ms).name();
+    let article = match within.as_str() {
+        "hour" => "an ",
+        "second" | "minute" | "day" => "a ",
+        _ => "",
+    };
+    format!("the approval of {who} within {article}{within}")
 }
 
 /// The message for a limit that is used up.

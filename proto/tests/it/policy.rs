@@ -6,6 +6,7 @@ use proto::{
 };
 use std::fmt::Write;
 
+mod approvals;
 mod calls;
 mod judging;
 mod mutated;

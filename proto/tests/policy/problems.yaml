@@ -289,9 +289,8 @@
     - 'Error 6:7 /tools/a/rules/0 at least one condition is needed (or `action: deny`, or `rate_limit`)'
     - 'Error 7:7 /tools/a/rules/1 `name` is missing'
     - 'Error 8:44 /tools/a/rules/2/conditions `action: deny` has no conditions'
-    - 'Error 9:25 /tools/a/rules/3/action `action: require_approval` is not supported yet'
-    - 'Error 10:25 /tools/a/rules/4/action `action: allow` is the catalogue''s form, which has no `version`; here it is `evaluate` or `deny`'
-    - 'Error 11:25 /tools/a/rules/5/action the action is `evaluate` or `deny`'
+    - 'Error 10:25 /tools/a/rules/4/action `action: allow` is the catalogue''s form, which has no `version`; here it is `evaluate`, `deny` or `require_approval`'
+    - 'Error 11:25 /tools/a/rules/5/action the action is `evaluate`, `deny` or `require_approval`'
     - 'Error 12:29 /tools/a/rules/6/rate_limit `5/second` is not a rate: write N/minute, N/hour or N/day'
     - 'Error 13:29 /tools/a/rules/7/rate_limit `0/hour` is not a rate: write N/minute, N/hour or N/day'
     - 'Error 14:29 /tools/a/rules/8/rate_limit {max, window} is the catalogue''s form, which has no `version`; here it is N/minute'
@@ -304,7 +303,7 @@
     - 'Error 22:30 /tools/a/rules/16/conditions/0 a counter is a number: compare it with lt, lte, gt, gte, eq, neq, in or not_in'
     - 'Warning 22:78 /tools/a/rules/16/state counts and never denies: no condition of this rule is `lte` or `lt` on its own counter'
     - 'Error 23:86 /tools/a/rules/17/state/counter another rule of this tool counts `m` in another window'
-    - 'Error 24:65 /tools/a/rules/18/approvals `approvals` is not supported yet'
+    - 'Error 24:65 /tools/a/rules/18/approvals `approvals` is no key here…'
 
 - case: Intercept, what is read and still wrong
   document: |
@@ -330,11 +329,9 @@
         - {name: n, conditions: [{path: state.a.m, op: regex, value: x}], state: {counter: m, window: day}}
         - {name: n, conditions: [{path: state.a.m, op: lte, value: 1}], state: {counter: m, window: hour}}
   told:
-    - 'Error 2:1 /approvals `approvals` is not supported yet'
     - 'Error 6:7 /tools/a/rules/0 at least one condition is needed (or `action: deny`, or `rate_limit`)'
     - 'Error 7:44 /tools/a/rules/1/conditions `action: deny` has no conditions'
-    - 'Error 8:25 /tools/a/rules/2/action `action: require_approval` is not supported yet'
-    - 'Error 9:25 /tools/a/rules/3/action `action: allow` is the catalogue''s form, which has no `version`; here it is `evaluate` or `deny`'
+    - 'Error 9:25 /tools/a/rules/3/action `action: allow` is the catalogue''s form, which has no `version`; here it is `evaluate`, `deny` or `require_approval`'
     - 'Error 10:29 /tools/a/rules/4/rate_limit `5/second` is not a rate: write N/minute, N/hour or N/day'
     - 'Error 11:29 /tools/a/rules/5/rate_limit `0/hour` is not a rate: write N/minute, N/hour or N/day'
     - 'Error 12:29 /tools/a/rules/6/rate_limit {max, window} is the catalogue''s form, which has no `version`; here it is N/minute'
@@ -394,7 +391,7 @@
     - 'Error 9:26 /tools/a/rules/4/rate_limit/max `1.5`: the amount is too precise: at most 6 decimals and 15 significant digits'
     - 'Error 10:20 /tools/a/rules/5/rate_limit `30/week` is not a rate: write N/minute, N/hour or N/day'
     - 'Error 11:20 /tools/a/rules/6/rate_limit expected a mapping, found a number'
-    - 'Error 12:16 /tools/a/rules/7/action `log` is none of allow, deny'
+    - 'Error 12:16 /tools/a/rules/7/action `log` is none of allow, deny, require_approval'
     - 'Error 14:7 /tools/a/rules/9 the same counter as at 13:7: `_rate_2s`, scope session; give one of them another `counter`, window or scope'
 
 - case: catalogue, read and still wrong

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 /// A client's answer to a server's question.
 pub struct Answer {
     /// A Legacy client's response, or a Modern client's repeated request.
-    pub(super) message: Bytes,
+    pub message: Bytes,
     /// For the reply to the repeated request.
     pub(super) responder: Option<Responder>,
 }
@@ -60,11 +60,12 @@ impl WaitingCalls {
     }
 
     /// The call waits from now on, not only from the first poll.
-    pub(super) fn answer_to(&self, key: u128) -> impl Future<Output = Answer> {
+    pub fn answer_to(&self, key: u128) -> impl Future<Output = Answer> {
         wait(&self.questions, key)
     }
 
-    pub(super) async fn cancellation(&self, session: Option<u64>, id: &[u8]) {
+    /// Returns when the session cancels the request with this id.
+    pub async fn cancellation(&self, session: Option<u64>, id: &[u8]) {
         match session.zip(RequestKey::read(id)) {
             Some(key) => wait(&self.cancellable, key).await,
             None => std::future::pending().await,

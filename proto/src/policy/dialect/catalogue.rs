@@ -1,7 +1,7 @@
 //! The catalogue's YAML dialect (docs/src/policies.md).
 
 use super::{
-    Diagnostics, below,
+    Diagnostics, approval, below,
     condition::{self, ConditionIn},
     limit, message, names, native,
 };
@@ -33,14 +33,28 @@ struct Rules {
     rules: Vec<Spanned<RuleIn>>,
 }
 
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    /// Allowed.
+    Allow,
+    /// Denied.
+    Deny,
+    /// Allowed once a person has approved the call.
+    RequireApproval,
+}
+
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct RuleIn {
     /// Default: `allow`.
-    action: Option<native::Allow>,
+    action: Option<Action>,
+    /// How long an approval stays open, `1s` to `24h`. Default: `30m`.
+    #[schemars(with = "Option<String>")]
+    approval_timeout: Option<Spanned<Any>>,
     /// Counted per agent session. Default: none.
     rate_limit: Option<Spanned<Rate>>,
-    /// What must pass, all of it; not with `action: deny`. Default: none.
+    /// What must pass, all of it; with `require_approval`, the calls that need it; not with `deny`. Default: none.
     #[serde(default)]
     conditions: Vec<Spanned<ConditionIn>>,
     /// The agent's message. Default: a sentence made from the rule.
@@ -168,7 +182,9 @@ pub(super) fn policy(document: Document, base: &str, diagnostics: &mut Diagnosti
 
 fn rule(rule: RuleIn, place: &SourceLocation, diagnostics: &mut Diagnostics) -> Vec<Check> {
     let pointer = |key: &str| below(&place.pointer, key);
-    if let Some(native::Allow::Deny) = rule.action {
+    let asks = rule.action == Some(Action::RequireApproval);
+    let timeout_ms = approval::timeout(rule.approval_timeout.as_ref(), asks, place, diagnostics);
+    if rule.action == Some(Action::Deny) {
         if let Some(rate) = &rule.rate_limit {
             diagnostics.error(
                 rate.at,
@@ -185,15 +201,20 @@ fn rule(rule: RuleIn, place: &SourceLocation, diagnostics: &mut Diagnostics) -> 
         }
         return vec![Check::Deny];
     }
-    let base = pointer("conditions");
-    let conditions: Vec<_> = (rule.conditions.iter().enumerate())
-        .filter_map(|(i, c)| condition::condition(c, below(&base, i), false, diagnostics))
-        .collect();
-    let require = (!conditions.is_empty()).then_some(Check::Require(conditions));
+    let check = if asks {
+        let approval = approval::of(&rule.conditions, false, timeout_ms, place, diagnostics);
+        Some(Check::Approve(approval))
+    } else {
+        let base = pointer("conditions");
+        let conditions: Vec<_> = (rule.conditions.iter().enumerate())
+            .filter_map(|(i, c)| condition::condition(c, below(&base, i), false, diagnostics))
+            .collect();
+        (!conditions.is_empty()).then_some(Check::Require(conditions))
+    };
     let limit = rule
         .rate_limit
         .and_then(|rate| self::limit(&rate.value, &pointer("rate_limit"), diagnostics));
-    [require, limit.map(Check::Limit)]
+    [check, limit.map(Check::Limit)]
         .into_iter()
         .flatten()
         .collect()

@@ -186,8 +186,13 @@ fn actions(tools: &[Entry], diagnostics: &mut Diagnostics) {
             continue;
         };
         let pointer = below(&below("/tools", &tool.key), "action");
-        let message = "a native policy has no `action`: to deny a tool put its name into `hide`, or give it \
-                       \"deny_if\": [{\"conditions\": [], \"reason\": \"…\"}]; `{}` allows it";
+        let message = match action.value.as_str() {
+            Some("require_approval") => "a native policy has no `action`: write \"approve\": [{}]",
+            _ => {
+                "a native policy has no `action`: to deny a tool put its name into `hide`, or give it \
+                 \"deny_if\": [{\"conditions\": [], \"reason\": \"…\"}]; `{}` allows it"
+            }
+        };
         diagnostics.error(action.key_at, pointer, message);
     }
 }
@@ -196,17 +201,23 @@ fn actions(tools: &[Entry], diagnostics: &mut Diagnostics) {
 fn not_supported(node: &Node, tools: &[Entry], fragment: bool, diagnostics: &mut Diagnostics) {
     let mut look = |entries: &[Entry], pointer: &str| {
         for entry in entries {
-            if ["spend", "approval", "require_approval", "idempotency"]
+            if ["spend", "idempotency"]
                 .iter()
                 .any(|later| entry.key.starts_with(later))
             {
                 let message = format!("`{}` is not supported yet", entry.key);
                 diagnostics.error(entry.key_at, below(pointer, &entry.key), message);
             }
-            let action = entry.value.as_str().filter(|_| entry.key == "action");
-            if action.is_some_and(|action| action.eq_ignore_ascii_case("require_approval")) {
-                let message = "`action: require_approval` is not supported yet";
-                diagnostics.error(entry.value.at, below(pointer, "action"), message);
+            let is_misplaced = match entry.key.as_str() {
+                "approvals" => !pointer.is_empty(),
+                key => ["approval", "require_approval", "requires_approval"].contains(&key),
+            };
+            if is_misplaced {
+                let message = format!(
+                    "`{}` is no key here: give the tool `approve: [{{}}]`, or under its `rules` write `action: require_approval`",
+                    entry.key
+                );
+                diagnostics.error(entry.key_at, below(pointer, &entry.key), message);
             }
         }
     };

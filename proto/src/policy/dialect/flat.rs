@@ -102,7 +102,7 @@ fn place(open: Open, line: &str, before_rules: bool) -> Option<(usize, Open)> {
         (false, "tools") if value.is_empty() => (0, Tools),
         (false, "default") if !value.is_empty() => (0, Document),
         (false, "rules") if open == Tool => (2, Rules),
-        (_, "action" | "reason" | "rate_limit" | "conditions")
+        (_, "action" | "reason" | "rate_limit" | "conditions" | "approval_timeout")
             if in_rule || (item && open == Rules) =>
         {
             let after = match key.as_str() {

@@ -1,7 +1,7 @@
 //! Intercept's YAML dialect (docs/src/policies.md).
 
 use super::{
-    Diagnostics, below, check_version,
+    Diagnostics, approval, below, check_version,
     condition::{self, ConditionIn},
     limit, message_or, names, native,
 };
@@ -35,6 +35,19 @@ pub(in crate::policy) struct Document {
     /// Rules by tool; those under `"*"` come after the tool's own, for every tool. Default: none.
     #[serde(default)]
     tools: Entries<Rules>,
+    /// Settings for the rules with `action: require_approval`. Default: none.
+    approvals: Option<ApprovalsIn>,
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ApprovalsIn {
+    /// The `approval_timeout` of rules that have none. Default: `30m`.
+    #[schemars(with = "Option<String>")]
+    default_timeout: Option<Spanned<Any>>,
+    /// Ignored: the same call joins its approval for as long as that is open.
+    #[schemars(with = "Option<String>")]
+    dedupe_window: Option<Spanned<Any>>,
 }
 
 /// Rules of a tool.
@@ -51,9 +64,12 @@ struct Rules {
 struct RuleIn {
     /// What people call it. Required.
     name: String,
-    /// `evaluate` (the default: at least one condition) or `deny` (none).
+    /// `evaluate` (the default: at least one condition), `deny` (none) or `require_approval`.
     action: Option<Spanned<String>>,
-    /// What must pass, all of it. Default: none.
+    /// How long an approval stays open, `1s` to `24h`. Default: `30m`.
+    #[schemars(with = "Option<String>")]
+    approval_timeout: Option<Spanned<Any>>,
+    /// What must pass, all of it; with `require_approval`, the calls that need it. Default: none.
     #[serde(default)]
     conditions: Vec<Spanned<ConditionIn>>,
     /// A counter that each allowed call moves. Default: none.
@@ -83,11 +99,18 @@ struct StateIn {
 
 pub(super) fn policy(document: Document, diagnostics: &mut Diagnostics) -> Policy {
     check_version(&document.version, diagnostics);
+    let approvals = document.approvals.unwrap_or_default();
+    if let Some(window) = &approvals.dedupe_window {
+        let message = "ignored: the same call joins its approval for as long as that is open";
+        diagnostics.warning(window.at, "/approvals/dedupe_window", message);
+    }
+    let timeout = approvals.default_timeout.as_ref();
+    let timeout_ms = approval::duration(timeout, "/approvals/default_timeout", diagnostics);
     let (mut tools, mut all) = (Vec::new(), Vec::new());
     for (name, rules) in document.tools.0 {
         let pointer = below("/tools", &name.value);
         names::check(&name, name.at, &pointer, diagnostics);
-        let steps = steps(rules, &name, &pointer, diagnostics);
+        let steps = steps(rules, &name, &pointer, timeout_ms, diagnostics);
         match name.value.as_str() {
             "*" => all = steps,
             _ => tools.push(Tool {
@@ -118,7 +141,13 @@ pub(super) fn policy(document: Document, diagnostics: &mut Diagnostics) -> Polic
     }
 }
 
-fn steps(rules: Rules, tool: &str, pointer: &str, diagnostics: &mut Diagnostics) -> Vec<Step> {
+fn steps(
+    rules: Rules,
+    tool: &str,
+    pointer: &str,
+    timeout_ms: Option<u64>,
+    diagnostics: &mut Diagnostics,
+) -> Vec<Step> {
     let base = below(pointer, "rules");
     let mut counters: Vec<(String, String)> = Vec::new();
     let mut steps = Vec::new();
@@ -139,7 +168,15 @@ fn steps(rules: Rules, tool: &str, pointer: &str, diagnostics: &mut Diagnostics)
         }
         let rule = rule.value;
         let (name, mut on_deny) = (rule.name.clone(), message_or(&rule.on_deny, &rule.reason));
+        let asks = (rule.action.as_ref()).is_some_and(|action| action.value == "require_approval");
+        let own_ms = approval::timeout(rule.approval_timeout.as_ref(), asks, &place, diagnostics);
         let whats = match &rule.rate_limit {
+            _ if asks => vec![require_approval(
+                &rule,
+                own_ms.or(timeout_ms),
+                &place,
+                diagnostics,
+            )],
             Some(rate) => rate_limit(rate, &rule, &place, &mut on_deny, diagnostics),
             None => self::rule(rule, tool, &place, diagnostics),
         };
@@ -152,6 +189,28 @@ fn steps(rules: Rules, tool: &str, pointer: &str, diagnostics: &mut Diagnostics)
         }));
     }
     steps
+}
+
+fn require_approval(
+    rule: &RuleIn,
+    timeout_ms: Option<u64>,
+    place: &SourceLocation,
+    diagnostics: &mut Diagnostics,
+) -> Check {
+    let rate = rule.rate_limit.as_ref().map(|rate| ("rate_limit", rate.at));
+    let state = rule.state.as_ref().map(|state| ("state", state.at));
+    for (key, at) in rate.into_iter().chain(state) {
+        let message =
+            format!("`action: require_approval` counts nothing: give `{key}` a rule of its own");
+        diagnostics.error(at, below(&place.pointer, key), message);
+    }
+    Check::Approve(approval::of(
+        &rule.conditions,
+        true,
+        timeout_ms,
+        place,
+        diagnostics,
+    ))
 }
 
 fn rate_limit(
@@ -212,12 +271,10 @@ fn action(
     let why = match action.value.as_str() {
         "evaluate" => return Some(Action::Evaluate),
         "deny" => return Some(Action::Deny),
-        // `detect` reports it, for every dialect.
-        "require_approval" => return None,
         "allow" => {
-            "`action: allow` is the catalogue's form, which has no `version`; here it is `evaluate` or `deny`"
+            "`action: allow` is the catalogue's form, which has no `version`; here it is `evaluate`, `deny` or `require_approval`"
         }
-        _ => "the action is `evaluate` or `deny`",
+        _ => "the action is `evaluate`, `deny` or `require_approval`",
     };
     diagnostics.error(action.at, below(&place.pointer, "action"), why);
     None

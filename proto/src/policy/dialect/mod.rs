@@ -4,6 +4,7 @@
 //! text ──doc::read | flat──► Node ──detect, spelling──► form ──native | intercept | catalogue──► ir::Policy ──remarks──► Loaded
 //! ```
 
+mod approval;
 mod catalogue;
 mod condition;
 mod detect;
@@ -121,6 +122,7 @@ fn load_document(mut node: Node, doubts: &Doubts, faults: Faults) -> Result<Load
         ));
     };
     diagnostics.problems.append(&mut spelled.problems);
+    approval::drop_webhooks(&mut node, &mut diagnostics);
     let form = detect::form(node, dialect, &mut diagnostics);
     let policy = match read(&form, &form.node, &mut diagnostics) {
         Ok(policy) => policy,

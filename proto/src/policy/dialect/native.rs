@@ -3,7 +3,9 @@
 mod limits;
 
 use super::{
-    Diagnostics, below, check_version,
+    Diagnostics,
+    approval::{self, ApproveIn, ConfirmIn},
+    below, check_version,
     condition::{self, ConditionIn},
     limit, message_or, names,
 };
@@ -120,6 +122,12 @@ struct Rules {
     /// What is counted. Default: nothing.
     #[serde(default)]
     limits: Vec<Spanned<LimitIn>>,
+    /// Calls that wait for an approver; `[{}]` is all of them. Default: none.
+    #[serde(default)]
+    approve: Vec<Spanned<ApproveIn>>,
+    /// Calls that the client's user must confirm; `[{}]` is all of them. Default: none.
+    #[serde(default)]
+    confirm: Vec<Spanned<ConfirmIn>>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -246,6 +254,12 @@ fn steps(rules: Rules, pointer: &str, diagnostics: &mut Diagnostics) -> Vec<Step
             ));
         }
     }
+    steps.extend(approval::steps(
+        rules.approve,
+        rules.confirm,
+        pointer,
+        diagnostics,
+    ));
     let pointer = below(pointer, "limits");
     let names: Vec<Option<String>> = rules
         .limits

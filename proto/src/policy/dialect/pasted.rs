@@ -4,7 +4,7 @@ use super::below;
 use crate::doc::{Entry, Node, Pos, Problem, Value};
 
 /// Keys of a whole document, in any dialect.
-pub(super) const OF_DOCUMENTS: [&str; 10] = [
+pub(super) const OF_DOCUMENTS: [&str; 11] = [
     "version",
     "description",
     "default",
@@ -15,9 +15,10 @@ pub(super) const OF_DOCUMENTS: [&str; 10] = [
     "methods",
     "list_denied",
     "denial_detail",
+    "approvals",
 ];
 /// Keys of a tool that only the native form has.
-pub(super) const NATIVE: [&str; 3] = ["limits", "require", "deny_if"];
+pub(super) const NATIVE: [&str; 5] = ["limits", "require", "deny_if", "approve", "confirm"];
 
 /// The one problem of a document that is only a part of a policy, or whose parts are not where they belong.
 pub(super) fn problem(node: &Node) -> Option<Problem> {

@@ -32,13 +32,21 @@ fn groups(policy: &Policy) -> impl Iterator<Item = &[Step]> {
     [policy.all.as_slice()].into_iter().chain(tools)
 }
 
-/// A `deny_if` does not fire when what it looks at is absent.
+/// A `deny_if` does not fire when what it looks at is absent, and neither does a rule that asks a person.
 fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
     let everywhere = demanded_paths(&policy.all);
     for steps in groups(policy) {
         let own = demanded_paths(steps);
-        let denying = steps.iter().filter(|s| matches!(s.what, Check::DenyIf(_)));
-        for condition in denying.flat_map(|step| step.what.conditions()) {
+        let firing = steps.iter().filter_map(|step| match &step.what {
+            Check::DenyIf(conditions) => Some(("denied", conditions)),
+            Check::Approve(approval) => Some(("held", &approval.conditions)),
+            Check::Deny | Check::Require(_) | Check::Limit(_) => None,
+        });
+        let requirement = match policy.dialect {
+            Dialect::Native => "`require`",
+            Dialect::Intercept | Dialect::Catalogue => "a rule",
+        };
+        for (verb, condition) in firing.flat_map(|(verb, all)| all.iter().map(move |c| (verb, c))) {
             let Subject::Args(path) = &condition.subject else {
                 continue;
             };
@@ -48,7 +56,7 @@ fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
                     condition.place.at,
                     condition.place.pointer.as_str(),
                     format!(
-                        "a call without {path} is not denied by this: add `require` with {{\"path\": {}, \"op\": \"exists\", \
+                        "a call without {path} is not {verb} by this: add {requirement} with {{\"path\": {}, \"op\": \"exists\", \
                          \"value\": true}} if it must be there",
                         serde_json::Value::from(path.as_str())
                     ),
@@ -67,7 +75,7 @@ fn demanded_paths(steps: &[Step]) -> HashSet<&str> {
             match step.what {
                 Check::Require(_) => !is_absent,
                 Check::DenyIf(_) => is_absent && list.len() == 1,
-                Check::Deny | Check::Limit(_) => false,
+                Check::Deny | Check::Limit(_) | Check::Approve(_) => false,
             }
         })
     });

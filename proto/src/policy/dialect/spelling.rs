@@ -6,8 +6,16 @@ use super::{Diagnostics, Dialect, below, limit, pasted::OF_DOCUMENTS};
 use crate::doc::{Cause, Doubts, Entry, Node, Pos, Value, number_in};
 
 /// Keys whose values are text for people: any character may be in them.
-const PROSE: [&str; 5] = ["on_deny", "reason", "description", "name", "counter"];
-const NUMBERS: [&str; 5] = [
+const PROSE: [&str; 6] = [
+    "on_deny",
+    "reason",
+    "message",
+    "description",
+    "name",
+    "counter",
+];
+const NUMBERS: [&str; 6] = [
+    "needs",
     "max",
     "increment",
     "refund_max",
@@ -165,11 +173,17 @@ impl Speller<'_> {
             (Some(Dialect::Intercept), "rules" | "hide" | "conditions") => {
                 entry.value.value = Value::List(Vec::new());
             }
+            // Read as not written, it would let more people approve, or fewer suffice.
+            (Some(Dialect::Native), "by" | "needs") => {
+                let message = format!("`{key}` has no value: give it one, or remove the key");
+                return self.diagnostics.error(entry.key_at, pointer, message);
+            }
             (Some(Dialect::Intercept), "tools") => entry.value.value = Value::Map(Vec::new()),
             (
                 Some(_),
                 "default" | "action" | "rate_limit" | "state" | "all_tools" | "methods" | "scope"
-                | "key" | "increment" | "increment_from" | "refund_max",
+                | "key" | "increment" | "increment_from" | "refund_max" | "expires"
+                | "approval_timeout",
             ) => {}
             _ => return,
         }

@@ -150,7 +150,13 @@ impl<'p> Standing<'p> {
         let always = |step: &Step| match &step.what {
             Check::Deny => true,
             Check::DenyIf(conditions) => conditions.is_empty(),
-            Check::Require(_) | Check::Limit(_) => false,
+            Check::Require(_) | Check::Limit(_) | Check::Approve(_) => false,
+        };
+        // Whether all calls of the tool are asked about, or some; `None` if none is.
+        let asks = |whom: ir::Asked| {
+            let rules = self.steps().iter().filter_map(|step| step.what.approval());
+            let rules = rules.filter(|rule| rule.asked == whom);
+            rules.map(|rule| rule.conditions.is_empty()).max()
         };
         match self {
             Standing::Hidden => "hidden",
@@ -158,7 +164,13 @@ impl<'p> Standing<'p> {
             Standing::Unlisted(ir::Unlisted::Allow) => "allowed",
             Standing::Listed([]) => "allowed",
             Standing::Listed(steps) if steps.iter().any(always) => "always denied",
-            Standing::Listed(_) => "allowed under rules",
+            Standing::Listed(_) => match (asks(ir::Asked::Approvers), asks(ir::Asked::User)) {
+                (Some(true), _) => "needs approval",
+                (Some(false), _) => "needs approval for some calls",
+                (None, Some(true)) => "needs confirmation",
+                (None, Some(false)) => "needs confirmation for some calls",
+                (None, None) => "allowed under rules",
+            },
         }
     }
 

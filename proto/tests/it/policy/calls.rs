@@ -101,6 +101,10 @@ impl Fake {
     fn judge(&mut self, policy: &Policy, call: &ToolCall<'_>) -> String {
         let (charges, shadow) = match policy.evaluate(call, self) {
             Verdict::Deny(denial) => return show(&denial),
+            Verdict::Hold(hold) => {
+                let rules: Vec<_> = hold.questions.iter().map(|asked| asked.rule).collect();
+                return format!("hold@{}", rules.join("+"));
+            }
             Verdict::Admit { charges, shadow } => (charges, shadow),
         };
         // What is kept of a grant changes no counter's key.

@@ -28,7 +28,7 @@ fn charged(policy: &Policy, call: &ToolCall<'_>) -> Vec<(Scope, String, String)>
                 )
             })
             .collect(),
-        Verdict::Deny(denial) => panic!("{denial:?}"),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -368,7 +368,7 @@ fn a_name_of_any_length_is_judged_and_told_short() {
     };
     match policy.evaluate(&call, &Fake::default()) {
         Verdict::Deny(denial) => assert!(denial.code == Code::Hidden && denial.message.len() < 200),
-        Verdict::Admit { .. } => panic!("hidden"),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -448,6 +448,7 @@ fn a_schema_denies_what_it_does_not_declare_and_allows_nothing() {
         };
         match policy.evaluate(&call, &Fake::default()) {
             Verdict::Admit { .. } => "admit".to_owned(),
+            Verdict::Hold(_) => "hold".to_owned(),
             Verdict::Deny(denial) => denial.message.into_owned(),
         }
     };

@@ -96,7 +96,6 @@ fn saved_files_with_one_meaning_are_enforced() {
 fn saved_files_without_one_meaning_are_refused_with_cause_and_line() {
     for (bytes, line, cause) in [
         (saved!("action-deny-native.json"), 6, "into `hide`"),
-        (saved!("approval-catalogue.yaml"), 4, "not supported yet"),
         (saved!("empty-policy.yaml"), 1, "is empty"),
         (
             saved!("pasted-with-prose.yaml"),

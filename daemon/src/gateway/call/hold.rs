@@ -1,0 +1,484 @@
+//! Calls that wait for a person (docs/src/approvals.md). A held call has no permit and no quota. It is routed and judged anew
+//! whenever it wakes, so all that has changed meanwhile applies to it.
+
+use super::{Next, Request, begin_request, exchange, pass_on, reject, sequel};
+use crate::{
+    approvals::{GrantSeal, HELD_MAX, Settled, Waiter, Yes},
+    clock,
+    drain::{Drain, Phase},
+    gateway::{
+        body::{ResponseBody, event_stream, pipe},
+        context::RequestContext,
+        error::{self, LocalReply},
+        record::Recorder,
+        route::{self, Dialect, Route, Target},
+        scan,
+        state::{EventSender, SharedState, Worker},
+        stream::KEEP_ALIVE,
+    },
+    http_io::Response,
+    permit::Permit,
+    sessions::Ticket,
+    upstream::messages::event,
+};
+use bytes::Bytes;
+use proto::{
+    approval::ApprovalId,
+    held::{Clearance, ForwardedCall, HeldCall, Inquiry, Notice, Progress, WrongState},
+    mcp::{Era, bridge::legacy_question},
+    policy::{Code, Denial},
+    scan::{Envelope, Object},
+};
+use std::{cell::Cell, rc::Rc, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// Most calls of one grant that a node holds, so that one agent cannot keep the others from waiting.
+const HELD_GRANT_MAX: usize = 64;
+/// How often one request is routed and judged at most: before and after each yes, and for each route.
+const JUDGEMENTS_MAX: usize = 16;
+
+/// The route of a response, or of a request with a `requestState`: both may be meant for a held call.
+pub async fn route(
+    worker: &Worker,
+    context: &mut RequestContext,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+    direct: Option<Route>,
+) -> Result<Route, LocalReply> {
+    let shared = &worker.shared;
+    if context.clearance.get().is_none() && Progress::is_in(message) {
+        context.clearance();
+        return Err(LocalReply::held("(gateway)"));
+    }
+    if dialect.era == Era::Legacy
+        && let Some(ticket) = dialect.ticket(shared, context, message)
+        && *ticket.server == *context.caller.server
+    {
+        return Ok(match ticket.node == shared.peers.own() {
+            true => Route::Here(Target::Waiting(ticket.key)),
+            false => Route::Node(ticket.node, None),
+        });
+    }
+    match direct {
+        Some(route) => Ok(route),
+        None => route::route(worker, context, message, dialect).await,
+    }
+}
+
+/// Ends a call that this session has cancelled, if it is held here. Returns whether another node may hold it.
+#[cold]
+pub fn cancel(shared: &SharedState, context: &RequestContext, session: u64, id: &[u8]) -> bool {
+    let binding = context.caller.grant.servers.get(&context.caller.server);
+    let policy = binding.and_then(|binding| binding.policy.as_ref());
+    shared.waiting.cancel(session, id);
+    shared.peers.are_possible() && policy.is_some_and(|policy| policy.asks_people())
+}
+
+/// The rest of the way of a call that a policy holds, or that continues one.
+pub async fn run(
+    worker: &Rc<Worker>,
+    context: &mut RequestContext,
+    body: Bytes,
+    recorder: Box<Recorder>,
+) -> Response<ResponseBody> {
+    let mut request = match HeldRequest::read(worker, context, body) {
+        Ok(request) => request,
+        Err(reply) => return reject(&worker.shared, context, recorder, reply),
+    };
+    request.recorder = Some(recorder);
+    match request.advance(context).await {
+        Step::Reply(response) => response,
+        Step::Confirm(inquiry) => request.confirm_in_stream(context.another(), inquiry),
+    }
+}
+
+enum Step {
+    Reply(Response<ResponseBody>),
+    /// The user of a session is to be asked.
+    Confirm(Inquiry),
+}
+
+struct HeldRequest {
+    worker: Rc<Worker>,
+    /// As it came, for another node.
+    original: Request,
+    /// Without the gateway's own state: what is judged, and forwarded.
+    inner: Request,
+    /// JSON text.
+    id: Vec<u8>,
+    dialect: Dialect,
+    can_confirm: bool,
+    progress: Progress,
+    /// It has taken the claim of its server's question.
+    has_claim: bool,
+    /// The rule that holds it.
+    rule: String,
+    /// Until the request is answered or forwarded.
+    recorder: Option<Box<Recorder>>,
+}
+
+impl Drop for HeldRequest {
+    /// The client has left, or has cancelled the call.
+    fn drop(&mut self) {
+        if let Some(mut recorder) = self.take_recorder() {
+            recorder.answered(&LocalReply::held(&self.rule));
+            recorder.client_left();
+        }
+    }
+}
+
+impl HeldRequest {
+    fn read(
+        worker: &Rc<Worker>,
+        context: &mut RequestContext,
+        body: Bytes,
+    ) -> Result<Self, LocalReply> {
+        let shared = &worker.shared;
+        let message = scan::read_one(shared, context, &body)?;
+        let dialect = route::dialect(shared, context, &message)?;
+        let (caller, id) = (&context.caller, message.request_id().unwrap_or_default());
+        let seal = seal(shared, context);
+        let digest = || caller.origin().digest(&message, seal.sealer);
+        let (progress, inner) = match Progress::resume(&message, &seal, digest, context.now.unix_ms)
+        {
+            None => (Progress::default(), body.clone()),
+            Some(Ok((progress, inner))) => (progress, caller.bytes.counted(inner.into())),
+            Some(Err(WrongState)) => return Err(wrong_state(id)),
+        };
+        Ok(Self {
+            worker: worker.clone(),
+            original: Request::Message(body.clone()),
+            inner: Request::Message(inner),
+            id: id.to_vec(),
+            can_confirm: context.batch_index.is_none()
+                && dialect.capabilities(Some(&message)).shows_forms(),
+            dialect,
+            progress,
+            has_claim: false,
+            rule: String::new(),
+            recorder: None,
+        })
+    }
+
+    fn take_recorder(&mut self) -> Option<Box<Recorder>> {
+        let mut recorder = self.recorder.take()?;
+        if let Some(id) = self.progress.last_approval() {
+            recorder.approval(id);
+        }
+        Some(recorder)
+    }
+
+    /// Judges the call, gets what it needs, and judges it again, until it has a reply.
+    async fn advance(&mut self, context: &mut RequestContext) -> Step {
+        let worker = self.worker.clone();
+        let until = Instant::now() + context.view.approvals.hold;
+        let mut cleared: Option<(HeldCall, Option<Yes>)> = None;
+        for _ in 0..JUDGEMENTS_MAX {
+            let Some(recorder) = &mut self.recorder else {
+                break;
+            };
+            let clearance = cleared.as_ref().map(|(call, _)| Clearance::of(call));
+            context.clearance().replace(clearance.unwrap_or_default());
+            let next = Box::pin(begin_request(&worker, context, &self.inner, recorder)).await;
+            let held = context.clearance().take().take_held();
+            let (call, mut yes) = cleared.take().unzip();
+            if let Some(Some(yes)) = yes.take_if(|_| !matches!(next, Ok(Next::Forward(_)))) {
+                yes.release().await;
+            }
+            let step = match (next, held) {
+                (Ok(next), _) => {
+                    let forwarded = call.map(|call| call.forwarded(&self.progress));
+                    let sending = self.send(context, next, forwarded, yes.flatten());
+                    Box::pin(sending).await.map(Step::Reply)
+                }
+                (Err(reply), None) => Some(Step::Reply(self.reply(context, None, reply))),
+                (Err(_), Some(call)) => match Box::pin(self.wait(context, &call, until)).await {
+                    Ok(yes) => {
+                        cleared = Some((call, yes));
+                        None
+                    }
+                    Err(step) => Some(step),
+                },
+            };
+            if let Some(step) = step {
+                return step;
+            }
+        }
+        if let Some((_, Some(yes))) = cleared {
+            yes.release().await;
+        }
+        let gone = error::SESSION_GONE.reply(Some(&self.id));
+        Step::Reply(self.reply(context, None, gone))
+    }
+
+    /// Forwards the call, or passes it on. `None`: nothing was executed, and it needs another route.
+    async fn send(
+        &mut self,
+        context: &mut RequestContext,
+        next: Next,
+        forwarded: Option<ForwardedCall>,
+        mut yes: Option<Yes>,
+    ) -> Option<Response<ResponseBody>> {
+        let (worker, recorder) = (self.worker.clone(), self.take_recorder()?);
+        let attempt = match next {
+            Next::Pass(to) => pass_on(&worker, context, &self.original, *to, recorder).await,
+            Next::Forward(admitted) => {
+                // The exchange may outlast this future. Whichever ends last drops a yes that was not used.
+                let unused = Rc::new(Cell::new(None));
+                let slot = unused.clone();
+                yes.iter_mut().for_each(|yes| yes.may_be_sent = true);
+                let on_unsent = move || {
+                    yes.iter_mut().for_each(|yes| yes.may_be_sent = false);
+                    slot.set(yes);
+                };
+                let attempt = exchange(&worker, admitted, recorder, on_unsent).await;
+                if let Some(yes) = unused.take() {
+                    yes.release().await;
+                }
+                match (attempt, forwarded) {
+                    (Ok(reply), Some(call)) if self.dialect.era == Era::Modern => {
+                        Ok(sequel::relay(&worker.shared, context, reply, call, &self.id).await)
+                    }
+                    (attempt, _) => attempt,
+                }
+            }
+        };
+        attempt
+            .map_err(|again| self.recorder = Some(again.recorder))
+            .ok()
+    }
+
+    /// Waits for the call's people. `Ok`: it may go on, with this yes.
+    async fn wait(
+        &mut self,
+        context: &mut RequestContext,
+        call: &HeldCall,
+        until: Instant,
+    ) -> Result<Option<Yes>, Step> {
+        let shared = self.worker.shared.clone();
+        let may_wait = context.batch_index.is_none() && !context.view.approvals.hold.is_zero();
+        let place = may_wait.then(|| place(&shared, context)).flatten();
+        call.rule().clone_into(&mut self.rule);
+        context.permit = None;
+        if place.is_none() {
+            // It only asks, and that is bounded as any call is.
+            context.take_permit();
+            if context.permit.is_none() {
+                return Err(Step::Reply(
+                    self.overloaded(context, error::CALLS_GRANT.message),
+                ));
+            }
+        }
+        let mut phases = shared.drain.subscribe();
+        let patience = async {
+            if place.is_some() {
+                tokio::select! {
+                    () = sleep_until(until) => {}
+                    () = Drain::reached(&mut phases, Phase::Draining) => {}
+                }
+            }
+        };
+        let waiter = Waiter {
+            desk: &shared.desk,
+            request: (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request()),
+            can_confirm: self.can_confirm,
+            names_approvals: true,
+            announce: &|_| (),
+        };
+        let session = self.dialect.session.as_ref().map(|session| session.key);
+        let settled = tokio::select! {
+            biased;
+            () = shared.waiting.cancellation(session, &self.id) => return Err(Step::Reply(cancelled())),
+            settled = waiter.settle(call, &mut self.progress, patience) => settled,
+        };
+        let is_modern = self.dialect.era == Era::Modern;
+        let (approval, inquiry, notice) = match settled {
+            Settled::Cleared(yes) => return Ok(Some(yes)),
+            Settled::Claim(claim)
+                if self.has_claim || sequel::take(&shared, context, claim).await =>
+            {
+                self.has_claim = true;
+                return Ok(None);
+            }
+            Settled::Claim(_) | Settled::WrongState => {
+                let reply = wrong_state(&self.id);
+                return Err(Step::Reply(self.reply(context, None, reply)));
+            }
+            Settled::Confirm(inquiry) if !is_modern => return Err(Step::Confirm(inquiry.clone())),
+            Settled::Confirm(inquiry) => (None, Some(inquiry), inquiry.unanswered()),
+            Settled::Open(id, notice) if is_modern && place.is_some() => (Some(id), None, notice),
+            Settled::Open(id, notice) => {
+                return Err(Step::Reply(self.tell(
+                    context,
+                    Some(id),
+                    &notice,
+                    call.hides_rule,
+                )));
+            }
+            Settled::Over(id, notice) => {
+                return Err(Step::Reply(self.tell(
+                    context,
+                    id,
+                    &notice,
+                    call.hides_rule,
+                )));
+            }
+        };
+        let again = seal(&shared, context).again(call, &mut self.progress, &self.id, inquiry);
+        Err(Step::Reply(match again {
+            Some(body) => {
+                let reply = LocalReply {
+                    body: body.into(),
+                    ..LocalReply::held(&notice.rule)
+                };
+                self.reply(context, approval, reply)
+            }
+            None => self.tell(context, approval, &notice, call.hides_rule),
+        }))
+    }
+
+    /// In a session the question is a request on the call's own stream, and the reply follows it there.
+    fn confirm_in_stream(
+        mut self,
+        mut context: Box<RequestContext>,
+        mut inquiry: Inquiry,
+    ) -> Response<ResponseBody> {
+        let phases = self.worker.shared.drain.subscribe();
+        event_stream(ResponseBody::relayed(phases, None, |out| async move {
+            let replying = async {
+                loop {
+                    if let Err(reply) = self.confirm(&context, &inquiry, &out).await {
+                        return reply;
+                    }
+                    match self.advance(&mut context).await {
+                        Step::Reply(reply) => return reply,
+                        Step::Confirm(changed) => inquiry = changed,
+                    }
+                }
+            };
+            let keeping_alive = async {
+                while !out.is_closed() {
+                    let _ = tokio::time::timeout(KEEP_ALIVE, out.closed()).await;
+                    let _ = out.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
+                }
+            };
+            let reply = tokio::select! {
+                biased;
+                () = keeping_alive => return,
+                reply = replying => reply,
+            };
+            tokio::select! {
+                () = pipe(reply, Some(&self.id), &context, &out) => {}
+                () = out.closed() => {}
+            }
+        }))
+    }
+
+    /// Asks the user of a session, and notes the answer. `Err`: none came.
+    async fn confirm(
+        &mut self,
+        context: &RequestContext,
+        inquiry: &Inquiry,
+        out: &EventSender,
+    ) -> Result<(), Response<ResponseBody>> {
+        let shared = self.worker.shared.clone();
+        let session = self.dialect.session.as_ref().map(|session| session.key);
+        let (Some(_place), Some(purpose)) =
+            (place(&shared, context), session.map(u64::to_le_bytes))
+        else {
+            return Err(self.overloaded(context, "Too many calls wait for a person"));
+        };
+        let ticket = Ticket {
+            node: shared.peers.own(),
+            key: clock::request_id().0,
+            server: context.caller.server.to_string(),
+        };
+        let answer = shared.waiting.answer_to(ticket.key);
+        let ticket = ticket.seal(shared.holder(&context.caller, clock::now()), &purpose);
+        let question = legacy_question(&inquiry.elicitation(), &ticket);
+        self.progress.note_question(inquiry);
+        let asking = async {
+            let _ = out.send(Ok(event(&question).into())).await;
+            answer.await
+        };
+        let mut phases = shared.drain.subscribe();
+        let answer = tokio::select! {
+            biased;
+            () = shared.waiting.cancellation(session, &self.id) => return Err(cancelled()),
+            answer = asking => Some(answer.message),
+            () = sleep(Duration::from_millis(inquiry.life_ms)) => None,
+            () = Drain::reached(&mut phases, Phase::Draining) => None,
+        };
+        let Some(answer) = answer else {
+            return Err(self.tell(context, None, &inquiry.unanswered(), true));
+        };
+        let answer = Object::read(&answer).unwrap_or_default();
+        self.progress.note_answer(answer.get("result"));
+        Ok(())
+    }
+
+    fn overloaded(&mut self, context: &RequestContext, why: &str) -> Response<ResponseBody> {
+        let denial = Denial {
+            retry_after_ms: Some(1_000),
+            ..Denial::new(Code::Overloaded, "(gateway)", why)
+        };
+        self.tell(context, None, &denial.into(), false)
+    }
+
+    fn tell(
+        &mut self,
+        context: &RequestContext,
+        approval: Option<ApprovalId>,
+        notice: &Notice,
+        hides_rule: bool,
+    ) -> Response<ResponseBody> {
+        let request = (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request());
+        let body = notice.to_message(&self.id, self.dialect.era, request, hides_rule);
+        let denial = Denial {
+            retry_after_ms: notice.retry_after_ms,
+            ..Denial::new(notice.code, notice.rule.as_str(), "")
+        };
+        self.reply(context, approval, LocalReply::denied(&denial, true, body))
+    }
+
+    fn reply(
+        &mut self,
+        context: &RequestContext,
+        approval: Option<ApprovalId>,
+        reply: LocalReply,
+    ) -> Response<ResponseBody> {
+        let Some(mut recorder) = self.take_recorder() else {
+            return cancelled();
+        };
+        if let Some(id) = approval {
+            recorder.approval(id);
+        }
+        reject(&self.worker.shared, context, recorder, reply)
+    }
+}
+
+/// A place among the calls that this node holds.
+fn place(shared: &SharedState, context: &RequestContext) -> Option<[Permit; 2]> {
+    let in_flight = &shared.in_flight;
+    let of_grant = in_flight.held_of_grants.of(&context.caller.grant.id);
+    Some([
+        of_grant.try_take(HELD_GRANT_MAX)?,
+        in_flight.held.try_take(HELD_MAX)?,
+    ])
+}
+
+fn seal<'a>(shared: &'a SharedState, context: &'a RequestContext) -> GrantSeal<'a> {
+    GrantSeal {
+        sealer: &shared.sealer,
+        grant: &context.caller.grant.id,
+    }
+}
+
+fn wrong_state(id: &[u8]) -> LocalReply {
+    error::REQUEST_STATE.explain(Some(id), WrongState::MESSAGE)
+}
+
+/// A stream without a response is the reply to a request that was cancelled.
+fn cancelled() -> Response<ResponseBody> {
+    event_stream(ResponseBody::events().1)
+}

@@ -1,0 +1,247 @@
+//! A call that a policy holds: what its yes covers, what people are asked, and what their answers mean for it.
+
+use super::{
+    arguments::{SHOWN_BYTES_MAX, canonical, shown, spelled_out},
+    inquiry::Inquiry,
+    notice::Notice,
+    progress::{Confirmation, ForwardedCall, Progress, WrongState},
+};
+use crate::{
+    approval::{self, Approval, ApprovalId, Fingerprint, State, TEXT_BYTES_MAX},
+    policy::{Code, Denial, Hold, Policy, ir::Asked},
+    scan::Envelope,
+};
+use std::sync::Arc;
+
+/// The hashes that `proto` has no library for.
+pub trait Hashes {
+    /// Under a secret, so that nobody can test a guess at hidden arguments. Different lists of parts have different hashes.
+    fn keyed(&self, parts: &[&[u8]]) -> [u8; 32];
+    fn sha256(bytes: &[u8]) -> [u8; 32];
+}
+
+/// Who calls which server.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin<'a> {
+    pub server: &'a str,
+    pub grant: &'a str,
+    pub label: Option<&'a str>,
+    pub person: Option<&'a str>,
+}
+
+impl Origin<'_> {
+    /// Tells a call from all others, whatever the policy says about it.
+    pub fn digest(&self, call: &Envelope<'_>, hashes: &impl Hashes) -> Fingerprint {
+        Fingerprint(hashes.keyed(&[
+            self.server.as_bytes(),
+            self.grant.as_bytes(),
+            self.person.unwrap_or_default().as_bytes(),
+            call.name.as_deref().unwrap_or_default().as_bytes(),
+            &canonical(call.arguments),
+        ]))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct HeldCall {
+    pub digest: Fingerprint,
+    confirmation: Option<Inquiry>,
+    pub approvals: Vec<Inquiry>,
+    /// It would bring its server a `requestState`.
+    has_state: bool,
+    /// `denial_detail: code`
+    pub hides_rule: bool,
+}
+
+/// What a held call needs next.
+#[derive(Debug)]
+pub enum Need<'a> {
+    /// It answers its server's question, if this claim can still be taken.
+    Claim(u128),
+    /// A yes of the client's user.
+    Confirmation(&'a Inquiry),
+    /// All of its approvals, of which there may be none.
+    Approvals,
+    /// Nothing helps.
+    Denied(Notice),
+}
+
+/// What the approvals of a call mean together.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Standing {
+    Approved,
+    /// This one is open. The notice is for an agent that cannot wait for it.
+    Open(ApprovalId, Notice),
+    /// This one is refused, used or expired.
+    Over(ApprovalId, Notice),
+}
+
+impl HeldCall {
+    /// Denies a call that is too large to be shown.
+    pub fn new<H: Hashes>(
+        hold: &Hold<'_>,
+        call: &Envelope<'_>,
+        policy: &Policy,
+        origin: &Origin<'_>,
+        hashes: &H,
+    ) -> Result<Self, Denial<'static>> {
+        let tool = spelled_out(call.name.as_deref().unwrap_or_default());
+        let arguments = shown(call.arguments, &hold.hide, H::sha256);
+        let Some(arguments) = arguments.filter(|_| tool.len() <= TEXT_BYTES_MAX) else {
+            let rule = hold
+                .questions
+                .first()
+                .map_or("(gateway)", |first| first.rule);
+            let message = format!(
+                "This call needs a person's yes, and is too large to be shown to one (over {SHOWN_BYTES_MAX} bytes): \
+                 send less at a time"
+            );
+            return Err(Denial::new(Code::Approval, rule.to_owned(), message));
+        };
+        let mut held = Self {
+            digest: origin.digest(call, hashes),
+            confirmation: None,
+            approvals: Vec::new(),
+            has_state: call.request_state,
+            hides_rule: policy.hides_detail(),
+        };
+        let bounded = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+        for question in &hold.questions {
+            let inquiry = Inquiry {
+                fingerprint: Fingerprint(
+                    hashes.keyed(&[&held.digest.0, question.meaning.as_bytes()]),
+                ),
+                question: Arc::new(approval::Question {
+                    grant: bounded(origin.grant),
+                    label: origin.label.map(bounded),
+                    person: origin.person.map(bounded),
+                    server: bounded(origin.server),
+                    tool: tool.clone(),
+                    policy: bounded(&policy.name),
+                    rule: bounded(question.rule),
+                    message: bounded(&question.message),
+                    arguments: arguments.clone(),
+                    by: question.by.to_vec(),
+                    needs: question.needs,
+                }),
+                life_ms: question.expires_ms,
+            };
+            match question.asked {
+                Asked::User => held.confirmation = Some(inquiry),
+                Asked::Approvers => held.approvals.push(inquiry),
+            }
+        }
+        Ok(held)
+    }
+
+    fn fingerprints(&self) -> Vec<Fingerprint> {
+        let all = self.confirmation.iter().chain(&self.approvals);
+        all.map(|inquiry| inquiry.fingerprint).collect()
+    }
+
+    /// The rule that audit lines name.
+    pub fn rule(&self) -> &str {
+        let mut all = self.approvals.iter().chain(&self.confirmation);
+        all.next().map_or("(gateway)", |first| &first.question.rule)
+    }
+
+    /// `can_confirm`: the client shows forms to its user, and can be asked now.
+    pub fn need(&self, progress: &Progress, can_confirm: bool) -> Result<Need<'_>, WrongState> {
+        match &progress.sequel {
+            Some(sequel) if sequel.cleared == self.fingerprints() => {
+                return Ok(Need::Claim(sequel.claim));
+            }
+            // Another state could bring the server what the person has not seen.
+            None if !self.has_state => {}
+            Some(_) | None => return Err(WrongState),
+        }
+        let Some(inquiry) = &self.confirmation else {
+            return Ok(Need::Approvals);
+        };
+        let rule = inquiry.question.rule.as_str();
+        let answer = progress.confirmation;
+        Ok(
+            match answer.filter(|(asked, _)| *asked == inquiry.fingerprint) {
+                Some((_, Confirmation::Accepted)) => Need::Approvals,
+                Some((_, Confirmation::Declined)) => {
+                    Need::Denied(Notice::refused(rule, None, "the user", ""))
+                }
+                Some((_, Confirmation::Asked)) | None if can_confirm => Need::Confirmation(inquiry),
+                Some((_, Confirmation::Asked)) | None => {
+                    let message = "This call needs its user's confirmation, and this client cannot be asked for one \
+                               (it does not offer elicitation)";
+                    Need::Denied(Denial::new(Code::Approval, rule, message).into())
+                }
+            },
+        )
+    }
+
+    /// `approvals` are those of this call, in its order. `names_them`: the agent may know their ids.
+    pub fn standing(&self, approvals: &[Approval], names_them: bool) -> Standing {
+        let mut standing = Standing::Approved;
+        for (inquiry, approval) in self.approvals.iter().zip(approvals) {
+            let (rule, message) = (&inquiry.question.rule, &inquiry.question.message);
+            let id = names_them.then(|| approval.id.to_string());
+            let id = id.as_deref();
+            let notice = match approval.state {
+                State::Approved => continue,
+                State::Open => {
+                    if standing == Standing::Approved {
+                        let notice = Notice::open(rule, message, id, approval.until_ms);
+                        standing = Standing::Open(approval.id, notice);
+                    }
+                    continue;
+                }
+                State::Refused => match approval.refusal() {
+                    Some(answer) => Notice::refused(rule, id, &answer.by, &answer.note),
+                    None => Notice::refused(rule, id, "an approver", ""),
+                },
+                State::Used => Notice::used(rule, id),
+                State::Expired => Notice::expired(rule, id),
+            };
+            return Standing::Over(approval.id, notice);
+        }
+        standing
+    }
+
+    /// For the reply of its server, once it is forwarded.
+    pub fn forwarded(&self, progress: &Progress) -> ForwardedCall {
+        ForwardedCall {
+            call: self.digest,
+            cleared: self.fingerprints(),
+            progress: progress.clone(),
+        }
+    }
+}
+
+/// Passes between who decides about a call and who waits for its people: what it has a yes for, and what holds it.
+#[derive(Debug, Default)]
+pub struct Clearance {
+    cleared: Vec<Fingerprint>,
+    held: Option<HeldCall>,
+}
+
+impl Clearance {
+    /// For one decision about a call whose every yes is spent.
+    pub fn of(call: &HeldCall) -> Self {
+        Self {
+            cleared: call.fingerprints(),
+            held: None,
+        }
+    }
+
+    /// Whether exactly the questions of this decision were answered. If not, the call is kept as the one that is held.
+    pub fn lets_pass(&mut self, call: HeldCall) -> bool {
+        let is_cleared = std::mem::take(&mut self.cleared) == call.fingerprints();
+        self.held = (!is_cleared).then_some(call);
+        is_cleared
+    }
+
+    pub fn holds(&self) -> bool {
+        self.held.is_some()
+    }
+
+    pub fn take_held(&mut self) -> Option<HeldCall> {
+        self.held.take()
+    }
+}

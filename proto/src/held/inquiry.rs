@@ -1,0 +1,39 @@
+//! One question about a held call.
+
+use super::notice::Notice;
+use crate::approval::{Fingerprint, Question};
+use serde_json::json;
+use std::sync::Arc;
+
+#[derive(Clone, Debug)]
+pub struct Inquiry {
+    /// Of the call and the meaning of its rule.
+    pub fingerprint: Fingerprint,
+    pub question: Arc<Question>,
+    pub life_ms: u64,
+}
+
+impl Inquiry {
+    /// The method and parameters that ask the client's user. The form has no field: to accept it is the yes.
+    pub fn elicitation(&self) -> Vec<u8> {
+        let Question {
+            message,
+            tool,
+            arguments,
+            ..
+        } = &*self.question;
+        let request = json!({
+            "method": "elicitation/create",
+            "params": {
+                "message": format!("{message}\n\nTool: {tool}\nArguments: {arguments}"),
+                "requestedSchema": { "type": "object", "properties": {} },
+            },
+        });
+        request.to_string().into()
+    }
+
+    /// For a call whose user has not answered.
+    pub fn unanswered(&self) -> Notice {
+        Notice::expired(&self.question.rule, None)
+    }
+}

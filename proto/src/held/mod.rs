@@ -1,0 +1,27 @@
+//! Calls that wait for a person, for every way in (docs/src/approvals.md).
+//!
+//! ```text
+//! admit ─ Hold ─► HeldCall ─ need ─► confirmation, approvals ─ standing ─► spend ─► admit again, with a Clearance ─► server
+//!                                            └─► Notice, or `input_required` with the Progress as `requestState`
+//! ```
+//!
+//! A file imports only files below it in this list:
+//!
+//! - `call`: what a yes covers, and what a call needs next
+//! - `progress`: how far it has come, across the requests of a client
+//! - `inquiry`: one question
+//! - `notice`: what the agent is told
+//! - `arguments`: as a yes covers them, and as a person sees them
+
+#![warn(clippy::wildcard_enum_match_arm)]
+
+pub mod arguments;
+mod call;
+mod inquiry;
+mod notice;
+mod progress;
+
+pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Standing};
+pub use inquiry::Inquiry;
+pub use notice::Notice;
+pub use progress::{ForwardedCall, Progress, Seal, WrongState};

@@ -1,0 +1,90 @@
+//! What a call needs from people before it is forwarded (docs/src/approvals.md).
+
+use super::{
+    ir::{Approval, Asked},
+    path::Path,
+    text,
+};
+use crate::limit::Charge;
+use smallvec::SmallVec;
+
+/// A call that has passed every rule, and is forwarded once all of its questions have a yes.
+#[derive(Debug)]
+pub struct Hold<'a> {
+    /// Taken after the last yes, in this order.
+    pub charges: SmallVec<[Charge<'a>; 4]>,
+    /// At least one. A question for the client's user is the first.
+    pub questions: Vec<Question<'a>>,
+    /// The arguments that nobody is shown.
+    pub hide: Vec<&'a Path>,
+}
+
+/// What is asked for one rule, and for the rules that a yes to it satisfies too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question<'a> {
+    pub rule: &'a str,
+    pub message: String,
+    pub asked: Asked,
+    /// Who may answer; none: every approver.
+    pub by: &'a [String],
+    /// How many different people must say yes.
+    pub needs: u8,
+    pub expires_ms: u64,
+    /// The meanings of its rules: a yes does not outlast a change to one of them.
+    pub meaning: String,
+}
+
+impl<'a> Question<'a> {
+    pub(super) fn new(rule: &'a str, message: &str, approval: &'a Approval, meaning: &str) -> Self {
+        Self {
+            rule,
+            message: message.to_owned(),
+            asked: approval.asked,
+            by: &approval.by,
+            needs: approval.needs,
+            expires_ms: approval.expires_ms,
+            meaning: meaning.to_owned(),
+        }
+    }
+
+    /// Whether all answers that satisfy this question satisfy the other too.
+    fn covers(&self, other: &Self) -> bool {
+        let are_its_people = !self.by.is_empty() && self.by.iter().all(|by| other.by.contains(by));
+        self.asked == other.asked
+            && self.needs >= other.needs
+            && (other.by.is_empty() || are_its_people)
+    }
+
+    fn absorb(&mut self, other: &Self) {
+        if !self.message.contains(&other.message) {
+            self.message = text::join(&self.message, &other.message);
+        }
+        self.expires_ms = self.expires_ms.min(other.expires_ms);
+        self.meaning += &other.meaning;
+    }
+
+    /// `the approval of 2 of ana, ben, cy within 30m`
+    pub fn demand(&self) -> String {
+        text::demand(self.asked, self.by, self.needs, self.expires_ms)
+    }
+}
+
+impl<'a> Hold<'a> {
+    /// Every rule that matches must be satisfied, but nobody is asked twice where one yes will do.
+    pub(super) fn add(&mut self, mut question: Question<'a>) {
+        if let Some(stricter) = self.questions.iter_mut().find(|own| own.covers(&question)) {
+            return stricter.absorb(&question);
+        }
+        self.questions.retain(|own| {
+            let is_covered = question.covers(own);
+            if is_covered {
+                question.absorb(own);
+            }
+            !is_covered
+        });
+        match question.asked {
+            Asked::User => self.questions.insert(0, question),
+            Asked::Approvers => self.questions.push(question),
+        }
+    }
+}
