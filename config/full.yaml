@@ -113,6 +113,14 @@ policies:
     # A file with the policy's document. Default: none.
     file: policies/flux_generate_image.yaml
 
+# Access sets by name: servers with their policies, for many grants. Default: none.
+#access:
+  #support:
+    # Names of servers, or patterns with `*`, each with its policy. Required.
+    #servers: { tickets: support, "docs-*": read-only }
+    # Servers that the set leaves out. Default: none.
+    #except: [docs-hr]
+
 # Who may use which server under which policy. Default: none.
 grants:
   # Its name in audit lines and limits, 1 to 64 of `A-Z a-z 0-9 _ . -`; it stays when the token is changed. Required.
@@ -146,15 +154,9 @@ approvals:
   # How long a call is held before its agent is told to call again, at most `10m`; `0s` = not at all. Default: `45s`.
   hold: 45s
   # The dashboard's address as people reach it, for the links in notifications. Default: none.
-  # dashboard: https://gate.example.com:7421
+  #dashboard: https://gate.example.com:7421
   # Webhooks that are told of each approval that opens, at most 16. Default: none.
-  notify: []
-  # - url: https://hooks.example.com/tollgate
-  #   secret: { env: WEBHOOK_SECRET }
-  #   format: standard
-  #   arguments: false
-  #   proxy: none
-  #   ca_file: hooks-ca.pem
+  #notify: [{ url: "https://hooks.example.com/tollgate", secret: { env: WEBHOOK_SECRET }, format: standard, arguments: false }]
 
 # Host names, without port, that the gateway answers to beyond loopback names and its listeners' addresses. Default:
 # none.

@@ -62,6 +62,8 @@ pub struct View {
     pub unresolved: Arc<[Unresolved]>,
     /// What is wrong with servers and policies that are active all the same.
     pub warnings: Vec<String>,
+    /// Only to be shown: the grants have their servers already.
+    pub access: Arc<[AccessSummary]>,
     pub approvals: Arc<ApprovalSettings>,
     pub bounds: Arc<Bounds>,
     /// Accepted `Host` values beyond loopback names and the listeners' addresses, lower case, without port.
@@ -88,6 +90,14 @@ impl Endpoint {
             .as_ref()
             .is_none_or(|all| all.contains(&server.name))
     }
+}
+
+/// An access set in words.
+#[derive(Clone, Debug)]
+pub struct AccessSummary {
+    pub name: String,
+    pub origin: DefinedIn,
+    pub text: String,
 }
 
 /// A policy on a server.

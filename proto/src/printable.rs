@@ -29,6 +29,20 @@ pub fn json(text: &str) -> Cow<'_, str> {
     escaped(text, is_active, |c| format!("\\u{:04x}", u32::from(c)))
 }
 
+/// A cell of CSV that no spreadsheet takes for a formula. Where the decimal sign is a comma, a cell also begins behind a
+/// semicolon.
+pub fn cell(text: &str) -> String {
+    let (mut inert, mut is_at_start) = (String::with_capacity(text.len()), true);
+    for c in line(text).chars() {
+        if is_at_start && matches!(c, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
+            inert.push('\'');
+        }
+        is_at_start = c == ';' || is_at_start && (c.is_whitespace() || c == '"');
+        inert.push(c);
+    }
+    inert
+}
+
 fn escaped(text: &str, needs_escape: fn(char) -> bool, escape: fn(char) -> String) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
         return text.into();

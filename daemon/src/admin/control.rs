@@ -39,10 +39,10 @@ pub(super) async fn put(
         && let Err(error) =
             serde_json::from_slice::<serde_json::Map<_, serde_json::Value>>(document)
     {
-        let word = kind_word(kind);
+        let a_kind = api::a_kind(kind);
         return Err((
             StatusCode::UNPROCESSABLE_ENTITY,
-            format!("the document of a {word} is a JSON object: {error}"),
+            format!("the document of {a_kind} is a JSON object: {error}"),
         ));
     }
     let writer = writer(state, caller);
@@ -161,7 +161,7 @@ async fn written(
 }
 
 pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {
-    let word = kind_word(kind);
+    let (word, a_kind, command) = (kind_word(kind), api::a_kind(kind), api::kind_command(kind));
     let (status, why) = match &error {
         WriteError::Cluster(Error::Control(control::Refusal::TooLarge)) => {
             (StatusCode::PAYLOAD_TOO_LARGE, error.to_string())
@@ -181,7 +181,7 @@ pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {
             expected: 0,
         } => {
             let why = format!(
-                "a {word} `{name}` exists: choose another name, or see `tollgate {word} show {name}` (version {version})"
+                "{a_kind} `{name}` exists: choose another name, or see `tollgate {command} show {name}` (version {version})"
             );
             (StatusCode::CONFLICT, why)
         }
@@ -190,7 +190,7 @@ pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {
         }
         WriteError::Unknown => {
             let why = format!(
-                "there is no {word} `{name}` in the cluster: `tollgate {word} list` shows them"
+                "there is no {word} `{name}` in the cluster: `tollgate {command} list` shows them"
             );
             (StatusCode::NOT_FOUND, why)
         }
@@ -278,7 +278,12 @@ impl Active {
 /// What the view has of a kind, by origin and name.
 fn active(view: &View, kind: Kind, at_ms: u64) -> BTreeMap<(DefinedIn, &str), Active> {
     match kind {
-        Kind::Access | Kind::Stop | Kind::Revocation => BTreeMap::new(),
+        Kind::Stop | Kind::Revocation => BTreeMap::new(),
+        Kind::Access => {
+            let sets = view.access.iter();
+            sets.map(|set| ((set.origin, &*set.name), Active::new("active", &set.text)))
+                .collect()
+        }
         Kind::Server => {
             let servers = view.servers.values();
             let row = |server: &Arc<Server>| Active::new("active", show::summary(server));

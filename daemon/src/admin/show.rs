@@ -290,6 +290,7 @@ pub(super) mod tests {
             servers: [(server.name.clone(), server.clone())]
                 .into_iter()
                 .collect(),
+            access: Arc::default(),
             approvals: Arc::default(),
             bounds: Arc::default(),
             hosts: Vec::new(),

@@ -16,17 +16,18 @@ use std::{
 };
 
 pub(super) const EXAMPLES: &str = "\
-The folder has servers/NAME.yaml, policies/NAME.yaml and grants/NAME.yaml (or .yml, .json). A grant's file has
-no token: `tollgate grant rotate NAME` prints one. A revoked grant stays revoked.
+The folder has servers/NAME.yaml, policies/NAME.yaml, access/NAME.yaml and grants/NAME.yaml (or .yml, .json).
+A grant's file has no token: `tollgate grant rotate NAME` prints one. A revoked grant stays revoked.
 
 Examples:
   tollgate apply gateway/ --dry-run --prune
   tollgate apply gateway/ --prune
   tollgate apply gateway/ --pack | kubectl exec -i tollgate-0 -- tollgate apply - --prune";
 
-const FOLDERS: [(&str, Kind); 3] = [
+const FOLDERS: [(&str, Kind); 4] = [
     ("servers", Kind::Server),
     ("policies", Kind::Policy),
+    ("access", Kind::Access),
     ("grants", Kind::Grant),
 ];
 /// Most entries of one directory.
@@ -87,7 +88,7 @@ fn read(dir: &Path) -> anyhow::Result<Folder> {
             .find(|(own, _)| name.eq_ignore_ascii_case(own));
         let Some((_, kind)) = known else {
             if path.is_dir() || stem(&name).is_some() {
-                let why = "the folder has only servers/, policies/ and grants/: move it there, or out of the folder";
+                let why = "the folder has only servers/, policies/, access/ and grants/: move it there, or out of the folder";
                 problems.push(format!("{}: {why}", path.display()));
             }
             continue;
@@ -114,14 +115,14 @@ fn read(dir: &Path) -> anyhow::Result<Folder> {
 }
 
 fn document(kind: Kind, file_name: &str, path: &Path) -> anyhow::Result<Document> {
-    let word = kind_word(kind);
+    let a_kind = proto::admin::control::a_kind(kind);
     let is_file = fs::metadata(path)?.is_file();
     let Some(name) = stem(file_name).filter(|_| is_file) else {
-        bail!("a {word} is a file NAME.yaml, NAME.yml or NAME.json: rename it, or move it away");
+        bail!("{a_kind} is a file NAME.yaml, NAME.yml or NAME.json: rename it, or move it away");
     };
     ensure!(
         config::is_name(name),
-        "the name of a {word} is 1 to 64 of A-Z a-z 0-9 _ . -: rename the file"
+        "the name of {a_kind} is 1 to 64 of A-Z a-z 0-9 _ . -: rename the file"
     );
     Ok(Document {
         kind,

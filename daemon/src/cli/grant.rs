@@ -1,6 +1,8 @@
 //! `tollgate grant`
 
 mod cluster;
+mod many;
+mod sheet;
 
 use crate::{
     clock,
@@ -13,7 +15,12 @@ use proto::{
     time::{parse_rfc3339, rfc3339},
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, process::ExitCode};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+
+pub const EXAMPLES: &str = "Examples:
+  tollgate grant create --label 'Support bot' --server tickets=support --expires 90d
+  tollgate grant create --csv agents.csv --access support > tokens.csv
+  tollgate grant revoke --label 'Support *' --dry-run";
 
 /// Arguments of `tollgate grant`.
 #[derive(Debug, clap::Args)]
@@ -31,7 +38,7 @@ enum Command {
     Cluster(self::cluster::ClusterGrantCommand),
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 struct New {
     /// The grant's id, 1 to 64 of A-Z a-z 0-9 _ . - [default: from the label, or random]
     #[arg(long)]
@@ -42,9 +49,16 @@ struct New {
     /// A server that it may use and the policy there; without `=POLICY` every call is denied. May be repeated
     #[arg(long = "server", value_name = "SERVER[=POLICY]")]
     servers: Vec<String>,
+    /// An access set whose servers it may use. May be repeated
+    #[arg(long, value_name = "SET")]
+    access: Vec<String>,
     /// When it ends: a date and time (2027-01-31T00:00:00Z) or a time from now (90d)
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
+    /// Make a grant for each row of a table with some of the columns id, label, access, servers and expires; the other
+    /// options fill its empty cells, and the tokens go to standard output as CSV
+    #[arg(long, value_name = "FILE", conflicts_with = "id")]
+    csv: Option<PathBuf>,
 }
 
 /// Runs `tollgate grant`.
@@ -53,6 +67,9 @@ pub fn run(args: GrantArgs) -> anyhow::Result<ExitCode> {
         Command::New(new) => new,
         Command::Cluster(command) => return self::cluster::run(command),
     };
+    if let Some(table) = &new.csv {
+        return many::for_files(table, &new);
+    }
     let (token, hash) = mint();
     let stanza = stanza(&new, hash, clock::now().unix_ms)?;
     eprintln!("# Put this under `grants` in the configuration, or into a file of `grants_files`.");
@@ -81,6 +98,12 @@ fn stanza(new: &New, hash: TokenHash, now_ms: u64) -> anyhow::Result<Value> {
     let expires = new.expires.as_ref().map(|when| expiry(when, now_ms));
     let servers = bindings(&new.servers)?;
     let mut stanza = json!({ "id": id, "token_sha256": hash.to_string(), "servers": servers });
+    if let Some(set) = new.access.iter().find(|set| !is_name(set)) {
+        bail!("`{set}`: the name of an access set is 1 to 64 of A-Z a-z 0-9 _ . -");
+    }
+    if !new.access.is_empty() {
+        stanza["access"] = json!(new.access);
+    }
     if let Some(label) = &new.label {
         stanza["label"] = label.as_str().into();
     }
@@ -121,17 +144,24 @@ fn bindings(written: &[String]) -> anyhow::Result<BTreeMap<String, Option<String
 
 /// A label's letters and digits, and a random number so that two grants with one label differ.
 fn fresh_id(label: &str) -> String {
+    let words = Some(id_words(label)).filter(|words| !words.is_empty());
+    let words: String = words
+        .as_deref()
+        .unwrap_or("grant")
+        .chars()
+        .take(40)
+        .collect();
+    let random = u32::from_le_bytes(clock::random());
+    format!("{words}-{random:08x}")
+}
+
+fn id_words(label: &str) -> String {
     let words: Vec<_> = label
         .split(|c: char| !c.is_ascii_alphanumeric())
         .filter(|word| !word.is_empty())
         .map(str::to_ascii_lowercase)
         .collect();
-    let words: String = match words.is_empty() {
-        true => "grant".to_owned(),
-        false => words.join("-").chars().take(40).collect(),
-    };
-    let random = u32::from_le_bytes(clock::random());
-    format!("{words}-{random:08x}")
+    words.join("-").chars().take(64).collect()
 }
 
 fn expiry(when: &str, now_ms: u64) -> anyhow::Result<String> {
@@ -160,6 +190,7 @@ mod tests {
             label: label.map(str::to_owned),
             servers: servers.iter().map(|s| (*s).to_owned()).collect(),
             expires: expires.map(str::to_owned),
+            ..New::default()
         }
     }
 

@@ -10,6 +10,7 @@ macro_rules! report {
     ($($format:tt)*) => { println!("{}", proto::printable::line(&format!($($format)*))) };
 }
 
+mod access;
 mod apply;
 mod approvals;
 pub mod check;
@@ -78,9 +79,13 @@ pub enum Command {
     /// Turn an MCP client's configuration (.mcp.json) into servers, grants and the file that replaces it
     Import(import::ImportArgs),
     /// Make grants; create, rotate and revoke them in the cluster
+    #[command(after_help = grant::EXAMPLES)]
     Grant(grant::GrantArgs),
     /// Draft policies, and put them into the cluster
     Policy(policy::PolicyArgs),
+    /// Put access sets into the cluster: servers with their policies, for many grants
+    #[command(after_help = access::EXAMPLES)]
+    Access(access::AccessArgs),
     /// Put servers into the cluster
     Server(server::ServerArgs),
     /// List the calls that wait for a person's yes, and answer them
@@ -134,6 +139,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Import(args) => import::run(args),
         Command::Grant(args) => grant::run(args),
         Command::Policy(args) => policy::run(args),
+        Command::Access(args) => access::run(args),
         Command::Server(args) => server::run(args),
         Command::Approvals(args) => approvals::run(args),
         Command::Completions(args) => manual::completions(&args, Cli::command()),

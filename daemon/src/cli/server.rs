@@ -155,7 +155,7 @@ fn test(args: &Test) -> anyhow::Result<ExitCode> {
 }
 
 /// A document is replicated as JSON, whatever it was written in.
-fn read(file: &Path) -> anyhow::Result<serde_json::Value> {
+pub(super) fn read(file: &Path) -> anyhow::Result<serde_json::Value> {
     match doc::parse(&resources::read(file)?).and_then(|node| doc::from_node(&node)) {
         Ok(document) => Ok(document),
         Err(problems) => {

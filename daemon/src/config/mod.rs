@@ -16,7 +16,7 @@ pub mod watch;
 pub use print::print_config;
 pub(crate) use print::yaml;
 pub(crate) use resolve::{
-    Bindings, Entry, GrantDocument, PATTERN_BYTES_MAX, Rejected, Resources, Unusable,
+    AccessSet, Bindings, Entry, GrantDocument, PATTERN_BYTES_MAX, Rejected, Resources, Unusable,
     has_password_in_clear, is_harmless, is_name, is_secret,
     resource::{self, Reading, Surroundings},
 };
@@ -65,7 +65,8 @@ impl Loaded {
             Kind::Server => self.resources.servers.contains_key(name),
             Kind::Policy => self.resources.policies.contains_key(name),
             Kind::Grant => self.grant_places.contains_key(name),
-            Kind::Access | Kind::Stop | Kind::Revocation => false,
+            Kind::Access => self.resources.access.contains_key(name),
+            Kind::Stop | Kind::Revocation => false,
         }
     }
 }

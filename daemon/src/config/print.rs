@@ -320,6 +320,7 @@ fn grants(view: &View) -> Vec<raw::Grant> {
                 )
             });
             raw::Grant {
+                access: None,
                 id: at(grant.id.to_string()),
                 label: grant.label.as_ref().map(|label| at(label.to_string())),
                 token_sha256: OneOrMany::default(),

@@ -2,15 +2,15 @@
 
 use crate::{
     config::{
-        Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading, Rejected,
-        Resources, Surroundings, Unusable, resource, watch::Seen,
+        AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
+        Rejected, Resources, Surroundings, Unusable, resource, watch::Seen,
     },
     spawner::privileges,
-    view::{Binding, DefinedIn, Grant, RunAs, Server, Transport, Unresolved, View},
+    view::{AccessSummary, Binding, DefinedIn, Grant, RunAs, Server, Transport, Unresolved, View},
 };
 use foldhash::fast::RandomState;
 use proto::{
-    admin::control::kind_word,
+    admin::control::a_kind,
     control::{Control, Kind, Resource},
     doc::Severity,
     grant::TokenHash,
@@ -29,6 +29,7 @@ pub(super) const WHY_MAX: usize = 4;
 pub(crate) struct ViewBuilder {
     servers: Cache<Server>,
     policies: Cache<PolicyDocument>,
+    access: Cache<AccessSet>,
     grants: Cache<GrantDocument>,
     bound: HashMap<String, BoundGrant, RandomState>,
     /// Grows with every change of what grants are bound to.
@@ -104,7 +105,7 @@ impl Failures {
 
 /// Names that are both in the files and in the cluster.
 pub(super) fn conflicts(files: &Loaded, control: &Control) -> Vec<(Kind, String)> {
-    let kinds = [Kind::Server, Kind::Policy, Kind::Grant];
+    let kinds = [Kind::Server, Kind::Policy, Kind::Access, Kind::Grant];
     let resources = kinds.into_iter().flat_map(|kind| control.iter(kind));
     let both = resources.filter(|resource| files.has(resource.kind, &resource.name));
     both.map(|resource| (resource.kind, resource.name.clone()))
@@ -147,7 +148,8 @@ impl ViewBuilder {
             Kind::Server => self.servers.get(name).map(|cached| &cached.remarks),
             Kind::Policy => self.policies.get(name).map(|cached| &cached.remarks),
             Kind::Grant => self.grants.get(name).map(|cached| &cached.remarks),
-            Kind::Access | Kind::Stop | Kind::Revocation => None,
+            Kind::Access => self.access.get(name).map(|cached| &cached.remarks),
+            Kind::Stop | Kind::Revocation => None,
         };
         lines(remarks.into_iter().flatten())
     }
@@ -173,6 +175,7 @@ impl ViewBuilder {
                 from,
                 resource::stored_policy,
             ),
+            refresh(&mut self.access, Kind::Access, from, resource::access),
         ];
         self.epoch += u64::from(changed.contains(&true));
         refresh(&mut self.grants, Kind::Grant, from, resource::grant);
@@ -185,6 +188,13 @@ impl ViewBuilder {
         failures.add_known(&mut resources.servers, &self.servers, servers);
         let policies = control.iter(Kind::Policy);
         failures.add_known(&mut resources.policies, &self.policies, policies);
+        let sets = || control.iter(Kind::Access);
+        failures.add_known(&mut resources.access, &self.access, sets());
+        for resource in sets() {
+            let set = resources.access.get(&resource.name).into_iter().flatten();
+            let errors = set.flat_map(|set| set.errors(&resources));
+            failures.add(resource, errors.map(|error| error.why));
+        }
         resources.rejected = self.rejected.clone();
         for (name, servers) in &self.rejected {
             if let Some(resource) = control.get(Kind::Policy, name) {
@@ -229,6 +239,7 @@ impl ViewBuilder {
             grants,
             servers,
             endpoints: files.view.endpoints.clone(),
+            access: summaries(&resources, files),
             approvals: files.view.approvals.clone(),
             bounds: files.view.bounds.clone(),
             hosts: files.view.hosts.clone(),
@@ -304,11 +315,16 @@ impl ViewBuilder {
         let bound = match former {
             Some(bound) if bound.epoch == self.epoch => bound,
             former => {
+                let grant = &resources.with_sets(grant);
                 let (servers, errors) = resources.bind(grant);
                 // Whoever compares views finds the very same grant where nothing that it needs has changed.
                 let same = former.filter(|bound| {
                     let old = bound.tokens.first().map(|(_, old)| old);
-                    old.is_some_and(|old| old.barred == barred && same(&old.servers, &servers))
+                    old.is_some_and(|old| {
+                        old.barred == barred
+                            && same(&old.servers, &servers)
+                            && old.unresolved == grant.unresolved(&servers)
+                    })
                 });
                 BoundGrant {
                     version: resource.version,
@@ -330,6 +346,21 @@ impl ViewBuilder {
             .insert_entry(bound)
             .into_mut()
     }
+}
+
+/// The access sets that can be used, as they are shown.
+fn summaries(resources: &Resources, files: &Loaded) -> Arc<[AccessSummary]> {
+    let usable = resources.access.iter();
+    let usable = usable.filter_map(|(name, set)| Some((name, set.as_ref().ok()?)));
+    let summary = |(name, set): (&String, &Arc<AccessSet>)| AccessSummary {
+        name: name.clone(),
+        origin: match files.has(Kind::Access, name) {
+            true => DefinedIn::File,
+            false => DefinedIn::Cluster,
+        },
+        text: set.to_string(),
+    };
+    usable.map(summary).collect()
 }
 
 fn same(old: &Bindings, new: &Bindings) -> bool {
@@ -379,8 +410,8 @@ fn lines<'a>(problems: impl Iterator<Item = &'a FileProblem>) -> Vec<String> {
 }
 
 fn in_both(resource: &Resource) -> String {
-    let (kind, name) = (kind_word(resource.kind), &resource.name);
-    format!("a {kind} `{name}` is in this node's files too: remove one of the two")
+    let (kind, name) = (a_kind(resource.kind), &resource.name);
+    format!("{kind} `{name}` is in this node's files too: remove one of the two")
 }
 
 /// A token belongs to one grant. Where two have it, it is refused, except that a grant of the cluster does not disable

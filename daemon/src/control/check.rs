@@ -6,7 +6,7 @@ use crate::{
     view::{Server, Unresolved, View},
 };
 use proto::{
-    admin::control::kind_word,
+    admin::control::{a_kind, kind_word},
     control::{Change, Control, Kind, Refusal},
     limit::ledger::Bounds,
 };
@@ -116,15 +116,15 @@ fn check_document(
     change: &Change,
     pattern_bytes: &mut usize,
 ) -> Result<(), Objection> {
-    let word = kind_word(change.kind);
+    let (word, a_kind) = (kind_word(change.kind), a_kind(change.kind));
     let (kind, name) = (change.kind, &change.name);
     if !config::is_name(name) {
-        let message = format!("`{name}`: the name of a {word} is 1 to 64 of A-Z a-z 0-9 _ . -");
+        let message = format!("`{name}`: the name of {a_kind} is 1 to 64 of A-Z a-z 0-9 _ . -");
         return Err(Objection::Unreadable(message));
     }
     if change.body.is_some() && files.has(kind, name) {
         return Err(Objection::Taken(format!(
-            "a {word} `{name}` is in this node's files: give it another name, or remove it from the files first"
+            "{a_kind} `{name}` is in this node's files: give it another name, or remove it from the files first"
         )));
     }
     if change.body.is_none() && control.get(kind, name).is_none() && files.has(kind, name) {
@@ -158,7 +158,8 @@ fn check_document(
                 }
                 reading.problems
             }
-            Kind::Grant | Kind::Access | Kind::Stop | Kind::Revocation => Vec::new(),
+            Kind::Access => resource::access(name, body, with).problems,
+            Kind::Grant | Kind::Stop | Kind::Revocation => Vec::new(),
         };
         let errors = problems.iter().filter(|found| found.is_error());
         let errors: Vec<_> = errors.take(WHY_MAX).map(FileProblem::to_string).collect();

@@ -46,6 +46,11 @@ pub fn amend(body: &[u8], change: &Amend) -> Result<Vec<u8>, WriteError> {
     for (server, policy) in &change.servers {
         servers.insert(server.clone(), json!(policy));
     }
+    match change.access.as_deref() {
+        None => {}
+        Some([]) => drop(document.shift_remove("access")),
+        Some(sets) => drop(document.insert("access".into(), json!(sets))),
+    }
     if let Some(label) = &change.label {
         document.insert("label".into(), json!(label));
     }

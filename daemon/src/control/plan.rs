@@ -75,7 +75,7 @@ pub fn plan(
             "the folder is empty, so pruning would delete everything: is it the right one?".into(),
         ]);
     }
-    for kind in [Kind::Server, Kind::Policy, Kind::Grant] {
+    for kind in [Kind::Server, Kind::Policy, Kind::Access, Kind::Grant] {
         let is_extra = |stored: &&Resource| {
             !files.contains_key(&(kind, stored.name.as_str()))
                 && (kind != Kind::Grant || stored_object(stored).is_some_and(|o| !is_revoked(&o)))
@@ -120,10 +120,12 @@ pub fn plan(
 fn rank(action: Action, kind: Kind) -> u8 {
     match (action, kind) {
         (Action::Revoke | Action::Delete, Kind::Grant) => 0,
-        (Action::Delete, _) => 4,
+        (Action::Delete, Kind::Access) => 5,
+        (Action::Delete, _) => 6,
         (_, Kind::Server) => 1,
         (_, Kind::Policy) => 2,
-        (_, Kind::Grant | Kind::Access | Kind::Stop | Kind::Revocation) => 3,
+        (_, Kind::Access) => 3,
+        (_, Kind::Grant | Kind::Stop | Kind::Revocation) => 4,
     }
 }
 

@@ -6,6 +6,7 @@
 )]
 
 mod abandoned;
+mod access_sets;
 mod amounts;
 mod apply;
 mod attacks;

@@ -121,10 +121,21 @@ pub fn kind_word(kind: Kind) -> &'static str {
         Kind::Grant => "grant",
         Kind::Policy => "policy",
         Kind::Server => "server",
-        Kind::Access => "access",
+        Kind::Access => "access set",
         Kind::Stop => "stop",
         Kind::Revocation => "revocation",
     }
+}
+
+/// That word with its article.
+pub fn a_kind(kind: Kind) -> String {
+    let article = if kind == Kind::Access { "an" } else { "a" };
+    format!("{article} {}", kind_word(kind))
+}
+
+/// The command for a kind, which also stands for it in places such as `cluster:access/staff`.
+pub fn kind_command(kind: Kind) -> &'static str {
+    kind_word(kind).trim_end_matches(" set")
 }
 
 /// One grant, policy or server.
@@ -192,6 +203,9 @@ pub struct Amend {
     /// Servers that it may no longer use.
     #[serde(default)]
     pub without: Vec<String>,
+    /// Its access sets from now on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Vec<String>>,
     pub label: Option<String>,
     /// RFC 3339, or `never`.
     pub expires: Option<String>,

@@ -43,6 +43,7 @@ pub use compile::{Policy, compile};
 pub use decision::{Code, Denial, Verdict};
 pub use dialect::{Loaded, load};
 pub use evaluate::METHODS_ALWAYS;
+pub use glob::{Glob, Names};
 pub use hold::{Hold, Question};
 pub use ir::Dialect;
 pub use keys::Keys;

@@ -1,6 +1,6 @@
 //! Grants of the cluster. Tokens are made here: only their hashes are sent.
 
-use super::{New, bindings, check_label, expiry, mint, stanza};
+use super::{New, bindings, check_label, expiry, many, mint, stanza};
 use crate::{
     admin::{ClientError, shortened},
     cli::{
@@ -48,7 +48,7 @@ pub(super) struct Create {
 }
 
 #[derive(Debug, clap::Args)]
-#[group(id = "change", required = true, multiple = true, args = ["servers", "without", "label", "expires"])]
+#[group(id = "change", required = true, multiple = true, args = ["servers", "without", "access", "label", "expires"])]
 pub(super) struct Set {
     /// The grant's id
     id: String,
@@ -58,6 +58,9 @@ pub(super) struct Set {
     /// A server that it may no longer use. May be repeated
     #[arg(long, value_name = "SERVER")]
     without: Vec<String>,
+    /// Its access sets from now on, with commas between them; without a value, none
+    #[arg(long, value_name = "SET", num_args = 0..=1, value_delimiter = ',')]
+    access: Option<Vec<String>>,
     /// A name for people, at most 128 bytes
     #[arg(long)]
     label: Option<String>,
@@ -94,7 +97,14 @@ pub(super) struct Renew {
 #[derive(Debug, clap::Args)]
 pub(super) struct End {
     /// The grant's id
-    id: String,
+    #[arg(required_unless_present = "label")]
+    id: Option<String>,
+    /// Every grant with this label, in which `*` stands for any characters
+    #[arg(long, value_name = "TEXT", conflicts_with = "id")]
+    label: Option<String>,
+    /// With --label: list them, and change nothing
+    #[arg(long, requires = "label", conflicts_with = "id")]
+    dry_run: bool,
     #[command(flatten)]
     gateway: Gateway,
 }
@@ -112,6 +122,9 @@ pub(super) fn run(command: ClusterGrantCommand) -> anyhow::Result<ExitCode> {
 }
 
 fn create(args: &Create) -> anyhow::Result<ExitCode> {
+    if let Some(table) = &args.new.csv {
+        return many::create(table, &args.new, &args.gateway);
+    }
     let (token, hash) = mint();
     let mut document = stanza(&args.new, hash, clock::now().unix_ms)?;
     let id = document
@@ -134,6 +147,7 @@ fn set(args: Set) -> anyhow::Result<ExitCode> {
         name: args.id.clone(),
         servers: bindings(&args.servers)?,
         without: args.without,
+        access: args.access,
         label: args.label,
         expires,
     })?;
@@ -172,9 +186,12 @@ fn rotate(args: &Renew) -> anyhow::Result<ExitCode> {
 }
 
 fn revoke(args: &End) -> anyhow::Result<ExitCode> {
-    let name = args.id.clone();
+    if let Some(label) = &args.label {
+        return many::revoke(label, args.dry_run, &args.gateway);
+    }
+    let name = args.id.clone().unwrap_or_default();
+    let done = format!("grant {name}: revoked");
     let written = args.gateway.call(&Revoke { name })?;
-    let done = format!("grant {}: revoked", args.id);
     resources::report(&args.gateway, &done, &written)
 }
 

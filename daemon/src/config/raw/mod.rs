@@ -1,6 +1,7 @@
 //! The configuration as typed. Every key's comment is its documentation: meaning, default, minimum, unit; the JSON
 //! Schema and the reference page are made from them.
 
+mod access;
 mod approvals;
 mod bounds;
 mod cluster;
@@ -8,6 +9,7 @@ mod servers;
 mod telemetry;
 
 pub use self::cluster::{Cluster, Join, Role};
+pub use access::Access;
 pub use approvals::{Approvals, Webhook};
 pub use bounds::Bounds;
 pub use servers::{Endpoint, Processes, Roots, Server, User};
@@ -35,6 +37,9 @@ pub struct Config {
     /// Policies by name (1 to 64 of `A-Z a-z 0-9 _ . -`). Default: none.
     #[serde(deserialize_with = "or_default")]
     pub policies: Entries<Policy>,
+    /// Access sets by name (1 to 64 of `A-Z a-z 0-9 _ . -`): servers with their policies, for many grants. Default: none.
+    #[serde(deserialize_with = "or_default")]
+    pub access: Entries<Access>,
     /// Who may use which server under which policy. Default: none.
     #[serde(deserialize_with = "or_default")]
     pub grants: Vec<Grant>,
@@ -176,6 +181,10 @@ pub struct Grant {
     /// Refuses the grant, and keeps its name for the audit trail. Default: false.
     #[serde(default)]
     pub revoked: bool,
+    /// The access sets whose servers it may use, one or a list of at most 16. For a server that several have, `servers` wins,
+    /// then the set that is named first. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<OneOrMany<Spanned<String>>>,
     /// The servers it may use, each with the name of its policy there; without a policy (`null`) every call is denied.
     /// Default: none.
     #[serde(default)]

@@ -1,6 +1,6 @@
 //! Binds grants to the servers and policies that they name, wherever those are from.
 
-use super::{GrantDocument, PolicyDocument, policies::CompileSettings, unknown};
+use super::{AccessSet, GrantDocument, PolicyDocument, policies::CompileSettings, unknown};
 use crate::view::{Binding, Server};
 use proto::{
     admin::control::kind_word,
@@ -20,6 +20,7 @@ pub(crate) type Bindings = HashMap<ServerName, Binding, foldhash::fast::RandomSt
 pub(crate) struct Resources {
     pub(crate) servers: BTreeMap<String, Entry<Server>>,
     pub(crate) policies: BTreeMap<String, Entry<PolicyDocument>>,
+    pub(crate) access: BTreeMap<String, Entry<AccessSet>>,
     /// Policies whose limits the ledger rejects, by server, and why.
     pub(crate) rejected: Rejected,
     pub(super) compile: CompileSettings,
@@ -52,6 +53,7 @@ impl Resources {
         Self {
             servers: BTreeMap::new(),
             policies: BTreeMap::new(),
+            access: BTreeMap::new(),
             rejected: Rejected::new(),
             compile,
         }
@@ -64,9 +66,12 @@ impl Resources {
             .collect()
     }
 
-    /// The servers that the grant can use, and why it cannot use the others.
+    /// The servers that the grant can use, and why it cannot use the others. Its sets are taken over before, by
+    /// [`Resources::with_sets`].
     pub(crate) fn bind(&self, grant: &GrantDocument) -> (Bindings, Vec<BindError>) {
-        let (mut bindings, mut errors) = (Bindings::default(), Vec::new());
+        let sets = grant.access.iter();
+        let missing = sets.filter_map(|name| find(Kind::Access, &self.access, name).err());
+        let (mut bindings, mut errors) = (Bindings::default(), missing.collect::<Vec<_>>());
         for (server, policy) in grant.servers.iter() {
             match self.binding(server, policy.as_ref()) {
                 Ok(binding) => {
@@ -122,7 +127,7 @@ impl Resources {
     }
 }
 
-fn find<'a, T>(
+pub(super) fn find<'a, T>(
     kind: Kind,
     known: &'a BTreeMap<String, Entry<T>>,
     name: &Spanned<String>,

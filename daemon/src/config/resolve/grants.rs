@@ -29,6 +29,8 @@ pub(crate) struct GrantDocument {
     pub(crate) expires_ms: Option<u64>,
     pub(crate) revoked: bool,
     pub(crate) tokens: Vec<Token>,
+    /// The access sets whose servers are not among `servers` yet.
+    pub(crate) access: Vec<Spanned<String>>,
     /// Servers, each with the name of its policy there.
     pub(crate) servers: Entries<Option<Spanned<String>>>,
 }
@@ -126,6 +128,9 @@ impl Resolver<'_> {
                 resolver.lossy = lossy;
             });
         }
+        let sets = config.access.iter().flat_map(|(_, set)| set.servers.iter());
+        let of_sets = sets.filter_map(|(_, policy)| Some(policy.as_ref()?.value.clone()));
+        known.used.extend(of_sets);
         for (name, _) in config.policies.iter() {
             if !known.used.contains(&name.value) {
                 self.note(
@@ -155,7 +160,7 @@ impl Resolver<'_> {
             self.error(raw.id.at, message);
         }
         let grant = self.grant_document(raw);
-        if grant.servers.is_empty() {
+        if grant.servers.is_empty() && grant.access.is_empty() {
             let message = format!("the grant `{}` may use no server", raw.id.value);
             self.warning(raw.id.at, message);
         }
@@ -170,6 +175,7 @@ impl Resolver<'_> {
                 }
             }
         }
+        let grant = known.resources.with_sets(&grant);
         let (servers, errors) = known.resources.bind(&grant);
         for error in errors.into_iter().filter(|error| !error.follows) {
             self.error(error.at, error.why);
@@ -194,6 +200,8 @@ impl Resolver<'_> {
                 format!("`label` has at most {LABEL_BYTES_MAX} bytes and no control characters");
             self.error(label.at, message);
         }
+        let access = raw.access.clone().map(|sets| sets.0).unwrap_or_default();
+        self.at_most(&access, super::access::SETS_MAX, "access sets");
         let expires = raw.expires.as_ref();
         GrantDocument {
             id: GrantId::new(&raw.id),
@@ -201,6 +209,7 @@ impl Resolver<'_> {
             expires_ms: expires.and_then(|expires| self.moment(expires)),
             revoked: raw.revoked,
             tokens: self.tokens(raw),
+            access,
             servers: raw.servers.clone(),
         }
     }

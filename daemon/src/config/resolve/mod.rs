@@ -1,5 +1,6 @@
 //! From the configuration as typed to settings and a view, with every problem and its place.
 
+mod access;
 mod approvals;
 mod bind;
 mod cluster;
@@ -20,6 +21,7 @@ use crate::{
     settings::{Secret, Settings},
     view::{DefinedIn, View},
 };
+pub(crate) use access::AccessSet;
 pub(crate) use bind::{Bindings, Entry, Rejected, Resources, Unusable};
 pub(crate) use grants::GrantDocument;
 use policies::CompileSettings;
@@ -161,6 +163,7 @@ impl Resolver<'_> {
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
         resources.policies = self.policies(&config, &document, &resources.compile);
         resources.servers = self.servers(&config, node, &bounds);
+        resources.access = self.access_sets(&config, node, &resources);
         let servers = resources.usable_servers();
         let approvals = self.approvals(&config.approvals).into();
         let endpoints = self.endpoints(&config, &servers).into();
@@ -188,6 +191,7 @@ impl Resolver<'_> {
             grants,
             servers,
             endpoints,
+            access: Arc::default(),
             approvals,
             bounds: Arc::new(bounds),
             hosts,

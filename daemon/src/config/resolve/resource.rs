@@ -5,7 +5,7 @@
 
 pub(crate) use super::command::NEEDS_SAME_USER;
 use super::{
-    DefinedIn, GrantDocument, PolicyDocument, Resolver, policies::CompileSettings,
+    AccessSet, DefinedIn, GrantDocument, PolicyDocument, Resolver, policies::CompileSettings,
     servers::is_secret_in_every_release,
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     view::Server,
 };
 use proto::{
-    admin::control::kind_word,
+    admin::control::{kind_command, kind_word},
     control::Kind,
     doc::{Entry, Node, Pos, Spanned, Value},
     policy::dialect,
@@ -56,7 +56,7 @@ pub(crate) struct Reading<T> {
 
 /// The name of a resource in messages, where a file would have its path.
 pub(crate) fn place(kind: Kind, name: &str) -> String {
-    format!("cluster:{}/{name}", kind_word(kind))
+    format!("cluster:{}/{name}", kind_command(kind))
 }
 
 /// Reads a server that is about to be put.
@@ -135,6 +135,13 @@ pub(crate) fn stored_policy(
     })
 }
 
+pub(crate) fn access(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<AccessSet> {
+    read(Kind::Access, name, body, with, |resolver, node| {
+        let raw: raw::Access = resolver.read(node)?;
+        Some(resolver.access_set(node.at, &raw))
+    })
+}
+
 /// Reads a grant; its name is its id.
 pub(crate) fn grant(name: &str, body: &[u8], with: Surroundings<'_>) -> Reading<GrantDocument> {
     read(Kind::Grant, name, body, with, |resolver, node| {
@@ -188,7 +195,7 @@ fn read_text<T>(
         value: name.to_owned(),
         at: start,
     };
-    resolver.name(&spanned, kind_word(kind));
+    resolver.name(&spanned, kind_word(kind).trim_start_matches("access "));
     let text = resolver.decode(body);
     let mut value = text.and_then(|text| step(&mut resolver, &text));
     if let Err(problems) = resolver.settle() {

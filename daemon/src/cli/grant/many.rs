@@ -1,0 +1,224 @@
+//! Many grants at once: made from a table, and revoked by their label.
+
+use super::{New, mint, sheet, stanza};
+use crate::{
+    admin::ClientError,
+    cli::{
+        resources,
+        status::{Gateway, print_json},
+    },
+    clock, config,
+};
+use anyhow::{Context as _, bail, ensure};
+use http::StatusCode;
+use proto::{
+    admin::control::{List, Resource, Revoke},
+    control::Kind,
+    policy::Glob,
+    printable,
+};
+use serde_json::{Value, json};
+use std::{
+    collections::HashMap,
+    io::{self, Write as _},
+    path::Path,
+    process::ExitCode,
+};
+
+/// Most rows whose errors are listed.
+const ERRORS_MAX: usize = 20;
+/// After how many grants a line tells the progress.
+const PROGRESS_EVERY: usize = 100;
+
+struct Minted {
+    row: usize,
+    id: String,
+    token: String,
+    stanza: Value,
+}
+
+/// A grant for each row. Errors: every row that is wrong.
+fn mint_all(path: &Path, defaults: &New) -> anyhow::Result<Vec<Minted>> {
+    let (mut minted, mut errors, mut rows) = (Vec::new(), Vec::new(), HashMap::new());
+    for (row, new) in sheet::read(path, defaults)? {
+        let ((token, hash), id) = (mint(), new.id.clone().unwrap_or_default());
+        if let Some(first) = rows.insert(id.clone(), row) {
+            errors.push(format!("row {row}: row {first} has the id `{id}` too"));
+        }
+        match stanza(&new, hash, clock::now().unix_ms) {
+            Ok(stanza) => minted.push(Minted {
+                row,
+                id,
+                token,
+                stanza,
+            }),
+            Err(error) => {
+                errors.push(format!("row {row}: {error}").replace("--expires", "`expires`"))
+            }
+        }
+    }
+    let lines: Vec<_> = errors
+        .iter()
+        .take(ERRORS_MAX)
+        .map(|line| printable::line(line))
+        .collect();
+    ensure!(
+        errors.is_empty(),
+        "{}: no grant was made:\n{}",
+        path.display(),
+        lines.join("\n")
+    );
+    Ok(minted)
+}
+
+/// Prints each token at once: nobody else has it. Unlike other output, a closed pipe ends the work.
+struct Tokens {
+    is_json: bool,
+    has_heading: bool,
+}
+
+impl Tokens {
+    fn new(is_json: bool) -> Self {
+        Self {
+            is_json,
+            has_heading: false,
+        }
+    }
+
+    fn print(&mut self, grant: &Minted) -> anyhow::Result<()> {
+        let label = grant.stanza["label"].as_str();
+        if self.is_json {
+            let line = json!({ "id": grant.id, "label": label, "token": grant.token });
+            return Ok(writeln!(io::stdout(), "{line}")?);
+        }
+        let mut out = csv::Writer::from_writer(io::stdout());
+        if !std::mem::replace(&mut self.has_heading, true) {
+            out.write_record(["id", "label", "token"])?;
+        }
+        let cells = [&grant.id, label.unwrap_or_default(), &grant.token];
+        out.write_record(cells.map(printable::cell))?;
+        Ok(out.flush()?)
+    }
+}
+
+/// `tollgate grant new --csv`
+pub(super) fn for_files(path: &Path, defaults: &New) -> anyhow::Result<ExitCode> {
+    let (minted, mut tokens) = (mint_all(path, defaults)?, Tokens::new(false));
+    eprintln!("# Save this as a file of `grants_files`.");
+    let stanzas: Vec<_> = minted.iter().map(|grant| &grant.stanza).collect();
+    eprint!("{}", config::yaml(&stanzas));
+    minted.iter().try_for_each(|grant| tokens.print(grant))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `tollgate grant create --csv`. Grants that exist are left alone, so the same command completes an interrupted one.
+pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::Result<ExitCode> {
+    let mut minted = mint_all(path, defaults)?;
+    let existing: HashMap<_, _> = grants(gateway)?
+        .map(|grant| (grant.name.clone(), grant))
+        .collect();
+    minted.retain(|grant| {
+        let found = existing.get(&grant.id);
+        if let Some(Resource { name, state, .. }) = found {
+            remark!(
+                "row {}: the grant {name} exists ({state}), and is left as it is",
+                grant.row
+            );
+        }
+        found.is_none()
+    });
+    let (mut tokens, all) = (Tokens::new(gateway.json()), minted.len());
+    for (done, grant) in minted.iter().enumerate() {
+        let mut document = grant.stanza.clone();
+        document
+            .as_object_mut()
+            .map(|document| document.shift_remove("id"));
+        let body = document.to_string().into_bytes();
+        let written = resources::put(Kind::Grant, &grant.id, Some(0), body, gateway);
+        let stopped = || {
+            let (row, id) = (grant.row, &grant.id);
+            format!(
+                "row {row}, grant {id}: stopped after {done} of {all} grants. Keep the tokens that were printed; the same command makes the rest"
+            )
+        };
+        if written.as_ref().err().is_none_or(may_be_done) {
+            let lost = || {
+                format!(
+                    "the token of {0} could not be printed: `tollgate grant rotate {0}` gives another",
+                    grant.id
+                )
+            };
+            tokens.print(grant).with_context(lost)?;
+        }
+        written.with_context(stopped)?;
+        if (done + 1) % PROGRESS_EVERY == 0 && done + 1 < all {
+            remark!("{} of {all} grants", done + 1);
+        }
+    }
+    remark!("grants created: {all}");
+    Ok(ExitCode::SUCCESS)
+}
+
+fn may_be_done(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(ClientError::UnknownReply { .. } | ClientError::NoReply { .. }) => true,
+        Some(ClientError::Rejected { status, .. }) => *status == StatusCode::GATEWAY_TIMEOUT,
+        _ => false,
+    }
+}
+
+fn grants(gateway: &Gateway) -> anyhow::Result<impl Iterator<Item = Resource>> {
+    let kind = Kind::Grant;
+    Ok(gateway.call(&List { kind })?.resources.into_iter())
+}
+
+/// `tollgate grant revoke --label`. It fails if a grant with that label stays in force.
+pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::Result<ExitCode> {
+    let glob = Glob::new(label);
+    let has_label = |grant: &Resource| {
+        grant
+            .label
+            .as_ref()
+            .is_some_and(|label| glob.matches(label))
+    };
+    let found: Vec<_> = grants(gateway)?.filter(has_label).collect();
+    if found.is_empty() {
+        bail!(
+            "no grant has the label `{label}`: it must match whole, and `*` stands for any characters; `tollgate grant list` shows the labels"
+        );
+    }
+    let (mut revoked, mut left) = (Vec::new(), Vec::new());
+    for grant in found.into_iter().filter(|grant| grant.state != "revoked") {
+        let name = grant.name;
+        let result = match (grant.version, dry_run) {
+            (None, _) => Err("it is in the node's files: set `revoked: true` there".to_owned()),
+            (Some(_), true) => Ok("would be revoked"),
+            (Some(_), false) => {
+                let written = gateway.call(&Revoke { name: name.clone() });
+                written
+                    .map(|_| "revoked")
+                    .map_err(|error| error.to_string())
+            }
+        };
+        let label = grant.label.unwrap_or_default();
+        match result {
+            Ok(done) => {
+                remark!("grant {name} ({label}): {done}");
+                revoked.push(name);
+            }
+            Err(why) => {
+                remark!("grant {name} ({label}): NOT revoked: {why}");
+                left.push(name);
+            }
+        }
+    }
+    if gateway.json() {
+        print_json(&json!({ "revoked": revoked, "not_revoked": left, "dry_run": dry_run }))?;
+    } else if revoked.is_empty() && left.is_empty() {
+        remark!("every grant with this label is revoked already");
+    }
+    Ok(match left.is_empty() {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    })
+}
