@@ -16,6 +16,7 @@ use crate::{
         self, Loaded,
         watch::{Seen, Watcher},
     },
+    console::{Console, Showcase, Site},
     control::{self, ViewManager, ViewRequest},
     downstream::{self, Connections, Listening},
     drain::{Drain, Phase},
@@ -81,6 +82,7 @@ pub struct Server {
     sockets: Vec<Sockets>,
     tls: Vec<Option<ListenerTls>>,
     addresses: Vec<SocketAddr>,
+    showcase: Option<Showcase>,
     connections: Arc<Connections>,
 }
 
@@ -143,8 +145,15 @@ impl Server {
             sockets,
             tls: certificates,
             addresses,
+            showcase: None,
             connections,
         })
+    }
+
+    /// Keeps the dashboard open behind the demo's link.
+    pub fn with_showcase(mut self, showcase: Showcase) -> Self {
+        self.showcase = Some(showcase);
+        self
     }
 
     /// The addresses that are listened on, in the configuration's order.
@@ -172,8 +181,11 @@ impl Server {
             sockets,
             tls,
             connections,
-            ..
+            addresses,
+            showcase,
         } = self;
+        let site = Site::new(&settings, &addresses);
+        let console = Console::new(site, Sealer::new(&settings.secret.key), showcase);
         let (path, seen) = source.map(|source| (source.path, source.seen)).unzip();
         let (swept, reload_error) = (shared.clone(), Arc::<control::ReloadError>::default());
         let targets = control::Targets {
@@ -200,6 +212,7 @@ impl Server {
             threads,
             settings,
             keeper,
+            console,
             reload_error,
             seen,
         };
@@ -231,6 +244,7 @@ struct Running {
     threads: Vec<JoinHandle<()>>,
     settings: Settings,
     keeper: ViewManager,
+    console: Arc<Console>,
     reload_error: Arc<control::ReloadError>,
     /// Files that were read; `None`: nothing is reloaded.
     seen: Option<Vec<Seen>>,
@@ -270,6 +284,7 @@ impl Running {
             servers: admin::Servers::new(shared.stdio.clone()),
             manager: view_requests.clone(),
             reload_error: self.reload_error.clone(),
+            pages: Some(self.console.clone()),
             started: Instant::now(),
             draining: draining.clone(),
             sessions: shared.sessions.clone(),

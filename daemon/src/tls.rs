@@ -63,7 +63,7 @@ fn pem(path: &Path) -> anyhow::Result<Vec<u8>> {
     file::regular(path, file::PEM_BYTES).with_context(|| format!("{}: cannot read", path.display()))
 }
 
-fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+pub(crate) fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem(file)?)
         .collect::<Result<_, _>>()
         .with_context(|| format!("{}: cannot read a certificate", file.display()))?;

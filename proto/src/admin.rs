@@ -3,6 +3,7 @@
 
 pub mod approvals;
 pub mod control;
+pub mod dashboard;
 pub mod figures;
 pub mod members;
 pub mod people;
@@ -87,6 +88,8 @@ calls! {
     Viewer Get "/v1/grants" GetGrants => Grants;
     /// Shows who calls, and in which role.
     Viewer Get "/v1/me" people::GetMe => people::Me;
+    /// Makes a link that signs one browser in to the dashboard; only on the Unix socket.
+    Admin Post "/v1/dashboard/link" dashboard::NewLink => dashboard::Link;
     /// Reads the configuration again.
     Operator Post "/v1/reload" Reload => Reloaded;
     /// Lists the sessions that hold a process or a connection.

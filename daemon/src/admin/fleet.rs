@@ -97,7 +97,7 @@ pub(super) async fn serve(state: Arc<AdminState>) {
         let state = state.clone();
         spawn_local(async move {
             let (delivered, caller) = (relayed.delivered(), Caller::node(relayed.origin));
-            listen::converse(&mut relayed.stream, state, caller).await;
+            listen::converse(&mut relayed.stream, state, caller, None).await;
             drop(relayed);
             let _ = timeout(DELIVERY_WAIT, delivered).await;
         });

@@ -1,9 +1,10 @@
 //! The admin API's sockets.
 
 use super::{
-    AdminState, fleet,
+    AdminState,
+    dashboard::{self, Browser},
+    fleet,
     guard::{Caller, Proof},
-    routes,
     tls::Certificates,
 };
 use crate::settings::{AdminSettings, AdminTcp, TlsFiles};
@@ -89,6 +90,7 @@ impl Listeners {
                 Err(error) => return drop(ended.send(Err(error.into()))),
             };
             let served = runtime.block_on(async {
+                dashboard::start(&state);
                 spawn_local(fleet::serve(state.clone()));
                 tokio::select! {
                     served = self.accept(state, shutdown) => served,
@@ -120,7 +122,7 @@ impl Listeners {
                 let state = state.clone();
                 let caller = Caller::local(stream.peer_cred().ok().map(|peer| peer.uid()));
                 spawn_local(async move {
-                    converse(stream, state, caller).await;
+                    converse(stream, state, caller, None).await;
                     drop(permit);
                 });
             }
@@ -135,14 +137,15 @@ impl Listeners {
                 .map_or(Proof::Connection, Proof::Token);
             loop {
                 let permit = permits.clone().acquire_owned().await;
-                let Some((stream, _)) = accepted(listener.accept().await).await else {
+                let Some((stream, peer)) = accepted(listener.accept().await).await else {
                     continue;
                 };
                 let acceptor = certificates.as_mut().map(Certificates::acceptor);
+                let browser = Some(Browser::new(peer, acceptor.is_some()));
                 let state = state.clone();
                 spawn_local(async move {
                     match acceptor {
-                        None => converse(stream, state, Caller::remote(proof, None)).await,
+                        None => converse(stream, state, Caller::remote(proof, None), browser).await,
                         Some(acceptor) => {
                             if let Ok(Ok(stream)) =
                                 timeout(HEAD_WAIT, acceptor.accept(stream)).await
@@ -150,7 +153,7 @@ impl Listeners {
                                 let shown = stream.get_ref().1.peer_certificates();
                                 let shown = shown.and_then(<[_]>::first);
                                 let caller = Caller::remote(proof, shown.map(AsRef::as_ref));
-                                converse(stream, state, caller).await;
+                                converse(stream, state, caller, browser).await;
                             }
                         }
                     }
@@ -187,13 +190,17 @@ async fn accepted<T>(accepted: io::Result<T>) -> Option<T> {
 }
 
 /// One connection, one request.
-pub(super) async fn converse<S>(stream: S, state: Arc<AdminState>, caller: Caller)
-where
+pub(super) async fn converse<S>(
+    stream: S,
+    state: Arc<AdminState>,
+    caller: Caller,
+    browser: Option<Browser>,
+) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let service = service_fn(|request: http::Request<Incoming>| {
         let (state, caller) = (state.clone(), caller.clone());
-        async move { Ok::<_, Infallible>(routes::reply(request, &state, &caller).await) }
+        async move { Ok::<_, Infallible>(dashboard::reply(request, &state, &caller, browser).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -11,6 +11,7 @@ mod approvals;
 mod client;
 mod cluster;
 mod control;
+mod dashboard;
 mod earlier;
 mod error;
 mod figures;
@@ -34,6 +35,7 @@ mod warnings;
 
 pub use api::Api;
 pub use client::{ClientError, call, call_with, send};
+pub use dashboard::{Browser, Pages};
 pub use error::AdminError;
 pub use figures::FleetFigures;
 pub use guard::Caller;
@@ -79,6 +81,7 @@ pub struct AdminState {
     pub servers: Servers,
     pub reload_error: Arc<ReloadError>,
     pub manager: mpsc::Sender<ViewRequest>,
+    pub pages: Option<Arc<dyn Pages>>,
     pub started: Instant,
     pub draining: Arc<AtomicBool>,
     pub sessions: Arc<Sessions>,

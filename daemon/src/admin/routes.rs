@@ -134,6 +134,7 @@ handlers! { state, caller, body;
     GetGrants as _ => Grants { grants: show::grants(&*active(state)?, clock::now().unix_ms) };
     GetGrant as request => grant(state, &request.id)?;
     admin::people::GetMe as _ => admin::people::Me { name: caller.name.to_string(), role: caller.role };
+    admin::dashboard::NewLink as request => super::dashboard::link(state, caller, request).await?;
     Reload as _ => reload(state).await?;
     GetSessions as _ => Sessions { sessions: state.sessions.rows() };
     EndSession as request => end_session(state, caller, &request.session).await?;

@@ -107,6 +107,7 @@ fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
         servers: Servers::new(stdio.into()),
         manager: reload,
         reload_error: Arc::default(),
+        pages: None,
         started: Instant::now(),
         draining: Arc::default(),
         sessions: Sessions::new(crate::peers::Peers::none().into()).into(),

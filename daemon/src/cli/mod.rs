@@ -16,6 +16,7 @@ mod approvals;
 pub mod check;
 pub mod cluster;
 pub mod connect;
+mod dashboard;
 pub mod demo;
 mod exposure;
 pub mod grant;
@@ -109,6 +110,9 @@ pub enum Command {
     /// Write the JSON Schemas of the configuration and of policies
     #[command(hide = true)]
     Schema(schema::SchemaArgs),
+    /// Print a link to a running gateway's dashboard
+    #[command(after_help = dashboard::EXAMPLES)]
+    Dashboard(dashboard::DashboardArgs),
     /// Show a running gateway's state
     Status(status::StatusArgs),
     /// List the sessions that hold a process or a connection on a running gateway, or end one
@@ -148,6 +152,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Spawner => spawner::process::run().map(|()| ExitCode::SUCCESS),
         Command::Launcher => Ok(spawner::launcher::run()),
         Command::Schema(args) => schema::run(args),
+        Command::Dashboard(args) => dashboard::run(&args),
         Command::Status(args) => status::run(args),
         Command::Sessions(args) => sessions::run(args),
         Command::Limits(args) => limits::run(args),

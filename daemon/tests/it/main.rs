@@ -21,6 +21,7 @@ mod control;
 mod control_cluster;
 mod counted_once;
 mod damaged_log;
+mod dashboard;
 mod decision;
 mod demo;
 mod descriptors;

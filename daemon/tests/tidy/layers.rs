@@ -11,6 +11,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("cli", &["gateway"]),
     ("wrap", &["gateway", "cluster"]),
     ("server", &[]),
+    ("console", &["gateway", "cluster", "AdminState"]),
     ("admin", &["gateway"]),
     ("downstream", &["policy", "upstream"]),
     (

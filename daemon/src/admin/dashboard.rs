@@ -1,0 +1,106 @@
+//! Where the dashboard joins the admin plane: the call that makes a link, and browsers on `admin.tcp`.
+
+use super::{
+    AdminState, Api,
+    error::{AdminError, bad},
+    guard::Caller,
+    operate::{ChangeError, ChangeResult, audited},
+    routes,
+};
+use axum::{body::Body, response::Response};
+use futures_util::future::BoxFuture;
+use http::{Request, StatusCode, header};
+use hyper::body::Incoming;
+use proto::admin::{
+    METRICS,
+    dashboard::{Link, NewLink},
+};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+/// The dashboard, which is above this module.
+pub trait Pages: Send + Sync {
+    /// Is called once, on the admin plane's thread, before the others.
+    fn start(self: Arc<Self>, api: Api);
+
+    /// Makes a link that signs a browser in under this name. Errors: a sentence.
+    fn link(self: Arc<Self>, by: &str, request: &NewLink) -> Result<Link, String>;
+
+    fn serve(
+        self: Arc<Self>,
+        api: Api,
+        request: Request<Body>,
+        browser: Browser,
+    ) -> BoxFuture<'static, Response>;
+}
+
+/// The other end of a connection to `admin.tcp`.
+#[derive(Clone, Copy, Debug)]
+pub struct Browser {
+    pub address: IpAddr,
+    pub is_tls: bool,
+}
+
+impl Browser {
+    pub(super) fn new(peer: SocketAddr, is_tls: bool) -> Self {
+        let address = peer.ip();
+        Self { address, is_tls }
+    }
+}
+
+impl Api {
+    /// Whether `hosts` in the configuration has this name.
+    pub fn serves_host(&self, name: &str) -> bool {
+        let view = self.0.views.load();
+        view.is_some_and(|view| view.hosts.iter().any(|host| host == name))
+    }
+}
+
+pub(super) fn start(state: &Arc<AdminState>) {
+    if let Some(pages) = state.pages.clone() {
+        pages.start(Api(state.clone()));
+    }
+}
+
+/// Gives a request to the dashboard, unless it is for the API.
+pub(super) async fn reply(
+    request: Request<Incoming>,
+    state: &Arc<AdminState>,
+    caller: &Caller,
+    browser: Option<Browser>,
+) -> Response {
+    let path = request.uri().path();
+    let is_call = path.starts_with("/v1/")
+        || path == METRICS
+        || request.headers().contains_key(header::AUTHORIZATION);
+    match state.pages.clone().zip(browser).filter(|_| !is_call) {
+        Some((pages, browser)) => {
+            pages
+                .serve(Api(state.clone()), request.map(Body::new), browser)
+                .await
+        }
+        None => routes::reply(request, state, caller).await.map(Body::new),
+    }
+}
+
+pub(super) async fn link(
+    state: &AdminState,
+    caller: &Caller,
+    request: NewLink,
+) -> Result<Link, AdminError> {
+    let made = async {
+        let pages = state
+            .pages
+            .clone()
+            .filter(|_| caller.name.starts_with("uid:"));
+        let why = "a link is for the gateway's own machine: ask on its Unix socket, or open this address in a browser";
+        let pages =
+            pages.ok_or_else(|| ChangeError::refused((StatusCode::FORBIDDEN, why.to_owned())))?;
+        let link = pages.link(&caller.name, &request);
+        link.map(ChangeResult::plain)
+            .map_err(|why| ChangeError::refused(bad(why)))
+    };
+    audited(state, caller, "dashboard.link", None, made).await
+}

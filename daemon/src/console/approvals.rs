@@ -1,0 +1,282 @@
+//! Approvals: the calls that wait for a person's yes, and those that did.
+
+use super::{
+    Page, Reply, Section, Visit, activity, grants, policy_url, servers,
+    ui::{
+        self, Icon, Tone,
+        field::{Field, Problems, hidden},
+        list::{Listing, table},
+        words::{self, relative_text},
+    },
+};
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use http::StatusCode;
+use maud::{Markup, html};
+use proto::admin::approvals::{AnswerApproval, Approval, GetApproval, GetApprovals};
+use serde::Deserialize;
+
+/// Open approvals on a page. Each may have 16 KiB of arguments.
+const OPEN_ROWS: usize = 8;
+/// Arguments that would be longer when indented are shown as they came, bytes.
+const INDENTED_BYTES: usize = 8 << 10;
+
+pub(super) fn router() -> Router {
+    Router::new()
+        .route("/approvals", get(open))
+        .route("/approvals/answered", get(closed))
+        .route("/approvals/answer", post(answer))
+        .route("/approvals/{id}", get(show))
+}
+
+pub(super) fn url(visit: &Visit, id: &str) -> String {
+    let id = percent_encoding::utf8_percent_encode(id, percent_encoding::NON_ALPHANUMERIC);
+    visit.url(&format!("approvals/{}", id.to_string().replace("%5F", "_")))
+}
+
+fn list_page(visit: &Visit, is_open: bool, list: Markup) -> Reply {
+    let body = html! {
+        nav.segments aria-label="Approvals" {
+            a href=(visit.url("approvals")) aria-current=[is_open.then_some("page")] { "Waiting" }
+            a href=(visit.url("approvals/answered")) aria-current=[(!is_open).then_some("page")] { "Answered" }
+        }
+        (list)
+    };
+    let about = html! { "One yes lets one call pass, with exactly these arguments." };
+    Ok(Page::new(Section::Approvals, "Approvals", body)
+        .about(about)
+        .live(1_000)
+        .into())
+}
+
+async fn open(visit: Visit) -> Reply {
+    let listing = Listing {
+        rows: OPEN_ROWS,
+        ..visit.query()?
+    };
+    let request = GetApprovals {
+        closed: false,
+        skip: u32::try_from(listing.skip()).unwrap_or(u32::MAX),
+        limit: Some(OPEN_ROWS as u32),
+    };
+    let found = visit.call(request).await?;
+    let advice = "A call waits here when its policy says Approve. It appears without a reload.";
+    let list = html! {
+        @for approval in &found.approvals { (card(&visit, approval, "", &Problems::default())) }
+        @if found.total == 0 {
+            div.card { (ui::empty(Icon::Approval, "Nothing is waiting", advice, html! {})) }
+        }
+        (listing.pager(&visit, found.total as usize))
+    };
+    list_page(&visit, true, list)
+}
+
+async fn closed(visit: Visit) -> Reply {
+    let listing: Listing = visit.query()?;
+    let request = GetApprovals {
+        closed: true,
+        skip: u32::try_from(listing.skip()).unwrap_or(u32::MAX),
+        limit: Some(listing.rows as u32),
+    };
+    let found = visit.call(request).await?;
+    let rows = html! {
+        @for approval in &found.approvals {
+            tr id={ "approval-" (approval.id) } {
+                td { a.name href=(url(&visit, &approval.id)) { (ui::text(&approval.tool)) } span.muted.wide { " on " (ui::text(&approval.server)) } }
+                td { (state(approval)) }
+                td.wide { (ui::text(&approval.grant)) }
+                td.wide { @if let Some(answer) = approval.answers.last() { (ui::text(&answer.by)) } }
+                td.num.muted { (relative_text(&approval.asked)) }
+            }
+        }
+    };
+    let columns = [
+        ("Call", ""),
+        ("State", ""),
+        ("Grant", "wide"),
+        ("Answered by", "wide"),
+        ("Asked", "num"),
+    ];
+    let list = html! {
+        div.card {
+            @if found.total == 0 {
+                (ui::empty(Icon::History, "No answers yet", "Approvals that were answered or have expired stay here for a while.", html! {}))
+            } @else { (table(&columns, rows)) }
+            (listing.pager(&visit, found.total as usize))
+        }
+    };
+    list_page(&visit, false, list)
+}
+
+fn one_page(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> Page {
+    Page::new(
+        Section::Approvals,
+        "Approval",
+        card(visit, approval, note, problems),
+    )
+    .about(html! { code { (approval.id) } })
+    .back(visit.url("approvals"), "Approvals")
+    .live(2_000)
+    .refused_if(!problems.is_empty())
+}
+
+async fn show(visit: Visit) -> Reply {
+    let id = visit.parts().0.trim_start_matches("approvals/").to_owned();
+    let approval = visit.call(GetApproval { id }).await?;
+    Ok(one_page(&visit, &approval, "", &Problems::default()).into())
+}
+
+fn state(approval: &Approval) -> Markup {
+    match approval.state.as_str() {
+        "open" => ui::badge(Tone::Warn, "waiting"),
+        "approved" => ui::badge(Tone::Good, "approved"),
+        "used" => ui::badge(Tone::Good, "approved and used"),
+        "refused" => ui::badge(Tone::Bad, "refused"),
+        other => ui::badge(Tone::Plain, other),
+    }
+}
+
+fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> Markup {
+    let id = &approval.id;
+    let is_open = approval.state == "open";
+    let me = &*visit.caller.name;
+    let is_asked = approval.by.is_empty() || approval.by.iter().any(|name| name == me);
+    let has_answered = approval.answers.iter().any(|answer| answer.by == me);
+    let title = if approval.message.is_empty() {
+        &approval.tool
+    } else {
+        &approval.message
+    };
+    html! {
+        article.card.approval id={ "approval-" (id) } {
+            header {
+                h2 { (ui::text(title)) }
+                span.muted.small {
+                    "asked " (relative_text(&approval.asked))
+                    @if is_open { ", expires " (relative_text(&approval.until)) }
+                }
+                (state(approval))
+            }
+            div.columns.pad {
+                (facts(visit, approval))
+                @match &approval.arguments {
+                    Some(arguments) => (ui::code(&format!("arguments-{id}"), "Arguments", &indented(arguments))),
+                    None => (ui::notice(Tone::Plain, html! { "Arguments are shown to approvers." })),
+                }
+            }
+            @if is_open && visit.may::<AnswerApproval>() && is_asked && !has_answered {
+                form method="post" action=(visit.url("approvals/answer")) data-in-place {
+                    (visit.token()) (visit.return_here()) (hidden("id", id))
+                    // Enter in the note presses a form's first button, and must not answer.
+                    button disabled hidden {}
+                    footer {
+                        (Field::new("note", "Note", note).id(id).hide_label().placeholder("Note (the agent reads it after a no)").problems(problems))
+                        button.button.danger name="yes" value="false" { (Icon::Close) "Refuse" }
+                        button.button.primary name="yes" value="true" { (Icon::Check) "Approve" }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn facts(visit: &Visit, approval: &Approval) -> Markup {
+    html! {
+        dl.facts {
+            dt { "Tool" }
+            dd { b { (ui::text(&approval.tool)) } " on " a href=(servers::url(visit, &approval.server)) { (ui::text(&approval.server)) } }
+            dt { "Asked by" }
+            dd {
+                a href=(grants::url(visit, &approval.grant)) { (ui::text(&approval.grant)) }
+                @if let Some(label) = &approval.label { span.muted { " · " (ui::text(label)) } }
+            }
+            @if let Some(person) = &approval.person { dt { "Person" } dd { (ui::text(person)) } }
+            dt { "Rule" }
+            dd {
+                a href=(policy_url(visit, &approval.policy, &approval.server, &approval.rule)) { (ui::text(&approval.policy)) }
+                " " code.muted { (ui::text(&approval.rule)) }
+            }
+            @if approval.needs > 1 || !approval.by.is_empty() {
+                dt { "Needs" }
+                dd { (words::counted(approval.needs.into(), "approval")) @if !approval.by.is_empty() { " from " (ui::text(&approval.by.join(", "))) } }
+            }
+            @for answer in &approval.answers {
+                dt { @if answer.yes { "Yes" } @else { "No" } }
+                dd {
+                    (ui::text(&answer.by)) span.muted { ", " (relative_text(&answer.time)) }
+                    @if !answer.note.is_empty() { ": " (ui::text(&answer.note)) }
+                }
+            }
+            @if let Some(request) = &approval.request {
+                dt { "Call" } dd { a href=(activity::url(visit, "request", request)) { "In the activity" } }
+            }
+        }
+    }
+}
+
+/// JSON with a line for each member. Only white space is added: a parser would round numbers and reorder members.
+fn indented(json: &str) -> String {
+    let (mut out, mut depth) = (String::new(), 0_usize);
+    let (mut in_string, mut is_escaped, mut wants_line) = (false, false, false);
+    for c in json.chars() {
+        if in_string {
+            in_string = is_escaped || c != '"';
+            is_escaped = !is_escaped && c == '\\';
+            out.push(c);
+            continue;
+        }
+        if c.is_ascii_whitespace() {
+            continue;
+        }
+        let closes = matches!(c, '}' | ']');
+        depth = depth.saturating_sub(closes.into());
+        // An empty object or list stays on its line.
+        if wants_line != closes {
+            out.push('\n');
+            out.push_str(&"  ".repeat(depth));
+        }
+        out.push(c);
+        if c == ':' {
+            out.push(' ');
+        }
+        depth += usize::from(matches!(c, '{' | '['));
+        (in_string, wants_line) = (c == '"', matches!(c, '{' | '[' | ','));
+        if out.len() > INDENTED_BYTES {
+            return json.to_owned();
+        }
+    }
+    out
+}
+
+async fn answer(visit: Visit) -> Reply {
+    #[derive(Deserialize)]
+    struct Form {
+        id: String,
+        yes: bool,
+        #[serde(default)]
+        note: String,
+    }
+    let Form { id, yes, note } = visit.form()?;
+    let request = AnswerApproval {
+        id: id.clone(),
+        yes,
+        note: note.trim().to_owned(),
+    };
+    match visit.call(request).await {
+        Ok(answered) => visit.go_back(Ok(match (yes, answered.state.as_str()) {
+            (false, _) => format!("Refused: `{}` is not called.", answered.tool),
+            (true, "open") => "Your yes is counted. The call waits for more.".to_owned(),
+            (true, _) => format!("Approved: `{}` may be called once.", answered.tool),
+        })),
+        Err(failure) => match visit.call(GetApproval { id: id.clone() }).await {
+            Ok(approval) if approval.state == "open" && failure.status != StatusCode::FORBIDDEN => {
+                let mut problems = Problems::default();
+                problems.add(&id, failure.message);
+                Ok(one_page(&visit, &approval, &note, &problems).into())
+            }
+            _ => visit.go_back(Err(failure)),
+        },
+    }
+}

@@ -1,0 +1,83 @@
+//! What a person pastes into an MCP client so that it uses a grant.
+
+use crate::console::{Visit, ui};
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+/// The URL of all servers of a grant, as a client on the reader's machine would name it.
+fn endpoints(visit: &Visit) -> String {
+    let Some((address, is_tls)) = visit.console.site.clients else {
+        return "http://GATEWAY/mcp".to_owned();
+    };
+    let scheme = if is_tls { "https" } else { "http" };
+    match address.ip().is_unspecified() {
+        true => format!("{scheme}://{}:{}/mcp", visit.host.host(), address.port()),
+        false => format!("{scheme}://{address}/mcp"),
+    }
+}
+
+/// The URL for a grant with these servers, and a name for the client's entry.
+pub(super) fn endpoint<'s>(visit: &Visit, servers: &[&'s str]) -> (String, &'s str) {
+    match servers {
+        [only] => (format!("{}/{only}", endpoints(visit)), only),
+        _ => (endpoints(visit), "tollgate"),
+    }
+}
+
+/// One block for each client; the style sheet shows the one that is chosen.
+pub(super) fn blocks(visit: &Visit, servers: &[&str], token: &str) -> Markup {
+    let (url, name) = endpoint(visit, servers);
+    let headers = json!({ "Authorization": format!("Bearer {token}") });
+    let file = |section: &str, entry: Value| format!("{:#}", json!({ section: { name: entry } }));
+    let typed = json!({ "type": "http", "url": url, "headers": headers });
+    let command = json!({ "command": "tollgate", "args": ["connect", url], "env": { "TOLLGATE_TOKEN": token } });
+    let codex = format!(
+        "[mcp_servers.\"{name}\"]\nurl = \"{url}\"\nhttp_headers = {{ Authorization = \"Bearer {token}\" }}"
+    );
+    let clients = [
+        (
+            "Claude Code",
+            ".mcp.json",
+            file("mcpServers", typed.clone()),
+        ),
+        (
+            "Claude Desktop",
+            "claude_desktop_config.json",
+            file("mcpServers", command),
+        ),
+        ("Codex", "~/.codex/config.toml", codex),
+        (
+            "Cursor",
+            ".cursor/mcp.json",
+            file("mcpServers", json!({ "url": url, "headers": headers })),
+        ),
+        (
+            "Gemini CLI",
+            ".gemini/settings.json",
+            file("mcpServers", json!({ "httpUrl": url, "headers": headers })),
+        ),
+        ("VS Code", ".vscode/mcp.json", file("servers", typed)),
+        (
+            "Windsurf",
+            "mcp_config.json",
+            file(
+                "mcpServers",
+                json!({ "serverUrl": url, "headers": headers }),
+            ),
+        ),
+        (
+            "Zed",
+            ".zed/settings.json",
+            file("context_servers", json!({ "url": url, "headers": headers })),
+        ),
+    ];
+    let options = clients.each_ref().map(|(client, ..)| (*client, *client));
+    html! {
+        div.clients.stack.pad {
+            (ui::field::segments("client", "Client", &options, options[0].0))
+            @for (index, (_, path, content)) in clients.iter().enumerate() {
+                (ui::code(&format!("client-{index}"), path, content))
+            }
+        }
+    }
+}

@@ -1,0 +1,372 @@
+//! Creating a grant, and changing its label, its end and its servers.
+
+use super::{token, url};
+use crate::{
+    clock,
+    config::{self, units::HumanDuration},
+    console::{
+        Failure, Page, Reply, Section, Visit,
+        resources::{self, Named},
+        ui::{
+            self, Icon,
+            field::{Field, Problems, hidden},
+            list::{Listing, ROWS},
+        },
+    },
+};
+use http::StatusCode;
+use maud::{Markup, html};
+use proto::{
+    admin::{
+        GetGrant,
+        control::{Amend, Put, Search},
+    },
+    control::Kind,
+    time::{parse_rfc3339, rfc3339},
+};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// Names of each kind that are offered.
+const NAMES_MAX: usize = 500;
+/// Options in all lists of a form. Beyond it names are typed, with suggestions.
+const OPTIONS_MAX: usize = 1_000;
+/// Rows of servers in one form.
+const BINDINGS_MAX: usize = 2 * ROWS;
+const LABEL_BYTES: usize = 128;
+
+type Bindings = BTreeMap<String, Option<String>>;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Form {
+    name: String,
+    label: String,
+    expires: String,
+    server: Vec<String>,
+    policy: Vec<String>,
+    /// `cluster`, `file`, or empty for a new grant.
+    origin: String,
+    /// The servers that the form began with. A grant with many has them on several pages.
+    had: Vec<String>,
+    /// The end that the form began with.
+    had_expires: String,
+    /// Whether only another row is asked for.
+    more: bool,
+}
+
+impl Form {
+    fn rows(&self) -> impl Iterator<Item = (&str, &str)> {
+        let policy = |index: usize| self.policy.get(index).map_or("", |policy| policy.trim());
+        let servers = self.server.iter().take(BINDINGS_MAX).enumerate();
+        servers.map(move |(index, server)| (server.trim(), policy(index)))
+    }
+
+    fn bindings(&self, problems: &mut Problems) -> Bindings {
+        let mut bindings = Bindings::new();
+        for (index, (server, policy)) in self.rows().enumerate() {
+            let chosen = Some(policy.to_owned()).filter(|policy| !policy.is_empty());
+            if !server.is_empty() && bindings.insert(server.to_owned(), chosen).is_some() {
+                problems.add(
+                    &format!("server-{index}"),
+                    "This server is in another row already.",
+                );
+            }
+        }
+        if self.server.len() > BINDINGS_MAX {
+            problems.add(
+                "",
+                format!("One form has at most {BINDINGS_MAX} servers: add the others afterwards."),
+            );
+        }
+        bindings
+    }
+
+    /// The field that a refusal is about.
+    fn blame(&self, failure: &Failure) -> String {
+        let names = |kind: &str, name: &str| {
+            !name.is_empty() && failure.message.contains(&format!("{kind} `{name}`"))
+        };
+        let mut rows = self.rows().enumerate();
+        let row = rows.find_map(|(index, (server, policy))| match names("policy", policy) {
+            true => Some(format!("policy-{index}")),
+            false => names("server", server).then(|| format!("server-{index}")),
+        });
+        match failure.status {
+            StatusCode::CONFLICT if self.origin.is_empty() => "name".to_owned(),
+            _ => row.unwrap_or_default(),
+        }
+    }
+}
+
+/// RFC 3339, from a time from now, a date, or a date and time.
+fn read_end(text: &str) -> Result<Option<String>, &'static str> {
+    let now_ms = clock::now().unix_ms;
+    let at_ms = match text.parse::<HumanDuration>() {
+        _ if text.is_empty() || text == "never" => return Ok(None),
+        Ok(from_now) => u64::try_from(from_now.0.as_millis())
+            .ok()
+            .and_then(|ms| now_ms.checked_add(ms)),
+        Err(_) => parse_rfc3339(text)
+            .or_else(|_| parse_rfc3339(&format!("{text}T00:00:00Z")))
+            .ok(),
+    };
+    match at_ms.ok_or("Give a time from now such as `90d`, or a date such as `2031-01-31`.")? {
+        at_ms if at_ms > now_ms => Ok(Some(rfc3339(at_ms / 1_000 * 1_000))),
+        _ => Err("That is in the past."),
+    }
+}
+
+async fn names(visit: &Visit, kind: Kind) -> Result<Vec<String>, Failure> {
+    let found = visit
+        .call(Search {
+            kind,
+            text: None,
+            skip: 0,
+            limit: NAMES_MAX,
+        })
+        .await?;
+    Ok(found
+        .resources
+        .into_iter()
+        .map(|found| found.name)
+        .collect())
+}
+
+/// The choices of a list, with what is chosen even if it is gone.
+fn options<'n>(none: &'n str, names: &'n [String], chosen: &'n str) -> Vec<(&'n str, &'n str)> {
+    let gone = Some(chosen)
+        .filter(|chosen| !chosen.is_empty() && !names.iter().any(|name| name == chosen));
+    let names = names
+        .iter()
+        .map(String::as_str)
+        .chain(gone)
+        .map(|name| (name, name));
+    std::iter::once(("", none)).chain(names).collect()
+}
+
+fn rows(form: &Form, servers: &[String], policies: &[String], problems: &Problems) -> Markup {
+    let offered = servers.len() + policies.len();
+    let has_lists = offered < NAMES_MAX && form.server.len() * offered <= OPTIONS_MAX;
+    html! {
+        div.bindings {
+            span.muted.small aria-hidden="true" { "Server" } span.muted.small aria-hidden="true" { "Policy" }
+            @for (index, (server, policy)) in form.rows().enumerate() {
+                @for (name, chosen, names, none) in [("server", server, servers, "No server"), ("policy", policy, policies, "None: deny every call")] {
+                    @let (id, label) = (format!("{name}-{index}"), format!("{} {}", ui::words::capital(name), index + 1));
+                    @let field = Field::new(name, &label, chosen).id(&id).hide_label().problems(problems);
+                    @if has_lists { (field.select(&options(none, names, chosen))) } @else { (field.suggest(name).placeholder(none)) }
+                }
+            }
+        }
+        @if !has_lists {
+            @for (id, names) in [("server", servers), ("policy", policies)] {
+                datalist id=(id) { @for name in names { option value=(name) {} } }
+            }
+        }
+    }
+}
+
+async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -> Reply {
+    let (servers, policies) = (
+        names(visit, Kind::Server).await?,
+        names(visit, Kind::Policy).await?,
+    );
+    let (is_new, is_file) = (form.origin.is_empty(), form.origin == "file");
+    let field = |name, label, value| Field::new(name, label, value).problems(problems);
+    let back = if is_new {
+        visit.url("grants")
+    } else {
+        url(visit, &form.name)
+    };
+    let save = if is_new {
+        "Create grant"
+    } else if is_file {
+        "Show the text"
+    } else {
+        "Save"
+    };
+    let body = html! {
+        form.card.narrow #grant method="post" action=(visit.url("grants/save")) data-in-place {
+            // Enter presses a form's first button.
+            button hidden {}
+            div.stack.pad {
+                (visit.token()) (hidden("origin", &form.origin)) (hidden("had_expires", &form.had_expires))
+                @for server in &form.had { (hidden("had", server)) }
+                (problems.general())
+                @if is_file { (resources::file_notice(Kind::Grant)) }
+                @if is_new {
+                    (field("name", "Id", &form.name).placeholder("support-agent").hint("Its name in limits and in the audit trail."))
+                } @else { (hidden("name", &form.name)) }
+                div.columns {
+                    (field("label", "Label", &form.label).optional().hint("A name for people."))
+                    (field("expires", "Expires", &form.expires).optional().placeholder("never").hint("`90d`, or a date."))
+                }
+                fieldset.field {
+                    legend { "Access" }
+                    (rows(form, &servers, &policies, problems))
+                    @if form.server.len() < BINDINGS_MAX {
+                        div { button.button.small.quiet name="more" value="true" { (Icon::Plus) "Another server" } }
+                    }
+                }
+                (result)
+            }
+            footer.reversed { button.button.primary { (save) } a.button href=(back) { "Cancel" } }
+        }
+    };
+    let page = match is_new {
+        true => Page::new(Section::Grants, "Create a grant", body).back(back, "Grants"),
+        false => Page::new(Section::Grants, &format!("Change {}", form.name), body)
+            .back(back, &form.name),
+    };
+    Ok(page.refused_if(!problems.is_empty()).into())
+}
+
+pub(super) async fn new(visit: Visit) -> Reply {
+    visit.require::<Put>()?;
+    let Form { server, policy, .. } = visit.query()?;
+    let mut form = Form {
+        server,
+        policy,
+        ..Form::default()
+    };
+    for (kind, chosen) in [
+        (Kind::Server, &mut form.server),
+        (Kind::Policy, &mut form.policy),
+    ] {
+        if chosen.is_empty() {
+            let mut all = names(&visit, kind).await?;
+            chosen.push(all.pop().filter(|_| all.is_empty()).unwrap_or_default());
+        }
+    }
+    page(&visit, &form, &Problems::default(), html! {}).await
+}
+
+pub(super) async fn change(visit: Visit) -> Reply {
+    visit.require::<Amend>()?;
+    let (name, listing) = (visit.query::<Named>()?.name, visit.query::<Listing>()?);
+    let grant = visit.call(GetGrant { id: name.clone() }).await?;
+    let shown = listing.rows(&grant.servers);
+    let server: Vec<_> = shown.iter().map(|binding| binding.server.clone()).collect();
+    let expires = grant.expires.unwrap_or_default();
+    let form = Form {
+        name,
+        label: grant.label.unwrap_or_default(),
+        had_expires: expires.clone(),
+        expires,
+        policy: shown
+            .iter()
+            .map(|binding| binding.policy.clone().unwrap_or_default())
+            .collect(),
+        had: server.clone(),
+        server,
+        origin: grant.origin,
+        more: false,
+    };
+    page(
+        &visit,
+        &form,
+        &Problems::default(),
+        listing.pager(&visit, grant.servers.len()),
+    )
+    .await
+}
+
+pub(super) async fn save(visit: Visit) -> Reply {
+    visit.require::<Put>()?;
+    let mut form: Form = visit.form()?;
+    let mut problems = Problems::default();
+    if form.more {
+        form.server.push(String::new());
+        return page(&visit, &form, &problems, html! {}).await;
+    }
+    let name = problems
+        .check("name", resources::checked_name(&form.name))
+        .unwrap_or_default()
+        .to_owned();
+    let label = form.label.trim();
+    if label.len() > LABEL_BYTES || label.contains(char::is_control) {
+        problems.add(
+            "label",
+            format!("A label has at most {LABEL_BYTES} bytes, on one line."),
+        );
+    }
+    let keeps_end = form.expires.trim() == form.had_expires;
+    let expires = match keeps_end {
+        true => Some(form.had_expires.clone()).filter(|end| !end.is_empty()),
+        false => problems
+            .check("expires", read_end(form.expires.trim()))
+            .flatten(),
+    };
+    let servers = form.bindings(&mut problems);
+    if !problems.is_empty() {
+        return page(&visit, &form, &problems, html! {}).await;
+    }
+    let mut document = json!({ "servers": servers });
+    for (key, value) in [
+        ("label", Some(label).filter(|label| !label.is_empty())),
+        ("expires", expires.as_deref()),
+    ] {
+        if let Some(value) = value {
+            document[key] = value.into();
+        }
+    }
+    let failure = match form.origin.as_str() {
+        "file" => {
+            let text = ui::code(
+                "text",
+                "For the grant's entry; `revoked: true` there ends it",
+                &config::yaml(&document),
+            );
+            return page(&visit, &form, &problems, text).await;
+        }
+        "" => {
+            let (token, hash) = token::mint();
+            document["token_sha256"] = hash.into();
+            let put = Put {
+                kind: Kind::Grant,
+                name: name.clone(),
+                if_version: Some(0),
+            };
+            let servers: Vec<_> = servers.keys().map(String::as_str).collect();
+            match token::outcome(visit.call_with(put, document.to_string()).await) {
+                Ok(remark) => {
+                    return Ok(token::hand_over(&visit, &name, &servers, &token, remark).into());
+                }
+                Err(failure) => failure,
+            }
+        }
+        _ => {
+            let amend = Amend {
+                name: name.clone(),
+                without: form
+                    .had
+                    .iter()
+                    .filter(|had| !servers.contains_key(*had))
+                    .cloned()
+                    .collect(),
+                servers,
+                label: Some(label.to_owned()),
+                expires: (!keeps_end).then(|| expires.unwrap_or_else(|| "never".to_owned())),
+                ..Amend::default()
+            };
+            match visit.call(amend).await {
+                Ok(written) => {
+                    return resources::report(
+                        &visit,
+                        &url(&visit, &name),
+                        format!("The grant `{name}` is changed."),
+                        &written,
+                    );
+                }
+                Err(failure) => failure,
+            }
+        }
+    };
+    problems.add(
+        &form.blame(&failure),
+        resources::without_places(&failure.message),
+    );
+    page(&visit, &form, &problems, html! {}).await
+}

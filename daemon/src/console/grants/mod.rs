@@ -1,0 +1,262 @@
+//! Grants: who may use which server under which policy, and how full their limits are.
+
+mod clients;
+mod form;
+mod token;
+
+use super::{
+    Page, Reply, Section, Visit, activity, limits, policy_url,
+    resources::{self, Named},
+    servers, stops,
+    ui::{
+        self, Confirm, Icon, Tone,
+        field::hidden,
+        list::{Listing, table},
+        words::{self, count},
+    },
+};
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use maud::{Markup, html};
+use proto::{
+    admin::{
+        Binding, GetGrant, GetLimits,
+        control::{Put, Resource, Revoke},
+        stop::{GetStops, StopScope},
+        trail::{GetUsage, UsageRow},
+    },
+    control::Kind,
+};
+
+/// Characters of a grant's servers in the list.
+const SUMMARY_CHARS: usize = 120;
+/// Counters and people on a grant's page.
+const ITEMS_MAX: usize = 20;
+
+pub(super) fn router() -> Router {
+    Router::new()
+        .route("/grants", get(list))
+        .route("/grants/show", get(show))
+        .route("/grants/new", get(form::new))
+        .route("/grants/change", get(form::change))
+        .route("/grants/save", post(form::save))
+        .route("/grants/rotate", get(token::ask).post(token::rotate))
+        .route("/grants/revoke", post(revoke))
+        .route("/grants/delete", post(delete))
+}
+
+pub(super) fn url(visit: &Visit, id: &str) -> String {
+    visit.url_with("grants/show", &[("name", id)])
+}
+
+fn state(grant: &Resource, is_stopped: bool) -> Markup {
+    match grant.state.as_str() {
+        "active" if is_stopped => ui::state(Tone::Bad, "stopped"),
+        "active" => ui::state(Tone::Good, "active"),
+        word @ ("revoked" | "expired") => ui::state(Tone::Plain, word),
+        word => ui::state(Tone::Bad, word),
+    }
+}
+
+fn end(grant: &Resource) -> Markup {
+    grant
+        .expires
+        .as_deref()
+        .map_or_else(|| html! { "never" }, words::relative_text)
+}
+
+async fn list(visit: Visit) -> Reply {
+    let listing: Listing = visit.query()?;
+    let found = resources::search(&visit, Kind::Grant, &listing).await?;
+    let stops = visit.call(GetStops {}).await.unwrap_or_default().stops;
+    let rows = html! {
+        @for grant in &found.resources {
+            tr {
+                td {
+                    a.name href=(url(&visit, &grant.name)) { (ui::text(&grant.name)) } " " (ui::origin(&grant.origin))
+                    @if let Some(label) = &grant.label { div.muted.small { (ui::text(label)) } }
+                }
+                td { (state(grant, stops::covers(&stops, StopScope::Grant, &grant.name))) }
+                td.wide.fill.most { span.clip.muted { (ui::text(&grant.summary.chars().take(SUMMARY_CHARS).collect::<String>())) } }
+                td.num.muted { (end(grant)) }
+            }
+        }
+    };
+    let columns = [
+        ("Grant", ""),
+        ("State", ""),
+        ("Servers and policies", "wide"),
+        ("Expires", "num"),
+    ];
+    let add = html! { @if visit.may::<Put>() { (ui::primary_link(&visit.url("grants/new"), Icon::Plus, "Create grant")) } };
+    let is_empty = found.total == 0 && listing.q.is_empty();
+    let body = html! {
+        @if is_empty {
+            div.card { (ui::empty(Icon::Key, "No grants yet", "Give each agent or person a grant of its own: limits and the audit trail count by it.", add.clone())) }
+        } @else {
+            (listing.search("Search ids and labels", html! {}))
+            div.card #list {
+                @if found.total == 0 { (ui::nothing("No grant has this in its id or label.")) } @else { (table(&columns, rows)) }
+                (listing.pager(&visit, found.total))
+            }
+        }
+    };
+    let page = Page::new(Section::Grants, "Grants", body).about(
+        html! { "A grant is a token, with the servers that it may use and the policy on each." },
+    );
+    Ok(if is_empty { page } else { page.actions(add) }
+        .live(10_000)
+        .into())
+}
+
+async fn show(visit: Visit) -> Reply {
+    let (name, listing) = (visit.query::<Named>()?.name, visit.query::<Listing>()?);
+    let (grant, _) = resources::one(&visit, Kind::Grant, &name).await?;
+    let people = GetUsage {
+        by: "person".to_owned(),
+        grant: Some(name.clone()),
+        since: Some("1h".to_owned()),
+        limit: Some(ITEMS_MAX as u32),
+        ..GetUsage::default()
+    };
+    let (active, counters, stops, people, recent) = tokio::join!(
+        visit.call(GetGrant { id: name.clone() }),
+        visit.call(GetLimits {
+            filter: Some(name.clone()),
+            top: None
+        }),
+        visit.call(GetStops {}),
+        visit.call(people),
+        activity::recent(&visit, "grant", &name),
+    );
+    let (tokens, bindings) = active
+        .map(|active| (active.tokens, active.servers))
+        .unwrap_or_default();
+    let is_stopped = stops::covers(&stops.unwrap_or_default().stops, StopScope::Grant, &name);
+    let mut people = people.unwrap_or_default().rows;
+    people.retain(|row| row.key.iter().any(|person| !person.is_empty()));
+    let counters = counters.map(|found| {
+        let mut own = found.counters;
+        own.retain(|counter| counter.scope == "grant" && counter.scope_value == name);
+        own.sort_by_key(|counter| std::cmp::Reverse(counter.used_permille));
+        own
+    });
+    let names: Vec<_> = bindings
+        .iter()
+        .map(|binding| binding.server.as_str())
+        .collect();
+    let body = html! {
+        (resources::why_not_active(&grant))
+        div.columns.aside #parts {
+            div.stack {
+                (ui::card("Limits", html! {}, match &counters {
+                    Ok(own) if own.is_empty() => ui::nothing("It has used nothing of a limit in the present windows."),
+                    Ok(own) => html! { ul.items { @for counter in own.iter().take(ITEMS_MAX) { (limits::item(&visit, counter, limits::actions(&visit, counter))) } } },
+                    Err(failure) => failure.part(),
+                }))
+                (binding_card(&visit, &listing, &bindings))
+                @if !people.is_empty() { (people_card(&visit, &people)) }
+            }
+            (ui::card("Details", html! {}, html! {
+                dl.facts.pad {
+                    dt { "State" } dd { (state(&grant, is_stopped)) }
+                    dt { "Expires" } dd { (end(&grant)) }
+                    @for token in &tokens { dt { "Token" } dd { code { (token) } } }
+                    dt { "Endpoint" } dd { code { (clients::endpoint(&visit, &names).0) } }
+                    dt { "Origin" } dd { (resources::provenance(&grant)) }
+                }
+            }))
+        }
+        (recent)
+    };
+    let page = Page::new(Section::Grants, &name, body).back(visit.url("grants"), "Grants");
+    let page = match &grant.label {
+        Some(label) => page.about(html! { (ui::text(label)) }),
+        None => page,
+    };
+    Ok(page
+        .actions(actions(&visit, &grant, is_stopped))
+        .live(3_000)
+        .into())
+}
+
+fn binding_card(visit: &Visit, listing: &Listing, bindings: &[Binding]) -> Markup {
+    let rows = html! {
+        @for binding in listing.rows(bindings) {
+            tr {
+                td { a.name href=(servers::url(visit, &binding.server)) { (ui::text(&binding.server)) } }
+                td { @match &binding.policy {
+                    Some(policy) => a href=(policy_url(visit, policy, &binding.server, "")) { (ui::text(policy)) },
+                    None => span.muted { "none: every call is denied" },
+                } }
+            }
+        }
+    };
+    ui::card(
+        "Access",
+        html! {},
+        html! {
+            @if bindings.is_empty() { (ui::nothing("It may use no server.")) } @else { (table(&[("Server", ""), ("Policy", "")], rows)) }
+            (listing.pager(visit, bindings.len()))
+        },
+    )
+}
+
+fn people_card(visit: &Visit, people: &[UsageRow]) -> Markup {
+    let rows = html! {
+        @for row in people {
+            @let person = row.key.concat();
+            tr {
+                td { a.name href=(activity::url(visit, "person", &person)) { (ui::text(&person)) } }
+                td.num { (count(row.calls)) }
+                td.num { (count(row.denied)) }
+            }
+        }
+    };
+    ui::card(
+        "People in the last hour",
+        html! {},
+        table(&[("Person", ""), ("Calls", "num"), ("Denied", "num")], rows),
+    )
+}
+
+fn actions(visit: &Visit, grant: &Resource, is_stopped: bool) -> Markup {
+    let (name, is_revoked, is_file) = (
+        grant.name.as_str(),
+        grant.state == "revoked",
+        grant.origin == "file",
+    );
+    let confirm = |verb, consequence, path| {
+        html! { (Confirm {
+            id: "end",
+            verb,
+            question: &format!("{verb} {name}?"),
+            consequence,
+            action: &visit.url(path),
+            fields: html! { (visit.token()) (visit.return_here()) (hidden("name", name)) },
+        }) }
+    };
+    html! {
+        @if visit.may::<Put>() && !is_revoked {
+            (ui::link_button(&visit.url_with("grants/change", &[("name", name)]), Icon::Edit, "Change"))
+            (ui::link_button(&visit.url_with("grants/rotate", &[("name", name)]), Icon::Refresh, "Rotate"))
+        }
+        @if !is_stopped && !is_revoked { (stops::button(visit, StopScope::Grant, name, "Stop")) }
+        @if visit.may::<Revoke>() && !is_file {
+            @if is_revoked { (confirm("Delete", "Its id is free again afterwards. The audit trail keeps its lines.", "grants/delete")) }
+            @else { (confirm("Revoke", "Its token is refused on every node, for good. To pause it, stop it instead.", "grants/revoke")) }
+        }
+    }
+}
+
+async fn revoke(visit: Visit) -> Reply {
+    let Named { name } = visit.form()?;
+    let sentence = format!("The grant `{name}` is revoked.");
+    visit.go_back(visit.call(Revoke { name }).await.map(|_| sentence))
+}
+
+async fn delete(visit: Visit) -> Reply {
+    resources::delete(&visit, Kind::Grant, "grants").await
+}

@@ -1,0 +1,120 @@
+//! Counters as the overview, a grant's page and the cluster's page show them, and what an operator does to one.
+
+use super::{
+    Reply, Visit,
+    ui::{self, Confirm, field::hidden, words},
+};
+use axum::{Router, routing::post};
+use maud::{Markup, html};
+use proto::admin::{
+    Counter,
+    members::{Credit, OpenWindows, Reset},
+};
+use serde::Deserialize;
+
+pub(super) fn router() -> Router {
+    Router::new()
+        .route("/limits/reset", post(reset))
+        .route("/limits/credit", post(credit))
+        .route("/limits/open", post(open))
+}
+
+/// `server/policy/tool/counter` as the tool and its counter, and the server.
+fn name(counter: &Counter) -> (String, &str) {
+    let Some((server, rest)) = counter.limit.split_once('/') else {
+        return ("A limit of another node".to_owned(), "");
+    };
+    let rest = rest.split_once('/').map_or(rest, |(_policy, rest)| rest);
+    let name = match rest.rsplit_once('/') {
+        Some(("*", name)) => format!("all tools · {name}"),
+        Some((tool, name)) if !name.starts_with(['_', '#']) => format!("{tool} · {name}"),
+        Some((tool, _)) => tool.to_owned(),
+        None => rest.to_owned(),
+    };
+    (name, server)
+}
+
+/// One item of a `ul.items`: the limit, who fills it, and how full it is.
+pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
+    let (name, server) = name(counter);
+    let who = ui::text(&counter.scope_value);
+    html! {
+        li id={ "counter-" (counter.counter) } {
+            div {
+                span.clip title=(ui::text(&counter.limit)) { (ui::text(&name)) }
+                span.clip.muted.small {
+                    @match counter.scope.as_str() {
+                        "grant" if !who.is_empty() => a.plain href=(super::grants::url(visit, &counter.scope_value)) { (who) },
+                        "all" | "server" => "all grants",
+                        scope => { (scope) " " (who) },
+                    }
+                    @if let Some(key) = &counter.key { " · " (ui::text(key)) }
+                    @if !server.is_empty() { " on " (ui::text(server)) }
+                    " · " (counter.window)
+                    @if let Some(ms) = counter.ends_ms { ", " (words::span(ms)) " left" }
+                }
+            }
+            div.usage {
+                span.num { b { (words::amount(&counter.used)) } span.muted { " of " (words::amount(&counter.max)) } }
+                (ui::meter(counter.used_permille))
+            }
+            (more)
+        }
+    }
+}
+
+/// What the person may do to a counter. The browser then returns to this page.
+pub(super) fn actions(visit: &Visit, counter: &Counter) -> Markup {
+    let fields =
+        || html! { (visit.token()) (visit.return_here()) (hidden("counter", &counter.counter)) };
+    html! {
+        @if visit.may::<Credit>() && counter.lost.contains(|c| matches!(c, '1'..='9')) {
+            (Confirm {
+                id: &format!("credit-{}", counter.counter),
+                verb: "Credit",
+                question: &format!("Give back {} that dead nodes held?", words::amount(&counter.lost)),
+                consequence: "They may have spent it after their last report. The limit is then exceeded by as much.",
+                action: &visit.url("limits/credit"),
+                fields: fields(),
+            })
+        }
+        @if visit.may::<Reset>() && counter.ends_ms.is_some() {
+            (Confirm {
+                id: &format!("reset-{}", counter.counter),
+                verb: "Reset",
+                question: "Start this window anew?",
+                consequence: "What was used in it is forgotten, so the whole limit can be used again.",
+                action: &visit.url("limits/reset"),
+                fields: fields(),
+            })
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Chosen {
+    counter: String,
+}
+
+async fn reset(visit: Visit) -> Reply {
+    let Chosen { counter } = visit.form()?;
+    let done = visit.call(Reset { counter }).await;
+    visit.go_back(done.map(|_| "The window starts anew.".to_owned()))
+}
+
+async fn credit(visit: Visit) -> Reply {
+    let Chosen { counter } = visit.form()?;
+    let allow_excess = true;
+    let done = visit
+        .call(Credit {
+            counter,
+            allow_excess,
+        })
+        .await;
+    visit.go_back(done.map(|done| format!("{} were given back.", words::amount(&done.credited))))
+}
+
+async fn open(visit: Visit) -> Reply {
+    let done = visit.call(OpenWindows::default()).await;
+    visit.go_back(done.map(|_| "The windows are open.".to_owned()))
+}

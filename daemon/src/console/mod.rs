@@ -1,0 +1,151 @@
+//! The dashboard: pages that the gateway renders, above the typed calls of `admin` and through nothing else.
+//!
+//! ```text
+//! request ─► guard ─► router ─► a screen ─► Page ─► layout ─► HTML
+//!            Host, Origin,      asks `admin` through its Visit
+//!            cookie, form token
+//! ```
+//!
+//! Requests come from `loopback`, a listener that a link opens, or from `admin.tcp`. `session` seals the cookie, and
+//! `entrance` signs people in. `ui` has the components, and `assets` the one style sheet and the one script.
+
+mod activity;
+mod approvals;
+mod assets;
+mod entrance;
+mod grants;
+mod guard;
+mod layout;
+mod limits;
+mod loopback;
+mod nodes;
+mod overview;
+mod policies;
+mod resources;
+mod servers;
+mod session;
+mod stops;
+pub mod ui;
+mod visit;
+
+pub use layout::{Page, Section};
+pub use loopback::Showcase;
+pub use visit::{Failure, Reply, Visit};
+
+use crate::{
+    admin::{Api, Browser, Pages},
+    attempts::Attempts,
+    seal::Sealer,
+    settings::Settings,
+};
+use axum::{Router, body::Body, response::Response, routing::post};
+use futures_util::future::BoxFuture;
+use http::{Request, StatusCode};
+use proto::admin::dashboard::{Link, NewLink};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+/// What all pages share.
+pub struct Console {
+    router: Router,
+    sessions: session::Sessions,
+    loopback: loopback::Loopback,
+    /// Wrong tokens and links, by address.
+    attempts: Attempts<IpAddr>,
+    site: Site,
+}
+
+/// What the pages know of the gateway's settings.
+#[derive(Clone)]
+pub struct Site {
+    /// Where clients connect, and whether with TLS.
+    clients: Option<(SocketAddr, bool)>,
+    allows_commands: bool,
+    /// The certificate of `admin.tcp`, whose names are known hosts.
+    certificate: Option<rustls::pki_types::CertificateDer<'static>>,
+}
+
+impl Site {
+    /// `addresses` are those of the listeners, with their ports known.
+    pub fn new(settings: &Settings, addresses: &[SocketAddr]) -> Self {
+        let mut listeners = settings.listeners.iter().zip(addresses);
+        let clients = listeners.find(|(listener, _)| listener.serve.mcp);
+        let tls = settings.admin.tcp.as_ref().and_then(|tcp| tcp.tls.as_ref());
+        let chain = tls.and_then(|tls| crate::tls::certificates(&tls.cert).ok());
+        Self {
+            clients: clients.map(|(listener, address)| (*address, listener.tls.is_some())),
+            allows_commands: settings.cluster.commands_from_cluster,
+            certificate: chain.and_then(|chain| chain.into_iter().next()),
+        }
+    }
+}
+
+impl Console {
+    pub fn new(site: Site, sealer: Sealer, showcase: Option<Showcase>) -> Arc<Self> {
+        Arc::new(Self {
+            router: router(),
+            sessions: session::Sessions::new(sealer),
+            loopback: loopback::Loopback::new(showcase),
+            attempts: Attempts::default(),
+            site,
+        })
+    }
+}
+
+/// The paths of a person who is signed in, below the session's base path.
+fn router() -> Router {
+    let missing = || async { Failure::missing("There is no such page.") };
+    let wrong_method = || async {
+        Failure::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "This address only receives a form: go back and submit it again.",
+        )
+    };
+    Router::new()
+        .route("/sign-out", post(entrance::sign_out))
+        .merge(overview::router())
+        .merge(servers::router())
+        .merge(policies::router())
+        .merge(grants::router())
+        .merge(activity::router())
+        .merge(approvals::router())
+        .merge(nodes::router())
+        .merge(limits::router())
+        .merge(stops::router())
+        .fallback(missing)
+        .method_not_allowed_fallback(wrong_method)
+}
+
+/// The editor of a policy, with this server's tools, at the rule of this JSON Pointer.
+fn policy_url(visit: &Visit, policy: &str, server: &str, rule: &str) -> String {
+    visit.url_with(
+        "policies/edit",
+        &[("name", policy), ("server", server), ("rule", rule)],
+    )
+}
+
+impl Pages for Console {
+    fn start(self: Arc<Self>, api: Api) {
+        loopback::start(&self, api);
+    }
+
+    fn link(self: Arc<Self>, by: &str, request: &NewLink) -> Result<Link, String> {
+        loopback::link(&self, by, request)
+    }
+
+    fn serve(
+        self: Arc<Self>,
+        api: Api,
+        request: Request<Body>,
+        browser: Browser,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(guard::serve(
+            self,
+            api,
+            guard::Listener::Tcp(browser),
+            request,
+        ))
+    }
+}

@@ -1,0 +1,334 @@
+//! Servers: their health and their tools.
+
+mod form;
+
+use super::{
+    Failure, Page, Reply, Section, Visit, activity, resources, stops,
+    ui::{
+        self, Confirm, Icon, Tone,
+        field::hidden,
+        list::{Listing, table},
+        words::{self, count},
+    },
+};
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use maud::{Markup, html};
+use proto::{
+    admin::{
+        EndSession, GetSessions, SessionRow,
+        control::{Delete, Put, Resource},
+        servers::{
+            GetHealth, GetTools, Health, HealthState, Risk, TestServer, Tested, Tool, Tools,
+        },
+        stop::{GetStops, StopScope},
+    },
+    control::Kind,
+};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Characters of a tool's description that are shown.
+const DESCRIPTION_CHARS: usize = 240;
+/// Sessions that are listed.
+const SESSIONS_MAX: usize = 20;
+/// How long a page waits for a server's tools. The gateway goes on asking, and the page shows them when it is refreshed.
+const TOOLS_WAIT: Duration = Duration::from_millis(1_500);
+
+pub(super) fn router() -> Router {
+    Router::new()
+        .route("/servers", get(list))
+        .route("/servers/show", get(show))
+        .route("/servers/new", get(form::new))
+        .route("/servers/change", get(form::change))
+        .route("/servers/save", post(form::save))
+        .route("/servers/test", post(test))
+        .route("/servers/delete", post(delete))
+        .route("/servers/end-session", post(end_session))
+}
+
+pub(super) fn url(visit: &Visit, name: &str) -> String {
+    visit.url_with("servers/show", &[("name", name)])
+}
+
+pub(super) fn health_state(state: HealthState) -> Markup {
+    match state {
+        HealthState::Unused => ui::state(Tone::Plain, "unused"),
+        HealthState::Healthy => ui::state(Tone::Good, "healthy"),
+        HealthState::Degraded => ui::state(Tone::Warn, "degraded"),
+        HealthState::Failing => ui::state(Tone::Bad, "failing"),
+    }
+}
+
+fn state(server: &Resource, health: &Health, is_stopped: bool) -> Markup {
+    match server.state.as_str() {
+        "active" if is_stopped => ui::state(Tone::Bad, "stopped"),
+        "active" => health_state(health.state),
+        other => ui::state(Tone::Bad, other),
+    }
+}
+
+/// The URL or the program in a summary.
+fn target(server: &Resource) -> &str {
+    server
+        .summary
+        .split_once(' ')
+        .map_or("", |(_transport, target)| target)
+}
+
+async fn list(visit: Visit) -> Reply {
+    let listing: Listing = visit.query()?;
+    let (found, health, stops) = tokio::join!(
+        resources::search(&visit, Kind::Server, &listing),
+        visit.call(GetHealth::default()),
+        visit.call(GetStops {}),
+    );
+    let (found, health, stops) = (
+        found?,
+        health.unwrap_or_default(),
+        stops.unwrap_or_default().stops,
+    );
+    let unknown = Health::default();
+    let rows = html! {
+        @for server in &found.resources {
+            @let health = health.servers.iter().find(|health| health.server == server.name).unwrap_or(&unknown);
+            tr {
+                td { a.name href=(url(&visit, &server.name)) { (ui::text(&server.name)) } " " (ui::origin(&server.origin)) }
+                td { (state(server, health, stops::covers(&stops, StopScope::Server, &server.name))) }
+                td.wide.fill { span.clip.mono.muted { (ui::text(target(server))) } }
+                td.num.wide { (words::or_dash(health.tools.map(|tools| count(tools as u64)))) }
+                td.num { (count(health.calls)) }
+                td.num.wide { (words::or_dash((health.calls > 0).then(|| words::percent(health.errors, health.calls)))) }
+                td.num.wider { (words::or_dash(health.p99_us.map(words::latency))) }
+            }
+        }
+    };
+    let columns = [
+        ("Name", ""),
+        ("Health", ""),
+        ("Target", "wide"),
+        ("Tools", "num wide"),
+        ("Calls", "num"),
+        ("Errors", "num wide"),
+        ("p99", "num wider"),
+    ];
+    let add = html! { @if visit.may::<Put>() { (ui::primary_link(&visit.url("servers/new"), Icon::Plus, "Add server")) } };
+    let is_empty = found.total == 0 && listing.q.is_empty();
+    let body = html! {
+        @if is_empty {
+            div.card { (ui::empty(Icon::Server, "No servers yet", "Add the MCP servers that your agents call. Each gets an endpoint at this gateway.", add.clone())) }
+        } @else {
+            (listing.search("Search servers", html! {}))
+            (ui::gaps(&health.unheard, &[]))
+            div.card #list {
+                @if found.total == 0 { (ui::nothing("No server has this in its name.")) } @else { (table(&columns, rows)) }
+                (listing.pager(&visit, found.total))
+            }
+        }
+    };
+    let page = Page::new(Section::Servers, "Servers", body).about(
+        html! { "The MCP servers behind this gateway, and how they did in the last minutes." },
+    );
+    Ok(if is_empty { page } else { page.actions(add) }
+        .live(3_000)
+        .into())
+}
+
+async fn show(visit: Visit) -> Reply {
+    let (name, listing) = (
+        visit.query::<resources::Named>()?.name,
+        visit.query::<Listing>()?,
+    );
+    let (server, _) = resources::one(&visit, Kind::Server, &name).await?;
+    let tools = GetTools {
+        server: name.clone(),
+        search: listing.text(),
+        skip: listing.skip(),
+        limit: Some(listing.rows),
+        ..GetTools::default()
+    };
+    // First the tools: asking for them is what tells the health of a server that nobody has used.
+    let tools = timeout(TOOLS_WAIT, visit.call(tools)).await.ok();
+    let (health, sessions, stops, recent) = tokio::join!(
+        visit.call(GetHealth {
+            server: Some(name.clone()),
+            ..GetHealth::default()
+        }),
+        visit.call(GetSessions {}),
+        visit.call(GetStops {}),
+        activity::recent(&visit, "server", &name),
+    );
+    let health = health
+        .ok()
+        .and_then(|found| found.servers.into_iter().next())
+        .unwrap_or_default();
+    let is_stopped = stops::covers(&stops.unwrap_or_default().stops, StopScope::Server, &name);
+    let mut sessions = sessions.map(|held| held.sessions).unwrap_or_default();
+    sessions.retain(|session| session.server == name);
+    let is_ill = matches!(health.state, HealthState::Failing | HealthState::Degraded);
+    let body = html! {
+        (resources::why_not_active(&server))
+        @if let Some(why) = health.last_error.as_ref().filter(|_| is_ill) {
+            (ui::notice(Tone::Bad, html! { b { "Last error" @if let Some(time) = &health.last_failure { ", " (words::relative_text(time)) } ": " } (ui::message(why)) }))
+        }
+        (figures(&server, &health, is_stopped))
+        (tool_card(&visit, &name, &listing, tools))
+        (recent)
+        @if !sessions.is_empty() { (session_card(&visit, &sessions)) }
+    };
+    let about =
+        html! { code { (ui::text(target(&server))) } " · " (resources::provenance(&server)) };
+    let page = Page::new(Section::Servers, &name, body)
+        .about(about)
+        .back(visit.url("servers"), "Servers");
+    Ok(page
+        .actions(actions(&visit, &server, is_stopped))
+        .live(5_000)
+        .into())
+}
+
+fn actions(visit: &Visit, server: &Resource, is_stopped: bool) -> Markup {
+    let name = server.name.as_str();
+    let fields = || html! { (visit.token()) (visit.return_here()) (hidden("name", name)) };
+    html! {
+        @if visit.may::<TestServer>() {
+            form method="post" action=(visit.url("servers/test")) data-in-place { (fields()) button.button { (Icon::Refresh) "Test" } }
+        }
+        @if visit.may::<Put>() { (ui::link_button(&visit.url_with("servers/change", &[("name", name)]), Icon::Edit, "Change")) }
+        @if !is_stopped { (stops::button(visit, StopScope::Server, name, "Stop")) }
+        @if visit.may::<Delete>() && server.origin != "file" {
+            (Confirm {
+                id: "delete",
+                verb: "Delete",
+                question: &format!("Delete {name}?"),
+                consequence: "Its endpoint disappears on every node. No grant may still name it.",
+                action: &visit.url("servers/delete"),
+                fields: fields(),
+            })
+        }
+        @if visit.may::<Put>() { (ui::primary_link(&visit.url_with("policies/new", &[("server", name)]), Icon::Policy, "New policy")) }
+    }
+}
+
+fn figures(server: &Resource, health: &Health, is_stopped: bool) -> Markup {
+    html! {
+        dl.card.figures #figures {
+            div { dt { "Health" } dd {
+                b { (state(server, health, is_stopped)) }
+                @match &health.last_success { Some(time) => { "last success " (words::relative_text(time)) } None => "no success yet" }
+            } }
+            div { dt { "Calls" } dd { b { (count(health.calls)) } "in the last minutes" } }
+            div { dt { "Errors" } dd { b { (words::percent(health.errors, health.calls)) } (words::counted(health.errors as usize, "call")) } }
+            div { dt { "Latency, p99" } dd {
+                b { (words::or_dash(health.p99_us.map(words::latency))) } "median " (words::or_dash(health.p50_us.map(words::latency)))
+            } }
+        }
+    }
+}
+
+fn tool_card(
+    visit: &Visit,
+    name: &str,
+    listing: &Listing,
+    tools: Option<Result<Tools, Failure>>,
+) -> Markup {
+    let body = match &tools {
+        None => ui::nothing("Asking the server for its tools…"),
+        Some(Err(failure)) => failure.part(),
+        Some(Ok(found)) if found.total == 0 => ui::nothing("There is no such tool."),
+        Some(Ok(found)) => html! {
+            (table(&[("Tool", ""), ("Class", "wide"), ("Risk", ""), ("Why", "wider")], html! { @for tool in &found.tools { (tool_row(tool)) } }))
+            (listing.pager(visit, found.total))
+        },
+    };
+    ui::card(
+        "Tools",
+        listing.search("Search tools", hidden("name", name)),
+        body,
+    )
+}
+
+fn tool_row(tool: &Tool) -> Markup {
+    let tone = match tool.risk {
+        Risk::Low => Tone::Plain,
+        Risk::Medium => Tone::Accent,
+        Risk::High => Tone::Warn,
+        Risk::Critical => Tone::Bad,
+    };
+    let description: String = tool
+        .description
+        .split_whitespace()
+        .flat_map(|word| word.chars().chain([' ']))
+        .take(DESCRIPTION_CHARS)
+        .collect();
+    html! {
+        tr {
+            td.fill.most { b.clip { (ui::text(&tool.name)) } span.clip.muted.small { (ui::text(&description)) } }
+            td.wide.nowrap { (ui::text(&tool.class)) }
+            td { (ui::badge(tone, tool.risk.as_str())) }
+            td.wider.muted.small { (ui::message(&tool.reason)) }
+        }
+    }
+}
+
+fn session_card(visit: &Visit, sessions: &[SessionRow]) -> Markup {
+    let rows = html! {
+        @for session in sessions.iter().take(SESSIONS_MAX) {
+            tr {
+                td.mono { (session.session) }
+                td { (ui::text(session.grant.as_deref().unwrap_or("all grants"))) }
+                td.num.wide { (session.in_flight) }
+                td.num.wide { (words::span(session.idle_s * 1_000)) }
+                td.num {
+                    @if visit.may::<EndSession>() {
+                        form method="post" action=(visit.url("servers/end-session")) data-in-place {
+                            (visit.token()) (visit.return_here())
+                            button.button.small name="name" value=(session.session) { "End" }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    let columns = [
+        ("Session", ""),
+        ("Grant", ""),
+        ("In flight", "num wide"),
+        ("Idle", "num wide"),
+        ("", ""),
+    ];
+    ui::card(
+        "Sessions on this node",
+        html! { span.muted.small { (count(sessions.len() as u64)) } },
+        table(&columns, rows),
+    )
+}
+
+/// What a test has found, as a sentence.
+fn verdict(tested: Tested) -> Result<String, Failure> {
+    match tested.error {
+        Some(why) => Err(Failure::new(http::StatusCode::BAD_GATEWAY, why)),
+        None => Ok(format!(
+            "It answered in {} ms, with {}.",
+            tested.took_ms,
+            words::counted(tested.tools, "tool")
+        )),
+    }
+}
+
+async fn test(visit: Visit) -> Reply {
+    let resources::Named { name } = visit.form()?;
+    visit.go_back(visit.call(TestServer { name }).await.and_then(verdict))
+}
+
+async fn delete(visit: Visit) -> Reply {
+    resources::delete(&visit, Kind::Server, "servers").await
+}
+
+async fn end_session(visit: Visit) -> Reply {
+    let session = visit.form::<resources::Named>()?.name;
+    let done = visit.call(EndSession { session }).await;
+    visit.go_back(done.map(|_| "The session is ended.".to_owned()))
+}

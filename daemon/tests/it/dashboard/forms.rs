@@ -1,0 +1,265 @@
+//! Every form works without the script.
+
+use super::{Tab, between};
+use crate::harness::{Gate, Token, eventually, inline, new_token, upstream};
+use serde_json::json;
+
+/// The token that a page hands over.
+fn token_in(page: &str) -> Token {
+    let text = between(page, r#"<pre id="token">"#, "<").to_owned();
+    Token {
+        text,
+        sha256: String::new(),
+    }
+}
+
+/// A refused form: its message stands at this field, and everything that was typed is still there.
+fn assert_refused(tab: &Tab, path: &str, fields: &[(&str, &str)], field: &str, message: &str) {
+    let reply = tab.post(path, fields);
+    let page = reply.text();
+    assert_eq!(reply.status, 422, "{page}");
+    let note = between(
+        &page,
+        &format!(r#"class="problem" id="field-{field}-note""#),
+        "</p>",
+    );
+    assert!(note.contains(message), "{note}");
+    for (name, value) in fields {
+        assert!(
+            page.contains(&format!("value=\"{value}\"")),
+            "{name} is lost: {page}"
+        );
+    }
+}
+
+fn open_policy() -> String {
+    format!(
+        "policies:\n{}",
+        inline("open", &json!({ "version": "1", "default": "allow" }))
+    )
+}
+
+#[test]
+fn a_server_and_a_grant_are_made_changed_stopped_and_removed() {
+    let (server, gate) = (upstream(), Gate::start(&open_policy()));
+    let tab = Tab::open(&gate);
+    let secret = gate.path("secret");
+    std::fs::write(&secret, "s3cr3t\n").unwrap();
+    let url = server.url();
+    let form = [
+        ("name", "crm"),
+        ("url", &url),
+        ("secret", "file"),
+        ("source", secret.to_str().unwrap()),
+        ("prefix", "Bearer"),
+    ];
+    assert!(
+        tab.submit("servers/save", &[&form[..], &[("test", "true")]].concat())
+            .contains("It answered in")
+    );
+    assert!(tab.page("servers").contains("No servers yet"));
+    assert!(tab.submit("servers/save", &form).contains("is saved"));
+    eventually("its tools", || {
+        tab.page("servers/show?name=crm&q=ech").contains(">echo<")
+    });
+    let change = tab.page("servers/change?name=crm");
+    assert!(
+        change.contains("Authorization")
+            && change.contains("Bearer ")
+            && !change.contains("s3cr3t"),
+        "{change}"
+    );
+
+    let made = tab.submit(
+        "grants/save",
+        &[
+            ("name", "bot"),
+            ("expires", "90d"),
+            ("server", "crm"),
+            ("policy", "open"),
+        ],
+    );
+    let token = token_in(&made);
+    assert!(made.contains(&format!("http://{}/mcp/crm", gate.address)));
+    assert!(!tab.page("grants/show?name=bot").contains(&token.text));
+    let call = |token: &Token| gate.client("crm", token).call("echo", json!({}));
+    assert_eq!((call(&token).status, call(&token).denial()), (200, None));
+
+    let stopped = tab.submit(
+        "stop",
+        &[
+            ("what", "grant"),
+            ("target", "bot"),
+            ("reason", "runs wild"),
+            ("time", "1h"),
+        ],
+    );
+    assert!(stopped.contains("Stopped on 1 node"), "{stopped}");
+    assert!(tab.page("cluster").contains("runs wild"));
+    assert_eq!(call(&token).denial().as_deref(), Some("stopped"));
+    tab.submit("stops/resume", &[("scope", "grant"), ("target", "bot")]);
+    assert_eq!(call(&token).denial(), None);
+
+    let newer = token_in(&tab.submit("grants/rotate", &[("name", "bot")]));
+    assert_eq!((call(&token).status, call(&newer).status), (401, 200));
+    let change = [
+        ("name", "bot"),
+        ("origin", "cluster"),
+        ("label", "The bot"),
+        ("had", "crm"),
+        ("server", "crm"),
+        ("policy", ""),
+    ];
+    assert!(tab.submit("grants/save", &change).contains("The bot"));
+    assert_eq!(call(&newer).denial().as_deref(), Some("no_policy"));
+
+    assert!(
+        tab.submit("servers/delete", &[("name", "crm")])
+            .contains("bot")
+    );
+    tab.submit("grants/revoke", &[("name", "bot")]);
+    assert_eq!(call(&newer).status, 401);
+    assert!(
+        tab.submit("grants/delete", &[("name", "bot")])
+            .contains("No grants yet")
+    );
+    assert!(
+        tab.submit("servers/delete", &[("name", "crm")])
+            .contains("No servers yet")
+    );
+}
+
+#[test]
+fn a_wrong_entry_gets_a_message_beside_its_field_and_nothing_typed_is_lost() {
+    let gate = Gate::start(&format!(
+        "servers: {{ s: {{ url: 'http://127.0.0.1:1/' }} }}\n{}",
+        open_policy()
+    ));
+    let tab = Tab::open(&gate);
+    let (name, url) = (("name", "crm"), ("url", "http://127.0.0.1:1/mcp"));
+    for (fields, field, message) in [
+        (&[("name", "my crm"), url][..], "name", "without spaces"),
+        (&[("name", "s"), url], "name", "files"),
+        (&[name, ("url", "crm.example.com")], "url", "whole URL"),
+        (
+            &[name, url, ("secret", "env"), ("source", "sk-12.34")],
+            "source",
+            "not the secret itself",
+        ),
+        (
+            &[name, url, ("secret", "env"), ("source", "TOLLGATE_UNSET")],
+            "source",
+            "TOLLGATE_UNSET",
+        ),
+        (&[name, url, ("test", "true")], "url", "refused"),
+    ] {
+        assert_refused(&tab, "servers/save", fields, field, message);
+    }
+    let (name, label) = (("name", "bot"), ("label", "Typed with care"));
+    for (fields, field, message) in [
+        (&[name, label, ("expires", "soon")][..], "expires", "90d"),
+        (&[name, label, ("expires", "2001-01-01")], "expires", "past"),
+        (
+            &[name, label, ("server", "s"), ("policy", "opne")],
+            "policy-0",
+            "open",
+        ),
+        (
+            &[name, label, ("server", "s"), ("server", "s")],
+            "server-1",
+            "another row",
+        ),
+    ] {
+        assert_refused(&tab, "grants/save", fields, field, message);
+    }
+    assert_refused(
+        &tab,
+        "stop",
+        &[("what", "server"), ("target", "s")],
+        "reason",
+        "reason",
+    );
+    assert_refused(
+        &tab,
+        "stop",
+        &[("what", "all"), ("reason", "why"), ("time", "long")],
+        "time",
+        "",
+    );
+    assert!(
+        tab.page("activity?since=whenever")
+            .contains(r#"class="problem" id="field-since-note""#)
+    );
+}
+
+#[test]
+fn what_a_file_defines_is_not_changed_and_its_text_is_shown_instead() {
+    let (server, token) = (upstream(), new_token());
+    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
+    let gate = Gate::before(&server, &policy, &[("g", &token, "p")], "");
+    let tab = Tab::open(&gate);
+    assert!(!tab.page("grants/show?name=g").contains("Revoke"));
+    assert!(
+        tab.page("grants/change?name=g")
+            .contains("defined in a file")
+    );
+    let text = tab.submit(
+        "grants/save",
+        &[
+            ("name", "g"),
+            ("origin", "file"),
+            ("label", "Renamed"),
+            ("server", "s"),
+        ],
+    );
+    assert!(between(&text, r#"<pre id="text">"#, "<").contains("label: Renamed"));
+    assert!(
+        tab.submit("grants/rotate", &[("name", "g")])
+            .contains("token_sha256: sha256:")
+    );
+    let text = tab.submit(
+        "servers/save",
+        &[
+            ("name", "s"),
+            ("version", "file"),
+            ("url", "http://127.0.0.1:2/"),
+        ],
+    );
+    assert!(between(&text, r#"<pre id="text">"#, "<").contains("127.0.0.1:2"));
+    assert_eq!(
+        gate.client("s", &token).call("echo", json!({})).denial(),
+        None
+    );
+}
+
+#[test]
+fn long_lists_are_paged_and_searched() {
+    let tokens: Vec<_> = (0..120)
+        .map(|n| (format!("g{n:03}"), new_token()))
+        .collect();
+    let grants: Vec<_> = tokens
+        .iter()
+        .map(|(id, token)| (id.as_str(), token, "p"))
+        .collect();
+    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
+    let gate = Gate::before(&upstream(), &policy, &grants, "");
+    let tab = Tab::open(&gate);
+    let rows = |query: &str| {
+        tab.page(&format!("grants?{query}"))
+            .matches(r#"class="name""#)
+            .count()
+    };
+    assert_eq!(
+        [
+            rows(""),
+            rows("page=3"),
+            rows("page=99"),
+            rows("q=G11"),
+            rows("q=nobody")
+        ],
+        [50, 20, 20, 10, 0]
+    );
+    assert!(tab.page("grants?q=g0&page=2").contains("51–100 of 100"));
+    assert_eq!(tab.get("grants?page=minus", &[]).status, 400);
+    assert_eq!(tab.get("grants/show?name=nobody", &[]).status, 404);
+}
