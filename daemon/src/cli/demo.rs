@@ -1,16 +1,18 @@
 //! `tollgate demo`: the gateway before a server of its own, with the shipped policies and ready grants.
 
+mod agents;
+
 use crate::{
-    cli::new_file,
-    clock,
-    config::{self, Sources},
-    hash::hash_token,
-    logs,
-    server::Server,
+    admin, cli::new_file, clock, config, console::Showcase, hash::hash_token, logs, server::Server,
     spawner::Spawner,
 };
-use anyhow::{Context as _, bail};
-use proto::grant::encode_token;
+use agents::AGENTS;
+use anyhow::{Context as _, bail, ensure};
+use proto::{
+    admin::control::{Apply, Document, Folder},
+    control::Kind,
+    grant::encode_token,
+};
 use serde_json::{Map, Value, json};
 use std::{
     fmt::Write as _,
@@ -114,13 +116,7 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let port = args
         .port
         .unwrap_or_else(|| if is_free(PORT) { PORT } else { 0 });
-    let text = configuration(port, &server.url(), &scratch.0, &tokens);
-    let builtin: Vec<(&str, &str)> = ENDPOINTS.iter().map(|e| (e.policy, e.document)).collect();
-    let sources = Sources {
-        builtin: &builtin,
-        ..Sources::default()
-    };
-    let loaded = match config::load_with(&text, &scratch.0, &sources, 1) {
+    let loaded = match config::load_text(&configuration(port, &scratch.0), &scratch.0, 1) {
         Ok(loaded) => loaded,
         Err(problems) => {
             let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
@@ -131,12 +127,53 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
         }
     };
     logs::init(&loaded.settings.log)?;
-    let gateway =
-        Server::new(loaded, None, Spawner::default()).context("cannot start the gateway")?;
+    let showcase = Showcase::bind().context("cannot open the dashboard")?;
+    let (link, audience) = (showcase.url(), showcase.audience());
+    let gateway = Server::new(loaded, None, Spawner::default())
+        .context("cannot start the gateway")?
+        .with_showcase(showcase);
     let address = gateway.addresses().first().copied();
     let address = address.context("the gateway has no listener")?;
-    let (_keep, stop) = tokio::sync::watch::channel(false);
-    gateway.run(stop, || print!("{}", welcome(address, &scratch.0, &tokens)))
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let agent_tokens = AGENTS.map(|_| encode_token(&clock::random()));
+    let folder = folder(&server.url(), &tokens, &agent_tokens);
+    let (socket, text) = (
+        scratch.0.join("admin.sock"),
+        welcome(address, &scratch.0, &tokens),
+    );
+    let (failed, failure) = std::sync::mpsc::channel();
+    // The gateway also stops when the last sender is gone.
+    let stop_early = stop.clone();
+    // The admin API answers only after the gateway has said that it is ready.
+    let prepare = move || match furnish(&socket, &folder) {
+        Ok(()) => {
+            print!(
+                "{text}\nThe dashboard, where simulated agents begin to work when you open it\n\n  {link}\n"
+            );
+            agents::start(address, &agent_tokens, audience);
+        }
+        Err(error) => drop((failed.send(error), stop_early.send(true))),
+    };
+    let code = gateway.run(stopped, || drop(std::thread::spawn(prepare)))?;
+    match failure.try_recv() {
+        Ok(error) => Err(error.context("cannot set the demo up")),
+        Err(_) => Ok(code),
+    }
+}
+
+/// Puts servers, policies and grants into the cluster, where the dashboard can change them.
+fn furnish(socket: &Path, folder: &Folder) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let request = Apply {
+        dry_run: false,
+        prune: false,
+    };
+    let body = serde_json::to_vec(folder)?.into();
+    let applied = runtime.block_on(admin::call_with(socket, &request, body))?;
+    ensure!(applied.active, "its resources did not become active");
+    Ok(())
 }
 
 /// For its owner's eyes alone: tokens let their holder in.
@@ -173,22 +210,60 @@ impl Drop for Scratch {
     }
 }
 
-fn configuration(port: u16, upstream: &str, dir: &Path, tokens: &[String]) -> String {
-    let by_name = |value: &dyn Fn(&Endpoint) -> Value| -> Map<String, Value> {
-        let entries = ENDPOINTS.iter().map(|e| (e.name.into(), value(e)));
-        entries.collect()
+fn folder(upstream: &str, tokens: &[String], agent_tokens: &[String]) -> Folder {
+    let mut documents = Vec::new();
+    let mut add = |kind, name: &str, file: &str, text: String| {
+        let (name, file) = (name.to_owned(), file.to_owned());
+        documents.push(Document {
+            kind,
+            name,
+            file,
+            text,
+        });
     };
-    let bindings = by_name(&|endpoint| json!(endpoint.name));
-    let grants: Vec<_> = GRANTS
-        .iter()
-        .zip(tokens)
-        .map(|(id, token)| json!({"id": id, "token_sha256": hash_token(token.as_bytes()).to_string(), "servers": bindings}))
-        .collect();
+    let grant = |token: &String, servers: &[(&str, &str)], label: &str| {
+        let servers = servers
+            .iter()
+            .map(|(server, policy)| ((*server).to_owned(), json!(policy)));
+        let servers: Map<String, Value> = servers.collect();
+        let hash = hash_token(token.as_bytes()).to_string();
+        json!({"token_sha256": hash, "label": label, "servers": servers}).to_string()
+    };
+    for endpoint in ENDPOINTS {
+        add(
+            Kind::Server,
+            endpoint.name,
+            endpoint.name,
+            json!({"url": upstream}).to_string(),
+        );
+        add(
+            Kind::Policy,
+            endpoint.name,
+            endpoint.policy,
+            endpoint.document.to_owned(),
+        );
+    }
+    for (name, document) in agents::POLICIES {
+        add(Kind::Policy, name, name, document.to_owned());
+    }
+    let all: Vec<_> = ENDPOINTS.iter().map(|e| (e.name, e.name)).collect();
+    for (id, token) in GRANTS.iter().zip(tokens) {
+        add(Kind::Grant, id, id, grant(token, &all, "Yours to try"));
+    }
+    for (agent, token) in AGENTS.iter().zip(agent_tokens) {
+        add(
+            Kind::Grant,
+            agent.id,
+            agent.id,
+            grant(token, agent.servers, agent.label),
+        );
+    }
+    Folder { documents }
+}
+
+fn configuration(port: u16, dir: &Path) -> String {
     json!({
         "listeners": [{"address": SocketAddr::from((Ipv4Addr::LOCALHOST, port))}],
-        "servers": by_name(&|_| json!({"url": upstream})),
-        "policies": by_name(&|endpoint| json!({"file": endpoint.policy})),
-        "grants": grants,
         "bounds": {"drain_delay": "0s", "drain_timeout": "2s"},
         "audit": {"sink": {"file": {"path": dir.join("audit.jsonl")}}},
         "admin": {"socket": dir.join("admin.sock")},
@@ -198,16 +273,21 @@ fn configuration(port: u16, upstream: &str, dir: &Path, tokens: &[String]) -> St
     .to_string()
 }
 
-/// A line for a shell that calls a tool in the modern era.
-fn curl(address: SocketAddr, endpoint: &str, token: &str, tool: &str, arguments: Value) -> String {
-    let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
+/// A call of a tool in the modern era.
+fn call_body(tool: &str, arguments: Value) -> Value {
+    json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
         "name": tool,
         "arguments": arguments,
         "_meta": {
             "io.modelcontextprotocol/protocolVersion": "2026-07-28",
             "io.modelcontextprotocol/clientCapabilities": {},
         },
-    }});
+    }})
+}
+
+/// A line for a shell that makes this call.
+fn curl(address: SocketAddr, endpoint: &str, token: &str, tool: &str, arguments: Value) -> String {
+    let body = call_body(tool, arguments);
     format!(
         "curl -s http://{address}/mcp/{endpoint} \\\n  \
          -H 'Authorization: Bearer {token}' \\\n  \
@@ -269,15 +349,6 @@ mod tests {
 
     #[test]
     fn every_endpoint_loads_with_its_shipped_policy_and_all_dialects_are_in_use() {
-        let tokens = GRANTS.map(|_| encode_token(&clock::random()));
-        let text = configuration(0, "http://127.0.0.1:1/mcp", Path::new("/tmp"), &tokens);
-        let builtin: Vec<(&str, &str)> = ENDPOINTS.iter().map(|e| (e.policy, e.document)).collect();
-        let sources = Sources {
-            builtin: &builtin,
-            ..Sources::default()
-        };
-        let loaded = config::load_with(&text, Path::new("/tmp"), &sources, 1).unwrap();
-        assert_eq!(loaded.view.servers.len(), ENDPOINTS.len());
         for endpoint in ENDPOINTS {
             let policy = proto::policy::dialect::load(endpoint.document).unwrap();
             let shown = endpoint.shows.split(':').next().unwrap().to_lowercase();

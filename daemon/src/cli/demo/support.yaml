@@ -1,0 +1,9 @@
+version: "1"
+default: deny
+tools:
+  list_customers:
+    limits:
+      - { counter: calls, window: minute, max: 110, scope: grant }
+  delete_customer:
+    approve:
+      - message: A customer would be deleted
