@@ -65,6 +65,73 @@ fn change(name: &str, bytes: usize) -> Command {
 }
 
 #[test]
+fn twenty_versions_of_a_policy_are_kept_from_rules_5_on_and_outlast_a_restore_unlike_a_yes() {
+    let mut machine = machine();
+    apply(&mut machine, 1, vec![change("p", 1), change("p", 2)]);
+    assert_eq!(machine.history().versions().count(), 0);
+    let ask = Command::Approval(proto::approval::Change::Ask {
+        id: proto::approval::ApprovalId::new(1),
+        fingerprint: proto::approval::Fingerprint([0; 32]),
+        question: Arc::default(),
+        life_ms: 1_000,
+    });
+    let store = Command::Store(proto::vault::Change {
+        key: "k".into(),
+        expect: None,
+        value: Some([1].into()),
+    });
+    let changes = (3..30).map(|bytes| change("p", bytes));
+    let batch = Batch {
+        now_ms: 2,
+        rules_version: 5,
+        commands: changes.chain([ask, store]).collect(),
+    };
+    machine.apply(machine.index() + 1, &batch).unwrap();
+    let image = machine.image();
+    let mut loader = Loader::new(image.manifest, Bounds::default());
+    image
+        .chunks()
+        .for_each(|chunk| loader.chunk(&chunk).unwrap());
+    let loaded = loader.finish().unwrap();
+    assert_eq!(loaded.approvals().entries().len(), 1);
+
+    let now = Now {
+        unix_ms: 3,
+        boot_ns: 0,
+    };
+    let restored = loaded.into_new_cluster(8, NodeId(2), "two", "two:1", now);
+    let kept = restored.history().page("p", u64::MAX, usize::MAX);
+    assert!(kept.iter().map(|former| former.version).eq((9..29).rev()));
+    assert_eq!(restored.vault().records().len(), 1);
+    assert_eq!(restored.approvals().entries().len(), 0);
+}
+
+#[test]
+fn a_lease_client_gets_only_the_kinds_that_its_session_can_read() {
+    let mut machine = machine();
+    let Command::Control(policy) = change("p", 1) else {
+        unreachable!()
+    };
+    let stop = Command::Control(Change {
+        kind: Kind::Stop,
+        ..policy
+    });
+    let joined = [token(1, Role::Client, 9), join(1, 9, "c", "", Role::Client)];
+    apply(&mut machine, 1, [joined, [change("p", 1), stop]].concat());
+    for (rules_max, resources) in [(4, 1), (5, 2)] {
+        let hello = Command::OpenSession {
+            node: NodeId(9),
+            nonce: rules_max.into(),
+            secret_check: 1,
+            rules_max,
+        };
+        apply(&mut machine, 1, vec![hello]);
+        let page = machine.page_for(NodeId(9), Position::default(), usize::MAX);
+        assert_eq!((page.resources.len(), page.upto), (resources, 2));
+    }
+}
+
+#[test]
 fn a_token_lets_one_node_in_once_in_its_time_and_role() {
     let refused = |refusal| vec![Reply::Member(refusal)];
     let mut machine = machine();

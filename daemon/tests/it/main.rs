@@ -82,4 +82,5 @@ mod timeouts;
 mod tls;
 mod units;
 mod ways;
+mod webhooks;
 mod wrap;

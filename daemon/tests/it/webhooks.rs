@@ -1,0 +1,241 @@
+//! Telling people of approvals: webhooks, and `tollgate approvals`.
+
+use crate::{
+    commands::ask,
+    control_cluster::{four, told},
+    harness::*,
+    review::{Scripted, reply},
+};
+use aws_lc_rs::hmac;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+
+const KEY: &[u8] = b"a test key of thirty-two bytes..";
+
+/// A receiver that answers its requests with these statuses, and later ones with the last.
+struct Receiver {
+    url: String,
+    got: Arc<Mutex<Vec<(String, Value)>>>,
+}
+
+impl Receiver {
+    fn start(statuses: &'static [&str]) -> Self {
+        let got = Arc::new(Mutex::new(Vec::new()));
+        let all = got.clone();
+        let server = Scripted::start(move |head, body, stream| {
+            let mut all = all.lock().unwrap();
+            let status = statuses[all.len().min(statuses.len() - 1)];
+            all.push((head.to_owned(), body.clone()));
+            drop(all);
+            match status {
+                "hangs" => std::thread::sleep(PATIENCE),
+                status => reply(stream, status, "text/plain", "ok"),
+            }
+        });
+        let url = format!("http://{}/hook/s3cr3t-of-the-path", server.address);
+        Self { url, got }
+    }
+
+    fn wait_for(&self, count: usize) -> Vec<(String, Value)> {
+        eventually("the webhook is called", || {
+            self.got.lock().unwrap().len() >= count
+        });
+        self.got.lock().unwrap().clone()
+    }
+}
+
+fn config(url: &str, token: &Token, notify: &Value) -> String {
+    let policy = json!({ "version": "1", "default": "allow", "tools": { "echo": { "approve": [
+        { "conditions": [{ "path": "args.text", "op": "exists", "value": true }], "message": "Says <b>", "hide": ["args.card"] },
+    ] } } });
+    let approvals =
+        json!({ "hold": "0s", "dashboard": "https://gate.example.com/", "notify": notify });
+    let sections = sections(&inline("p", &policy), &[("g", token, "p")]);
+    format!("servers: {{ s: {{ url: '{url}' }} }}\n{sections}approvals: {approvals}\n")
+}
+
+/// Calls in a session, and returns the approval that the agent is told of.
+fn held(gate: &Gate, token: &Token, text: &str) -> String {
+    let mut client = gate.client("s", token);
+    client.initialize("2025-11-25");
+    let mut id = None;
+    eventually("an approval is opened", || {
+        let reply = client.legacy_call("echo", json!({ "text": text, "card": "4111" }));
+        let message = reply.message();
+        let found = message["result"]["_meta"]["dev.tollgate/denial"]["approval"].as_str();
+        id = found.map(str::to_owned);
+        id.is_some()
+    });
+    id.unwrap()
+}
+
+fn header<'a>(head: &'a str, name: &str) -> &'a str {
+    let value = |line: &'a str| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim());
+    head.lines().find_map(value).unwrap()
+}
+
+#[test]
+fn a_failing_webhook_is_sent_the_same_signed_message_again_and_holds_up_nobody() {
+    let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
+    let hanging = Receiver::start(&["hangs"]);
+    let failing = Receiver::start(&["500 No", "307 Elsewhere", "204 Fine"]);
+    std::fs::write(
+        dir.path().join("key"),
+        format!("whsec_{}\r\n", STANDARD.encode(KEY)),
+    )
+    .unwrap();
+    let notify =
+        [&hanging, &failing].map(|to| json!({ "url": to.url, "secret": { "file": "key" } }));
+    let gate = Gate::start_in(dir, &config(&upstream.url(), &token, &json!(notify)));
+    let id = held(&gate, &token, "private");
+    hanging.wait_for(1);
+    assert_eq!(
+        gate.client("s", &token).call("echo", json!({})).denial(),
+        None
+    );
+
+    let got = failing.wait_for(3);
+    for (head, body) in &got {
+        let [message, time] = ["webhook-id", "webhook-timestamp"].map(|name| header(head, name));
+        let signed = format!("{message}.{time}.{body}");
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, KEY), signed.as_bytes());
+        assert_eq!(
+            header(head, "webhook-signature"),
+            format!("v1,{}", STANDARD.encode(tag))
+        );
+        assert_eq!(
+            (message, body),
+            (header(&got[0].0, "webhook-id"), &got[0].1)
+        );
+    }
+    let body = &got[0].1;
+    assert_eq!(body["type"], "approval.requested");
+    assert_eq!(
+        body["link"],
+        format!("https://gate.example.com/approvals/{id}")
+    );
+    assert!(!body.to_string().contains("private"), "{body}");
+    let log = gate.log();
+    assert!(
+        log.contains("it answered 500") && !log.contains("s3cr3t"),
+        "{log}"
+    );
+}
+
+#[test]
+fn slack_gets_an_agents_words_as_text_and_a_new_leader_does_not_repeat_them() {
+    let (upstream, token, slack) = (upstream(), new_token(), Receiver::start(&["200 OK"]));
+    let notify = json!([{ "url": slack.url, "format": "slack", "arguments": true }]);
+    let mut nodes = four(&config(&upstream.url(), &token, &notify));
+    held(
+        nodes[3].gate(),
+        &token,
+        &format!("<!channel> {}", "&".repeat(2_000)),
+    );
+    let message = &slack.wait_for(1)[0].1;
+    let text = message.to_string();
+    assert!(
+        text.contains("&lt;!channel&gt;") && text.contains("Says &lt;b&gt;"),
+        "{text}"
+    );
+    assert_eq!(text.matches('<').count(), 1, "only the link: {text}");
+    assert!(!text.contains("4111"), "{text}");
+    let arguments = &message["blocks"][1]["text"];
+    assert_eq!(arguments["type"], "plain_text");
+    assert!(arguments["text"].as_str().unwrap().chars().count() <= 3_000);
+
+    // The second is sent once the delivery of the first is recorded.
+    let second = held(nodes[3].gate(), &token, "second");
+    slack.wait_for(2);
+    let leads = |node: &crate::control_cluster::Node| {
+        told(&ask(node.gate(), &["status", "--json"])).contains("\"leads\":true")
+    };
+    assert!(
+        ask(nodes[0].gate(), &["approvals", "refuse", &second])
+            .status
+            .success()
+    );
+    nodes.iter_mut().find(|node| leads(node)).unwrap().kill();
+    held(nodes[3].gate(), &token, "third");
+    let third = |(_, body): &(String, Value)| body.to_string().contains("third");
+    eventually("the new leader tells of it", || {
+        slack.wait_for(3).iter().any(third)
+    });
+    assert_eq!(slack.wait_for(3).len(), 3);
+}
+
+#[test]
+fn a_webhook_that_others_could_read_or_forge_does_not_load() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("short"), "whsec_c2hvcnQ=").unwrap();
+    for (webhook, why) in [
+        (
+            json!({ "url": "https://hooks.example.com/x" }),
+            "a webhook needs `secret",
+        ),
+        (
+            json!({ "url": "http://hooks.example.com/x", "format": "slack" }),
+            "use https",
+        ),
+        (
+            json!({ "url": "https://hooks.example.com/x", "secret": { "file": "short" } }),
+            "24 to 64 bytes",
+        ),
+    ] {
+        let path = dir.path().join("tollgate.yaml");
+        std::fs::write(
+            &path,
+            json!({ "approvals": { "notify": [webhook] } }).to_string(),
+        )
+        .unwrap();
+        let output = crate::commands::tollgate(&["check", path.to_str().unwrap()]);
+        assert!(
+            !output.status.success() && told(&output).contains(why),
+            "{}",
+            told(&output)
+        );
+    }
+}
+
+#[test]
+fn the_command_lists_shows_and_answers_and_says_why_it_cannot() {
+    let (upstream, token) = (upstream(), new_token());
+    let gate = Gate::start(&config(&upstream.url(), &token, &json!([])));
+    let says = |arguments: &[&str], code: i32, part: &str| {
+        let output = ask(&gate, &[&["approvals"], arguments].concat());
+        let text = told(&output);
+        assert!(
+            output.status.code() == Some(code) && text.contains(part),
+            "{arguments:?}: {text}"
+        );
+        assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text:?}");
+    };
+    says(&[], 0, "no call waits");
+    let id = &held(&gate, &token, "pay \u{1b}[2J\u{202e}");
+    says(&[], 0, id);
+    says(&["show", id], 0, "pay <U+001B>[2J<U+202E>");
+    says(&["show", "apr_000000"], 1, "there is no such approval");
+    says(&["approve", "7"], 1, "looks like apr_");
+    says(
+        &["approve", &id.to_uppercase(), "--note", "checked"],
+        0,
+        "approved: s/echo for g",
+    );
+    says(&["approve", id], 1, "it is approved");
+    says(&["refuse", id], 0, "refused");
+    says(&["--closed", "--json"], 0, "\"note\":\"checked\"");
+    let answers = gate.audit(3, |line| line["target"] == **id);
+    let answers: Vec<_> = answers
+        .iter()
+        .map(|line| format!("{} {}", line["action"], line["outcome"]))
+        .collect();
+    assert_eq!(
+        answers,
+        [
+            r#""approval.approve" "done""#,
+            r#""approval.approve" "refused""#,
+            r#""approval.refuse" "done""#
+        ]
+    );
+}
