@@ -157,6 +157,8 @@ calls! {
 
     /// Finds lines in the audit trail of all nodes.
     Viewer Get "/v1/audit" trail::GetAudit => trail::AuditPage;
+    /// Finds one node's part of those lines. Nodes ask each other this.
+    Viewer Get "/v1/audit/part" trail::GetAuditPart => trail::AuditPart;
     /// Counts the calls in the audit trail of all nodes.
     Viewer Get "/v1/audit/usage" trail::GetUsage => trail::Usage;
 

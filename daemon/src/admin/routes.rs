@@ -171,6 +171,7 @@ handlers! { state, caller, body;
     admin::stop::Resume as request => super::stop::resume(state, caller, request).await?;
 
     admin::trail::GetAudit as request => super::trail::find(state, caller, request).await?;
+    admin::trail::GetAuditPart as request => super::trail::part(state, &request).await?;
     admin::trail::GetUsage as request => super::trail::usage(state, caller, request).await?;
 
     admin::figures::GetFigures as request => super::figures::figures(state, caller, request).await?;

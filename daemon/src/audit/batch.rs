@@ -72,6 +72,11 @@ impl Batch {
         self.done += self.ends[self.done..].partition_point(|end| *end <= self.pos);
     }
 
+    /// The lines that are written whole.
+    pub(super) fn written(&self) -> &[u8] {
+        &self.bytes[..self.start()]
+    }
+
     /// Empties the batch, unwritten lines included.
     pub(super) fn clear(&mut self) {
         // Shrinking would allocate on the writer's thread what a worker frees. mimalloc reclaims such a block only in the

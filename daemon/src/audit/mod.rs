@@ -5,25 +5,36 @@
 //! rejected ──► suppress ──► queue ───────┴► writer (its own thread) ──► batch ──► sink: file | stdout | syslog
 //! ```
 //! A permit for the queue is acquired before a call is forwarded and released when the writer takes the line. The writer
-//! keeps a line until the sink has it; while the sink fails, calls are refused.
+//! keeps a line until the sink has it; while the sink fails, calls are refused. `read` finds lines again, in the files or,
+//! for the other sinks, in `recent`.
 
 mod batch;
 mod file;
 mod queue;
+pub mod read;
+mod recent;
 mod retention;
 mod rotated;
+mod shared_file;
 mod sink;
 mod suppress;
 mod syslog;
 mod writer;
 
-use crate::{clock, settings::AuditSettings};
+pub use shared_file::SharedFile;
+
+use crate::{
+    clock,
+    settings::{AuditSettings, AuditSink},
+};
 use anyhow::Context as _;
 use proto::{
     admin::AuditStatus,
     audit::{Operation, Record, Rejection},
 };
 use queue::LineQueue;
+use read::Source;
+use recent::{Recent, Remembering};
 use std::{
     net::IpAddr,
     sync::{
@@ -77,6 +88,7 @@ struct Shared {
     /// Wakes the writer while it waits for more lines.
     hurry: Notify,
     suppressor: Mutex<Suppressor>,
+    source: Source,
 }
 
 impl Shared {
@@ -89,12 +101,27 @@ impl Shared {
 impl Audit {
     /// Opens the sink and starts its writer. Errors: the sink cannot be opened, or the thread cannot be started.
     pub fn start(settings: AuditSettings) -> anyhow::Result<Self> {
-        let out = sink::open(settings.sink, now_ms())?;
-        Self::start_with(out, settings.queue, now_ms)
+        let mut out = sink::open(settings.sink.clone(), now_ms())?;
+        let source = match settings.sink {
+            AuditSink::File(file) => Source::Growing(file.path),
+            AuditSink::Stdout | AuditSink::Syslog(_) => {
+                let recent = Arc::<Recent>::default();
+                let source = Source::Memory(recent.clone());
+                out = Box::new(Remembering { out, recent });
+                source
+            }
+        };
+        Self::start_with(out, source, settings.queue, now_ms)
+    }
+
+    /// Where this node's records can be read.
+    pub fn source(&self) -> Source {
+        self.shared.source.clone()
     }
 
     fn start_with(
         out: Box<dyn sink::Out>,
+        source: Source,
         queue: usize,
         now_ms: fn() -> u64,
     ) -> anyhow::Result<Self> {
@@ -107,6 +134,7 @@ impl Audit {
             refused: AtomicU64::new(0),
             hurry: Notify::new(),
             suppressor: Mutex::default(),
+            source,
         });
         let writer = Writer {
             out,

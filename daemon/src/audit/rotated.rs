@@ -58,6 +58,18 @@ impl RotatedFiles {
         Ok(files)
     }
 
+    /// Those that logrotate has made of the open file or of a rotated one: `<path>.1`, `<path>-20310301.gz`. They are only read.
+    pub(super) fn list_foreign(&self) -> io::Result<Vec<PathBuf>> {
+        let name = self.prefix.as_encoded_bytes().strip_suffix(b".");
+        let is_foreign = |path: &PathBuf| {
+            let found = path.file_name().unwrap_or_default().as_encoded_bytes();
+            let suffix = name.and_then(|name| found.strip_prefix(name));
+            matches!(suffix, Some([b'.' | b'-', b'0'..=b'9', ..])) && !self.is_closed_file(path)
+        };
+        let files = fs::read_dir(&self.directory)?.filter_map(|entry| Some(entry.ok()?.path()));
+        Ok(files.filter(is_foreign).collect())
+    }
+
     fn name(&self, unix_ms: u64) -> PathBuf {
         let mut name = self.prefix.clone();
         name.push(rfc3339(unix_ms).replace(['-', ':'], ""));

@@ -51,7 +51,8 @@ impl TestSink {
         self.0.1.notify_all();
     }
     fn start(&self, queue: usize) -> Audit {
-        Audit::start_with(Box::new(self.clone()), queue, || T0).unwrap()
+        let source = Source::Memory(Arc::default());
+        Audit::start_with(Box::new(self.clone()), source, queue, || T0).unwrap()
     }
     fn requests(&self) -> Vec<u128> {
         let id = |line: &String| {

@@ -13,6 +13,7 @@ macro_rules! report {
 mod access;
 mod apply;
 mod approvals;
+mod audit;
 pub mod check;
 pub mod cluster;
 pub mod connect;
@@ -115,6 +116,9 @@ pub enum Command {
     Dashboard(dashboard::DashboardArgs),
     /// Show a running gateway's state
     Status(status::StatusArgs),
+    /// Show who called what, what was denied, and who changed what
+    #[command(after_help = audit::EXAMPLES)]
+    Audit(Box<audit::AuditArgs>),
     /// List the sessions that hold a process or a connection on a running gateway, or end one
     #[command(after_help = sessions::EXAMPLES)]
     Sessions(sessions::SessionsArgs),
@@ -154,6 +158,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Schema(args) => schema::run(args),
         Command::Dashboard(args) => dashboard::run(&args),
         Command::Status(args) => status::run(args),
+        Command::Audit(args) => audit::run(&args),
         Command::Sessions(args) => sessions::run(args),
         Command::Limits(args) => limits::run(args),
         Command::Cluster(args) => cluster::run(args),

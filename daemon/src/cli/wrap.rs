@@ -6,7 +6,7 @@ use crate::{
     config::units::HumanDuration,
     hash::fingerprint,
     view::ApprovalSettings,
-    wrap::{self, Filter},
+    wrap::{self, Filter, Trail},
 };
 use anyhow::{Context as _, anyhow};
 use proto::{
@@ -32,12 +32,15 @@ pub struct WrapArgs {
     /// The policy, in any of the three formats
     #[arg(short = 'c', long, visible_alias = "config", value_name = "FILE")]
     policy: PathBuf,
-    /// Where limits are counted [default: a directory for the policy in ~/.local/state/tollgate/wrap]
+    /// Where limits are counted and calls recorded [default: a directory for the policy in ~/.local/state/tollgate/wrap]
     #[arg(long, alias = "state-dir", value_name = "DIR")]
     state: Option<PathBuf>,
     /// How long a call waits for your approval before the client is told to call again [default: 45s]
     #[arg(long, value_name = "DURATION")]
     hold: Option<HumanDuration>,
+    /// Whether calls are recorded in the state directory, for `tollgate audit --wrap`
+    #[arg(long, value_name = "WHEN", default_value = "auto")]
+    audit: Recording,
     /// A server at a URL, instead of a command
     #[arg(long, value_name = "URL", conflicts_with = "command")]
     upstream: Option<String>,
@@ -59,20 +62,59 @@ pub struct WrapArgs {
     command: Vec<OsString>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Recording {
+    /// Unless the file cannot be opened at the start
+    Auto,
+    /// Do not start without it
+    Required,
+    Off,
+}
+
 /// Runs `tollgate wrap`.
 pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
     let hold = args
         .hold
         .map_or(ApprovalSettings::default().hold, |hold| hold.0);
     let server = format!("{:?} {:?}", args.upstream, args.command);
-    let filter = filter(&args.policy, args.state, &args.command)?.holding(&server, hold);
-    match &args.upstream {
+    let (filter, trail) = filter(&args.policy, args.state, &args.command, args.audit)?;
+    let filter = filter.holding(&server, hold);
+    let ended = match &args.upstream {
         Some(url) => wrap::remote::run(args.remote.server(url, &args.headers)?, Some(filter)),
         None => wrap::command::run(&args.command, filter),
+    };
+    trail.close();
+    ended
+}
+
+/// Records call the server by the name of its policy's file.
+fn trail(policy: &Path, state: &Path, recording: Recording) -> anyhow::Result<Trail> {
+    if recording == Recording::Off {
+        return Ok(Trail::default());
+    }
+    let server = policy.file_stem().unwrap_or_default().to_string_lossy();
+    let opened = Trail::open(state, &server).with_context(|| {
+        format!(
+            "no audit trail can be kept in {} (--state names another directory)",
+            state.display()
+        )
+    });
+    match opened {
+        // A policy without limits needs no directory, and works where there is none to write to.
+        Err(error) if recording == Recording::Auto => {
+            remark!("tollgate: warning: calls are not recorded: {error:#}");
+            Ok(Trail::default())
+        }
+        opened => opened,
     }
 }
 
-fn filter(path: &Path, state: Option<PathBuf>, command: &[OsString]) -> anyhow::Result<Filter> {
+fn filter(
+    path: &Path,
+    state: Option<PathBuf>,
+    command: &[OsString],
+    recording: Recording,
+) -> anyhow::Result<(Filter, Trail)> {
     // Clients start their servers in directories that their users do not expect.
     let absolute = std::path::absolute(path)?;
     let text = crate::file::document(path)
@@ -103,7 +145,7 @@ fn filter(path: &Path, state: Option<PathBuf>, command: &[OsString]) -> anyhow::
         sessions_per_grant: Bounds::default().sessions_grant.try_into()?,
     };
     let policy = policy::compile(&loaded.policy, site).map_err(unusable)?;
-    let state = state.or_else(|| default_state(&file));
+    let state = state.or_else(|| Some(default_states()?.join(fingerprint(&file))));
     let state = state
         .context("there is no home directory to count limits in: name a directory with --state")?;
     let (arguments, dir) = (
@@ -116,12 +158,17 @@ fn filter(path: &Path, state: Option<PathBuf>, command: &[OsString]) -> anyhow::
     for warning in super::exposure::of_command(arguments, dir.as_deref(), &files) {
         remark!("tollgate: warning: {warning}");
     }
-    Ok(Filter::new(policy, loaded, state))
+    let trail = trail(path, &state, recording)?;
+    Ok((
+        Filter::new(policy, loaded, state).recording(trail.clone()),
+        trail,
+    ))
 }
 
-fn default_state(policy: &str) -> Option<PathBuf> {
+/// The directory of all state directories that nobody has named.
+pub(super) fn default_states() -> Option<PathBuf> {
     let named = env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let base = named.filter(|base| base.is_absolute());
     let base = base.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
-    Some(base.join("tollgate/wrap").join(fingerprint(policy)))
+    Some(base.join("tollgate/wrap"))
 }

@@ -9,6 +9,7 @@ use crate::{
     seal::Sealer,
 };
 use proto::{
+    approval::ApprovalId,
     held::{Clearance, ForwardedCall, Origin},
     limit::HashKey,
 };
@@ -42,6 +43,8 @@ pub(super) struct Passage {
     pub clearance: Clearance,
     /// Taken when the message is admitted.
     pub approved: Option<Box<ApprovedCall>>,
+    /// For its record.
+    pub approval: Option<ApprovalId>,
 }
 
 pub(super) struct ApprovedCall {

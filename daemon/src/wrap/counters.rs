@@ -3,7 +3,7 @@
 
 use crate::file;
 use proto::{
-    limit::{Charge, CounterKey, Kind, Limit, Outcome},
+    limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled},
     policy::{Code, Denial, Policy, Usage},
 };
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ struct Counter {
 pub(super) struct Receipt {
     pub limit: Arc<Limit>,
     pub key: CounterKey,
-    amount: u64,
+    pub amount: u64,
     /// The end of the window; `None` for a limit on calls in flight, which each process counts for itself.
     pub end_ms: Option<u64>,
 }
@@ -120,19 +120,20 @@ impl Counters {
     }
 
     /// Refunds a charge within its window. Calls that reached the server count towards `refund_max`.
-    pub(super) fn refund(&mut self, receipt: &Receipt, outcome: Outcome) {
+    pub(super) fn refund(&mut self, receipt: &Receipt, outcome: Outcome) -> Settled {
         let counter = self.0.get_mut(&receipt.key.0);
         let Some(counter) = counter.filter(|counter| Some(counter.end_ms) == receipt.end_ms) else {
-            return;
+            return Settled::Charged;
         };
         if outcome != Outcome::Unsent {
             let refunded = counter.refunded.saturating_add(receipt.amount);
             if refunded > receipt.limit.refund_max {
-                return;
+                return Settled::RefundBound;
             }
             counter.refunded = refunded;
         }
         counter.used = counter.used.saturating_sub(receipt.amount);
+        Settled::Refunded
     }
 }
 

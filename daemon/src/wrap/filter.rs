@@ -9,12 +9,13 @@ use super::{
     approvals::{Approvals, ApprovedCall, ORIGIN, Passage},
     counters::{CounterFile, Counters, Receipt},
     log,
+    trail::{Recorder, Trail},
 };
 use crate::{bounds::Bounds, catalog::Catalog, clock, upstream::duplex::CANCEL_GRACE};
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, narrowed},
     held::HeldCall,
-    id::ServerName,
+    id::{RequestId, ServerName},
     limit::{self, Charge, Outcome},
     mcp::{self, Era},
     policy::{ArgumentTypes, Code, Denial, Hold, Loaded, Policy, Verdict, report},
@@ -49,6 +50,7 @@ pub struct Filter {
     questions: Vec<PaidCall>,
     /// If the policy asks people.
     approvals: Option<Arc<Approvals>>,
+    trail: Trail,
 }
 
 /// What an admitted message has taken.
@@ -68,6 +70,7 @@ struct PendingRequest {
     charged: Charged,
     cancelled: Option<Instant>,
     approved: Option<Box<ApprovedCall>>,
+    recorder: Recorder,
 }
 
 /// The reply to a message that is not forwarded; `None`: nobody waits for one.
@@ -86,7 +89,20 @@ impl Filter {
             pending: HashMap::new(),
             lookalikes: VecDeque::new(),
             questions: Vec::new(),
+            trail: Trail::default(),
             approvals: None,
+        }
+    }
+
+    pub fn recording(self, trail: Trail) -> Self {
+        Self { trail, ..self }
+    }
+
+    /// Begins the record of a held call that is answered without another check.
+    pub(super) fn recorder(&self, request: RequestId, call: &[u8], era: Era) -> Option<Recorder> {
+        match scan::read(call, &self.bounds, Sender::Client) {
+            Ok(Body::One(call)) => Some(self.trail.begin(request, &call, era, &self.policy)),
+            Ok(Body::Batch(_)) | Err(_) => None,
         }
     }
 
@@ -114,6 +130,8 @@ impl Filter {
             .and_then(|()| Subject::of(message, era, None, &[]))
             .map_err(|violation| id.map(|id| violation.to_error(Some(id))))?;
         let request = clock::request_id();
+        let recorder = self.trail.begin(request, message, era, &self.policy);
+        recorder.approval(passage.approval);
         let failed = |why| mcp::error(id, INTERNAL_ERROR, why, None);
         let asked = match message.method {
             "tools/call" => Some(Asked::Other),
@@ -132,11 +150,13 @@ impl Filter {
         );
         let types = tools.as_ref().and_then(|tools| tools.types(name));
         let clear = |hold: &Hold<'_>| self.clear(hold, message, passage);
-        let charged = self.charge(&subject, types, name, clear);
+        let charged = self.charge(&subject, types, name, clear, &recorder);
         if passage.clearance.holds() {
+            recorder.discard();
             return Err(None);
         }
         let charged = charged.map_err(|denial| {
+            recorder.denied(&denial);
             log_denial("denied", name, &denial);
             id.map(|_| subject.denied(&denial, Some(&self.policy), id, era, request))
         })?;
@@ -184,6 +204,7 @@ impl Filter {
         if let Some(yes) = approved.as_mut().and_then(|call| call.yes.as_mut()) {
             yes.may_be_sent = true;
         }
+        recorder.forwarded(&charged.receipts);
         let request = PendingRequest {
             id: id.to_vec(),
             era,
@@ -191,6 +212,7 @@ impl Filter {
             charged,
             cancelled: None,
             approved,
+            recorder,
         };
         self.pending.insert(private, request);
         Ok(forwarded)
@@ -226,7 +248,9 @@ impl Filter {
         types: Option<&'a ArgumentTypes>,
         name: &str,
         clear: impl FnOnce(&Hold<'_>) -> Result<(), Denial<'static>>,
+        recorder: &Recorder,
     ) -> Result<Charged, Denial<'a>> {
+        recorder.check()?;
         let policy = &self.policy;
         let mut limits = policy.limits.iter();
         let counts =
@@ -254,6 +278,7 @@ impl Filter {
             }
         };
         if let Some(denial) = shadow {
+            recorder.shadow(&denial);
             log_denial("would deny", name, &denial);
         }
         let unix_ms = caller.unix_ms;
@@ -322,6 +347,7 @@ impl Filter {
             return Ok(message.raw.to_vec());
         };
         request.cancelled = Some(Instant::now());
+        request.recorder.cancelled();
         splice::with_cancelled_id(
             message,
             &typed_like(*private, &request.id),
@@ -351,6 +377,7 @@ impl Filter {
             let at = self.lookalikes.iter().position(|id| *id == private)?;
             return self.lookalikes.remove(at).map(|_| message.into());
         };
+        request.recorder.replied(message, outcome);
         let awaited = Awaited {
             asked: request.asked,
             id: Some(reply.id),
@@ -377,7 +404,7 @@ impl Filter {
             Err(why) => return Some(refused(&request.id, &why).into()),
         };
         let outcome = outcome.or(passed.outcome).unwrap_or(Outcome::Acted);
-        if let Err(error) = self.refund(request.charged.receipts, outcome) {
+        if let Err(error) = self.refund(request.charged.receipts, outcome, &request.recorder) {
             log(format_args!(
                 "a call stays charged, because {} cannot be used: {error}",
                 self.state.display()
@@ -413,14 +440,19 @@ impl Filter {
         Some(refused(&request.id, "it is no JSON-RPC response"))
     }
 
-    fn refund(&self, mut receipts: Vec<Receipt>, outcome: Outcome) -> io::Result<()> {
+    fn refund(
+        &self,
+        mut receipts: Vec<Receipt>,
+        outcome: Outcome,
+        recorder: &Recorder,
+    ) -> io::Result<()> {
         receipts.retain(|receipt| receipt.end_ms.is_some() && receipt.limit.refunds(outcome));
         if receipts.is_empty() {
             return Ok(());
         }
         let (file, mut counters) = CounterFile::open(&self.state)?;
         for receipt in &receipts {
-            counters.refund(receipt, outcome);
+            recorder.settled(&receipt.limit, counters.refund(receipt, outcome));
         }
         file.save(&counters)
     }

@@ -182,6 +182,7 @@ impl<'a> Holds<'a> {
         let mut passage = Passage {
             clearance: Clearance::of(&call),
             approved: Some(approved.into()),
+            approval: request.progress.last_approval(),
         };
         let is_cancelled = !lock(&self.calls).contains_key(&request.key);
         let checked = match is_cancelled {
@@ -257,6 +258,12 @@ impl<'a> Holds<'a> {
         });
         Err(Some(again.unwrap_or_else(|| {
             log_notice(&notice);
+            if let Some(recorder) =
+                lock(self.filter).recorder(waiter.request, &request.inner, request.era)
+            {
+                recorder.approval(request.progress.last_approval());
+                recorder.denied(&Denial::new(notice.code, notice.rule.clone(), ""));
+            }
             notice.to_message(&request.id, request.era, waiter.request, call.hides_rule)
         })))
     }

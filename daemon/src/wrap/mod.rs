@@ -14,8 +14,10 @@ mod counters;
 mod filter;
 mod hold;
 pub mod remote;
+mod trail;
 
 pub use filter::Filter;
+pub use trail::Trail;
 
 use std::io::Write as _;
 

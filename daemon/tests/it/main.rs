@@ -10,6 +10,7 @@ mod access_sets;
 mod amounts;
 mod apply;
 mod attacks;
+mod audit;
 mod balancers;
 mod bounds;
 mod bridge;

@@ -4,6 +4,16 @@ use super::Unheard;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// Lines of a page, unless `limit` says otherwise.
+pub const LINES_DEFAULT: u32 = 100;
+/// Most lines of a page.
+pub const LINES_MAX: u32 = 2_000;
+/// Most rows of usage, besides one for all others.
+pub const ROWS_MAX: usize = 10_000;
+
+/// The remark of a reply that ends before its question does.
+pub const SEARCH_GOES_ON: &str = "not all records were read in the time that one reply may take: go on, or narrow the range of time";
+
 /// Finds audit lines. Every field that is given must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -25,6 +35,8 @@ pub struct GetAudit {
     pub limit: Option<u32>,
     /// The `older` of a reply: continues with the lines before it.
     pub before: Option<String>,
+    /// The `newer` of a reply: continues with the lines that were written since. `start` begins with the oldest.
+    pub after: Option<String>,
     /// Asks no other node.
     pub local: bool,
 }
@@ -38,6 +50,63 @@ pub struct AuditPage {
     pub unheard: Vec<Unheard>,
     /// What else may be missing, and why.
     pub remarks: Vec<String>,
+    /// What `after` takes to follow the trail.
+    pub newer: Option<String>,
+    /// Whether `after` has further lines to read at once.
+    pub more: bool,
+    /// Lines that are no records, and were left out.
+    pub damaged: u64,
+    /// Whether a node was not heard, or a file could not be read.
+    pub is_partial: bool,
+    /// The nodes that were heard.
+    pub reach: Vec<Reach>,
+}
+
+/// How far back the records of a node go.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Reach {
+    pub node: String,
+    /// RFC 3339; none: it has no record.
+    pub oldest: Option<String>,
+}
+
+/// What nodes ask each other to answer the same question.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct GetAuditPart(pub GetAudit);
+
+/// One node's lines, with the positions that let a page end between any two.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditPart {
+    /// The node's id.
+    pub id: String,
+    /// In the order of reading.
+    pub steps: Vec<AuditStep>,
+    /// Where the reading began, unless a time decided that.
+    pub start: Option<String>,
+    /// Where it stopped.
+    pub next: String,
+    /// Behind the newest line.
+    pub end: String,
+    /// Whether there is nothing further to read.
+    pub is_complete: bool,
+    /// When the lines at `next` were written, milliseconds since 1970.
+    pub reached_ms: Option<u64>,
+    pub oldest: Option<String>,
+    /// Whether the node keeps records in memory only, and the question reaches further back than they do.
+    pub is_short: bool,
+    pub unreadable: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditStep {
+    /// The line, or the place of a damaged one.
+    pub text: String,
+    pub is_damaged: bool,
+    /// Milliseconds since 1970.
+    pub written_ms: u64,
+    /// The position beyond the line.
+    pub next: String,
 }
 
 /// One line of the audit trail, with the node that wrote it.
@@ -101,6 +170,8 @@ pub struct GetUsage {
     pub since: Option<String>,
     pub until: Option<String>,
     pub limit: Option<u32>,
+    /// The `next` of a reply: counts the calls that it has not.
+    pub after: Option<String>,
     /// Asks no other node.
     pub local: bool,
 }
@@ -111,6 +182,14 @@ pub struct Usage {
     pub rows: Vec<UsageRow>,
     pub unheard: Vec<Unheard>,
     pub remarks: Vec<String>,
+    /// What `after` takes.
+    pub next: Option<String>,
+    /// Whether a node has not read to its end.
+    pub more: bool,
+    /// Lines that are no records, and were left out.
+    pub damaged: u64,
+    /// Whether a node was not heard, a file could not be read, or there were too many rows.
+    pub is_partial: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -119,4 +198,19 @@ pub struct UsageRow {
     pub key: Vec<String>,
     pub calls: u64,
     pub denied: u64,
+    /// What was charged and not refunded, for each limit.
+    pub amounts: Vec<Amount>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Amount {
+    /// The limit's hash, as in audit lines.
+    pub identity: String,
+    /// `server/policy/tool/counter`; none: no node has the limit any more, and so it is unknown what its units are.
+    pub counter: Option<String>,
+    /// A decimal number.
+    pub amount: String,
+    pub units: u64,
+    /// Whether a unit is a millionth.
+    pub millionths: bool,
 }

@@ -4,8 +4,11 @@ use super::{
     LimitLine, Operation, Record, Rejection, Suppressed, TEXT_BYTES, bounded, bounded_again,
     json::{self, Hex128, Time, Word},
 };
-use crate::{limit::Settled, mcp::Era};
-use std::borrow::Cow;
+use crate::{
+    limit::{Limit, Scale, Settled},
+    mcp::Era,
+};
+use std::{borrow::Cow, sync::Arc};
 
 /// Appends a field, or with `if` one that may be absent. The key is a literal that needs no escaping.
 macro_rules! field {
@@ -84,6 +87,27 @@ impl Record {
         }
         out.extend_from_slice(END);
     }
+
+    /// The same with the names of these limits, for a trail that no gateway can explain.
+    pub fn write_line_naming(&self, limits: &[Arc<Limit>], out: &mut Vec<u8>) {
+        self.write_line(out);
+        if !limits.is_empty() {
+            out.truncate(out.len() - END.len());
+            out.extend_from_slice(b",\"counters\":");
+            json::list(out, limits, |limit, out| counter(limit, out));
+            out.extend_from_slice(END);
+        }
+    }
+}
+
+fn counter(limit: &Limit, out: &mut Vec<u8>) {
+    out.extend_from_slice(b"{\"identity\":");
+    json::Value::write(&Hex128(limit.identity.0), out);
+    field!(out, "name", *limit.label);
+    out.extend_from_slice(match limit.scale {
+        Scale::Integer => b",\"millionths\":false}",
+        Scale::Micro => b",\"millionths\":true}",
+    });
 }
 
 fn charge(line: &LimitLine, out: &mut Vec<u8>) {

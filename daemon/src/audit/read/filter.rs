@@ -1,0 +1,135 @@
+//! Which lines a question asks for.
+
+use super::{
+    entry::{Entry, time_of},
+    when,
+};
+use jiff::tz::TimeZone;
+use memchr::memmem::Finder;
+use proto::{admin::trail::GetAudit, audit::bounded_tool, policy::Glob, time::rfc3339};
+
+/// Longest name or pattern, bytes.
+const NAME_BYTES_MAX: usize = 1_024;
+/// The end of the year 9998, up to which times sort as their texts do.
+const LATEST_MS: u64 = 253_370_764_799_000;
+
+pub struct Filter {
+    grant: Option<Glob>,
+    person: Option<Glob>,
+    server: Option<Glob>,
+    tool: Option<Glob>,
+    event: Option<String>,
+    request: Option<String>,
+    denied: bool,
+    /// Arrivals from here on, and before `until_ms`.
+    pub(super) since_ms: u64,
+    until_ms: u64,
+    /// The same as lines write them. With `words`, they rule out most lines before these are parsed.
+    since: String,
+    until: String,
+    words: Vec<Finder<'static>>,
+}
+
+/// What a line is to a question.
+pub(super) enum Judged {
+    Wanted(Box<Entry>),
+    Unwanted,
+    Damaged,
+}
+
+impl Filter {
+    /// Errors: what is wrong with the question.
+    pub fn new(query: &GetAudit) -> Result<Self, String> {
+        // A form sends its empty fields too.
+        let given = |text: &Option<String>| {
+            let text = text.as_deref().map(str::trim);
+            text.filter(|text| !text.is_empty()).map(str::to_owned)
+        };
+        let time = |name: &str, text: &Option<String>| {
+            let at = given(text).map(|text| when::parse(&text, &TimeZone::UTC));
+            at.transpose().map_err(|why| format!("`{name}`: {why}"))
+        };
+        let since_ms = time("since", &query.since)?.unwrap_or(0);
+        let until_ms = time("until", &query.until)?.unwrap_or(u64::MAX);
+        if since_ms >= until_ms {
+            return Err(format!(
+                "`since` ({}) must be earlier than `until` ({}); a date alone is the start of its day",
+                rfc3339(since_ms),
+                rfc3339(until_ms)
+            ));
+        }
+        let request = given(&query.request).map(|id| id.to_ascii_lowercase());
+        let is_id = |id: &String| id.len() <= 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !request.iter().all(is_id) {
+            return Err("a request's id is 32 hexadecimal digits, or the first of them".into());
+        }
+        let tool = given(&query.tool).map(|tool| match Glob::is_glob(&tool) {
+            true => tool,
+            false => bounded_tool(&tool),
+        });
+        let [grant, person, server, event] =
+            [&query.grant, &query.person, &query.server, &query.event].map(given);
+        let names = [&request, &tool, &grant, &person, &server, &event];
+        let names = names.into_iter().flatten();
+        if names.clone().any(|name| name.len() > NAME_BYTES_MAX) {
+            return Err(format!("a name has at most {NAME_BYTES_MAX} bytes"));
+        }
+        // Other characters may be escaped in a line.
+        let is_special = |c: char| !c.is_ascii_alphanumeric() && !"_-.@".contains(c);
+        let words = names.filter_map(|name| name.split(is_special).max_by_key(|word| word.len()));
+        let words = words.map(|word| Finder::new(word).into_owned()).collect();
+        let glob = |name: Option<String>| name.as_deref().map(Glob::new);
+        Ok(Self {
+            grant: glob(grant),
+            person: glob(person),
+            server: glob(server),
+            tool: glob(tool),
+            event,
+            request,
+            denied: query.denied,
+            since_ms,
+            until_ms,
+            since: rfc3339(since_ms.min(LATEST_MS)),
+            until: rfc3339(until_ms.min(LATEST_MS)),
+            words,
+        })
+    }
+
+    /// Leaves out the arrivals outside these times too.
+    pub(super) fn narrow(&mut self, since_ms: u64, until_ms: u64) {
+        self.since_ms = self.since_ms.max(since_ms);
+        self.until_ms = self.until_ms.min(until_ms);
+    }
+
+    pub(super) fn judge(&self, line: &[u8]) -> Judged {
+        if let Some(time) = time_of(line) {
+            let lacks = |word: &Finder<'_>| word.find(line).is_none();
+            if !(self.since.as_bytes()..self.until.as_bytes()).contains(&time)
+                || line.ends_with(b"}") && self.words.iter().any(lacks)
+            {
+                return Judged::Unwanted;
+            }
+        }
+        match Entry::read(line) {
+            Some(entry) if self.matches(&entry) => Judged::Wanted(entry.into()),
+            Some(_) => Judged::Unwanted,
+            None => Judged::Damaged,
+        }
+    }
+
+    fn matches(&self, entry: &Entry) -> bool {
+        let fits = |glob: &Option<Glob>, name: &Option<String>| {
+            glob.as_ref()
+                .is_none_or(|glob| name.as_ref().is_some_and(|name| glob.matches(name)))
+        };
+        let id = entry.request.as_deref().unwrap_or_default();
+        (self.since_ms..self.until_ms).contains(&entry.unix_ms)
+            && fits(&self.grant, &entry.grant)
+            && (fits(&self.person, &entry.person) || fits(&self.person, &entry.by))
+            && fits(&self.server, &entry.server)
+            && fits(&self.tool, &entry.tool)
+            && self.event.iter().all(|event| *event == entry.event)
+            && self.request.iter().all(|start| id.starts_with(start))
+            && (!self.denied || entry.is_denied())
+    }
+}

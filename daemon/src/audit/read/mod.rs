@@ -1,0 +1,206 @@
+//! Reads audit lines again: from a file and its rotated ones, or from memory. Everything here blocks.
+//!
+//! A line is written when its request ends, and carries the time of its arrival. So lines are read in the order of their
+//! writing, and a [`Cursor`] is a place in that order: whoever continues there misses no long call and sees none twice.
+
+mod cursor;
+mod entry;
+mod filter;
+mod merge;
+mod page;
+mod segment;
+mod usage;
+pub mod when;
+
+pub use cursor::Cursor;
+pub use entry::Entry;
+pub use merge::merge;
+pub use page::Question;
+pub use usage::{Census, Group, Totals};
+
+use super::{
+    recent::Recent,
+    rotated::{REST, RotatedFiles},
+};
+use filter::Filter;
+use segment::Segment;
+use std::{
+    fmt,
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    str::FromStr,
+    sync::Arc,
+};
+
+/// Where records are.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// A file and its rotated ones.
+    File(PathBuf),
+    /// The same while it is written to: an unfinished last line is no damage.
+    Growing(PathBuf),
+    /// A file without a path, and what to call it.
+    Unnamed(Arc<File>, String),
+    Memory(Arc<Recent>),
+}
+
+/// The records of a source at one moment.
+pub struct Trail {
+    /// Oldest first.
+    segments: Vec<Segment>,
+    /// Files that cannot be read, and why.
+    problems: Vec<String>,
+    is_in_memory: bool,
+}
+
+/// A place between two lines. It stays valid when its file is rotated or compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Position {
+    segment: u64,
+    /// Tells where the segment was, once it is deleted.
+    first_ms: u64,
+    offset: u64,
+}
+
+impl Source {
+    pub fn open(&self) -> Trail {
+        let mut trail = Trail {
+            segments: Vec::new(),
+            problems: Vec::new(),
+            is_in_memory: matches!(self, Self::Memory(_)),
+        };
+        match self {
+            Self::File(path) => trail.add_files(path, false),
+            Self::Growing(path) => trail.add_files(path, true),
+            Self::Unnamed(file, name) => {
+                let file = file.try_clone();
+                trail.add(
+                    name,
+                    file.and_then(|file| Segment::open(file, name.clone(), false)),
+                );
+            }
+            Self::Memory(recent) => {
+                for block in recent.blocks() {
+                    trail.add("memory", Segment::memory(block));
+                }
+            }
+        }
+        trail
+    }
+}
+
+/// The rotated files of an audit file.
+pub fn rotated_files(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let beside = RotatedFiles::beside(path);
+    Ok([beside.list()?, beside.list_foreign()?].concat())
+}
+
+impl Trail {
+    fn add(&mut self, name: impl fmt::Display, segment: io::Result<Option<Segment>>) {
+        match segment {
+            Ok(segment) => self.segments.extend(segment),
+            Err(error) => self.note(name, &error),
+        }
+    }
+
+    fn note(&mut self, name: impl fmt::Display, error: &io::Error) {
+        // Old files are deleted at any time.
+        if error.kind() != io::ErrorKind::NotFound {
+            self.problems
+                .push(format!("{name} cannot be read: {error}"));
+        }
+    }
+
+    fn add_files(&mut self, path: &Path, is_growing: bool) {
+        // It is opened first: if it is rotated meanwhile, it is found twice instead of never.
+        let name = path.display().to_string();
+        let open = File::open(path).and_then(|file| Segment::open(file, name.clone(), is_growing));
+        let beside = RotatedFiles::beside(path);
+        let listed = beside
+            .list()
+            .and_then(|own| Ok((own, beside.list_foreign()?)));
+        let (own, mut foreign) = listed.unwrap_or_else(|error| {
+            self.note(beside.directory().display(), &error);
+            Default::default()
+        });
+        foreign.sort();
+        for file in own.iter().chain(&foreign).filter(|file| file.is_file()) {
+            self.add(file.display(), Segment::closed(file));
+        }
+        for segment in &mut self.segments {
+            if segment.name.trim_end_matches(".gz").ends_with(REST) {
+                // It may begin with the same line as the file that it was saved from.
+                (segment.id, segment.is_ordered) = (!segment.id, false);
+            }
+        }
+        if !foreign.is_empty() {
+            self.segments.sort_by_key(|segment| segment.first_ms);
+            // While a file is being compressed it has two names.
+            self.segments.dedup_by_key(|segment| segment.id);
+        }
+        let is_listed = |open: &Segment| self.segments.iter().any(|closed| closed.id == open.id);
+        let open = open.map(|open| open.filter(|open| !is_listed(open)));
+        self.add(name, open);
+    }
+
+    /// When the oldest record arrived.
+    pub fn oldest_ms(&self) -> Option<u64> {
+        let times = self.segments.iter().map(|segment| segment.first_ms);
+        times.filter(|first_ms| *first_ms > 0).min()
+    }
+
+    /// The position behind the newest line.
+    fn end(&self) -> Position {
+        let last = self.segments.last();
+        last.map_or_else(Position::default, |last| Position::at(last, last.len))
+    }
+
+    /// The index of a segment and an offset in it. A position in a deleted segment is at the start of the next one.
+    fn locate(&self, position: Position) -> (usize, u64) {
+        let mut segments = self.segments.iter();
+        match segments.rposition(|segment| segment.id == position.segment) {
+            Some(index) => (index, position.offset.min(self.segments[index].len)),
+            None => {
+                let is_before = |segment: &&Segment| segment.first_ms < position.first_ms;
+                (self.segments.iter().take_while(is_before).count(), 0)
+            }
+        }
+    }
+}
+
+impl Position {
+    fn at(segment: &Segment, offset: u64) -> Self {
+        Self {
+            segment: segment.id,
+            first_ms: segment.first_ms,
+            offset,
+        }
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:x}-{:x}-{:x}",
+            self.segment, self.first_ms, self.offset
+        )
+    }
+}
+
+impl FromStr for Position {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let mut numbers = text
+            .splitn(3, '-')
+            .map(|part| u64::from_str_radix(part, 16));
+        let mut next = || numbers.next().and_then(Result::ok).ok_or(());
+        Ok(Self {
+            segment: next()?,
+            first_ms: next()?,
+            offset: next()?,
+        })
+    }
+}

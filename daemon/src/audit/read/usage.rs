@@ -1,0 +1,226 @@
+//! Counts calls, denials and amounts.
+
+use super::{
+    Cursor, Entry, Filter, Trail,
+    filter::Judged,
+    merge::{Damage, in_memory, of_node},
+};
+use proto::{
+    admin::trail::{Amount, GetAudit, GetUsage, ROWS_MAX, Usage, UsageRow},
+    limit::Scale,
+    time::rfc3339,
+};
+use std::{collections::BTreeMap, ops::ControlFlow, time::Instant};
+
+/// Most amounts in all rows together.
+const AMOUNTS_MAX: usize = 30_000;
+/// The key of the row for all that have none of their own.
+const OTHERS: &str = "(others)";
+
+/// What calls are counted by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Group {
+    Grant,
+    Person,
+    Server,
+    Tool,
+}
+
+/// A question for usage.
+pub struct Census {
+    filter: Filter,
+    by: Vec<Group>,
+    cursor: Cursor,
+}
+
+/// The sum of calls, or of several replies.
+#[derive(Default)]
+pub struct Totals {
+    rows: BTreeMap<Vec<String>, UsageRow>,
+    amounts: usize,
+    is_cut: bool,
+    cursor: Cursor,
+    /// All but the rows.
+    usage: Usage,
+}
+
+impl Census {
+    /// Errors: what is wrong with it.
+    pub fn new(query: &GetUsage) -> Result<Self, String> {
+        let words = query
+            .by
+            .split(',')
+            .map(str::trim)
+            .filter(|word| !word.is_empty());
+        let by = words.map(|word| <Group as clap::ValueEnum>::from_str(word, true));
+        let by = by
+            .collect::<Result<Vec<_>, _>>()
+            .ok()
+            .filter(|by| by.len() <= 4);
+        let query = query.clone();
+        Ok(Self {
+            by: by.ok_or("`by` takes grant, person, server and tool, with commas between them")?,
+            cursor: Cursor::of(query.after.as_deref())?.unwrap_or_default(),
+            filter: Filter::new(&GetAudit {
+                grant: query.grant,
+                person: query.person,
+                server: query.server,
+                tool: query.tool,
+                denied: query.denied,
+                since: query.since,
+                until: query.until,
+                ..GetAudit::default()
+            })?,
+        })
+    }
+
+    /// Nothing yet, at the place where this question begins.
+    pub fn totals(&self) -> Totals {
+        Totals {
+            cursor: self.cursor.clone(),
+            ..Totals::default()
+        }
+    }
+
+    fn row(&self, entry: Entry) -> UsageRow {
+        let key = self.by.iter().map(|group| match group {
+            Group::Grant => &entry.grant,
+            Group::Person => &entry.person,
+            Group::Server => &entry.server,
+            Group::Tool => &entry.tool,
+        });
+        let kept = entry.limits.iter();
+        let kept = kept.filter(|charge| charge.settled != "refunded" && charge.window != 0);
+        let amounts = kept.map(|charge| {
+            let named = entry
+                .counters
+                .iter()
+                .find(|named| named.identity == charge.identity);
+            Amount {
+                identity: charge.identity.clone(),
+                counter: named.map(|named| named.name.clone()),
+                units: charge.amount,
+                millionths: named.is_some_and(|named| named.millionths),
+                amount: String::new(),
+            }
+        });
+        UsageRow {
+            key: key.map(|value| value.clone().unwrap_or_default()).collect(),
+            calls: 1,
+            denied: entry.is_denied().into(),
+            amounts: amounts.collect(),
+        }
+    }
+}
+
+impl Trail {
+    /// The usage on the node with this id. At the deadline it ends, and says where to go on.
+    pub fn usage(mut self, census: &Census, node: u64, deadline: Instant) -> Usage {
+        let (mut totals, mut damage) = (Totals::default(), Damage::default());
+        let own = census.cursor.positions.get(&node).copied();
+        let from = (own.unwrap_or_default(), census.filter.since_ms);
+        let stop = self.forward(from, deadline, |segment, line| {
+            match census.filter.judge(line.bytes) {
+                Judged::Wanted(entry) if entry.tool.is_some() => totals.add_row(census.row(*entry)),
+                Judged::Wanted(_) | Judged::Unwanted => {}
+                Judged::Damaged => damage.add(|| segment.place(line)),
+            }
+            ControlFlow::Continue(())
+        });
+        totals.cursor.positions.insert(node, stop.next);
+        let usage = &mut totals.usage;
+        if own.is_none() && self.is_short(&census.filter) {
+            usage
+                .remarks
+                .push(in_memory(self.oldest_ms().map(rfc3339).as_deref()));
+        }
+        (usage.more, usage.is_partial) = (!stop.is_complete, !self.problems.is_empty());
+        usage.damaged = damage.count;
+        usage
+            .remarks
+            .extend(self.problems.into_iter().chain(damage.remark()));
+        totals.finish(None)
+    }
+}
+
+impl Totals {
+    /// Adds the reply of a node, whose name may be empty.
+    pub fn add(&mut self, node: &str, other: Usage) {
+        other.rows.into_iter().for_each(|row| self.add_row(row));
+        if let Ok(Some(next)) = Cursor::of(other.next.as_deref()) {
+            self.cursor.advance(next);
+        }
+        let usage = &mut self.usage;
+        usage.more |= other.more;
+        usage.is_partial |= other.is_partial;
+        usage.damaged += other.damaged;
+        usage
+            .remarks
+            .extend(other.remarks.iter().map(|remark| of_node(node, remark)));
+        usage
+            .unheard
+            .retain(|unheard| !other.unheard.contains(unheard));
+        usage.unheard.extend(other.unheard);
+    }
+
+    fn add_row(&mut self, mut row: UsageRow) {
+        if self.rows.len() >= ROWS_MAX && !self.rows.contains_key(&row.key) {
+            row.key.fill(OTHERS.into());
+            self.is_cut = true;
+        }
+        let sum = self.rows.entry(row.key).or_default();
+        sum.calls = sum.calls.saturating_add(row.calls);
+        sum.denied = sum.denied.saturating_add(row.denied);
+        for amount in row.amounts {
+            match sum
+                .amounts
+                .binary_search_by(|known| known.identity.cmp(&amount.identity))
+            {
+                Ok(at) => {
+                    let known = &mut sum.amounts[at];
+                    known.units = known.units.saturating_add(amount.units);
+                    known.millionths |= amount.millionths;
+                    known.counter = known.counter.take().or(amount.counter);
+                }
+                Err(at) if self.amounts < AMOUNTS_MAX => {
+                    sum.amounts.insert(at, amount);
+                    self.amounts += 1;
+                }
+                Err(_) => self.is_cut = true,
+            }
+        }
+    }
+
+    /// The rows with the most calls.
+    pub fn finish(self, limit: Option<u32>) -> Usage {
+        let rows = self
+            .rows
+            .into_iter()
+            .map(|(key, row)| UsageRow { key, ..row });
+        let mut usage = Usage {
+            rows: rows.collect(),
+            next: Some(self.cursor.to_string()),
+            ..self.usage
+        };
+        usage.rows.sort_by_key(|row| std::cmp::Reverse(row.calls));
+        usage
+            .rows
+            .truncate(limit.map_or(usize::MAX, |limit| limit as usize));
+        for amount in usage.rows.iter_mut().flat_map(|row| &mut row.amounts) {
+            let scale = if amount.millionths {
+                Scale::Micro
+            } else {
+                Scale::Integer
+            };
+            amount.amount = scale.show(amount.units);
+        }
+        if self.is_cut {
+            usage.is_partial = true;
+            usage.remarks.push(format!(
+                "there are more than {ROWS_MAX} rows or {AMOUNTS_MAX} amounts: further calls count as {OTHERS}, and further \
+                 amounts not at all; narrow the question"
+            ));
+        }
+        usage
+    }
+}

@@ -1,0 +1,80 @@
+//! Times as people write them.
+
+use crate::file;
+use jiff::{
+    Timestamp,
+    civil::{DateTime, Time},
+    tz::TimeZone,
+};
+use proto::time::unit_suffix;
+use std::{env, path::Path};
+
+/// Longest file of a time zone, bytes.
+const ZONE_BYTES: u64 = 1 << 20;
+
+/// This machine's, as the C library finds it: `TZ`, else `/etc/localtime`, else UTC.
+pub fn zone() -> TimeZone {
+    let named = env::var("TZ").unwrap_or_else(|_| "/etc/localtime".into());
+    let name = named.trim_start_matches(':');
+    let data = file::regular(&Path::new("/usr/share/zoneinfo").join(name), ZONE_BYTES);
+    let zone = data.ok().and_then(|data| TimeZone::tzif(name, &data).ok());
+    zone.or_else(|| TimeZone::posix(name).ok())
+        .unwrap_or(TimeZone::UTC)
+}
+
+/// Milliseconds since 1970.
+pub fn parse(text: &str, zone: &TimeZone) -> Result<u64, String> {
+    let at = moment(text.trim(), Timestamp::now(), zone).ok_or(
+        "write how long ago (90s, 15m, 1h, 7d, 2w), now, today, yesterday, a time of today (09:30), a date (2031-03-01), \
+         both (\"2031-03-01 09:30\"), or RFC 3339 (2031-03-01T09:30:00Z)",
+    )?;
+    Ok(at.max(0) as u64)
+}
+
+fn moment(text: &str, now: Timestamp, zone: &TimeZone) -> Option<i64> {
+    if let Some(ago_ms) = span_ms(text.strip_suffix("ago").unwrap_or(text)) {
+        return Some(now.as_millisecond().saturating_sub(ago_ms));
+    }
+    if let Ok(at) = text.parse::<Timestamp>() {
+        return Some(at.as_millisecond());
+    }
+    let today = zone.to_datetime(now).date();
+    let (day, time) = text.split_once(' ').unwrap_or((text, "00:00"));
+    let time_of_day = |text: &str| {
+        let (hour, rest) = text.trim().split_once(':')?;
+        format!("{hour:0>2}:{rest}").parse::<Time>().ok()
+    };
+    let local = match &*day.to_ascii_lowercase() {
+        "now" if day == text => return Some(now.as_millisecond()),
+        "today" => today.to_datetime(time_of_day(time)?),
+        "yesterday" => today.yesterday().ok()?.to_datetime(time_of_day(time)?),
+        _ => match text.parse::<DateTime>() {
+            Ok(local) => local,
+            Err(_) => today.to_datetime(time_of_day(text).filter(|_| !text.contains(['-', '+']))?),
+        },
+    };
+    Some(zone.to_timestamp(local).ok()?.as_millisecond())
+}
+
+/// `1h`, `1h30m`, `1.5h`, `2 days`.
+fn span_ms(text: &str) -> Option<i64> {
+    let (mut rest, mut sum) = (text.trim_start_matches('-').trim(), None);
+    while !rest.is_empty() {
+        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+        let after = after.trim_start();
+        let letters = after.find(|c: char| !c.is_ascii_alphabetic());
+        let (unit, after) = after.split_at(letters.unwrap_or(after.len()));
+        let unit_ms = match unit_suffix(unit).unwrap_or(unit) {
+            "ms" => 1.0,
+            "s" => 1e3,
+            "m" => 60e3,
+            "h" => 3_600e3,
+            "d" => 86_400e3,
+            "w" | "week" | "weeks" => 604_800e3,
+            _ => return None,
+        };
+        *sum.get_or_insert(0.0) += number.parse::<f64>().ok()? * unit_ms;
+        rest = after.trim_start();
+    }
+    sum.map(|sum: f64| sum as i64)
+}

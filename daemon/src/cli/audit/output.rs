@@ -1,0 +1,360 @@
+//! Records and usage as a table, as lines of JSON, or as CSV. Remarks go to standard error.
+
+use crate::{
+    audit::read::{Entry, when},
+    cli::table::{plain, table},
+};
+use jiff::{Timestamp, tz::TimeZone};
+use proto::{
+    admin::{
+        Unheard,
+        trail::{Amount, AuditPage, SEARCH_GOES_ON, Usage},
+    },
+    printable,
+    time::span,
+};
+use serde_json::{Map, Value, json};
+use std::{
+    collections::HashSet,
+    io::{self, Write as _},
+};
+
+/// Most remarks that are printed.
+const REMARKS_MAX: usize = 100;
+/// Widest column, characters. A longer cell moves the rest of its own row.
+const WIDTH_MAX: usize = 48;
+
+const HEADING: [&str; 8] = [
+    "TIME", "NODE", "WHO", "SERVER", "WHAT", "RESULT", "TOOK", "WHY",
+];
+const NODE: usize = 1;
+const TOOK: usize = 6;
+
+/// The fields of all events. A new column goes to the end.
+const CSV_COLUMNS: [&str; 33] = [
+    "time",
+    "event",
+    "node",
+    "request",
+    "source",
+    "grant",
+    "label",
+    "person",
+    "session",
+    "server",
+    "method",
+    "tool",
+    "argument_keys",
+    "decision",
+    "code",
+    "rule",
+    "policy",
+    "revision",
+    "approval",
+    "status",
+    "end",
+    "latency_us",
+    "bytes_in",
+    "bytes_out",
+    "reason",
+    "path",
+    "suppressed",
+    "by",
+    "action",
+    "target",
+    "outcome",
+    "version",
+    "detail",
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Table,
+    Json,
+    Csv,
+}
+
+pub(super) struct Output {
+    pub form: Form,
+    zone: TimeZone,
+    has_begun: bool,
+    has_nodes: bool,
+    /// The table is printed in pieces, so its columns only grow.
+    widths: [usize; HEADING.len()],
+    said: HashSet<String>,
+}
+
+impl Output {
+    pub(super) fn new(form: Form) -> Self {
+        Self {
+            form,
+            zone: when::zone(),
+            has_begun: false,
+            has_nodes: false,
+            widths: HEADING.map(str::len),
+            said: HashSet::new(),
+        }
+    }
+
+    /// Says each thing once.
+    pub(super) fn remark(&mut self, text: String) {
+        if text != SEARCH_GOES_ON && self.said.len() < REMARKS_MAX && !self.said.contains(&text) {
+            let _ = writeln!(io::stderr(), "tollgate: {}", printable::line(&text));
+            self.said.insert(text);
+        }
+    }
+
+    pub(super) fn note(&mut self, page: &AuditPage) {
+        self.has_nodes |= !self.has_begun
+            && page
+                .reach
+                .iter()
+                .filter(|reach| !reach.node.is_empty())
+                .count()
+                + page.unheard.len()
+                > 1;
+        self.remarks(&page.unheard, &page.remarks);
+    }
+
+    fn remarks(&mut self, unheard: &[Unheard], remarks: &[String]) {
+        for Unheard { node, why } in unheard {
+            self.remark(format!("the records of {node} are missing: {why}"));
+        }
+        remarks
+            .iter()
+            .for_each(|remark| self.remark(remark.clone()));
+    }
+
+    pub(super) fn lines(&mut self, lines: &[String]) -> anyhow::Result<()> {
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        let text = match self.form {
+            Form::Table => self.table(lines, is_first).into_bytes(),
+            Form::Json => lines
+                .iter()
+                .map(|line| json_line(line))
+                .collect::<String>()
+                .into_bytes(),
+            Form::Csv => {
+                let heading = is_first.then(|| CSV_COLUMNS.map(str::to_owned));
+                csv(heading
+                    .into_iter()
+                    .chain(lines.iter().map(|line| csv_row(line))))?
+            }
+        };
+        Ok(print(&text)?)
+    }
+
+    pub(super) fn end(&mut self) -> anyhow::Result<()> {
+        match (self.has_begun, self.form) {
+            (false, Form::Table) => self.remark("no record matches".into()),
+            (false, Form::Csv) => print(&csv([CSV_COLUMNS.map(str::to_owned)])?)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn table(&mut self, lines: &[String], with_heading: bool) -> String {
+        let entries = lines.iter().filter_map(|line| Entry::read(line.as_bytes()));
+        let mut rows: Vec<_> = entries
+            .map(|entry| self.row(entry).map(|cell| plain(&cell)))
+            .collect();
+        if with_heading {
+            let mut heading = HEADING.map(str::to_owned);
+            heading[0] = format!(
+                "TIME ({})",
+                plain(self.zone.to_offset_info(Timestamp::now()).abbreviation())
+            );
+            rows.insert(0, heading);
+        }
+        for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+            self.widths[column] = cell.chars().count().min(WIDTH_MAX).max(self.widths[column]);
+        }
+        let mut text = String::new();
+        for row in rows {
+            for (column, (cell, width)) in row.iter().zip(self.widths).enumerate() {
+                match column {
+                    NODE if !self.has_nodes => {}
+                    TOOK => text += &format!("{cell:>width$}  "),
+                    _ => text += &format!("{cell:<width$}  "),
+                }
+            }
+            text.truncate(text.trim_end().len());
+            text.push('\n');
+        }
+        text
+    }
+
+    fn row(&self, entry: Entry) -> [String; HEADING.len()] {
+        let words = |parts: &[Option<String>]| {
+            let parts: Vec<&str> = parts.iter().flatten().map(String::as_str).collect();
+            parts.join(" ")
+        };
+        let time = Timestamp::from_millisecond(entry.unix_ms as i64).unwrap_or_default();
+        let time = self.zone.to_datetime(time).strftime("%F %T").to_string();
+        let who = match (entry.person, entry.grant) {
+            (Some(person), Some(grant)) => Some(format!("{person} ({grant})")),
+            (person, grant) => person.or(grant).or(entry.by).or(entry.source),
+        };
+        let count = entry
+            .suppressed
+            .map(|count| format!("{count} more requests"));
+        let what = entry
+            .tool
+            .or(entry.method)
+            .or(entry.verb)
+            .or(entry.action)
+            .or(entry.path)
+            .or(count);
+        let end = entry
+            .end
+            .filter(|end| end != "complete")
+            .map(|end| format!("({end})"));
+        let took = entry.latency_us.map(|us| match us {
+            ..10_000 => format!("{:.1} ms", us as f64 / 1e3),
+            10_000..10_000_000 => format!("{} ms", us / 1_000),
+            _ => span(us / 1_000_000),
+        });
+        [
+            time,
+            entry.node.unwrap_or_default(),
+            who.unwrap_or_else(|| "-".into()),
+            entry.server.unwrap_or_else(|| "-".into()),
+            words(&[what, entry.target]),
+            entry.decision.or(entry.outcome).unwrap_or(entry.event),
+            took.unwrap_or_default(),
+            words(&[entry.code, entry.rule, entry.reason, entry.detail, end]),
+        ]
+    }
+
+    pub(super) fn usage(&mut self, by: &[String], usage: &Usage) -> anyhow::Result<()> {
+        self.remarks(&usage.unheard, &usage.remarks);
+        let mut amounts = usage.rows.iter().flat_map(|row| &row.amounts);
+        if amounts.any(|amount| amount.counter.is_none()) {
+            let why = "only a gateway that still has a limit knows its name; the amount of another one is shown beside its hash, \
+                       and in millionths if it counts fractions";
+            self.remark(why.into());
+        }
+        let heading = by
+            .iter()
+            .map(String::as_str)
+            .chain(["calls", "denied", "amounts"]);
+        let is_table = self.form == Form::Table;
+        let rows = usage.rows.iter().map(|row| {
+            let key = row.key.iter().map(|value| {
+                if is_table && value.is_empty() {
+                    "-".into()
+                } else {
+                    value.clone()
+                }
+            });
+            let numbers = [
+                row.calls.to_string(),
+                row.denied.to_string(),
+                amounts_text(&row.amounts),
+            ];
+            key.chain(numbers).collect::<Vec<_>>()
+        });
+        let text = match self.form {
+            Form::Table if usage.rows.is_empty() => {
+                self.remark("no call matches".into());
+                Vec::new()
+            }
+            Form::Table => {
+                let heading: Vec<_> = heading.map(str::to_uppercase).collect();
+                let heading: Vec<_> = heading.iter().map(String::as_str).collect();
+                table(&heading, &[by.len(), by.len() + 1], rows).into_bytes()
+            }
+            Form::Csv => csv([heading.map(str::to_owned).collect()]
+                .into_iter()
+                .chain(rows))?,
+            Form::Json => {
+                let lines = usage.rows.iter().map(|row| {
+                    let key = row.key.iter().map(|value| json!(value));
+                    let values =
+                        key.chain([json!(row.calls), json!(row.denied), json!(row.amounts)]);
+                    let object: Map<_, _> =
+                        heading.clone().map(str::to_owned).zip(values).collect();
+                    json_line(&Value::Object(object).to_string())
+                });
+                lines.collect::<String>().into_bytes()
+            }
+        };
+        Ok(print(&text)?)
+    }
+}
+
+fn print(text: &[u8]) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(text).and_then(|()| out.flush())
+}
+
+fn json_line(line: &str) -> String {
+    if line
+        .bytes()
+        .fold(true, |all, byte| all & matches!(byte, b' '..=b'~'))
+    {
+        return format!("{line}\n");
+    }
+    // In valid JSON these stand only between values, where an escape may not.
+    format!("{}\n", printable::json(&line.replace(['\t', '\r'], " ")))
+}
+
+/// `spend 41.5, calls 3`. A counter has its whole name only if another one has the same last part.
+fn amounts_text(amounts: &[Amount]) -> String {
+    let short = |amount: &Amount| match &amount.counter {
+        Some(name) => name.rsplit('/').next().unwrap_or(name).to_owned(),
+        None => amount.identity.chars().take(8).collect(),
+    };
+    let names: Vec<String> = amounts.iter().map(short).collect();
+    let mut texts: Vec<String> = amounts
+        .iter()
+        .zip(&names)
+        .map(|(amount, name)| {
+            let is_ambiguous = names.iter().filter(|other| *other == name).count() > 1;
+            let whole = amount.counter.as_ref().filter(|_| is_ambiguous);
+            format!("{} {}", whole.unwrap_or(name), amount.amount)
+        })
+        .collect();
+    texts.sort();
+    texts.join(", ")
+}
+
+fn csv_row(line: &str) -> [String; CSV_COLUMNS.len()] {
+    let line: Value = serde_json::from_str(line).unwrap_or_default();
+    CSV_COLUMNS.map(|column| {
+        let value = match column {
+            "policy" => &line["policy"]["name"],
+            "revision" => &line["policy"]["revision"],
+            column => &line[column],
+        };
+        match value {
+            Value::Null => String::new(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        }
+    })
+}
+
+fn csv(rows: impl IntoIterator<Item: IntoIterator<Item = String>>) -> anyhow::Result<Vec<u8>> {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    for row in rows {
+        writer.write_record(row.into_iter().map(|cell| inert(&cell)))?;
+    }
+    Ok(writer.into_inner()?)
+}
+
+/// A cell that no spreadsheet takes for a formula. Where the decimal sign is a comma, a cell also begins behind a semicolon.
+fn inert(cell: &str) -> String {
+    let (mut text, mut is_at_start) = (String::with_capacity(cell.len()), true);
+    for c in printable::line(cell).chars() {
+        if is_at_start && matches!(c, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
+            text.push('\'');
+        }
+        is_at_start = c == ';' || is_at_start && (c.is_whitespace() || c == '"');
+        text.push(c);
+    }
+    text
+}
