@@ -286,19 +286,30 @@ admin:
   # Path of its Unix socket (mode 0600), at most 100 bytes, or `none`. Default: `tollgate/admin.sock` in
   # `$XDG_RUNTIME_DIR`; without that in `/run` for root, else `tollgate-<uid>/admin.sock` in the temporary directory.
   #socket: /run/tollgate/admin.sock
+  # Who may use `tcp`, each with a role; at most 1,000. A reload changes them. Default: none.
+  #people:
+    # The name in audit lines and approvals, 1 to 64 of `A-Z a-z 0-9 _ . -`. Required.
+    #- name: ana
+      # `viewer`, `approver`, `operator` or `admin`; each includes those before it. Required.
+      #role: operator
+      # `sha256:` and the 64 hexadecimal digits of the SHA-256 of the person's token, as `tollgate person new` prints it.
+      # Default: none.
+      #token_sha256: sha256:60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752
+      # The same of the person's client certificate, whoever issued it. Default: none.
+      #certificate_sha256: sha256:fd61a03af4f77d870fc21e05e7e80678095c92d808cfb3b5c279ee04c74aca13
   # A TCP listener beside it. Default: none.
   #tcp:
     # IP address and port. Without `tls` it must be a loopback address. Required.
     #address: 127.0.0.1:7422
-    # `sha256:` and the 64 hexadecimal digits of the SHA-256 of the token that callers send as bearer. Default: none.
+    # `sha256:` and the 64 hexadecimal digits of the SHA-256 of the token that makes its bearer admin. Default: none.
     #token_sha256: sha256:075ad9e66efc5342a7144fa809cf0dd2f8ca293212867cbd8b7cd62524a285af
-    # Mutual TLS. Default: none.
+    # TLS. Default: none.
     #tls:
       # PEM file with the certificate chain. Required.
       #cert: tls/chain.pem
       # PEM file with the private key. Required.
       #key: tls/key.pem
-      # PEM file with the authorities whose client certificates are accepted. Required.
+      # PEM file with the authorities whose client certificates make their holders admin. Default: none.
       #client_ca: tls/admins.pem
 
 # The node's cluster, which holds the counters. Without this section a node is a cluster of one: the same code, durable
@@ -343,6 +354,9 @@ cluster:
   # Grants that are kept in the cluster are refused as `unreachable` when the node could not confirm for this long that
   # they are still valid; `1s` to `1h`. Default: `5s`.
   freshness_max: 5s
+  # What becomes of the grants in this node's files when it has heard nothing for `freshness_max`, and so may have missed a
+  # stop: `allow` or `deny`. Default: `allow`.
+  when_silent: allow
   # Allows servers that are kept in the cluster to be commands, which this node then starts. Everyone who can change the
   # cluster's resources can then run programs here. Default: false.
   commands_from_cluster: false

@@ -3,6 +3,7 @@
 //! A stamp is a time of the boot clock, read before the cluster was queried, at which the active view was the newest. It is
 //! set only once a view with everything from that answer is active, so that a view that is late ages too.
 
+use crate::view::DefinedIn;
 use proto::time::Now;
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -16,6 +17,8 @@ pub struct Freshness {
     /// The last time received from the ledger, milliseconds since 1970.
     ledger_ms: AtomicU64,
     max_ns: u64,
+    /// Grants of the files are refused like those of the cluster.
+    covers_files: bool,
 }
 
 impl Freshness {
@@ -25,7 +28,22 @@ impl Freshness {
             confirmed_ns: AtomicU64::new(0),
             ledger_ms: AtomicU64::new(0),
             max_ns: u64::try_from(max.as_nanos()).unwrap_or(u64::MAX),
+            covers_files: false,
         }
+    }
+
+    /// Whether the grants of the files are refused too when the knowledge is too old.
+    pub fn covering_files(self, covers_files: bool) -> Self {
+        Self {
+            covers_files,
+            ..self
+        }
+    }
+
+    /// Whether a grant that is defined here is refused, because what this node knows is too old.
+    #[inline]
+    pub fn is_stale_for(&self, origin: DefinedIn, now: Now) -> bool {
+        (origin == DefinedIn::Cluster || self.covers_files) && !self.is_fresh(now)
     }
 
     /// The active view was the newest at this time of the boot clock. Stamps only grow.

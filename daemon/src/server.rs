@@ -22,7 +22,7 @@ use crate::{
     drain::{Drain, Phase},
     figures::Sampler,
     freshness::Freshness,
-    gateway::{SharedState, Worker},
+    gateway::{self, SharedState, Worker},
     http_client,
     limiter::Limiter,
     metrics::Metrics,
@@ -124,7 +124,8 @@ impl Server {
         limiter.set_wait_max(loaded.view.bounds.quota_wait);
         limiter.count_in(metrics.ledger().clone());
         let stdio = Arc::new(stdio::Pool::new(metrics.clone(), spawner));
-        let freshness = Arc::new(Freshness::new(settings.cluster.freshness_max));
+        let freshness = Freshness::new(settings.cluster.freshness_max);
+        let freshness = Arc::new(freshness.covering_files(settings.cluster.denies_when_silent));
         let (peers, sealer) = (
             Peers::new(handle.clone()),
             Sealer::new(&settings.secret.key),
@@ -275,6 +276,7 @@ impl Running {
             freshness: shared.freshness.clone(),
             cluster: self.handle.clone(),
             data_dir: self.settings.cluster.data_dir.clone(),
+            tcp: self.settings.admin.tcp.clone(),
             limiter: shared.limiter.clone(),
             audit: shared.audit.clone(),
             desk: shared.desk.clone(),
@@ -422,6 +424,7 @@ fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sock
             },
             shared,
         });
+        tokio::task::spawn_local(gateway::wake_for_cuts(worker.shared.clone()));
         tokio::task::spawn_local(downstream::accept_peers(
             worker.clone(),
             connections.clone(),

@@ -129,7 +129,8 @@ pub struct AdminSettings {
     pub tcp: Option<AdminTcp>,
 }
 
-/// A TCP listener of the admin API: it needs `tls` with a client CA, or a token, or both; on loopback too.
+/// A TCP listener of the admin API. Its callers are the people of the view, or have all of the token and a certificate of
+/// the client CA that it names.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdminTcp {
     pub address: SocketAddr,
@@ -199,6 +200,8 @@ pub struct ClusterSettings {
     pub role: Role,
     /// How old a node's knowledge of the cluster's grants may be.
     pub freshness_max: Duration,
+    /// Whether that holds for the grants in its files too.
+    pub denies_when_silent: bool,
     /// Whether servers of the cluster may be commands.
     pub commands_from_cluster: bool,
 }

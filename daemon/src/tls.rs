@@ -7,7 +7,7 @@ use anyhow::Context;
 use rustls::{
     RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    server::WebPkiClientVerifier,
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use std::{
     path::Path,
@@ -22,31 +22,42 @@ pub type ListenerTls = Arc<RwLock<Arc<ServerConfig>>>;
 
 /// Reads the files and makes a server's configuration with these ALPN protocols.
 pub fn server_config(files: &TlsFiles, alpn: &[&[u8]]) -> anyhow::Result<Arc<ServerConfig>> {
+    let verifier = match &files.client_ca {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(file) => client_verifier(file, files.client_required)?,
+    };
+    server_config_with(files, alpn, verifier)
+}
+
+/// Accepts the client certificates of the authorities in a file.
+pub fn client_verifier(file: &Path, required: bool) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(file)? {
+        roots
+            .add(certificate)
+            .with_context(|| format!("{}: not an authority", file.display()))?;
+    }
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    Ok(match required {
+        true => verifier.build()?,
+        false => verifier.allow_unauthenticated().build()?,
+    })
+}
+
+/// As [`server_config`], with another judge of client certificates.
+pub fn server_config_with(
+    files: &TlsFiles,
+    alpn: &[&[u8]],
+    verifier: Arc<dyn ClientCertVerifier>,
+) -> anyhow::Result<Arc<ServerConfig>> {
     let certificates = certificates(&files.cert)?;
     let key = PrivateKeyDer::from_pem_slice(&pem(&files.key)?)
         .with_context(|| format!("{}: cannot read a private key", files.key.display()))?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?;
-    let builder = match &files.client_ca {
-        None => builder.with_no_client_auth(),
-        Some(file) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in self::certificates(file)? {
-                roots
-                    .add(certificate)
-                    .with_context(|| format!("{}: not an authority", file.display()))?;
-            }
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-            let verifier = if files.client_required {
-                verifier
-            } else {
-                verifier.allow_unauthenticated()
-            };
-            builder.with_client_cert_verifier(verifier.build()?)
-        }
-    };
-    let mut config = builder
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
         .with_single_cert(certificates, key)
         .with_context(|| {
             format!(

@@ -1,10 +1,14 @@
 //! The immutable view: the grants, policies, servers and bounds that requests are checked by. It is replaced whole.
 
+mod admin_people;
 mod approvals;
 mod remote;
+mod stops;
 
+pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
+pub use stops::{Stop, StopSubject, StopTarget, Stops};
 
 use crate::bounds::Bounds;
 use arc_swap::ArcSwapOption;
@@ -18,7 +22,7 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -26,7 +30,7 @@ use std::{
 use tokio::sync::watch;
 
 /// Where a resource is defined. A name that is defined in both places is an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DefinedIn {
     /// In this node's files.
     File,
@@ -56,6 +60,12 @@ pub struct View {
     pub endpoints: Arc<BTreeMap<ServerName, Endpoint>>,
     /// Policies as they are used, each once for every server that it is used on.
     pub policies: BTreeMap<(PolicyName, ServerName), UsedPolicy>,
+    /// The documents of the policies in the files, used or not.
+    pub policy_texts: Arc<BTreeMap<String, String>>,
+    /// Who may use the admin API with a role.
+    pub admin_people: Arc<[AdminPerson]>,
+    /// What is stopped. [`ActiveView`] puts them into every view that takes effect.
+    pub stops: Option<Arc<Stops>>,
     /// The version of the cluster's control plane that is in here; 0: nothing of it.
     pub control: u64,
     /// Resources of the cluster that cannot be used on this node.
@@ -347,6 +357,10 @@ pub struct ActiveView {
     current: ArcSwapOption<View>,
     revision: AtomicU64,
     changed: watch::Sender<u64>,
+    /// Locked while the view is replaced.
+    stops: Mutex<Option<Arc<Stops>>>,
+    /// The version of the control plane whose stops are in force.
+    stops_version: watch::Sender<u64>,
 }
 
 impl Default for ActiveView {
@@ -355,6 +369,8 @@ impl Default for ActiveView {
             current: ArcSwapOption::empty(),
             revision: AtomicU64::new(0),
             changed: watch::channel(0).0,
+            stops: Mutex::default(),
+            stops_version: watch::channel(0).0,
         }
     }
 }
@@ -366,14 +382,41 @@ impl ActiveView {
     }
     /// Whether the view of this revision is still the active one; one atomic load.
     pub fn is_active(&self, revision: u64) -> bool {
-        self.revision.load(Ordering::Acquire) == revision
+        self.revision() == revision
     }
-    /// Replaces the active view and notifies the streams.
-    pub fn activate(&self, view: Arc<View>) {
-        let revision = view.revision;
+    /// That of the active view.
+    pub fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Acquire)
+    }
+    /// Replaces the active view and notifies the streams. Returns its revision, which is higher than any before.
+    pub fn activate(&self, view: Arc<View>) -> u64 {
+        let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        self.replace(view, stops.clone())
+    }
+    /// Puts these stops into the active view and all later ones.
+    pub fn set_stops(&self, new: Option<Stops>) {
+        let mut stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        *stops = new.map(Arc::new);
+        if let Some(view) = self.load() {
+            self.replace(view, stops.clone());
+        }
+    }
+    /// The stops that are set are those of this version of the control plane.
+    pub fn confirm_stops(&self, version: u64) {
+        self.stops_version.send_replace(version);
+    }
+    /// Follows [`Self::confirm_stops`].
+    pub fn stops_version(&self) -> watch::Receiver<u64> {
+        self.stops_version.subscribe()
+    }
+    fn replace(&self, mut view: Arc<View>, stops: Option<Arc<Stops>>) -> u64 {
+        let revision = view.revision.max(self.revision() + 1);
+        let own = Arc::make_mut(&mut view);
+        (own.revision, own.stops) = (revision, stops);
         self.current.store(Some(view));
         self.revision.store(revision, Ordering::Release);
         self.changed.send_replace(revision);
+        revision
     }
     /// Wakes when a view takes effect; the value is its revision.
     pub fn subscribe(&self) -> watch::Receiver<u64> {

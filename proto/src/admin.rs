@@ -67,7 +67,7 @@ macro_rules! calls {
             type Reply = $reply;
         })+
 
-        /// Every route but [`METRICS`]. The router, the reference page and the list of the public surface read it.
+        /// Every route but [`METRICS`] and [`OPENAPI`]. The router, the reference page and the list of the public surface read it.
         pub const ROUTES: &[Route] = &[$(Route {
             form: Form::$form,
             path: $path,
@@ -150,6 +150,8 @@ calls! {
 
     /// Lists the stops in force.
     Viewer Get "/v1/stops" stop::GetStops => stop::Stops;
+    /// Waits until this node has the stops of a version of the control plane.
+    Viewer Get "/v1/stops/await" stop::AwaitStops => members::Done;
     /// Stops a grant, a tool, a server or all calls, on every node.
     Operator Post "/v1/stops/put" stop::PutStop => stop::Confirmed;
     /// Ends a stop.
@@ -181,11 +183,13 @@ calls! {
 pub fn form(path: &str) -> Option<Form> {
     let route = ROUTES.iter().find(|route| route.path == path);
     let form = route.map(|route| route.form);
-    form.or((path == METRICS).then_some(Form::Get))
+    form.or([METRICS, OPENAPI].contains(&path).then_some(Form::Get))
 }
 
 /// `GET /metrics`: the text that Prometheus reads.
 pub const METRICS: &str = "/metrics";
+/// `GET /v1/openapi.json`: the description of all routes.
+pub const OPENAPI: &str = "/v1/openapi.json";
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetStatus {}
@@ -258,6 +262,9 @@ pub struct Status {
     /// What the servers' lists of tools show to be wrong.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The stops in force on this node.
+    #[serde(default)]
+    pub stops: Vec<stop::Stop>,
     /// Why the last reload was rejected, if it was: the view before it stays active.
     #[serde(default)]
     pub reload_error: Option<String>,

@@ -1,7 +1,7 @@
 //! Makes the cluster equal to a folder: plans the changes, checks them together, and makes them one by one.
 
 use super::{
-    AdminState,
+    AdminState, compare,
     control::{delete_action, failed, put_action, writer},
     error::{AdminError, bad},
     guard::Caller,
@@ -15,7 +15,7 @@ use crate::control::{
 use http::StatusCode;
 use proto::{
     admin::control::{Applied, AppliedChange, Apply, Folder, kind_word},
-    control::Change,
+    control::{Change, Kind},
 };
 use std::{
     sync::Arc,
@@ -110,12 +110,21 @@ async fn commit(
         Action::Revoke => "grant.revoke",
         Action::Delete => delete_action(kind),
     };
+    let mut detail = None;
+    if kind == Kind::Policy {
+        // The change is made only if this is still the present version.
+        let known = state.cluster.control().borrow().clone();
+        let old = known.get(kind, name).and_then(|old| old.body.clone());
+        let compared = compare::compare(None, name, None, [old, change.body.clone()]).await;
+        detail = Some(compare::revisions(&compared));
+    }
     let committed = quorum::change(&state.cluster, async {
         let version = writer.commit(change.clone()).await;
         let version = version.map_err(|error| failed(kind, name, error))?;
         Ok::<_, ChangeError>(ChangeResult {
+            reply: version,
             version: Some(version),
-            ..ChangeResult::plain(version)
+            detail,
         })
     });
     audited(state, caller, action, Some(name), committed).await

@@ -1,6 +1,9 @@
-//! Requests to a running gateway over its Unix socket.
+//! Requests to a running gateway over its Unix socket or its TCP listener.
 
-use super::earlier;
+use super::{
+    earlier,
+    remote::{Duplex, RemoteAdmin},
+};
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -31,18 +34,57 @@ pub enum ClientError {
         "no gateway answers at {path}: {cause} (is it running? --config names its configuration, --socket the path)"
     )]
     NoGateway { path: PathBuf, cause: io::Error },
+    #[error(
+        "no gateway answers at {url}: {cause} (is this its `admin.tcp`? --admin-ca-file names a certificate to trust)"
+    )]
+    NotConnected { url: String, cause: io::Error },
     /// Something listens there that is no gateway, or hangs.
-    #[error("{path}: the reply cannot be read: {cause}")]
-    NoReply { path: PathBuf, cause: String },
+    #[error("{at}: the reply cannot be read: {cause}")]
+    NoReply { at: String, cause: String },
     /// The gateway carried out the request, and its reply has an unknown form.
     #[error(
-        "{path}: the gateway accepted the request, but its reply cannot be read: {cause}; is it of another release?"
+        "{at}: the gateway accepted the request, but its reply cannot be read: {cause}; is it of another release?"
     )]
-    UnknownReply { path: PathBuf, cause: String },
+    UnknownReply { at: String, cause: String },
     #[error("the gateway has no {route}, because it is of an earlier release: upgrade it")]
     NoRoute { route: &'static str },
     #[error("the gateway rejects the request ({status}): {error}")]
     Rejected { status: StatusCode, error: String },
+}
+
+/// Where a gateway's admin API is.
+#[derive(Clone, Copy)]
+pub enum AdminAddress<'a> {
+    Socket(&'a Path),
+    Remote(&'a RemoteAdmin),
+}
+
+impl AdminAddress<'_> {
+    fn name(self) -> String {
+        match self {
+            Self::Socket(path) => path.display().to_string(),
+            Self::Remote(remote) => remote.url.clone(),
+        }
+    }
+
+    async fn connect(self) -> Result<Box<dyn Duplex>, ClientError> {
+        match self {
+            Self::Socket(path) => match UnixStream::connect(path).await {
+                Ok(stream) => Ok(Box::new(stream)),
+                Err(cause) => Err(ClientError::NoGateway {
+                    path: path.to_owned(),
+                    cause,
+                }),
+            },
+            Self::Remote(remote) => {
+                let url = remote.url.clone();
+                remote
+                    .connect()
+                    .await
+                    .map_err(|cause| ClientError::NotConnected { url, cause })
+            }
+        }
+    }
 }
 
 /// Sends a request and returns its reply.
@@ -56,12 +98,21 @@ pub async fn call_with<C: AdminCall>(
     request: &C,
     document: Bytes,
 ) -> Result<C::Reply, ClientError> {
+    call_at(AdminAddress::Socket(socket), request, document).await
+}
+
+/// The same at any address.
+pub async fn call_at<C: AdminCall>(
+    to: AdminAddress<'_>,
+    request: &C,
+    document: Bytes,
+) -> Result<C::Reply, ClientError> {
     let unreadable = |cause: &dyn fmt::Display| ClientError::NoReply {
-        path: socket.to_owned(),
+        at: to.name(),
         cause: cause.to_string(),
     };
     let (target, body) = encode(request, document).map_err(|error| unreadable(&error))?;
-    let reply = match send(socket, C::FORM.method(), &target, body).await {
+    let reply = match send_to(to, C::FORM.method(), &target, body).await {
         Err(ClientError::Rejected { error, .. })
             if error.strip_prefix("there is no ") == Some(C::PATH) =>
         {
@@ -76,12 +127,12 @@ pub async fn call_with<C: AdminCall>(
         reply => reply?,
     };
     let unknown = |error: serde_json::Error| ClientError::UnknownReply {
-        path: socket.to_owned(),
+        at: to.name(),
         cause: error.to_string(),
     };
     let mut reply: Value = serde_json::from_slice(&reply).map_err(unknown)?;
     if earlier::lacks_grant_details(&reply) {
-        let grants = send(socket, Method::GET, GetGrants::PATH, Bytes::new()).await?;
+        let grants = send_to(to, Method::GET, GetGrants::PATH, Bytes::new()).await?;
         let grants = serde_json::from_slice(&grants).map_err(unknown)?;
         earlier::add_grant_details(&mut reply, &grants);
     }
@@ -113,17 +164,26 @@ pub async fn send(
     target: &str,
     body: Bytes,
 ) -> Result<Bytes, ClientError> {
-    let stream = UnixStream::connect(socket).await;
-    let stream = stream.map_err(|cause| ClientError::NoGateway {
-        path: socket.to_owned(),
-        cause,
-    })?;
-    let exchanged = match timeout(EXCHANGE_WAIT, exchange(stream, method, target, body)).await {
-        Ok(exchanged) => exchanged.map_err(|error| error.to_string()),
+    send_to(AdminAddress::Socket(socket), method, target, body).await
+}
+
+async fn send_to(
+    to: AdminAddress<'_>,
+    method: Method,
+    target: &str,
+    body: Bytes,
+) -> Result<Bytes, ClientError> {
+    let request = match to {
+        AdminAddress::Socket(_) => head(method, target, None),
+        AdminAddress::Remote(remote) => head(method, target, Some(remote)),
+    };
+    let stream = to.connect().await?;
+    let exchanged = match timeout(EXCHANGE_WAIT, exchange_with(stream, request, body)).await {
+        Ok(exchanged) => exchanged.map_err(|error| with_cause(&*error)),
         Err(_elapsed) => Err(format!("nothing within {} s", EXCHANGE_WAIT.as_secs())),
     };
     let (status, body) = exchanged.map_err(|cause| ClientError::NoReply {
-        path: socket.to_owned(),
+        at: to.name(),
         cause,
     })?;
     if status == StatusCode::OK {
@@ -138,18 +198,42 @@ pub async fn send(
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
+/// A client certificate that is rejected shows only in the cause, when the reply is read.
+fn with_cause(error: &dyn std::error::Error) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
+    }
+}
+
 pub(super) async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     method: Method,
     target: &str,
     body: Bytes,
 ) -> Result<(StatusCode, Bytes), AnyError> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let request = Request::builder()
+    exchange_with(stream, head(method, target, None), body).await
+}
+
+fn head(method: Method, target: &str, remote: Option<&RemoteAdmin>) -> http::request::Builder {
+    let host = remote.map_or("tollgate", |remote| &remote.authority);
+    let head = Request::builder()
         .method(method)
         .uri(target)
-        .header(header::HOST, "tollgate")
-        .body(Full::new(body))?;
+        .header(header::HOST, host);
+    match remote.and_then(|remote| remote.authorization.as_ref()) {
+        Some(authorization) => head.header(header::AUTHORIZATION, authorization),
+        None => head,
+    }
+}
+
+async fn exchange_with(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: http::request::Builder,
+    body: Bytes,
+) -> Result<(StatusCode, Bytes), AnyError> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let request = request.body(Full::new(body))?;
     let exchange = async {
         let reply = sender.send_request(request).await?;
         let status = reply.status();

@@ -1,29 +1,31 @@
-//! Grants, policies and servers: those of the files shown beside those of the cluster, and changes of the cluster.
+//! Changes of the cluster's grants, policies and servers.
 
 use super::{
     AdminState,
+    compare::{self, PolicyText},
     error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
-    quorum, show,
+    quorum,
 };
 use crate::{
     clock,
     control::{Objection, WriteError, Writer, edit},
-    view::{DefinedIn, Grant, Server, Unresolved, View},
 };
 use ::cluster::handle::Error;
 use http::StatusCode;
 use proto::{
-    admin::control::{self as api, Resource, Resources, Shown, Written, kind_word},
-    control::{self, Control, Kind},
+    admin::control::{self as api, Written, kind_word},
+    control::{self, Kind},
     grant::TokenHash,
-    time::rfc3339,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// Longest name of a caller that is replicated, bytes.
 const BY_BYTES_MAX: usize = 128;
+/// How long this node may take to learn what the leader knows.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
 /// Longest time that replaced tokens may stay valid, milliseconds.
 const OVERLAP_MS_MAX: u64 = 366 * 86_400_000;
 
@@ -35,10 +37,11 @@ pub(super) async fn put(
 ) -> Result<Written, AdminError> {
     let (kind, name) = (request.kind, &*request.name);
     let action = put_action(kind);
-    if kind != Kind::Policy
-        && let Err(error) =
-            serde_json::from_slice::<serde_json::Map<_, serde_json::Value>>(document)
-    {
+    if kind == Kind::Policy {
+        let document = Some(document.into());
+        return change_policy(state, caller, (action, name), document, request.if_version).await;
+    }
+    if let Err(error) = serde_json::from_slice::<serde_json::Map<_, serde_json::Value>>(document) {
         let a_kind = api::a_kind(kind);
         return Err((
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -57,9 +60,46 @@ pub(super) async fn delete(
 ) -> Result<Written, AdminError> {
     let (kind, name) = (request.kind, &*request.name);
     let action = delete_action(kind);
+    if kind == Kind::Policy {
+        return change_policy(state, caller, (action, name), None, request.if_version).await;
+    }
     let writer = writer(state, caller);
     let change = writer.delete(kind, name, request.if_version);
     written(state, caller, (action, kind, name), change).await
+}
+
+/// Puts or deletes a policy. The reply and the audit line tell what has changed.
+pub(super) async fn change_policy(
+    state: &AdminState,
+    caller: &Caller,
+    (action, name): (&'static str, &str),
+    document: PolicyText,
+    if_version: Option<u64>,
+) -> Result<Written, AdminError> {
+    let writer = writer(state, caller);
+    let change = async {
+        let (mut written, replaced) = quorum::change(&state.cluster, async {
+            let changed = writer.change_policy(name, document.clone(), if_version);
+            changed
+                .await
+                .map_err(|error| failed(Kind::Policy, name, error))
+        })
+        .await?;
+        let version = replaced.as_ref().map(|replaced| replaced.version);
+        let texts = [
+            replaced.and_then(|replaced| replaced.body),
+            document.clone(),
+        ];
+        let compared = compare::compare(state.views.load(), name, version, texts).await;
+        let detail = Some(compare::revisions(&compared));
+        written.compared = document.is_some().then(|| Box::new(compared));
+        Ok::<_, ChangeError>(ChangeResult {
+            version: Some(written.version),
+            reply: written,
+            detail,
+        })
+    };
+    audited(state, caller, action, Some(name), change).await
 }
 
 pub(super) async fn rotate(
@@ -198,196 +238,13 @@ pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {
     ChangeError::refused((status, why))
 }
 
-fn control(state: &AdminState) -> Arc<Control> {
-    state.cluster.control().borrow().clone()
-}
-
-pub(super) fn list(state: &AdminState, kind: Kind) -> Resources {
-    let (view, control) = (state.views.load(), control(state));
-    let at_ms = state.freshness.expiry_ms(clock::now());
-    let active = view.as_deref().map(|view| active(view, kind, at_ms));
-    let active = active.unwrap_or_default();
-    let unresolved = view.iter().flat_map(|view| &*view.unresolved);
-    let unresolved = unresolved.filter(|found| found.kind == kind);
-    let unresolved: BTreeMap<&str, &Unresolved> =
-        unresolved.map(|found| (&*found.name, found)).collect();
-    let in_files = active
-        .iter()
-        .filter(|((origin, _), _)| *origin == DefinedIn::File);
-    let in_files = in_files.map(|((origin, name), active)| Resource {
-        kind,
-        name: (*name).to_owned(),
-        origin: origin.as_str().to_owned(),
-        version: None,
-        changed: None,
-        by: None,
-        state: active.state.to_owned(),
-        summary: active.summary.clone(),
-        label: active.label.clone(),
-        expires: active.expires.clone(),
-        why: Vec::new(),
+/// Waits a while until this node knows that a version of a resource was replaced or deleted.
+pub(super) async fn know_replaced(state: &AdminState, replaced: &control::Resource) {
+    let mut control = state.cluster.control();
+    let known = control.wait_for(|control| {
+        let present = control.get(replaced.kind, &replaced.name);
+        control.version() > replaced.version
+            && present.is_none_or(|present| present.version > replaced.version)
     });
-    let in_cluster = control.iter(kind).map(|resource| {
-        let unresolved = unresolved.get(&*resource.name);
-        let active = match active.get(&(DefinedIn::Cluster, &*resource.name)) {
-            Some(active) => active.clone(),
-            None if kind == Kind::Policy && unresolved.is_none() => Active::new("not used", ""),
-            None => Active::new("not active", ""),
-        };
-        Resource {
-            kind,
-            name: resource.name.clone(),
-            origin: DefinedIn::Cluster.as_str().to_owned(),
-            version: Some(resource.version),
-            changed: Some(rfc3339(resource.changed_ms)),
-            by: Some(resource.by.clone()),
-            state: active.state.to_owned(),
-            summary: active.summary,
-            label: active.label,
-            expires: active.expires,
-            why: unresolved.map_or_else(Vec::new, |found| found.why.clone()),
-        }
-    });
-    Resources {
-        resources: in_files.chain(in_cluster).collect(),
-        version: control.version(),
-        age_ms: show::age_ms(state),
-    }
-}
-
-/// A resource as the view has it.
-#[derive(Clone)]
-struct Active {
-    state: &'static str,
-    summary: String,
-    label: Option<String>,
-    expires: Option<String>,
-}
-
-impl Active {
-    fn new(state: &'static str, summary: impl Into<String>) -> Self {
-        Self {
-            state,
-            summary: summary.into(),
-            label: None,
-            expires: None,
-        }
-    }
-}
-
-/// What the view has of a kind, by origin and name.
-fn active(view: &View, kind: Kind, at_ms: u64) -> BTreeMap<(DefinedIn, &str), Active> {
-    match kind {
-        Kind::Stop | Kind::Revocation => BTreeMap::new(),
-        Kind::Access => {
-            let sets = view.access.iter();
-            sets.map(|set| ((set.origin, &*set.name), Active::new("active", &set.text)))
-                .collect()
-        }
-        Kind::Server => {
-            let servers = view.servers.values();
-            let row = |server: &Arc<Server>| Active::new("active", show::summary(server));
-            servers
-                .map(|server| ((server.origin, &*server.name), row(server)))
-                .collect()
-        }
-        Kind::Policy => {
-            let mut used: BTreeMap<(DefinedIn, &str), Vec<&str>> = BTreeMap::new();
-            for ((name, server), policy) in &view.policies {
-                used.entry((policy.origin, name)).or_default().push(server);
-            }
-            let used = used.into_iter();
-            used.map(|(key, servers)| {
-                let on = format!("on {}", servers.join(", "));
-                (key, Active::new("active", on))
-            })
-            .collect()
-        }
-        Kind::Grant => {
-            let grants = view.grants.values().filter(|grant| !grant.former);
-            let row = |grant: &Arc<Grant>| Active {
-                label: grant.label.as_deref().map(str::to_owned),
-                expires: grant.expires_ms.map(rfc3339),
-                ..Active::new(show::state(grant, at_ms), bindings(grant))
-            };
-            grants
-                .map(|grant| ((grant.origin, &*grant.id), row(grant)))
-                .collect()
-        }
-    }
-}
-
-pub(super) fn search(state: &AdminState, request: &api::Search) -> api::SearchPage {
-    let text = request.text.as_deref().unwrap_or_default().to_lowercase();
-    let mut found = list(state, request.kind).resources;
-    found.retain(|resource| resource.name.to_lowercase().contains(&text));
-    api::SearchPage {
-        total: found.len(),
-        resources: found
-            .into_iter()
-            .skip(request.skip)
-            .take(request.limit)
-            .collect(),
-    }
-}
-
-pub(super) fn show(state: &AdminState, request: &api::Show) -> Result<Shown, AdminError> {
-    let api::Show { kind, name } = request;
-    let mut resources = list(state, *kind).resources;
-    resources.retain(|resource| resource.name == *name);
-    if resources.is_empty() {
-        let word = kind_word(*kind);
-        let why = format!("there is no {word} `{name}`, neither in the files nor in the cluster");
-        return Err((StatusCode::NOT_FOUND, why));
-    }
-    let control = control(state);
-    let body = control
-        .get(*kind, name)
-        .and_then(|resource| resource.body.as_deref());
-    Ok(Shown {
-        resources,
-        document: body.map(|body| masked(*kind, body)),
-    })
-}
-
-/// A document without whatever could give access.
-fn masked(kind: Kind, body: &[u8]) -> String {
-    let text = String::from_utf8_lossy(body).into_owned();
-    if kind == Kind::Policy {
-        return text;
-    }
-    let Ok(mut document) = serde_json::from_slice::<serde_json::Value>(body) else {
-        return "(not JSON)".to_owned();
-    };
-    mask(&mut document);
-    serde_json::to_string_pretty(&document).unwrap_or_default()
-}
-
-fn mask(value: &mut serde_json::Value) {
-    use serde_json::Value;
-    match value {
-        Value::String(text) if text.starts_with("sha256:") => *text = show::shortened(text),
-        // Queries often hold keys.
-        Value::String(text) if text.starts_with("http") && text.contains('?') => {
-            let end = text.find('?').unwrap_or(text.len());
-            text.truncate(end);
-            text.push_str("?…");
-        }
-        Value::Array(items) => items.iter_mut().for_each(mask),
-        Value::Object(entries) => entries.values_mut().for_each(mask),
-        _ => {}
-    }
-}
-
-fn bindings(grant: &Grant) -> String {
-    let bound = grant.servers.iter().map(|(server, binding)| {
-        let policy = binding.policy.as_ref();
-        let policy = policy.map_or("(no policy)", |policy| &policy.name);
-        format!("{server}: {policy}")
-    });
-    let missing = grant.unresolved.iter();
-    let missing = missing.map(|server| format!("{server}: (not active)"));
-    let mut all: Vec<_> = bound.chain(missing).collect();
-    all.sort();
-    all.join(", ")
+    let _ = timeout(CATCH_UP_WAIT, known).await;
 }

@@ -5,6 +5,7 @@ use super::{
     error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
+    people::Peer,
     routes,
 };
 use axum::{body::Body, response::Response};
@@ -68,7 +69,7 @@ pub(super) fn start(state: &Arc<AdminState>) {
 pub(super) async fn reply(
     request: Request<Incoming>,
     state: &Arc<AdminState>,
-    caller: &Caller,
+    peer: &Peer,
     browser: Option<Browser>,
 ) -> Response {
     let path = request.uri().path();
@@ -81,7 +82,7 @@ pub(super) async fn reply(
                 .serve(Api(state.clone()), request.map(Body::new), browser)
                 .await
         }
-        None => routes::reply(request, state, caller).await.map(Body::new),
+        None => routes::reply(request, state, peer).await.map(Body::new),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The same call on every other node. It travels as HTTP on a stream between nodes, and only voters may send one.
 
-use super::{AdminState, client, guard::Caller, listen};
+use super::{AdminState, client, guard::Caller, listen, people::Peer};
 use crate::peers::Preface;
 use ::cluster::handle::KnownMember;
 use bytes::Bytes;
@@ -97,7 +97,7 @@ pub(super) async fn serve(state: Arc<AdminState>) {
         let state = state.clone();
         spawn_local(async move {
             let (delivered, caller) = (relayed.delivered(), Caller::node(relayed.origin));
-            listen::converse(&mut relayed.stream, state, caller, None).await;
+            listen::converse(&mut relayed.stream, state, Peer::Known(caller), None).await;
             drop(relayed);
             let _ = timeout(DELIVERY_WAIT, delivered).await;
         });

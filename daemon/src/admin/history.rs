@@ -1,36 +1,212 @@
 //! The dry run of a policy, its history, and the way back.
 
 use super::{
-    AdminState,
-    error::{AdminError, unwritten},
+    AdminState, compare, control,
+    error::{AdminError, conflict},
     guard::Caller,
+    lists,
+    operate::ChangeError,
 };
-use proto::admin::{
-    control::Written,
-    policies::{ComparePolicy, Compared, GetHistory, History, Rollback},
+use crate::config::{FileProblem, resource::place};
+use ::cluster::handle::Error;
+use http::StatusCode;
+use proto::{
+    admin::{
+        control::Written,
+        people::AdminRole,
+        policies::{ComparePolicy, Compared, GetHistory, History, PolicyVersion, Rollback},
+    },
+    command::MemberRefusal,
+    control::{Change, Kind, Resource},
+    doc,
+    policy::report,
+    time::rfc3339,
 };
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
+
+/// Most problems of a document that are told.
+const PROBLEMS_MAX: usize = 100;
 
 pub(super) async fn compare(
-    _: &AdminState,
-    _: &Caller,
-    _: ComparePolicy,
-    _: &[u8],
+    state: &AdminState,
+    caller: &Caller,
+    request: ComparePolicy,
+    document: &[u8],
 ) -> Result<Compared, AdminError> {
-    Err(unwritten())
+    let (name, new): (&str, Arc<[u8]>) = (&request.name, document.into());
+    let view = state.views.load();
+    let in_files = view.as_ref().and_then(|view| view.policy_texts.get(name));
+    let in_files: Option<Arc<[u8]>> = in_files.map(|text| text.as_bytes().into());
+    // The whole check of a put occupies the view manager, so it is left to those who could make one.
+    let remarks = match caller.role == AdminRole::Admin && in_files.is_none() {
+        true => check_as_put(state, caller, name, new.clone()).await?,
+        false => check_alone(name, new.clone()).await?,
+    };
+    let present = present(state, name);
+    let version = present.as_ref().map(|present| present.version);
+    let old = present.and_then(|present| present.body).or(in_files);
+    let compared = compare::compare(view, name, version, [old, Some(new)]).await;
+    Ok(Compared {
+        remarks,
+        ..compared
+    })
+}
+
+async fn check_as_put(
+    state: &AdminState,
+    caller: &Caller,
+    name: &str,
+    document: Arc<[u8]>,
+) -> Result<Vec<String>, AdminError> {
+    let writer = control::writer(state, caller);
+    let change = Change {
+        kind: Kind::Policy,
+        name: name.to_owned(),
+        body: Some(document),
+        expect: None,
+        by: writer.by.clone(),
+    };
+    let checked = writer.check(vec![change]).await;
+    checked.map_err(|error| control::failed(Kind::Policy, name, error).error)
+}
+
+async fn check_alone(name: &str, document: Arc<[u8]>) -> Result<Vec<String>, AdminError> {
+    let checked = spawn_blocking(move || match doc::decode(&document) {
+        Ok(text) => {
+            let report = report::check(&text, 1);
+            (report.is_usable(), report.problems)
+        }
+        Err(problem) => (false, vec![problem]),
+    });
+    let (is_usable, problems) = checked.await.unwrap_or_default();
+    let line = |problem| {
+        let file = place(Kind::Policy, name);
+        FileProblem { file, problem }.to_string()
+    };
+    let lines: Vec<_> = problems.into_iter().take(PROBLEMS_MAX).map(line).collect();
+    match is_usable {
+        true => Ok(lines),
+        false => Err((
+            StatusCode::UNPROCESSABLE_ENTITY,
+            format!("the document cannot be used:\n{}", lines.join("\n")),
+        )),
+    }
 }
 
 pub(super) async fn history(
-    _: &AdminState,
-    _: &Caller,
-    _: GetHistory,
+    state: &AdminState,
+    request: GetHistory,
 ) -> Result<History, AdminError> {
-    Err(unwritten())
+    let versions = Versions::of(state, &request.name).await?;
+    let document = request.version.map(|version| versions.find(version));
+    let document = document
+        .transpose()?
+        .and_then(|found| found.body.as_deref());
+    let document = document.map(|body| String::from_utf8_lossy(body).into_owned());
+    let work = move || {
+        let row = |resource: &Resource| PolicyVersion {
+            version: resource.version,
+            is_present: resource.version == versions.present,
+            changed: rfc3339(resource.changed_ms),
+            by: resource.by.clone(),
+            revision: resource.body.as_deref().and_then(compare::revision),
+        };
+        versions.all.iter().map(row).collect::<Vec<_>>()
+    };
+    Ok(History {
+        versions: spawn_blocking(work).await.unwrap_or_default(),
+        document,
+    })
 }
 
 pub(super) async fn rollback(
-    _: &AdminState,
-    _: &Caller,
-    _: Rollback,
+    state: &AdminState,
+    caller: &Caller,
+    request: Rollback,
 ) -> Result<Written, AdminError> {
-    Err(unwritten())
+    let name = &request.name;
+    let versions = Versions::of(state, name).await?;
+    let mut earlier = versions
+        .all
+        .iter()
+        .filter(|v| v.version != versions.present);
+    let wanted = match request.version {
+        Some(version) => versions.find(version)?,
+        None => earlier
+            .next()
+            .ok_or_else(|| conflict(format!("the policy `{name}` has no earlier version")))?,
+    };
+    if wanted.version == versions.present {
+        return Err(conflict(format!(
+            "{} is the present version: `tollgate policy history {name}` shows the earlier ones",
+            wanted.version
+        )));
+    }
+    // What "the one before" means depends on the present one, so that must not change meanwhile.
+    let expected = request.if_version.unwrap_or(versions.present);
+    let document = wanted.body.clone().unwrap_or_else(|| Arc::from(&[][..]));
+    let (action, texts) = ("policy.rollback", Some(document));
+    control::change_policy(state, caller, (action, name), texts, Some(expected)).await
+}
+
+/// The versions of one policy.
+struct Versions {
+    name: String,
+    /// Newest first; at least one.
+    all: Vec<Resource>,
+    /// 0: it is deleted.
+    present: u64,
+}
+
+impl Versions {
+    async fn of(state: &AdminState, name: &str) -> Result<Self, AdminError> {
+        let mut all = match state.cluster.history(name).await {
+            Ok(earlier) => earlier,
+            Err(Error::Member(MemberRefusal::Rules)) => {
+                let why = "some voters run an earlier release, which keeps no history of policies: upgrade all voters";
+                return Err(conflict(why));
+            }
+            Err(Error::Unreachable) => {
+                let why = "no leader replies: see `tollgate cluster status`";
+                return Err((StatusCode::SERVICE_UNAVAILABLE, why.into()));
+            }
+            Err(error) => return Err(ChangeError::from(error).error),
+        };
+        // The leader has replaced this version, so a node that still has it is behind.
+        if let Some(replaced) = all.first() {
+            control::know_replaced(state, replaced).await;
+        }
+        let present = present(state, name);
+        let version = present.as_ref().map_or(0, |present| present.version);
+        all.retain(|earlier| earlier.version != version);
+        all.splice(0..0, present);
+        if all.is_empty() {
+            let why = lists::unknown(state, Kind::Policy, name).unwrap_or_else(|| {
+                format!("the policy `{name}` is in this node's files: only those of the cluster have a history")
+            });
+            return Err((StatusCode::NOT_FOUND, why));
+        }
+        Ok(Self {
+            name: name.to_owned(),
+            all,
+            present: version,
+        })
+    }
+
+    fn find(&self, version: u64) -> Result<&Resource, AdminError> {
+        let found = self.all.iter().find(|known| known.version == version);
+        found.ok_or_else(|| {
+            let name = &self.name;
+            let why = format!(
+                "the policy `{name}` has no version {version}: `tollgate policy history {name}` shows those that are kept"
+            );
+            (StatusCode::NOT_FOUND, why)
+        })
+    }
+}
+
+fn present(state: &AdminState, name: &str) -> Option<Resource> {
+    let control = state.cluster.control().borrow().clone();
+    control.get(Kind::Policy, name).cloned()
 }

@@ -4,10 +4,11 @@ use super::{
     AdminState,
     dashboard::{self, Browser},
     fleet,
-    guard::{Caller, Proof},
+    guard::Caller,
+    people::Peer,
     tls::Certificates,
 };
-use crate::settings::{AdminSettings, AdminTcp, TlsFiles};
+use crate::settings::{AdminSettings, AdminTcp};
 use anyhow::Context as _;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -51,12 +52,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 /// The open sockets. Dropping them removes the Unix socket's file.
 pub struct Listeners {
     unix: Option<(StdUnixListener, SocketFile)>,
-    tcp: Option<(StdTcpListener, AdminTcp, Option<Certificates>)>,
+    tcp: Option<(StdTcpListener, AdminTcp)>,
 }
 
 impl Listeners {
     /// Opens the sockets. Errors: an address or path is taken or may not be used, certificates cannot be read, a TCP
-    /// listener without proof of its callers.
+    /// listener without TLS that is not on loopback.
     pub fn open(settings: &AdminSettings) -> anyhow::Result<Self> {
         let unix = settings.unix.as_deref().map(|path| {
             open_unix(path).with_context(|| format!("admin: the socket {}", path.display()))
@@ -122,19 +123,19 @@ impl Listeners {
                 let state = state.clone();
                 let caller = Caller::local(stream.peer_cred().ok().map(|peer| peer.uid()));
                 spawn_local(async move {
-                    converse(stream, state, caller, None).await;
+                    converse(stream, state, Peer::Known(caller), None).await;
                     drop(permit);
                 });
             }
         };
         let tcp = async {
-            let Some((listener, settings, mut certificates)) = self.tcp else {
+            let Some((listener, settings)) = self.tcp else {
                 return Ok(());
             };
             let listener = TcpListener::from_std(listener)?;
-            let proof = settings
-                .token_sha256
-                .map_or(Proof::Connection, Proof::Token);
+            let read = |files| Certificates::read(files, state.views.clone());
+            let certificates = settings.tls.map(read).transpose();
+            let mut certificates = certificates.map_err(io::Error::other)?;
             loop {
                 let permit = permits.clone().acquire_owned().await;
                 let Some((stream, peer)) = accepted(listener.accept().await).await else {
@@ -145,15 +146,12 @@ impl Listeners {
                 let state = state.clone();
                 spawn_local(async move {
                     match acceptor {
-                        None => converse(stream, state, Caller::remote(proof, None), browser).await,
+                        None => converse(stream, state, Peer::Remote(None), browser).await,
                         Some(acceptor) => {
-                            if let Ok(Ok(stream)) =
+                            if let Ok(Ok((stream, certificate))) =
                                 timeout(HEAD_WAIT, acceptor.accept(stream)).await
                             {
-                                let shown = stream.get_ref().1.peer_certificates();
-                                let shown = shown.and_then(<[_]>::first);
-                                let caller = Caller::remote(proof, shown.map(AsRef::as_ref));
-                                converse(stream, state, caller, browser).await;
+                                converse(stream, state, Peer::Remote(certificate), browser).await;
                             }
                         }
                     }
@@ -193,14 +191,14 @@ async fn accepted<T>(accepted: io::Result<T>) -> Option<T> {
 pub(super) async fn converse<S>(
     stream: S,
     state: Arc<AdminState>,
-    caller: Caller,
+    peer: Peer,
     browser: Option<Browser>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let service = service_fn(|request: http::Request<Incoming>| {
-        let (state, caller) = (state.clone(), caller.clone());
-        async move { Ok::<_, Infallible>(dashboard::reply(request, &state, &caller, browser).await) }
+        let (state, peer) = (state.clone(), peer.clone());
+        async move { Ok::<_, Infallible>(dashboard::reply(request, &state, &peer, browser).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -214,19 +212,18 @@ pub(super) async fn converse<S>(
     }
 }
 
-fn open_tcp(tcp: &AdminTcp) -> anyhow::Result<(StdTcpListener, AdminTcp, Option<Certificates>)> {
-    let mutual = |tls: &TlsFiles| tls.client_ca.is_some() && tls.client_required;
-    let proven = tcp.tls.as_ref().is_some_and(mutual) || tcp.token_sha256.is_some();
-    anyhow::ensure!(proven, "needs mutual TLS or a token, on loopback too");
+fn open_tcp(tcp: &AdminTcp) -> anyhow::Result<(StdTcpListener, AdminTcp)> {
     let private = tcp.tls.is_some() || tcp.address.ip().to_canonical().is_loopback();
     anyhow::ensure!(
         private,
         "needs TLS: a token would be readable on the network"
     );
-    let certificates = tcp.tls.clone().map(Certificates::read).transpose()?;
+    if let Some(files) = &tcp.tls {
+        crate::tls::server_config(files, &[])?;
+    }
     let listener = StdTcpListener::bind(tcp.address)?;
     listener.set_nonblocking(true)?;
-    Ok((listener, tcp.clone(), certificates))
+    Ok((listener, tcp.clone()))
 }
 
 /// Mode 0600 before anybody can connect, in a directory where nobody else can replace it.

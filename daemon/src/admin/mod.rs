@@ -1,6 +1,6 @@
 //! The admin API: what operators see and do, on a Unix socket that only they can open, or over TCP with proof.
 //!
-//! `listen` makes the sockets, `guard` rejects callers without proof, `routes` has a line for each call; `operate`
+//! `listen` makes the sockets, `people` finds who calls and `guard` knows what a role allows, `routes` has a line for each call; `operate`
 //! writes an audit line for each change; `quorum` tells why the cluster cannot make one; `client` sends requests,
 //! and `earlier` completes the replies of earlier releases for it. `api` makes the same calls in this process, and `fleet`
 //! on other nodes.
@@ -10,6 +10,7 @@ mod apply;
 mod approvals;
 mod client;
 mod cluster;
+mod compare;
 mod control;
 mod dashboard;
 mod earlier;
@@ -20,11 +21,14 @@ mod guard;
 mod history;
 mod limits;
 mod listen;
+mod lists;
 mod names;
+mod openapi;
 mod operate;
 mod people;
 mod quorum;
 mod remembered;
+mod remote;
 mod routes;
 mod servers;
 mod show;
@@ -34,12 +38,14 @@ mod trail;
 mod warnings;
 
 pub use api::Api;
-pub use client::{ClientError, call, call_with, send};
+pub use client::{AdminAddress, ClientError, call, call_at, call_with, send};
 pub use dashboard::{Browser, Pages};
 pub use error::AdminError;
 pub use figures::FleetFigures;
 pub use guard::Caller;
 pub use listen::Listeners;
+pub use openapi::openapi;
+pub use remote::RemoteAdmin;
 pub use routes::Handler;
 pub use servers::Servers;
 pub use show::shortened;
@@ -55,7 +61,7 @@ use crate::{
     metrics::Metrics,
     peers::Peers,
     sessions::Sessions,
-    settings::AdminSettings,
+    settings::{AdminSettings, AdminTcp},
     view::ActiveView,
 };
 use std::{
@@ -71,6 +77,8 @@ pub struct AdminState {
     pub cluster: ::cluster::handle::Handle,
     /// Where backups are written unless the request names a file.
     pub data_dir: PathBuf,
+    /// The TCP listener that the process was started with.
+    pub tcp: Option<AdminTcp>,
     pub freshness: Arc<Freshness>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,

@@ -3,11 +3,12 @@
 use super::{
     AdminState, apply, cluster, control,
     error::{AdminError, bad},
-    guard,
     guard::Caller,
-    limits,
+    limits, lists,
+    openapi::openapi,
     operate::{ChangeError, ChangeResult, audited},
-    show,
+    people::{self, Peer},
+    show, stop,
 };
 use crate::{clock, control::ViewRequest, view::View};
 use bytes::Bytes;
@@ -37,15 +38,16 @@ const RELOAD_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) type AdminReply = Response<Full<Bytes>>;
 
-pub(super) async fn reply<B>(request: Request<B>, state: &AdminState, caller: &Caller) -> AdminReply
+pub(super) async fn reply<B>(request: Request<B>, state: &AdminState, peer: &Peer) -> AdminReply
 where
     B: http_body::Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let (head, body) = request.into_parts();
-    if let Err((status, why)) = guard::admit(&head.headers, caller.proof) {
-        return failure((status, why.to_owned()));
-    }
+    let caller = &match people::admit(state, peer, &head.headers) {
+        Ok(caller) => caller,
+        Err(error) => return failure(error),
+    };
     let path = head.uri.path();
     let form = admin::form(path);
     let most = match form {
@@ -107,6 +109,7 @@ macro_rules! handlers {
                     let request: $request = read(head, &body)?;
                     Ok(json(&Box::pin(request.handle(state, caller, body)).await?))
                 })+
+                admin::OPENAPI => Ok(json(&openapi())),
                 admin::METRICS => {
                     let kind = "text/plain; version=0.0.4; charset=utf-8";
                     Ok(with_body(kind, state.metrics.render().into_bytes()))
@@ -129,24 +132,24 @@ async fn end_session(state: &AdminState, caller: &Caller, name: &str) -> Result<
 }
 
 handlers! { state, caller, body;
-    GetStatus as _ => show::status(state).await;
-    GetView as _ => show::view(&*active(state)?, clock::now().unix_ms);
+    GetStatus as _ => show::status(state, stop::list(state)).await;
+    GetView as _ => show::view_for(&*active(state)?, caller, clock::now().unix_ms);
     GetGrants as _ => Grants { grants: show::grants(&*active(state)?, clock::now().unix_ms) };
     GetGrant as request => grant(state, &request.id)?;
     admin::people::GetMe as _ => admin::people::Me { name: caller.name.to_string(), role: caller.role };
     admin::dashboard::NewLink as request => super::dashboard::link(state, caller, request).await?;
-    Reload as _ => reload(state).await?;
+    Reload as _ => reload(state, caller).await?;
     GetSessions as _ => Sessions { sessions: state.sessions.rows() };
     EndSession as request => end_session(state, caller, &request.session).await?;
 
-    GetLimits as query => limits(state, &query).await;
+    GetLimits as query => limits(state, caller, &query).await;
     Credit as request => limits::change::credit(state, caller, request).await?;
     Reset as request => limits::change::reset(state, caller, request).await?;
     OpenWindows as request => limits::change::open_windows(state, caller, request).await?;
 
-    List as request => control::list(state, request.kind);
-    admin::control::Search as request => control::search(state, &request);
-    Show as request => control::show(state, &request)?;
+    List as request => lists::list(state, caller, request.kind);
+    admin::control::Search as request => lists::search(state, caller, &request);
+    Show as request => lists::show(state, caller, &request)?;
     Put as request => control::put(state, caller, request, &body).await?;
     Delete as request => control::delete(state, caller, request).await?;
     Apply as request => apply::apply(state, caller, request, &body).await?;
@@ -155,7 +158,7 @@ handlers! { state, caller, body;
     Revoke as request => control::revoke(state, caller, request).await?;
 
     admin::policies::ComparePolicy as request => super::history::compare(state, caller, request, &body).await?;
-    admin::policies::GetHistory as request => super::history::history(state, caller, request).await?;
+    admin::policies::GetHistory as request => super::history::history(state, request).await?;
     admin::policies::Rollback as request => super::history::rollback(state, caller, request).await?;
 
     admin::servers::GetHealth as request => super::servers::health(state, caller, request).await?;
@@ -166,9 +169,10 @@ handlers! { state, caller, body;
     admin::approvals::GetApproval as request => super::approvals::show(state, caller, request).await?;
     admin::approvals::AnswerApproval as request => super::approvals::answer(state, caller, request).await?;
 
-    admin::stop::GetStops as request => super::stop::list(state, caller, request).await?;
-    admin::stop::PutStop as request => super::stop::stop(state, caller, request).await?;
-    admin::stop::Resume as request => super::stop::resume(state, caller, request).await?;
+    admin::stop::GetStops as _ => admin::stop::Stops { stops: stop::list(state) };
+    admin::stop::AwaitStops as request => stop::wait(state, request.version).await?;
+    admin::stop::PutStop as request => stop::stop(state, caller, request).await?;
+    admin::stop::Resume as request => stop::resume(state, caller, request).await?;
 
     admin::trail::GetAudit as request => super::trail::find(state, caller, request).await?;
     admin::trail::GetAuditPart as request => super::trail::part(state, &request).await?;
@@ -197,19 +201,22 @@ fn read<C: AdminCall>(head: &Parts, body: &[u8]) -> Result<C, AdminError> {
     }
 }
 
-async fn limits(state: &AdminState, query: &GetLimits) -> Limits {
+async fn limits(state: &AdminState, caller: &Caller, query: &GetLimits) -> Limits {
     let (view, now) = (state.views.load(), clock::now());
     let from = limits::Sources {
         limiter: &state.limiter,
         handle: &state.cluster,
         view: view.as_deref(),
     };
-    limits::shown(&from, query, now).await
+    let mut limits = limits::shown(&from, query, now).await;
+    if !caller.sees_arguments() {
+        show::hide_keys(&mut limits, query.filter.as_deref());
+    }
+    limits
 }
 
 fn grant(state: &AdminState, id: &str) -> Result<admin::Grant, AdminError> {
-    let grants = show::grants(&*active(state)?, clock::now().unix_ms);
-    let found = grants.into_iter().find(|grant| grant.id == id);
+    let found = show::grant(&*active(state)?, id, clock::now().unix_ms);
     found.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no grant `{id}`")))
 }
 
@@ -223,8 +230,22 @@ fn active(state: &AdminState) -> Result<Arc<View>, AdminError> {
     state.views.load().ok_or_else(missing)
 }
 
+async fn reload(state: &AdminState, caller: &Caller) -> Result<Reloaded, AdminError> {
+    let change = async {
+        match reload_files(state).await {
+            Ok(reloaded) => Ok(ChangeResult::plain(reloaded)),
+            Err(error) if error.0 == StatusCode::GATEWAY_TIMEOUT => Err(ChangeError {
+                outcome: "unknown",
+                error,
+            }),
+            Err(error) => Err(ChangeError::refused(error)),
+        }
+    };
+    audited(state, caller, "reload", None, change).await
+}
+
 /// The view manager carries out one reload after the other.
-async fn reload(state: &AdminState) -> Result<Reloaded, AdminError> {
+async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminError> {
     let (reply, replied) = oneshot::channel();
     let reload = ViewRequest::Reload {
         cause: "admin",

@@ -1,13 +1,14 @@
 //! The view and the state as plain data, without secrets.
 
-use super::{AdminState, limits, quorum, warnings};
+use super::{AdminState, guard::Caller, limits, quorum, warnings};
 use crate::{
     clock,
+    config::without_secrets,
     view::{DefinedIn, Grant, Server, Transport, View},
 };
 use proto::{
     admin::{
-        self, NodeStatus, Status,
+        self, Limits, NodeStatus, Status,
         control::{ClusterView, Unresolved},
     },
     grant::TokenHash,
@@ -23,7 +24,7 @@ const UNRESOLVED_MAX: usize = 20;
 /// Characters of a token's hash that are shown, `sha256:` included.
 const HASH_CHARS: usize = "sha256:".len() + 8;
 
-pub(super) async fn status(state: &AdminState) -> Status {
+pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) -> Status {
     let (used_up, node) = tokio::join!(limits::used_up(&state.cluster), node(state));
     let view = state.views.load();
     let (shown, catalog) = (view.clone(), state.catalog.clone());
@@ -41,11 +42,12 @@ pub(super) async fn status(state: &AdminState) -> Status {
         draining,
         revision: view.as_ref().map(|view| view.revision),
         servers: view.as_ref().map_or(0, |view| view.servers.len()),
-        grants: view.as_ref().map_or(0, |view| by_id(view).len()),
+        grants: view.as_ref().map_or(0, |view| by_id(view, None).len()),
         sessions: state.sessions.count_held(),
         warnings: (warnings.into_iter())
             .chain(slow_disk.map(|slow| format!("SLOW DISK: {slow}")))
             .collect(),
+        stops,
         reload_error: state.reload_error.get(),
         control: view.as_deref().map(|view| cluster_view(state, view)),
         node,
@@ -108,7 +110,42 @@ async fn node(state: &AdminState) -> NodeStatus {
     }
 }
 
-pub(super) fn view(view: &View, unix_ms: u64) -> admin::View {
+/// The view without what this caller's role does not show.
+pub(super) fn view_for(active: &View, caller: &Caller, unix_ms: u64) -> admin::View {
+    let mut shown = view(active, unix_ms);
+    for server in &mut shown.servers {
+        server.target = target_for(caller, &server.transport, &server.target);
+    }
+    shown
+}
+
+/// Hosted servers have keys in their paths.
+fn target_for(caller: &Caller, transport: &str, target: &str) -> String {
+    match transport == "http" && !caller.sees_settings() {
+        true => without_secrets(target),
+        false => target.to_owned(),
+    }
+}
+
+/// A counter's key is the value of an argument. One that only its key made match the filter would give that away too.
+pub(super) fn hide_keys(limits: &mut Limits, filter: Option<&str>) {
+    if let Some(text) = filter {
+        limits.counters.retain(|counter| {
+            let names = [&counter.limit, &counter.scope_value, &counter.counter];
+            counter.key.is_none() || names.iter().any(|name| name.contains(text))
+        });
+        limits.total = limits.counters.len();
+    }
+    for key in limits
+        .counters
+        .iter_mut()
+        .flat_map(|counter| &mut counter.key)
+    {
+        *key = "(hidden)".to_owned();
+    }
+}
+
+fn view(view: &View, unix_ms: u64) -> admin::View {
     let policies = view
         .policies
         .iter()
@@ -129,6 +166,14 @@ pub(super) fn view(view: &View, unix_ms: u64) -> admin::View {
 
 /// The grants of the view by id.
 pub(super) fn grants(view: &View, unix_ms: u64) -> Vec<admin::Grant> {
+    some_grants(view, None, unix_ms)
+}
+
+pub(super) fn grant(view: &View, id: &str, unix_ms: u64) -> Option<admin::Grant> {
+    some_grants(view, Some(id), unix_ms).pop()
+}
+
+fn some_grants(view: &View, id: Option<&str>, unix_ms: u64) -> Vec<admin::Grant> {
     let shown = |(grant, hashes): (&Arc<Grant>, Vec<&TokenHash>)| {
         let mut servers: Vec<_> = grant
             .servers
@@ -154,13 +199,17 @@ pub(super) fn grants(view: &View, unix_ms: u64) -> Vec<admin::Grant> {
             servers,
         }
     };
-    by_id(view).into_values().map(shown).collect()
+    by_id(view, id).into_values().map(shown).collect()
 }
 
 /// During a rotation one grant has several hashes.
-fn by_id(view: &View) -> BTreeMap<&str, (&Arc<Grant>, Vec<&TokenHash>)> {
+fn by_id<'v>(
+    view: &'v View,
+    only: Option<&str>,
+) -> BTreeMap<&'v str, (&'v Arc<Grant>, Vec<&'v TokenHash>)> {
     let mut grants = BTreeMap::new();
-    for (hash, grant) in &view.grants {
+    let all = view.grants.iter();
+    for (hash, grant) in all.filter(|(_, grant)| only.is_none_or(|id| *grant.id == *id)) {
         let entry = grants.entry(&*grant.id).or_insert((grant, Vec::new()));
         if !grant.former {
             entry.0 = grant;
@@ -190,9 +239,9 @@ fn server(server: &Server) -> admin::Server {
 }
 
 /// Transport and target.
-pub(super) fn summary(server: &Server) -> String {
+pub(super) fn summary(server: &Server, caller: &Caller) -> String {
     let (transport, target) = reached(server);
-    format!("{transport} {target}")
+    format!("{transport} {}", target_for(caller, transport, &target))
 }
 
 fn reached(server: &Server) -> (&'static str, String) {
@@ -277,6 +326,9 @@ pub(super) mod tests {
             endpoints: Arc::default(),
             revision: 3,
             policies: BTreeMap::new(),
+            policy_texts: Arc::default(),
+            admin_people: Arc::default(),
+            stops: None,
             control: 0,
             unresolved: Arc::default(),
             warnings: Vec::new(),

@@ -1,20 +1,319 @@
-//! Stops, and their end.
+//! Stops, and their end. Each change is answered with the nodes on which it is in force.
 
 use super::{
-    AdminState,
-    error::{AdminError, unwritten},
+    AdminState, control,
+    error::{AdminError, bad, conflict},
+    fleet,
     guard::Caller,
+    lists,
+    operate::{ChangeError, ChangeResult, audited},
+    quorum,
 };
-use proto::admin::stop::{Confirmed, GetStops, PutStop, Resume, Stops};
+use crate::{
+    clock,
+    config::is_name,
+    control::{
+        WriteError,
+        stops::{self, STOPS_MAX},
+    },
+    view::{Stop, StopTarget},
+};
+use ::cluster::{handle::Error, wire::Operate};
+use http::StatusCode;
+use proto::{
+    admin::{
+        Unheard,
+        control::Show,
+        members::Done,
+        stop::{self as api, AwaitStops, Confirmed, PutStop, Resume, StopScope},
+    },
+    command::MemberRefusal,
+    control::{Change, Kind, Refusal},
+    doc::suggest,
+    policy::Glob,
+    time::{rfc3339, span},
+};
+use std::time::Duration;
+use tokio::time::timeout;
 
-pub(super) async fn list(_: &AdminState, _: &Caller, _: GetStops) -> Result<Stops, AdminError> {
-    Err(unwritten())
+/// How long the nodes may take to confirm.
+const CONFIRM_WAIT: Duration = Duration::from_millis(900);
+/// How long they may take to say whether they have a name in their files.
+const NAME_WAIT: Duration = Duration::from_millis(500);
+const REASON_BYTES_MAX: usize = 500;
+const TOOLS_BYTES_MAX: usize = 256;
+const FOR_MS_MAX: u64 = 366 * 86_400_000;
+/// Stops that have ended by themselves are deleted by later ones, so many by each.
+const DELETED_AT_ONCE: usize = 16;
+
+/// Those in force on this node, oldest first.
+pub(super) fn list(state: &AdminState) -> Vec<api::Stop> {
+    let stops = state.views.load().and_then(|view| view.stops.clone());
+    let at_ms = now_ms(state);
+    let mut stops: Vec<&Stop> = stops.iter().flat_map(|all| all.in_force(at_ms)).collect();
+    stops.sort_by_key(|stop| stop.since_ms);
+    stops.into_iter().map(shown).collect()
 }
 
-pub(super) async fn stop(_: &AdminState, _: &Caller, _: PutStop) -> Result<Confirmed, AdminError> {
-    Err(unwritten())
+pub(super) async fn stop(
+    state: &AdminState,
+    caller: &Caller,
+    request: PutStop,
+) -> Result<Confirmed, AdminError> {
+    let target = target(request.scope, &request.target)?;
+    let reason = request.reason.trim();
+    if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
+        return Err(bad(format!(
+            "a stop needs a reason: one line of at most {REASON_BYTES_MAX} bytes"
+        )));
+    }
+    if (request.for_ms).is_some_and(|ms| !(1_000..=FOR_MS_MAX).contains(&ms)) {
+        return Err(bad(
+            "a stop that ends by itself lasts from 1 second to 366 days",
+        ));
+    }
+    let change = quorum::change(&state.cluster, async {
+        let remarks = check(state, &target).await.map_err(ChangeError::refused)?;
+        let stop = Stop {
+            target: target.clone(),
+            reason: reason.to_owned(),
+            by: String::new(),
+            since_ms: 0,
+            until_ms: request.for_ms.map(|ms| now_ms(state).saturating_add(ms)),
+            cuts: request.cut,
+        };
+        let writer = control::writer(state, caller);
+        let change = Change {
+            kind: Kind::Stop,
+            name: stops::name(&target),
+            body: Some(stops::document(&stop)),
+            expect: None,
+            by: writer.by.clone(),
+        };
+        let version = writer.commit(change).await;
+        let version = version.map_err(|error| failed(&target, error))?;
+        let lasts = request
+            .for_ms
+            .map(|ms| format!("; for {}", span(ms / 1_000)));
+        let cuts = if request.cut { "; cut" } else { "" };
+        Ok::<_, ChangeError>(ChangeResult {
+            reply: (version, remarks),
+            version: Some(version),
+            detail: Some(format!("{reason}{}{cuts}", lasts.unwrap_or_default())),
+        })
+    });
+    let name = target.to_string();
+    let (version, remarks) = audited(state, caller, "stop", Some(&name), change).await?;
+    let confirmed = confirm(state, version).await;
+    delete_ended(state, caller);
+    Ok(Confirmed {
+        remarks,
+        ..confirmed
+    })
 }
 
-pub(super) async fn resume(_: &AdminState, _: &Caller, _: Resume) -> Result<Confirmed, AdminError> {
-    Err(unwritten())
+pub(super) async fn resume(
+    state: &AdminState,
+    caller: &Caller,
+    request: Resume,
+) -> Result<Confirmed, AdminError> {
+    let target = target(request.scope, &request.target)?;
+    let change = quorum::change(&state.cluster, async {
+        let known = state.cluster.control().borrow().clone();
+        // Those that cannot be read count as `all`, under other names.
+        let same = known.iter(Kind::Stop);
+        let mut same = same.filter(|resource| stops::read(resource).target == target);
+        let name = same.next().map(|resource| resource.name.clone());
+        let writer = control::writer(state, caller);
+        let change = Change {
+            kind: Kind::Stop,
+            name: name.unwrap_or_else(|| stops::name(&target)),
+            body: None,
+            expect: None,
+            by: writer.by.clone(),
+        };
+        let version = writer.commit(change).await;
+        let version = version.map_err(|error| failed(&target, error))?;
+        Ok::<_, ChangeError>(ChangeResult {
+            version: Some(version),
+            ..ChangeResult::plain(version)
+        })
+    });
+    let version = audited(state, caller, "resume", Some(&target.to_string()), change).await?;
+    Ok(confirm(state, version).await)
+}
+
+/// Waits until the stops of a version of the control plane are in force on this node.
+pub(super) async fn wait(state: &AdminState, version: u64) -> Result<Done, AdminError> {
+    let mut versions = state.views.stops_version();
+    match timeout(CONFIRM_WAIT, versions.wait_for(|known| *known >= version)).await {
+        Ok(Ok(_)) => Ok(Done {}),
+        _ => Err((
+            StatusCode::SERVICE_UNAVAILABLE,
+            "it has not heard of the change yet".into(),
+        )),
+    }
+}
+
+async fn confirm(state: &AdminState, version: u64) -> Confirmed {
+    let request = AwaitStops { version };
+    let (own, others) = tokio::join!(
+        wait(state, version),
+        fleet::ask(state, &request, CONFIRM_WAIT)
+    );
+    let mut confirmed = Confirmed {
+        confirmed: others.replies.into_iter().map(|(node, _)| node).collect(),
+        unheard: others.unheard,
+        remarks: Vec::new(),
+    };
+    let node = state.cluster.name().to_owned();
+    match own {
+        Ok(_) => confirmed.confirmed.push(node),
+        Err((_, why)) => confirmed.unheard.push(Unheard { node, why }),
+    }
+    confirmed.confirmed.sort();
+    confirmed
+}
+
+fn target(scope: StopScope, name: &str) -> Result<StopTarget, AdminError> {
+    let (owner, rest) = match name.split_once('/') {
+        Some((owner, rest)) => (owner, Some(rest)),
+        None => (name, None),
+    };
+    let fits = |rest: &str| {
+        (1..=TOOLS_BYTES_MAX).contains(&rest.len()) && !rest.contains(char::is_control)
+    };
+    let is_well_formed = is_name(owner) && rest.is_none_or(fits);
+    match (scope, rest) {
+        (StopScope::All, _) if name.is_empty() => Ok(StopTarget::All),
+        (StopScope::All, _) => Err(bad("a stop of all calls has no target")),
+        (StopScope::Grant, _) if is_well_formed => Ok(StopTarget::Grant(name.to_owned())),
+        (StopScope::Server, None) if is_well_formed => Ok(StopTarget::Server(name.to_owned())),
+        (StopScope::Tool, Some(tools)) if is_well_formed => {
+            Ok(StopTarget::Tool(owner.to_owned(), tools.to_owned()))
+        }
+        (StopScope::Tool, _) => Err(bad(
+            "name tools with their server, as SERVER/TOOL; `*` matches any characters, as in 'billing/delete_*'",
+        )),
+        (StopScope::Grant | StopScope::Server, _) => Err(bad(
+            "a name is 1 to 64 of A-Z a-z 0-9 _ . -; only tools can be named with `*`",
+        )),
+    }
+}
+
+/// A stop with a mistyped name would look like one that works. Returns remarks.
+async fn check(state: &AdminState, target: &StopTarget) -> Result<Vec<String>, AdminError> {
+    // `all` is never refused, and replaces many.
+    if *target != StopTarget::All && list(state).len() >= STOPS_MAX {
+        return Err(conflict(format!(
+            "{STOPS_MAX} stops are in force: resume some, or revoke the grants that are to stay stopped"
+        )));
+    }
+    match target {
+        StopTarget::All => {}
+        StopTarget::Grant(id) => {
+            let grant = id.split_once('/').map_or(id.as_str(), |(grant, _)| grant);
+            must_exist(state, Kind::Grant, grant).await?;
+        }
+        StopTarget::Server(name) => must_exist(state, Kind::Server, name).await?,
+        StopTarget::Tool(server, tools) => {
+            must_exist(state, Kind::Server, server).await?;
+            return check_tools(state, server, tools);
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Other nodes may have other files.
+async fn must_exist(state: &AdminState, kind: Kind, name: &str) -> Result<(), AdminError> {
+    let Some(unknown) = lists::unknown(state, kind, name) else {
+        return Ok(());
+    };
+    let name = name.to_owned();
+    let others = fleet::ask(state, &Show { kind, name }, NAME_WAIT).await;
+    match others.replies.is_empty() {
+        true => Err((
+            StatusCode::NOT_FOUND,
+            format!("nothing was stopped: {unknown}"),
+        )),
+        false => Ok(()),
+    }
+}
+
+/// A server may have tools that it did not list, so only a name that is near a listed one is refused.
+fn check_tools(state: &AdminState, server: &str, tools: &str) -> Result<Vec<String>, AdminError> {
+    let Some(listed) = state.catalog.names().remove(server) else {
+        return Ok(vec![format!(
+            "this node has not seen the tools of `{server}`, so `{tools}` was not checked: `tollgate tools` lists them"
+        )]);
+    };
+    let glob = Glob::new(tools);
+    if listed.iter().any(|tool| glob.matches(tool)) {
+        return Ok(Vec::new());
+    }
+    let none = format!("the server `{server}` lists no tool that matches `{tools}`");
+    match suggest(tools, listed.iter().map(String::as_str)) {
+        Some(near) if !Glob::is_glob(tools) => Err((
+            StatusCode::NOT_FOUND,
+            format!("nothing was stopped: {none}; did you mean `{near}`?"),
+        )),
+        _ => Ok(vec![none]),
+    }
+}
+
+fn delete_ended(state: &AdminState, caller: &Caller) {
+    let (known, at_ms) = (state.cluster.control().borrow().clone(), now_ms(state));
+    let by = control::writer(state, caller).by;
+    let ended = known.iter(Kind::Stop);
+    let ended = ended.filter(|resource| !stops::read(resource).is_in_force(at_ms));
+    let changes = ended.take(DELETED_AT_ONCE).map(|resource| Change {
+        kind: Kind::Stop,
+        name: resource.name.clone(),
+        body: None,
+        expect: Some(resource.version),
+        by: by.clone(),
+    });
+    let (changes, cluster): (Vec<_>, _) = (changes.collect(), state.cluster.clone());
+    tokio::task::spawn_local(async move {
+        for change in changes {
+            // One that stays is not in force, and the next stop tries again.
+            let _ = cluster.operate(Operate::Control(change)).await;
+        }
+    });
+}
+
+fn failed(target: &StopTarget, error: WriteError) -> ChangeError {
+    match error {
+        WriteError::Cluster(Error::Control(Refusal::Unknown)) => ChangeError::refused((
+            StatusCode::NOT_FOUND,
+            format!("there is no stop of `{target}`: `tollgate stop list` shows those in force"),
+        )),
+        WriteError::Cluster(Error::Member(MemberRefusal::Rules)) => ChangeError::refused(conflict(
+            "nothing was changed: some voters run an earlier release, which has no stops. Upgrade all voters; until then \
+             revoke the grant",
+        )),
+        error => control::failed(Kind::Stop, &target.to_string(), error),
+    }
+}
+
+fn shown(stop: &Stop) -> api::Stop {
+    let (scope, target) = match &stop.target {
+        StopTarget::All => (StopScope::All, String::new()),
+        StopTarget::Grant(id) => (StopScope::Grant, id.clone()),
+        StopTarget::Server(name) => (StopScope::Server, name.clone()),
+        StopTarget::Tool(server, tools) => (StopScope::Tool, format!("{server}/{tools}")),
+    };
+    api::Stop {
+        scope,
+        target,
+        reason: stop.reason.clone(),
+        by: stop.by.clone(),
+        since: rfc3339(stop.since_ms),
+        until: stop.until_ms.map(rfc3339),
+        cut: stop.cuts,
+    }
+}
+
+fn now_ms(state: &AdminState) -> u64 {
+    state.freshness.expiry_ms(clock::now())
 }

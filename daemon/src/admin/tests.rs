@@ -47,7 +47,7 @@ impl Running {
         };
         let listeners = Listeners::open(&settings).unwrap();
         let address = listeners.address();
-        let (state, reloads) = state(&dir);
+        let (state, reloads) = state(&dir, settings.tcp);
         let (stop, stopped) = watch::channel(false);
         let served = tokio::spawn(listeners.serve(state.clone(), stopped));
         Self {
@@ -74,7 +74,7 @@ fn socket(dir: &TempDir) -> PathBuf {
     dir.path().join("run/admin.sock")
 }
 
-fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
+fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
     let sink = AuditSink::File(AuditFile {
         path: dir.path().join("audit.jsonl"),
         rotate_bytes: 1 << 20,
@@ -94,6 +94,7 @@ fn state(dir: &TempDir) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
         freshness: Arc::new(Freshness::new(LONG)),
         cluster: ::cluster::handle::Handle::disconnected(crate::clock::now()),
         data_dir: dir.path().to_owned(),
+        tcp,
         limiter: Arc::new(Limiter::new(
             ::cluster::handle::Handle::disconnected(crate::clock::now()),
             16,
@@ -305,13 +306,14 @@ async fn over_tcp_a_token_is_needed_even_on_loopback() {
         tls: None,
         token_sha256,
     };
-    for unproven in [tcp("127.0.0.1:0", None), tcp("0.0.0.0:0", Some(hash("t")))] {
-        let settings = AdminSettings {
-            unix: None,
-            tcp: Some(unproven),
-        };
-        assert!(Listeners::open(&settings).is_err(), "{settings:?}");
-    }
+    let settings = AdminSettings {
+        unix: None,
+        tcp: Some(tcp("0.0.0.0:0", Some(hash("t")))),
+    };
+    assert!(Listeners::open(&settings).is_err(), "{settings:?}");
+    let without_proofs = Running::start(Some(tcp("127.0.0.1:0", None)));
+    let reply = without_proofs.tcp(&get("/v1/status", "")).await;
+    assert!(reply.starts_with("HTTP/1.1 401 "), "{reply}");
     let running = Running::start(Some(tcp("127.0.0.1:0", Some(hash("tg_right")))));
     for (headers, status) in [
         ("", "401"),

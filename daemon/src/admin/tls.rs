@@ -1,34 +1,60 @@
-//! Mutual TLS of the admin API's TCP listener.
+//! TLS of the admin API's TCP listener.
+//!
+//! A client's certificate counts in two ways. One of `admin.people` is known by its hash, whoever issued it; any other must
+//! be of the listener's authority.
 
-use crate::{settings::TlsFiles, tls};
-use std::time::{Duration, Instant};
-use tokio_rustls::TlsAcceptor;
+use crate::{hash::hash_token, settings::TlsFiles, tls, view::ActiveView};
+use proto::grant::TokenHash;
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    crypto::{self, WebPkiSupportedAlgorithms},
+    pki_types::{CertificateDer, UnixTime},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
+};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 /// How often the files are read again.
 const READ_AGAIN: Duration = Duration::from_secs(60);
 
+/// A certificate whose key the client has.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClientCertificate {
+    pub sha256: TokenHash,
+    /// The listener's authority has issued it.
+    pub is_issued: bool,
+}
+
 /// Makes acceptors from files that may change.
 pub(super) struct Certificates {
     files: TlsFiles,
-    acceptor: TlsAcceptor,
+    views: Arc<ActiveView>,
+    acceptor: Acceptor,
     read: Instant,
 }
 
 impl Certificates {
     /// Reads the files. Errors name the file.
-    pub(super) fn read(files: TlsFiles) -> anyhow::Result<Self> {
+    pub(super) fn read(files: TlsFiles, views: Arc<ActiveView>) -> anyhow::Result<Self> {
         Ok(Self {
-            acceptor: acceptor(&files)?,
+            acceptor: Acceptor::new(&files, &views)?,
             read: Instant::now(),
             files,
+            views,
         })
     }
 
     /// The acceptor; files older than a minute are read again, and the old ones stay when that fails.
-    pub(super) fn acceptor(&mut self) -> TlsAcceptor {
+    pub(super) fn acceptor(&mut self) -> Acceptor {
         if self.read.elapsed() >= READ_AGAIN {
             self.read = Instant::now();
-            match acceptor(&self.files) {
+            match Acceptor::new(&self.files, &self.views) {
                 Ok(acceptor) => self.acceptor = acceptor,
                 Err(error) => tracing::warn!("admin: {error:#}; the certificates read before stay"),
             }
@@ -37,6 +63,119 @@ impl Certificates {
     }
 }
 
-fn acceptor(files: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
-    Ok(tls::server_config(files, &[b"http/1.1"])?.into())
+#[derive(Clone)]
+pub(super) struct Acceptor(TlsAcceptor, Arc<Verifier>);
+
+impl Acceptor {
+    fn new(files: &TlsFiles, views: &Arc<ActiveView>) -> anyhow::Result<Self> {
+        let authority = files.client_ca.as_deref();
+        let authority = authority.map(|file| tls::client_verifier(file, true));
+        let verifier = Arc::new(Verifier {
+            authority: authority.transpose()?,
+            views: views.clone(),
+            algorithms: crypto::aws_lc_rs::default_provider().signature_verification_algorithms,
+        });
+        let config = tls::server_config_with(files, &[b"http/1.1"], verifier.clone())?;
+        Ok(Self(config.into(), verifier))
+    }
+
+    pub(super) async fn accept(
+        &self,
+        stream: TcpStream,
+    ) -> io::Result<(TlsStream<TcpStream>, Option<ClientCertificate>)> {
+        let stream = self.0.accept(stream).await?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let shown = chain.and_then(<[_]>::split_first).map(|(own, others)| {
+            // The handshake may have accepted it as a person's, who can be removed before the request comes.
+            let verified = self.1.by_authority(own, others, UnixTime::now());
+            ClientCertificate {
+                sha256: hash_token(own.as_ref()),
+                is_issued: verified.is_ok(),
+            }
+        });
+        Ok((stream, shown))
+    }
+}
+
+#[derive(Debug)]
+struct Verifier {
+    authority: Option<Arc<dyn ClientCertVerifier>>,
+    views: Arc<ActiveView>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    /// The certificate's hash of each person, or `None` for one without a certificate.
+    fn people(&self) -> Vec<Option<TokenHash>> {
+        let view = self.views.load();
+        let people = view.iter().flat_map(|view| view.admin_people.iter());
+        people.map(|person| person.certificate).collect()
+    }
+
+    fn by_authority(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        match &self.authority {
+            Some(authority) => authority.verify_client_cert(own, others, now),
+            None => Err(CertificateError::UnknownIssuer.into()),
+        }
+    }
+}
+
+impl ClientCertVerifier for Verifier {
+    fn offer_client_auth(&self) -> bool {
+        self.authority.is_some() || self.people().iter().any(Option::is_some)
+    }
+
+    /// People with a token need no certificate: one of the authority would make them admin.
+    fn client_auth_mandatory(&self) -> bool {
+        self.authority.is_some() && self.people().is_empty()
+    }
+
+    /// A hint would keep clients from showing a person's certificate of another issuer.
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        match &self.authority {
+            Some(authority) if self.people().iter().all(Option::is_none) => {
+                authority.root_hint_subjects()
+            }
+            _ => &[],
+        }
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        match self.people().contains(&Some(hash_token(own.as_ref()))) {
+            true => Ok(ClientCertVerified::assertion()),
+            false => self.by_authority(own, others, now),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, cert, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, cert, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
 }

@@ -11,6 +11,7 @@ macro_rules! report {
 }
 
 mod access;
+mod admin_url;
 mod apply;
 mod approvals;
 mod audit;
@@ -24,6 +25,7 @@ pub mod grant;
 pub mod import;
 pub mod limits;
 mod manual;
+mod person;
 pub mod policy;
 mod remote;
 mod resources;
@@ -32,6 +34,7 @@ pub mod serve;
 pub mod server;
 mod sessions;
 pub mod status;
+mod stop;
 mod table;
 pub mod tools;
 pub mod wrap;
@@ -108,7 +111,7 @@ pub enum Command {
     /// Become a command
     #[command(hide = true)]
     Launcher,
-    /// Write the JSON Schemas of the configuration and of policies
+    /// Write the JSON Schemas of the configuration and of policies, or the OpenAPI document
     #[command(hide = true)]
     Schema(schema::SchemaArgs),
     /// Print a link to a running gateway's dashboard
@@ -122,6 +125,18 @@ pub enum Command {
     /// List the sessions that hold a process or a connection on a running gateway, or end one
     #[command(after_help = sessions::EXAMPLES)]
     Sessions(sessions::SessionsArgs),
+    /// Stop a grant, a tool, a server or all calls at once, on every node
+    #[command(after_help = stop::EXAMPLES)]
+    Stop(stop::StopArgs),
+    /// End a stop
+    #[command(after_help = stop::RESUME_EXAMPLES)]
+    Resume(stop::ResumeArgs),
+    /// Give a person a role in the admin API and the dashboard
+    #[command(after_help = person::EXAMPLES)]
+    Person(person::PersonArgs),
+    /// Show the name and the role that a gateway knows you by
+    #[command(after_help = person::WHOAMI_EXAMPLES)]
+    Whoami(person::WhoamiArgs),
     /// Show and change a running gateway's limits
     Limits(limits::LimitsArgs),
     /// Form a cluster, show its state, and repair it
@@ -160,6 +175,10 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Status(args) => status::run(args),
         Command::Audit(args) => audit::run(&args),
         Command::Sessions(args) => sessions::run(args),
+        Command::Stop(args) => stop::stop(args),
+        Command::Resume(args) => stop::resume(args),
+        Command::Person(args) => person::run(args),
+        Command::Whoami(args) => person::whoami(&args),
         Command::Limits(args) => limits::run(args),
         Command::Cluster(args) => cluster::run(args),
     }

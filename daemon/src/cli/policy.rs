@@ -1,10 +1,15 @@
 //! `tollgate policy`
 
 mod draft;
+mod history;
 
 use super::resources::{self, Delete, Destination, List, Show};
 use proto::control::Kind;
 use std::{path::PathBuf, process::ExitCode};
+
+const PUT_EXAMPLES: &str = "Examples:
+  tollgate policy put payments payments.yaml --dry-run
+  tollgate policy put payments payments.yaml --if-version 41";
 
 /// Arguments of `tollgate policy`.
 #[derive(Debug, clap::Args)]
@@ -19,12 +24,19 @@ enum Command {
     /// Print a first policy for a server, with a rule for each of its tools
     Draft(draft::DraftArgs),
     /// Put a policy's document, of any dialect, into the cluster; it must have no errors
+    #[command(after_help = PUT_EXAMPLES)]
     Put(Put),
+    /// List the last versions of a policy of the cluster, or print one
+    #[command(after_help = history::HISTORY_EXAMPLES)]
+    History(history::HistoryArgs),
+    /// Bring back an earlier version of a policy, also of a deleted one
+    #[command(after_help = history::ROLLBACK_EXAMPLES)]
+    Rollback(history::RollbackArgs),
     /// Delete a policy from the cluster; no grant of the cluster may use it
     Delete(Delete),
     /// List policies, those of the files and those of the cluster
     List(List),
-    /// Show a policy; with the document as it was put if it is in the cluster
+    /// Show a policy with its document
     Show(Show),
 }
 
@@ -34,6 +46,9 @@ struct Put {
     destination: Destination,
     /// The document, JSON or YAML; `-` for standard input
     file: PathBuf,
+    /// Show what would change, and for which grants; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Runs `tollgate policy`.
@@ -42,8 +57,13 @@ pub fn run(args: PolicyArgs) -> anyhow::Result<ExitCode> {
         Command::Draft(args) => draft::run(&args),
         Command::Put(put) => {
             let text = resources::read(&put.file)?.into_bytes();
-            resources::put_at(Kind::Policy, &put.destination, text)
+            match put.dry_run {
+                true => history::dry_run(&put.destination, text),
+                false => resources::put_at(Kind::Policy, &put.destination, text),
+            }
         }
+        Command::History(args) => history::history(&args),
+        Command::Rollback(args) => history::rollback(&args),
         Command::Delete(args) => resources::delete(Kind::Policy, &args),
         Command::List(args) => resources::list(Kind::Policy, &args),
         Command::Show(args) => resources::show(Kind::Policy, &args),

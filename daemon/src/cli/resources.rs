@@ -2,13 +2,14 @@
 
 use super::{
     status::{Gateway, print_json},
-    table::table,
+    table::{plain, table},
 };
 use crate::file;
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::{
     admin::control::{self as api, Resource, Resources, Shown, Written, kind_word},
+    admin::policies::Compared,
     control::Kind,
 };
 use std::{io, path::Path, process::ExitCode};
@@ -33,12 +34,12 @@ pub(super) struct Show {
 #[derive(Debug, clap::Args)]
 pub(super) struct Destination {
     /// Its name, 1 to 64 of A-Z a-z 0-9 _ . -
-    name: String,
+    pub(super) name: String,
     /// Only if it was not changed since: its version, as `list` shows it; 0: only if there is none
     #[arg(long, value_name = "VERSION")]
-    if_version: Option<u64>,
+    pub(super) if_version: Option<u64>,
     #[command(flatten)]
-    gateway: Gateway,
+    pub(super) gateway: Gateway,
 }
 
 /// Arguments of deleting one.
@@ -124,11 +125,33 @@ pub(super) fn explain(done: &str, written: &Written) {
     for remark in &written.remarks {
         eprintln!("{remark}");
     }
+    if let Some(compared) = &written.compared {
+        eprint!("{}", compared_text(compared));
+    }
     let here = match written.active {
         true => "active on this node",
         false => "committed, and not yet active on this node: see `tollgate status`",
     };
     eprintln!("{done}, version {}, {here}", written.version);
+}
+
+/// What changes in a policy, and for whom.
+pub(super) fn compared_text(compared: &Compared) -> String {
+    let new = &compared.new_revision;
+    let mut lines = vec![match &compared.old_revision {
+        Some(old) if old == new => format!("nothing changes; revision {new}"),
+        Some(old) => format!("revision {old} → {new}"),
+        None if compared.version.is_some() => format!("revision {new}"),
+        None => format!("the policy is new; revision {new}"),
+    }];
+    lines.extend(compared.differences.iter().map(|line| format!("  {line}")));
+    let (total, named) = (compared.grants_total, compared.grants.join(", "));
+    lines.push(match total.saturating_sub(compared.grants.len()) {
+        _ if total == 0 => "no grant has it".to_owned(),
+        0 => format!("grants that have it ({total}): {named}"),
+        more => format!("grants that have it ({total}): {named} and {more} more"),
+    });
+    lines.iter().map(|line| plain(line) + "\n").collect()
 }
 
 /// A file's content, or that of standard input for `-`.

@@ -1,6 +1,8 @@
-//! `tollgate schema`: the JSON Schemas of the configuration and of the policies' dialects.
+//! `tollgate schema`: the JSON Schemas of the configuration and of the policies' dialects, and the admin API's OpenAPI
+//! document.
 
-use crate::config::raw;
+use super::status::print;
+use crate::{admin::openapi, config::raw};
 use anyhow::Context;
 use proto::policy::{Dialect, dialect};
 use schemars::{
@@ -15,10 +17,17 @@ pub struct SchemaArgs {
     /// Directory to write the schemas into; without it the configuration's goes to standard output
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Print the OpenAPI document of the admin API instead
+    #[arg(long, conflicts_with = "out")]
+    openapi: bool,
 }
 
 /// Runs `tollgate schema`.
 pub fn run(args: SchemaArgs) -> anyhow::Result<ExitCode> {
+    if args.openapi {
+        print(format!("{:#}\n", openapi()).as_bytes())?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let schemas = schemas()?;
     let Some(dir) = args.out else {
         for (_, text) in schemas.iter().take(1) {

@@ -1,11 +1,15 @@
 //! `tollgate status`
 
 use super::{
+    admin_url::AdminUrl,
     limits::used_up_text,
     server::health::{self, WithHealth},
     table::{plain, table},
 };
-use crate::{admin, config::default_admin_socket};
+use crate::{
+    admin::{self, AdminAddress},
+    config::default_admin_socket,
+};
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::{
@@ -49,6 +53,8 @@ pub struct Gateway {
         conflicts_with = "socket"
     )]
     config: Option<PathBuf>,
+    #[command(flatten)]
+    url: AdminUrl,
     /// Print the reply as JSON
     #[arg(long, global = true)]
     json: bool,
@@ -60,6 +66,7 @@ impl Gateway {
         Self {
             socket: Some(socket),
             config: None,
+            url: AdminUrl::default(),
             json: false,
         }
     }
@@ -75,11 +82,17 @@ impl Gateway {
         request: &C,
         document: Bytes,
     ) -> anyhow::Result<C::Reply> {
+        let remote = self
+            .url
+            .remote(self.socket.is_some() || self.config.is_some())?;
         let socket = self.socket()?;
+        let to = remote
+            .as_ref()
+            .map_or(AdminAddress::Socket(&socket), AdminAddress::Remote);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        Ok(runtime.block_on(admin::call_with(&socket, request, document))?)
+        Ok(runtime.block_on(admin::call_at(to, request, document))?)
     }
 
     /// Sends a request, and prints the reply as JSON or as this text.
@@ -160,7 +173,10 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
             .warnings
             .iter()
             .map(|warning| format!("warning: {}\n", plain(warning)));
-        status_text(status) + &servers.unwrap_or_default() + &warnings.collect::<String>()
+        status_text(status)
+            + &super::stop::status_text(&status.stops)
+            + &servers.unwrap_or_default()
+            + &warnings.collect::<String>()
     })?;
     let fine = status.ready && status.reload_error.is_none();
     Ok(ExitCode::from(u8::from(!fine)))
@@ -339,6 +355,7 @@ mod tests {
             grants: 4,
             sessions: 1,
             warnings: Vec::new(),
+            stops: Vec::new(),
             reload_error: None,
             control: None,
             node: NodeStatus {
@@ -389,6 +406,7 @@ mod tests {
         let gateway = Gateway {
             socket: Some(dir.path().join("no.sock")),
             config: None,
+            url: AdminUrl::default(),
             json: false,
         };
         let error = run(StatusArgs {

@@ -14,7 +14,7 @@ pub mod units;
 pub mod watch;
 
 pub use print::print_config;
-pub(crate) use print::yaml;
+pub(crate) use print::{without_secrets, yaml};
 pub(crate) use resolve::{
     AccessSet, Bindings, Entry, GrantDocument, PATTERN_BYTES_MAX, Rejected, Resources, Unusable,
     has_password_in_clear, is_harmless, is_name, is_secret,

@@ -247,7 +247,7 @@ fn without_credentials(typed: &str) -> String {
 
 /// A URL without its query, the defaults of its variables, and the parts of its path that are not short words: hosted servers
 /// have keys in all three.
-fn without_secrets(url: &str) -> String {
+pub(crate) fn without_secrets(url: &str) -> String {
     const WORD_BYTES_MAX: usize = 12;
     let mut pieces = url.split(":-");
     let mut url = pieces.next().unwrap_or_default().to_owned();
@@ -363,7 +363,10 @@ fn fill_audit(raw: &mut raw::Audit, active: &AuditSettings, base: &Path) {
 fn fill_admin(raw: &mut raw::Admin, active: &AdminSettings, base: &Path) {
     raw.socket = Some(path(active.unix.as_deref().unwrap_or(Path::new("none"))));
     if let Some(tls) = raw.tcp.as_mut().and_then(|tcp| tcp.value.tls.as_mut()) {
-        for file in [&mut tls.cert, &mut tls.key, &mut tls.client_ca] {
+        for file in [&mut tls.cert, &mut tls.key]
+            .into_iter()
+            .chain(&mut tls.client_ca)
+        {
             make_absolute(file, base);
         }
     }
@@ -376,6 +379,7 @@ fn fill_cluster(raw: &mut raw::Cluster, active: &ClusterSettings, base: &Path) {
     raw.advertise = active.advertise.clone().map(at);
     raw.role.get_or_insert(at(raw::Role::Voter));
     raw.freshness_max = some(HumanDuration(active.freshness_max));
+    raw.when_silent.get_or_insert(raw::WhenSilent::Allow);
     let join = raw.join.iter_mut().map(|join| &mut join.value);
     let admit = raw.admit.iter_mut().map(|admit| &mut admit.value);
     let tokens = join

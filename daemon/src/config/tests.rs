@@ -219,7 +219,7 @@ fn problems_of_audit_and_admin_are_reported_with_their_places() {
         ),
         (
             "admin: {tcp: {address: '127.0.0.1:1'}}\n",
-            &["1:14 the admin API over TCP needs `tls`, `token_sha256`"],
+            &["1:14 the admin API over TCP needs `tls` with `client_ca`, `token_sha256`"],
         ),
         (
             "admin: {tcp: {address: '10.0.0.1:1', token_sha256: abc}}\n",

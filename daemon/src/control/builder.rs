@@ -233,6 +233,9 @@ impl ViewBuilder {
         View {
             revision,
             policies: View::used_policies(grants.values(), origin),
+            policy_texts: files.view.policy_texts.clone(),
+            admin_people: files.view.admin_people.clone(),
+            stops: None,
             control: control.version(),
             unresolved: failures.0.into_values().collect(),
             warnings: self.warnings(&servers),

@@ -118,6 +118,10 @@ fn check_document(
 ) -> Result<(), Objection> {
     let (word, a_kind) = (kind_word(change.kind), a_kind(change.kind));
     let (kind, name) = (change.kind, &change.name);
+    if kind == Kind::Stop {
+        let why = "stops are changed by `tollgate stop` and `tollgate resume`";
+        return Err(Objection::Unreadable(why.to_owned()));
+    }
     if !config::is_name(name) {
         let message = format!("`{name}`: the name of {a_kind} is 1 to 64 of A-Z a-z 0-9 _ . -");
         return Err(Objection::Unreadable(message));

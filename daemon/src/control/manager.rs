@@ -9,6 +9,7 @@ mod meanwhile;
 use super::{
     builder::ViewBuilder,
     check::{Objection, check_changes, read_server},
+    stops::StopKeeper,
 };
 use crate::{
     clock,
@@ -160,6 +161,12 @@ impl ViewManager {
     /// limits are denied until it can.
     pub async fn begin(&mut self) -> anyhow::Result<()> {
         let rejected = |why| anyhow::anyhow!("the configuration cannot be activated: {why}");
+        StopKeeper::start(
+            self.targets.cluster.clone(),
+            self.targets.views.clone(),
+            self.targets.freshness.clone(),
+            &self.settings.cluster.data_dir,
+        )?;
         let first = timeout(FIRST_WAIT, self.with_cluster()).await;
         let view = match first.unwrap_or(Err(ActivationError::Unreachable)) {
             Ok(view) => view,
@@ -420,7 +427,7 @@ impl ViewManager {
             .collect()
     }
 
-    /// Refuses grants that a view no longer has, whatever else that view has to wait for.
+    /// Refuses grants and people that a view no longer has, whatever else that view has to wait for.
     fn activate_reduced(&mut self, next: &View) {
         let Some(old) = self.targets.views.load() else {
             return;
@@ -430,10 +437,11 @@ impl ViewManager {
                 && (next.grants.get(*hash)).is_none_or(|next| next.revoked || next.barred)
         });
         let gone: Vec<_> = gone.map(|(hash, _)| *hash).collect();
-        if gone.is_empty() {
+        if gone.is_empty() && old.admin_people == next.admin_people {
             return;
         }
         let mut reduced = View::clone(&old);
+        reduced.admin_people = next.admin_people.clone();
         for hash in gone {
             match next.grants.get(&hash) {
                 Some(grant) => reduced.grants.insert(hash, grant.clone()),
@@ -446,14 +454,11 @@ impl ViewManager {
     fn activate(&mut self, view: View) {
         // It may have been built before a revocation that is active already.
         let mut view = self.without_revoked(&view).unwrap_or(view);
-        self.revision += 1;
-        view.revision = self.revision;
+        view.revision = self.revision + 1;
         let targets = &self.targets;
-        let unresolved = view.unresolved.len();
-        targets
-            .metrics
-            .view(view.revision, view.control, unresolved);
-        targets.views.activate(Arc::new(view));
+        let (control, unresolved) = (view.control, view.unresolved.len());
+        self.revision = targets.views.activate(Arc::new(view));
+        targets.metrics.view(self.revision, control, unresolved);
         (targets.sweep_sessions)(clock::now());
     }
 

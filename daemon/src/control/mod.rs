@@ -16,6 +16,7 @@ mod check;
 pub mod edit;
 mod manager;
 pub mod plan;
+pub mod stops;
 #[cfg(test)]
 mod tests;
 mod write;

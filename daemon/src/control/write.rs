@@ -12,6 +12,7 @@ use proto::{
     control::{BODY_BYTES_MAX, Change, Control, Kind, Refusal, Resource},
 };
 use std::{
+    cell::RefCell,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -89,6 +90,31 @@ impl Writer<'_> {
         let checked = kind != Kind::Grant;
         self.write(kind, name, if_version, checked, |_| Ok(None))
             .await
+    }
+
+    /// Puts or deletes a policy. Also returns the version that it has replaced.
+    pub async fn change_policy(
+        &self,
+        name: &str,
+        body: Body,
+        if_version: Option<u64>,
+    ) -> Result<(Written, Option<Resource>), WriteError> {
+        match &body {
+            Some(body) if body.len() > BODY_BYTES_MAX => {
+                return Err(Error::Control(Refusal::TooLarge).into());
+            }
+            Some(_) => self.know(if_version.unwrap_or(0)).await,
+            None => self.must_exist(Kind::Policy, name).await?,
+        }
+        let replaced = RefCell::new(None);
+        let change = |known: Option<&Resource>| {
+            replaced.replace(known.cloned());
+            Ok(body.clone())
+        };
+        let written = self
+            .write(Kind::Policy, name, if_version, true, change)
+            .await?;
+        Ok((written, replaced.take()))
     }
 
     /// Changes a grant that exists; `checked`: whether the result must be one that can be activated.
@@ -243,6 +269,7 @@ impl Writer<'_> {
             active,
             in_force: active,
             remarks,
+            compared: None,
         }
     }
 }

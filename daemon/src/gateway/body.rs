@@ -347,6 +347,10 @@ impl JsonBody {
             return Poll::Ready(polled);
         }
         if let State::Passing(passing) = &mut *state {
+            if passing.exchange.poll_cut(cx).is_ready() {
+                *state = State::Cut;
+                return Poll::Ready(Some(Err(Cut)));
+            }
             let (deadline, timer) = (self.deadline, &mut self.timer);
             ready!(passing.body.poll_deadline(cx, deadline, timer));
         }
@@ -458,7 +462,11 @@ impl Passing {
     async fn read_on(mut self) {
         let deadline = tokio::time::Instant::from_std(self.exchange.terms.deadline);
         let mut phases = self.exchange.terms.shared.drain.subscribe();
-        let read = async { while let Some(Ok(_)) = poll_fn(|cx| self.poll(cx)).await {} };
+        let mut next = |cx: &mut Context<'_>| match self.exchange.poll_cut(cx) {
+            Poll::Ready(()) => Poll::Ready(None),
+            Poll::Pending => self.poll(cx),
+        };
+        let read = async move { while let Some(Ok(_)) = poll_fn(&mut next).await {} };
         tokio::select! {
             () = read => return,
             () = tokio::time::sleep_until(deadline) => {}

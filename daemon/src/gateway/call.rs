@@ -17,6 +17,7 @@ use super::{
     route::{self, Dialect, OwnMessage, Route, Target},
     scan,
     state::{SharedState, Worker},
+    stopped,
 };
 use crate::{
     budget::UNCOUNTED_BYTES,
@@ -105,6 +106,9 @@ async fn begin_request(
     let dialect = Dialect::of_stream(route::stream_session(shared, context)?);
     recorder.dialect(dialect.era, dialect.session.as_ref());
     let is_endless = verb == Method::GET;
+    if is_endless {
+        stopped::check_stream(shared, &context.caller, recorder)?;
+    }
     match Box::pin(route::route_stream(worker, context, verb, &dialect)).await? {
         Route::Node(node, found_by) => Ok(Next::Pass(
             Elsewhere {
@@ -141,7 +145,12 @@ pub async fn begin(
             Box::pin(hold::route(worker, context, envelope, &dialect, direct)).await?
         }
         Some(route) => route,
-        None => Box::pin(route::route(worker, context, envelope, &dialect)).await?,
+        None => {
+            // This route may start a process, open a session, or lead to a node that has not heard of a stop.
+            let message = (envelope, dialect.era);
+            stopped::check(shared, &context.view, &context.caller, message, recorder)?;
+            Box::pin(route::route(worker, context, envelope, &dialect)).await?
+        }
     };
     let mut target = match route {
         Route::Here(target) => target,

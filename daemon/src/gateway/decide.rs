@@ -11,6 +11,7 @@ use super::{
     record::Recorder,
     route::{Dialect, Target},
     state::SharedState,
+    stopped::{self, CutWatch},
 };
 use crate::{
     budget::UNCOUNTED_BYTES,
@@ -19,7 +20,7 @@ use crate::{
     permit::Permit,
     sessions::{Link, Session, Ticket, Way},
     upstream::{Call, Connection, ExpectedReply, bridge::Requester},
-    view::{Binding, DefinedIn, Grant, View},
+    view::{Binding, Grant, View},
 };
 use bytes::Bytes;
 use proto::{
@@ -94,6 +95,7 @@ async fn check(
     }
 
     // May the caller do it?
+    stopped::check(shared, &view, caller, (envelope, era), recorder)?;
     let checks = Checks {
         shared,
         context,
@@ -109,7 +111,7 @@ async fn check(
                 .as_ref()
                 .is_some_and(Target::is_legacy_bridge),
     };
-    if grant.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now) {
+    if shared.freshness.is_stale_for(grant.origin, now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
     let admission = checks
@@ -127,12 +129,12 @@ async fn check(
         }
         Box::pin(checks.own_tasks()).await?;
     }
-    if calls_tool {
-        // It may have waited for quota: a view that revokes the grant may have become active meanwhile.
+    if !shared.views.is_active(view.revision) {
+        // It may have waited for quota: a view that revokes or stops the grant may have become active meanwhile.
         let newest = active_view(shared)?;
-        if !Arc::ptr_eq(&newest, &view) {
-            authorize(&newest, caller, at_ms).inspect_err(|_| recorder.settle(Outcome::Unsent))?;
-        }
+        authorize(&newest, caller, at_ms)
+            .and_then(|_| stopped::check(shared, &newest, caller, (envelope, era), recorder))
+            .inspect_err(|_| recorder.settle(Outcome::Unsent))?;
     }
 
     // What is sent to the server.
@@ -179,6 +181,9 @@ async fn check(
     (terms.permits, terms.paid, terms.calls_tool) = (admission.permits, admission.paid, calls_tool);
     terms.shares_tasks = shares_tasks && calls_tool && (era == Era::Modern || envelope.task);
     terms.target = message.target.take();
+    if id.is_some() {
+        terms.cut = CutWatch::new(&view, envelope.name.as_deref().filter(|_| calls_tool));
+    }
     let endless = terms.kind.is_endless();
     let mut call = Call {
         body,
@@ -278,6 +283,8 @@ pub fn decide_stream(
         .direct()
         .is_some_and(|connection| !connection.is_held());
     if terms.kind.is_endless() {
+        stopped::check_stream(shared, caller, recorder)?;
+        terms.cut = CutWatch::new(&view, None);
         terms.permits.push(
             shared
                 .stream_permit(context)
@@ -334,8 +341,8 @@ pub fn check_access(shared: &SharedState, caller: &Caller) -> Result<(), Rejecti
             .authorize(&caller.credential, &caller.server, at_ms)
             .map(|(grant, _)| grant),
     };
-    match grant.map_err(rejection)?.origin == DefinedIn::Cluster && !shared.freshness.is_fresh(now)
-    {
+    let origin = grant.map_err(rejection)?.origin;
+    match shared.freshness.is_stale_for(origin, now) {
         true => Err(error::STALE),
         false => Ok(()),
     }

@@ -1,14 +1,24 @@
 //! What lasts until the server is done with a message: permits, reserved quota, record, deadline.
 
 use super::{
-    access::Caller, error::LocalReply, record::Recorder, route::Target, state::SharedState,
+    access::Caller,
+    error::LocalReply,
+    record::Recorder,
+    route::Target,
+    state::SharedState,
+    stopped::{self, CutWatch},
 };
 use crate::{
     drain::{Drain, Phase},
     http_client::HttpClient,
     permit::Permit,
     sessions::{Claims, RequestInFlight, Session},
-    upstream::{Call, Context, Upstreams, bridge::Requester, client::Client, duplex::CANCEL_GRACE},
+    upstream::{
+        Call, Context, Upstreams,
+        bridge::Requester,
+        client::Client,
+        duplex::{CANCEL_GRACE, message::cancel},
+    },
     view::{Binding, View},
 };
 use bytes::Bytes;
@@ -30,9 +40,10 @@ use std::{
     pin::Pin,
     rc::Rc,
     sync::Arc,
-    task::Poll,
+    task::{self, Poll, ready},
     time::{Duration, Instant},
 };
+use tokio::time::timeout;
 
 /// What kind of message it is, as far as the reply is concerned.
 #[derive(Debug)]
@@ -165,6 +176,7 @@ pub struct Terms {
     /// The client has received an event's id and may request the rest of a broken stream.
     pub resumable: bool,
     pub left: ClientLeft,
+    pub cut: CutWatch,
     pub permits: SmallVec<[Permit; 4]>,
 }
 
@@ -231,6 +243,7 @@ impl Terms {
             answered: false,
             resumable: false,
             left: ClientLeft::default(),
+            cut: CutWatch::default(),
             permits: SmallVec::new(),
         })
     }
@@ -246,6 +259,17 @@ impl Terms {
         self.shared
             .sessions
             .claims(&self.caller.grant.id, &self.caller.server)
+    }
+    /// For a message of the gateway's own to the server.
+    fn context(&self, http: Rc<HttpClient>) -> Context {
+        Context {
+            upstreams: Upstreams {
+                http,
+                stdio: self.shared.stdio.clone(),
+            },
+            bounds: self.shared.bounds(),
+            share: None,
+        }
     }
     /// The server reports progress: it has its whole timeout again.
     pub fn renew_deadline(&mut self) {
@@ -337,6 +361,44 @@ impl Exchange {
             self.keep_permits();
         }
     }
+    /// Ready once a stop has cut the exchange.
+    pub fn poll_cut(&mut self, cx: &task::Context<'_>) -> Poll<()> {
+        let Terms {
+            cut,
+            shared,
+            caller,
+            ..
+        } = &mut *self.terms;
+        ready!(cut.poll(cx, shared, caller));
+        self.cut();
+        Poll::Ready(())
+    }
+    /// A stop ends the call, and its server is told. Returns the reply for a client that has none yet.
+    #[cold]
+    pub fn cut(&mut self) -> LocalReply {
+        let terms = &*self.terms;
+        let (id, request) = (terms.id.as_deref(), self.recorder.request());
+        let reply = stopped::cut_reply(id, terms.calls_tool, terms.era, request);
+        if let (Some(id), Some(session)) = (id, &terms.session) {
+            let direct = terms.target.as_ref().and_then(Target::direct);
+            match (direct, &terms.caller.upstream) {
+                (Some(connection), Some((server, _))) if connection.is_held() => {
+                    let client = Client::new(connection.clone(), session.version, server);
+                    let (notice, context) = (cancel(id, "stopped"), terms.context(Rc::default()));
+                    tokio::task::spawn_local(async move {
+                        let _ = timeout(CANCEL_GRACE, client.tell(&notice, &context)).await;
+                    });
+                }
+                _ => terms.shared.waiting.cancel(session.key, id),
+            }
+        }
+        self.recorder.stopped();
+        match self.terms.sent {
+            true => self.time_out(),
+            false => self.recorder.settle(Outcome::Unsent),
+        }
+        reply
+    }
     /// The call has missed its deadline. In a session a closed connection cancels nothing, so the server is told.
     #[cold]
     pub fn time_out(&mut self) {
@@ -347,14 +409,7 @@ impl Exchange {
             && let Some(connection) = terms.target.as_ref().and_then(Target::direct)
             && terms.shared.drain.phase() < Phase::Ended
         {
-            let context = Context {
-                upstreams: Upstreams {
-                    http,
-                    stdio: terms.shared.stdio.clone(),
-                },
-                bounds: terms.shared.bounds(),
-                share: None,
-            };
+            let context = terms.context(http);
             let id = request
                 .tag
                 .map_or_else(|| id.to_vec(), |tag| tagged(id, tag));

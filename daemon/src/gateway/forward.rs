@@ -25,7 +25,7 @@ use proto::{
     mcp::{self, Era},
     replies::outcome_of_status,
 };
-use std::{pin::pin, sync::Arc};
+use std::{future::poll_fn, mem::take, pin::pin, sync::Arc};
 
 /// How an exchange goes on.
 pub enum Forwarded {
@@ -46,15 +46,19 @@ pub async fn forward(
     exchange.recorder.forwarding();
     let bounds = worker.shared.bounds();
     let (left, after) = (exchange.terms.left.clone(), exchange.terms.after_client());
+    let (mut cut, caller) = (take(&mut exchange.terms.cut), exchange.terms.caller.clone());
     let sent = {
-        let sending = pin!(send(worker, &mut exchange, &bounds));
-        unless_abandoned(&left, after, sending).await
+        let mut sending = pin!(send(worker, &mut exchange, &bounds));
+        let sending = poll_fn(|cx| cut.unless_cut(cx, &worker.shared, &caller, sending.as_mut()));
+        unless_abandoned(&left, after, pin!(sending)).await
     };
+    exchange.terms.cut = cut;
     let took_ns = exchange.recorder.replied().saturating_sub(began_ns);
     worker.shared.metrics.stage(Stage::Forward, took_ns);
     let forwarded = match sent {
-        Some(Ok(reply)) => Forwarded::Reply(reply),
-        Some(Err(failure)) => settle(failure, &mut exchange),
+        Some(Some(Ok(reply))) => Forwarded::Reply(reply),
+        Some(Some(Err(failure))) => settle(failure, &mut exchange),
+        Some(None) => Forwarded::Local(exchange.cut()),
         None => Forwarded::Local(error::CLIENT_LEFT.reply(None)),
     };
     (forwarded, exchange)

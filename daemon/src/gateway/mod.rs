@@ -35,6 +35,7 @@ mod route;
 mod scan;
 mod sse;
 mod state;
+mod stopped;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ pub use context::{ConnectionInfo, Via};
 pub use error::{LocalReply, NO_PATH};
 pub use identify::check_origin;
 pub use state::{Cut, SharedState, Worker};
+pub use stopped::wake_for_cuts;
 
 use crate::{http_io::Response, view::ALL_SERVERS};
 use bytes::Bytes;

@@ -7,6 +7,7 @@ use super::{
     decide, error,
     record::Recorder,
     state::{EventSender, SharedState},
+    stopped,
     stream::KEEP_ALIVE,
 };
 use crate::{
@@ -25,6 +26,7 @@ pub fn open<F: Future<Output = ()> + 'static>(
     fill: impl FnOnce(EventSender) -> F,
 ) -> Response<ResponseBody> {
     let permit = decide::decide_own(shared, context, &mut recorder, None).and_then(|()| {
+        stopped::check_stream(shared, &context.caller, &recorder)?;
         shared
             .stream_permit(context)
             .ok_or_else(|| error::STREAMS_GRANT.reply(None))
@@ -40,7 +42,9 @@ pub fn open<F: Future<Output = ()> + 'static>(
     tokio::task::spawn_local(async move {
         let (mut views, mut phases) = (shared.views.subscribe(), shared.drain.subscribe());
         let watching = async {
-            while decide::check_access(&shared, &caller).is_ok() {
+            while decide::check_access(&shared, &caller).is_ok()
+                && !stopped::cuts(&shared, &caller, None)
+            {
                 // Load balancers send the head on only with the first bytes of the body.
                 let _ = out.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
                 let _ = tokio::time::timeout(KEEP_ALIVE, views.changed()).await;

@@ -338,6 +338,12 @@ impl Recorder {
     pub fn cut(&mut self) {
         self.record.end = "cut";
     }
+    /// A stop ended the exchange before its answer.
+    pub fn stopped(&mut self) {
+        let record = &mut self.record;
+        (record.decision, record.side) = ("error", Some("internal"));
+        (record.code, record.end) = (Some("stopped"), "cut");
+    }
     /// Keeps the reservation of a forwarded call.
     pub fn hold(&mut self, reservation: Reservation) {
         self.reservation = Some(reservation);

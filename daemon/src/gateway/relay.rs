@@ -3,7 +3,7 @@
 use super::{
     body::{JsonBody, ResponseBody, respond},
     error::{self, Rejection},
-    exchange::{Exchange, ExchangeKind, unless_abandoned},
+    exchange::{Exchange, ExchangeKind, Terms, unless_abandoned},
     headers, inspect, stream,
 };
 use crate::{
@@ -18,7 +18,7 @@ use proto::{
     http1::{FieldName, Fields},
     mcp,
 };
-use std::pin::pin;
+use std::{future::poll_fn, pin::pin};
 
 pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<ResponseBody> {
     let Response {
@@ -125,13 +125,24 @@ async fn hold(
     let (left, after) = (exchange.terms.left.clone(), exchange.terms.after_client());
     let collected = {
         let collecting = collect(&mut body, decoder, held, &bounds);
-        let collecting = pin!(tokio::time::timeout_at(deadline, collecting));
-        unless_abandoned(&left, after, collecting).await
+        let mut collecting = pin!(tokio::time::timeout_at(deadline, collecting));
+        let Terms {
+            cut,
+            shared,
+            caller,
+            ..
+        } = &mut *exchange.terms;
+        let collecting = poll_fn(|cx| cut.unless_cut(cx, shared, caller, collecting.as_mut()));
+        unless_abandoned(&left, after, pin!(collecting)).await
     };
     let bytes = match collected {
-        Some(Ok(Ok(bytes))) => bytes,
-        Some(Ok(Err(detail))) => return refuse(exchange, &detail),
-        Some(Err(_)) => {
+        Some(Some(Ok(Ok(bytes)))) => bytes,
+        Some(Some(Ok(Err(detail)))) => return refuse(exchange, &detail),
+        Some(None) => {
+            let reply = exchange.cut();
+            return respond(exchange.reject(reply));
+        }
+        Some(Some(Err(_))) => {
             exchange.time_out();
             return reject(exchange, error::TIMEOUT);
         }
@@ -172,7 +183,7 @@ async fn collect(
 ) -> Result<Bytes, String> {
     let max = bounds.reply_bytes;
     let mut whole = Vec::new();
-    while let Some(chunk) = std::future::poll_fn(|cx| body.poll_data(cx)).await {
+    while let Some(chunk) = poll_fn(|cx| body.poll_data(cx)).await {
         let chunk = chunk.map_err(|error| error.detail)?;
         match &mut decoder {
             Some(decoder) => decoder.push(&chunk, max - whole.len(), &mut whole)?,

@@ -93,6 +93,10 @@ pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, o
                 send_final_error(&exchange.terms, &relay.out, why).await;
             }
         }
+        End::Cut => {
+            let reply = event(&exchange.cut().body);
+            let _ = timeout(FINAL_ERROR_WAIT, relay.out.send(Ok(reply.into()))).await;
+        }
         End::Failed(code, how, detail) => {
             let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
             tracing::info!(%request, %server, code, detail, "event stream ended early");
@@ -245,6 +249,7 @@ impl Relay {
                 }
                 Interrupt::NewView => match reevaluate(terms) {
                     Reevaluation::Gone => return End::early(terms, GONE),
+                    Reevaluation::Cut => return End::Cut.if_waiting(terms),
                     Reevaluation::Same => {}
                     Reevaluation::ListChanged(event) => {
                         if let Err(end) = self.send(event).await {
@@ -255,6 +260,7 @@ impl Relay {
                 // A grant expires without a new view.
                 Interrupt::KeepAlive => match reevaluate(terms) {
                     Reevaluation::Gone => return End::early(terms, GONE),
+                    Reevaluation::Cut => return End::Cut.if_waiting(terms),
                     Reevaluation::Same | Reevaluation::ListChanged(_) => {
                         if let Err(end) = self.send(b": keep-alive\n\n".to_vec()).await {
                             return end;
@@ -336,6 +342,7 @@ impl Relay {
         }
         match reevaluate_if_stale(terms) {
             Reevaluation::Gone => return Err(End::early(terms, GONE)),
+            Reevaluation::Cut => return Err(End::Cut.if_waiting(terms)),
             Reevaluation::Same => {}
             Reevaluation::ListChanged(event) => self.send(event).await?,
         }

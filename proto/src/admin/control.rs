@@ -21,6 +21,7 @@ pub struct Search {
     pub text: Option<String>,
     #[serde(default)]
     pub skip: usize,
+    /// At most 1,000 are shown.
     pub limit: usize,
 }
 
@@ -178,7 +179,7 @@ pub struct Resources {
 pub struct Shown {
     /// Two where both the files and the cluster have the name.
     pub resources: Vec<Resource>,
-    /// The cluster's document as it was put; hashes of tokens and queries of URLs are shortened.
+    /// The cluster's document as it was put, or else a policy's text in the files; hashes of tokens and queries of URLs are shortened.
     pub document: Option<String>,
 }
 
@@ -227,6 +228,9 @@ pub struct Written {
     pub in_force: bool,
     /// Warnings and notes about the document.
     pub remarks: Vec<String>,
+    /// Of a policy that was put: what has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compared: Option<Box<super::policies::Compared>>,
 }
 
 /// The cluster's part of the active view.

@@ -43,6 +43,16 @@ pub struct Confirmed {
     /// The names of the nodes that have confirmed it.
     pub confirmed: Vec<String>,
     pub unheard: Vec<Unheard>,
+    /// Doubts about what the stop covers.
+    #[serde(default)]
+    pub remarks: Vec<String>,
+}
+
+/// Succeeds once the stops of this version of the control plane are in force on the node; waits for less than a second.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AwaitStops {
+    pub version: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -247,6 +247,7 @@ fn hand_over(
         Some(
             ClientError::Rejected { .. }
             | ClientError::NoGateway { .. }
+            | ClientError::NotConnected { .. }
             | ClientError::NoRoute { .. },
         )
         | None => Err(error),

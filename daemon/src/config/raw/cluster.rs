@@ -36,6 +36,9 @@ pub struct Cluster {
     /// Grants that are kept in the cluster are refused as `unreachable` when the node could not confirm for this long
     /// that they are still valid; `1s` to `1h`. Default: `5s`.
     pub freshness_max: Option<Spanned<HumanDuration>>,
+    /// What becomes of the grants in this node's files when it has heard nothing for `freshness_max`, and so may have
+    /// missed a stop: `allow` or `deny`. Default: `allow`.
+    pub when_silent: Option<WhenSilent>,
     /// Allows servers that are kept in the cluster to be commands, which this node then starts. Everyone who can change
     /// the cluster's resources can then run programs here. Default: false.
     #[serde(alias = "commands_from_log")]
@@ -68,6 +71,16 @@ pub struct Admit {
     pub voters: Option<Spanned<SecretRef>>,
     /// Where the secret of lease clients is, which must be another one. Default: none.
     pub clients: Option<Spanned<SecretRef>>,
+}
+
+/// What a node that hears no leader does with the grants in its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WhenSilent {
+    /// It goes on serving them, under the stops that it knows.
+    Allow,
+    /// It denies them as `unreachable`, like those of the cluster.
+    Deny,
 }
 
 /// What a node is.

@@ -2,14 +2,16 @@
 //! Schema and the reference page are made from them.
 
 mod access;
+mod admin_people;
 mod approvals;
 mod bounds;
 mod cluster;
 mod servers;
 mod telemetry;
 
-pub use self::cluster::{Cluster, Join, Role};
+pub use self::cluster::{Cluster, Join, Role, WhenSilent};
 pub use access::Access;
+pub use admin_people::AdminPerson;
 pub use approvals::{Approvals, Webhook};
 pub use bounds::Bounds;
 pub use servers::{Endpoint, Processes, Roots, Server, User};
@@ -275,21 +277,23 @@ pub struct Admin {
     pub socket: Option<Spanned<String>>,
     /// A TCP listener beside it. Default: none.
     pub tcp: Option<Spanned<AdminTcp>>,
+    /// Who may use `tcp`, each with a role; at most 1,000. A reload changes them. Default: none.
+    pub people: Option<Vec<AdminPerson>>,
 }
 
-/// The admin API over TCP: it needs `tls`, a token, or both, on loopback too.
+/// The admin API over TCP: it needs `admin.people`, a token or `tls.client_ca`, on loopback too.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdminTcp {
     /// IP address and port. Without `tls` it must be a loopback address. Required.
     pub address: Spanned<String>,
-    /// Mutual TLS. Default: none.
+    /// TLS. Default: none.
     pub tls: Option<AdminTls>,
-    /// `sha256:` and the 64 hexadecimal digits of the SHA-256 of the token that callers send as bearer. Default: none.
+    /// `sha256:` and the 64 hexadecimal digits of the SHA-256 of the token that makes its bearer admin. Default: none.
     pub token_sha256: Option<Spanned<String>>,
 }
 
-/// Mutual TLS of the admin API.
+/// TLS of the admin API.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdminTls {
@@ -297,8 +301,8 @@ pub struct AdminTls {
     pub cert: Spanned<String>,
     /// PEM file with the private key. Required.
     pub key: Spanned<String>,
-    /// PEM file with the authorities whose client certificates are accepted. Required.
-    pub client_ca: Spanned<String>,
+    /// PEM file with the authorities whose client certificates make their holders admin. Default: none.
+    pub client_ca: Option<Spanned<String>>,
 }
 
 /// The gateway's log messages.

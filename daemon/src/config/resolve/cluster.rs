@@ -78,6 +78,7 @@ impl Resolver<'_> {
             join,
             role,
             freshness_max: self.freshness_max(raw),
+            denies_when_silent: raw.when_silent == Some(raw::WhenSilent::Deny),
             commands_from_cluster: raw.commands_from_cluster,
         }
     }

@@ -1,6 +1,7 @@
 //! From the configuration as typed to settings and a view, with every problem and its place.
 
 mod access;
+mod admin_people;
 mod approvals;
 mod bind;
 mod cluster;
@@ -161,7 +162,8 @@ impl Resolver<'_> {
         let cluster = self.cluster(&config.cluster);
         let secret = self.secret(&config, &cluster.data_dir, running);
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
-        resources.policies = self.policies(&config, &document, &resources.compile);
+        let (policies, policy_texts) = self.policies(&config, &document, &resources.compile);
+        resources.policies = policies;
         resources.servers = self.servers(&config, node, &bounds);
         resources.access = self.access_sets(&config, node, &resources);
         let servers = resources.usable_servers();
@@ -179,12 +181,16 @@ impl Resolver<'_> {
             secret,
             reload_interval: self.reload_interval(&config),
         };
+        let admin_people = self.admin_people(&config.admin, |hash| grants.contains_key(hash));
         let (hosts, origins) = (self.hosts(&config), self.origins(&config));
         self.fill_pointers(node);
         self.settle()?;
         let view = View {
             revision,
             policies: View::used_policies(grants.values(), |_| DefinedIn::File),
+            policy_texts: Arc::new(policy_texts),
+            admin_people: admin_people.into(),
+            stops: None,
             control: 0,
             unresolved: Arc::default(),
             warnings: Vec::new(),

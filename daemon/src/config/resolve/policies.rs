@@ -1,7 +1,11 @@
 //! Policies: each document is read once and compiled once for every server that it is used on.
 
 use super::{Entry, Resolver, Unusable, collect_pointers};
-use crate::{bounds::Bounds, config::raw, settings::Secret};
+use crate::{
+    bounds::Bounds,
+    config::{raw, yaml},
+    settings::Secret,
+};
 use proto::{
     doc::{Document, Node, Pos, Problem, Severity, pointer_token},
     id::ServerName,
@@ -81,13 +85,17 @@ impl PolicyDocument {
 }
 
 impl Resolver<'_> {
+    /// Also returns the text of each.
     pub(super) fn policies(
         &mut self,
         config: &raw::Config,
         document: &Document,
         settings: &CompileSettings,
-    ) -> BTreeMap<String, Entry<PolicyDocument>> {
-        let mut policies = BTreeMap::new();
+    ) -> (
+        BTreeMap<String, Entry<PolicyDocument>>,
+        BTreeMap<String, String>,
+    ) {
+        let (mut policies, mut texts) = (BTreeMap::new(), BTreeMap::new());
         let (node, mut pattern_bytes) = (&document.root, 0);
         for (name, raw) in config.policies.iter() {
             self.name(name, "policy");
@@ -96,9 +104,12 @@ impl Resolver<'_> {
                 _ if pattern_bytes > PATTERN_BYTES_MAX => (self.file.clone(), None),
                 (Some(path), None) => {
                     let text = self.text(path);
-                    (self.label(path), text.map(|text| policy::load(&text)))
+                    let loaded = text.as_deref().map(policy::load);
+                    texts.extend(text.map(|text| (name.value.clone(), text)));
+                    (self.label(path), loaded)
                 }
-                (None, Some(_)) => {
+                (None, Some(written)) => {
+                    texts.insert(name.value.clone(), yaml(&written.value));
                     for token in ["policies", name, "inline"] {
                         pointer_token(&mut pointer, token);
                     }
@@ -132,7 +143,7 @@ impl Resolver<'_> {
             let entry = document.map(Arc::new).ok_or(Unusable::Broken);
             policies.insert(name.value.clone(), entry);
         }
-        policies
+        (policies, texts)
     }
 
     /// Reports every problem of a document; `pointer` leads to it in its file.

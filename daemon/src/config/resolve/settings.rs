@@ -236,7 +236,10 @@ impl Resolver<'_> {
     pub(super) fn admin(&mut self, raw: &raw::Admin) -> AdminSettings {
         AdminSettings {
             unix: self.admin_socket(raw),
-            tcp: raw.tcp.as_ref().and_then(|tcp| self.admin_tcp(tcp)),
+            tcp: raw
+                .tcp
+                .as_ref()
+                .and_then(|tcp| self.admin_tcp(tcp, raw.people.is_some())),
         }
     }
 
@@ -255,18 +258,19 @@ impl Resolver<'_> {
         }
     }
 
-    fn admin_tcp(&mut self, raw: &Spanned<raw::AdminTcp>) -> Option<AdminTcp> {
+    fn admin_tcp(&mut self, raw: &Spanned<raw::AdminTcp>, has_people: bool) -> Option<AdminTcp> {
         let tls = raw.tls.as_ref();
-        let tls = tls.map(|tls| self.tls_files(&tls.cert, &tls.key, Some(&tls.client_ca), true));
+        let tls = tls.map(|tls| self.tls_files(&tls.cert, &tls.key, tls.client_ca.as_ref(), true));
         let token_sha256 = raw.token_sha256.as_ref().and_then(|token| {
             TokenHash::parse(token)
                 .map_err(|why| self.error(token.at, why))
                 .ok()
         });
-        if raw.tls.is_none() && raw.token_sha256.is_none() {
+        let has_authority = tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
+        if !has_authority && raw.token_sha256.is_none() && !has_people {
             self.error(
                 raw.at,
-                "the admin API over TCP needs `tls`, `token_sha256` or both",
+                "the admin API over TCP needs `tls` with `client_ca`, `token_sha256` or `admin.people`; with `people: []` nobody can use it",
             );
         }
         let address = self.address(&raw.address)?;

@@ -21,6 +21,7 @@ use super::{
     route::{self, Dialect, OwnMessage},
     scan,
     state::Worker,
+    stopped,
 };
 use crate::{catalog::ListKind, http_io::Response, sessions::Session, view::Binding};
 use bytes::Bytes;
@@ -116,6 +117,8 @@ async fn message(
         let dialect = route::dialect(shared, context, &message)?;
         recorder.dialect(dialect.era, dialect.session.as_ref());
         decide::decide_own(shared, context, &mut recorder, message.request_id())?;
+        let (view, caller) = (&context.view, &context.caller);
+        stopped::check(shared, view, caller, (&message, dialect.era), &recorder)?;
         let client = ClientInfo::of(&dialect, Some(&message));
         let plan = plan(
             &Members::new(worker, context, &client),

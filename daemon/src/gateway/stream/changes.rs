@@ -4,7 +4,6 @@ use crate::{
     clock,
     gateway::exchange::{ExchangeKind, Terms},
     upstream::messages::event,
-    view::DefinedIn,
 };
 use proto::policy::Policy;
 
@@ -25,6 +24,8 @@ pub fn graceful_end(terms: &Terms) -> Vec<u8> {
 pub enum Reevaluation {
     Same,
     Gone,
+    /// A stop ends it.
+    Cut,
     ListChanged(Vec<u8>),
 }
 
@@ -41,6 +42,9 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
         return Reevaluation::Same;
     };
     terms.view = view.revision;
+    if view.stops.is_some() && terms.cut.is_cut(&terms.shared, &terms.caller) {
+        return Reevaluation::Cut;
+    }
     let now = clock::now();
     let freshness = &terms.shared.freshness;
     let at_ms = freshness.expiry_ms(now);
@@ -49,7 +53,7 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
         return Reevaluation::Gone;
     };
     // A reply that was paid for is still relayed; a stream without an end is not.
-    let is_stale = grant.origin == DefinedIn::Cluster && !freshness.is_fresh(now);
+    let is_stale = freshness.is_stale_for(grant.origin, now);
     let mut began_at = terms.caller.upstream.iter();
     let has_moved =
         began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));

@@ -9,6 +9,8 @@ pub(super) enum End {
     Cancelled,
     /// The gateway ended a call that had no answer yet, and why.
     Stopped(&'static str),
+    /// A stop has cut a call that had no answer yet.
+    Cut,
     /// Label, how the reply ended, and detail for the log.
     Failed(&'static str, &'static str, String),
 }
@@ -16,9 +18,12 @@ pub(super) enum End {
 impl End {
     /// The gateway's own end of a stream: only a call that waits for its answer is cut by it.
     pub(super) fn early(terms: &Terms, why: &'static str) -> Self {
+        Self::Stopped(why).if_waiting(terms)
+    }
+    pub(super) fn if_waiting(self, terms: &Terms) -> Self {
         match terms.kind.is_endless() || terms.answered || terms.id.is_none() {
             true => Self::Complete,
-            false => Self::Stopped(why),
+            false => self,
         }
     }
     pub(super) fn too_late() -> Self {

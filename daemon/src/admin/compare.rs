@@ -1,0 +1,92 @@
+//! What changes when one document of a policy replaces another.
+
+use crate::view::View;
+use proto::{
+    admin::policies::Compared,
+    doc,
+    limit::HashKey,
+    policy::{Loaded, compile, compile::Site, dialect, report},
+};
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::task::spawn_blocking;
+
+/// Most grants that are named.
+const GRANTS_MAX: usize = 20;
+/// Most differences that are told.
+const DIFFERENCES_MAX: usize = 1_000;
+
+/// A policy's document; none: there is no policy.
+pub(super) type PolicyText = Option<Arc<[u8]>>;
+
+/// A document with its revision, as a node would read it from the cluster.
+fn read(text: &[u8]) -> Option<(Loaded, String)> {
+    let loaded = dialect::load_stored(&doc::decode(text).ok()?).ok()?;
+    let site = Site {
+        server: "-",
+        policy: "-",
+        secret: &HashKey([0; 16]),
+        sessions_per_grant: 1,
+    };
+    let revision = compile(&loaded.policy, site).ok()?.revision.to_string();
+    Some((loaded, revision))
+}
+
+/// None: it cannot be read.
+pub(super) fn revision(text: &[u8]) -> Option<String> {
+    read(text).map(|(_, revision)| revision)
+}
+
+/// Compares on another thread: a policy may take long to compile. `version` is that of the old document.
+pub(super) async fn compare(
+    view: Option<Arc<View>>,
+    name: &str,
+    version: Option<u64>,
+    [old, new]: [PolicyText; 2],
+) -> Compared {
+    let name = name.to_owned();
+    let work = move || {
+        let has_old = old.is_some();
+        let [old, new] = [old, new].map(|text| read(&text?));
+        let mut differences: Vec<String> = match (&old, &new) {
+            (Some((old, _)), Some((new, _))) => {
+                let changes = report::compare(old, new);
+                changes.iter().map(ToString::to_string).collect()
+            }
+            (None, _) if has_old => vec!["the document before it cannot be read".to_owned()],
+            _ => Vec::new(),
+        };
+        if differences.len() > DIFFERENCES_MAX {
+            let more = differences.split_off(DIFFERENCES_MAX).len();
+            differences.push(format!("and {more} more"));
+        }
+        let grants = view.as_deref().map(|view| grants_with(view, &name));
+        let grants = grants.unwrap_or_default();
+        Compared {
+            version,
+            old_revision: old.map(|(_, revision)| revision),
+            new_revision: new.map(|(_, revision)| revision).unwrap_or_default(),
+            differences,
+            grants: (grants.iter().take(GRANTS_MAX))
+                .map(ToString::to_string)
+                .collect(),
+            grants_total: grants.len(),
+            remarks: Vec::new(),
+        }
+    };
+    spawn_blocking(work).await.unwrap_or_default()
+}
+
+fn grants_with<'v>(view: &'v View, policy: &str) -> BTreeSet<&'v str> {
+    let grants = view.grants.values().filter(|grant| {
+        let mut policies = grant.servers.values().flat_map(|binding| &binding.policy);
+        !grant.revoked && policies.any(|own| *own.name == *policy)
+    });
+    grants.map(|grant| &*grant.id).collect()
+}
+
+/// For the audit line.
+pub(super) fn revisions(compared: &Compared) -> String {
+    let old = compared.old_revision.as_deref().unwrap_or("none");
+    let new = Some(compared.new_revision.as_str()).filter(|new| !new.is_empty());
+    format!("old revision {old}, new revision {}", new.unwrap_or("none"))
+}

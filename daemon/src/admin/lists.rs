@@ -1,0 +1,296 @@
+//! Grants, policies and servers: those of the files beside those of the cluster. Rows are chosen and sorted as references,
+//! and only those that are shown are written out.
+
+use super::{AdminState, error::AdminError, guard::Caller, show};
+use crate::{
+    clock,
+    config::without_secrets,
+    view::{DefinedIn, Grant, Server, View},
+};
+use http::StatusCode;
+use proto::{
+    admin::control::{self as api, Resource, Resources, SearchPage, Shown, kind_word},
+    control::{self, Control, Kind},
+    doc::suggest,
+    time::rfc3339,
+};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+/// Most resources of one page.
+const PAGE_MAX: usize = 1_000;
+const HIDDEN: &str = "(hidden)";
+
+/// What this node knows of one kind at one moment.
+struct Listing {
+    kind: Kind,
+    view: Option<Arc<View>>,
+    control: Arc<Control>,
+    at_ms: u64,
+}
+
+struct Row<'a> {
+    name: &'a str,
+    origin: DefinedIn,
+    stored: Option<&'a control::Resource>,
+    active: Option<Active<'a>>,
+}
+
+/// A resource as the view has it.
+enum Active<'a> {
+    Server(&'a Server),
+    /// With the servers that it is used on.
+    Policy(Vec<&'a str>),
+    Grant(&'a Grant),
+    /// With its summary.
+    Access(&'a str),
+}
+
+impl Listing {
+    fn of(state: &AdminState, kind: Kind) -> Self {
+        Self {
+            kind,
+            view: state.views.load(),
+            control: state.cluster.control().borrow().clone(),
+            at_ms: state.freshness.expiry_ms(clock::now()),
+        }
+    }
+
+    /// In no order.
+    fn rows(&self) -> Vec<Row<'_>> {
+        let active = self.view.as_deref().map(|view| active(view, self.kind));
+        let mut active = active.unwrap_or_default();
+        let in_cluster = self.control.iter(self.kind).map(|stored| Row {
+            name: &stored.name,
+            origin: DefinedIn::Cluster,
+            stored: Some(stored),
+            active: active.remove(&(DefinedIn::Cluster, stored.name.as_str())),
+        });
+        let mut rows: Vec<_> = in_cluster.collect();
+        let in_files = active.into_iter();
+        let in_files = in_files.filter(|((origin, _), _)| *origin == DefinedIn::File);
+        rows.extend(in_files.map(|((origin, name), active)| Row {
+            name,
+            origin,
+            stored: None,
+            active: Some(active),
+        }));
+        rows
+    }
+
+    fn written(&self, rows: &[Row<'_>], caller: &Caller) -> Vec<Resource> {
+        let unresolved = self.view.iter().flat_map(|view| &*view.unresolved);
+        let unresolved = unresolved.filter(|found| found.kind == self.kind);
+        let unresolved: BTreeMap<&str, _> =
+            unresolved.map(|found| (&*found.name, &found.why)).collect();
+        let resource = |row: &Row<'_>| {
+            let why = row.stored.and_then(|_| unresolved.get(row.name));
+            let (state, summary) = match &row.active {
+                Some(Active::Server(server)) => ("active", show::summary(server, caller)),
+                Some(Active::Grant(grant)) => (show::state(grant, self.at_ms), bindings(grant)),
+                Some(Active::Access(text)) => ("active", (*text).to_owned()),
+                Some(Active::Policy(on)) if !on.is_empty() => {
+                    ("active", format!("on {}", on.join(", ")))
+                }
+                _ if self.kind == Kind::Policy && why.is_none() => ("not used", String::new()),
+                _ => ("not active", String::new()),
+            };
+            Resource {
+                kind: self.kind,
+                name: row.name.to_owned(),
+                origin: row.origin.as_str().to_owned(),
+                version: row.stored.map(|stored| stored.version),
+                changed: row.stored.map(|stored| rfc3339(stored.changed_ms)),
+                by: row.stored.map(|stored| stored.by.clone()),
+                state: state.to_owned(),
+                summary,
+                label: row.label().map(str::to_owned),
+                expires: row.grant().and_then(|grant| grant.expires_ms).map(rfc3339),
+                why: why.map_or_else(Vec::new, |why| why.to_vec()),
+            }
+        };
+        rows.iter().map(resource).collect()
+    }
+}
+
+impl Row<'_> {
+    fn grant(&self) -> Option<&Grant> {
+        match &self.active {
+            Some(Active::Grant(grant)) => Some(*grant),
+            _ => None,
+        }
+    }
+
+    fn label(&self) -> Option<&str> {
+        self.grant()?.label.as_deref()
+    }
+}
+
+/// What the view has of a kind, by origin and name.
+fn active(view: &View, kind: Kind) -> HashMap<(DefinedIn, &str), Active<'_>> {
+    match kind {
+        Kind::Stop | Kind::Revocation => HashMap::new(),
+        Kind::Access => (view.access.iter())
+            .map(|set| ((set.origin, &*set.name), Active::Access(&set.text)))
+            .collect(),
+        Kind::Server => (view.servers.values())
+            .map(|server| ((server.origin, &*server.name), Active::Server(server)))
+            .collect(),
+        Kind::Policy => {
+            let in_files = view.policy_texts.keys();
+            let mut used: HashMap<_, Vec<&str>> = in_files
+                .map(|name| ((DefinedIn::File, name.as_str()), Vec::new()))
+                .collect();
+            for ((name, server), policy) in &view.policies {
+                used.entry((policy.origin, &**name))
+                    .or_default()
+                    .push(server);
+            }
+            let used = used.into_iter();
+            used.map(|(key, on)| (key, Active::Policy(on))).collect()
+        }
+        Kind::Grant => (view.grants.values().filter(|grant| !grant.former))
+            .map(|grant| ((grant.origin, &*grant.id), Active::Grant(grant)))
+            .collect(),
+    }
+}
+
+pub(super) fn list(state: &AdminState, caller: &Caller, kind: Kind) -> Resources {
+    let listing = Listing::of(state, kind);
+    let mut rows = listing.rows();
+    rows.sort_unstable_by_key(|row| (row.origin, row.name));
+    Resources {
+        resources: listing.written(&rows, caller),
+        version: listing.control.version(),
+        age_ms: show::age_ms(state),
+    }
+}
+
+pub(super) fn search(state: &AdminState, caller: &Caller, request: &api::Search) -> SearchPage {
+    let listing = Listing::of(state, request.kind);
+    let mut rows = listing.rows();
+    let text = request.text.as_deref().unwrap_or_default();
+    let text = text.trim().to_lowercase();
+    if !text.is_empty() {
+        let has = |own: &str| own.to_lowercase().contains(&text);
+        rows.retain(|row| has(row.name) || row.label().is_some_and(has));
+    }
+    rows.sort_unstable_by_key(|row| (row.name, row.origin));
+    let rest = rows.get(request.skip..).unwrap_or_default();
+    let page = &rest[..rest.len().min(request.limit).min(PAGE_MAX)];
+    SearchPage {
+        resources: listing.written(page, caller),
+        total: rows.len(),
+    }
+}
+
+pub(super) fn show(
+    state: &AdminState,
+    caller: &Caller,
+    request: &api::Show,
+) -> Result<Shown, AdminError> {
+    let api::Show { kind, name } = request;
+    let listing = Listing::of(state, *kind);
+    let mut rows = listing.rows();
+    rows.retain(|row| row.name == name.as_str());
+    rows.sort_unstable_by_key(|row| row.origin);
+    if rows.is_empty() {
+        let word = kind_word(*kind);
+        let why = format!("there is no {word} `{name}`, neither in the files nor in the cluster");
+        return Err((StatusCode::NOT_FOUND, why));
+    }
+    let body = rows.iter().find_map(|row| row.stored?.body.as_deref());
+    let in_files = || {
+        let view = listing.view.as_ref().filter(|_| *kind == Kind::Policy)?;
+        view.policy_texts.get(name).cloned()
+    };
+    Ok(Shown {
+        resources: listing.written(&rows, caller),
+        document: body
+            .map(|body| masked(*kind, body, caller))
+            .or_else(in_files),
+    })
+}
+
+/// That this node has no resource of this name, with one that may be meant; none: it has one.
+pub(super) fn unknown(state: &AdminState, kind: Kind, name: &str) -> Option<String> {
+    let listing = Listing::of(state, kind);
+    let (rows, word) = (listing.rows(), kind_word(kind));
+    if rows.iter().any(|row| row.name == name) {
+        return None;
+    }
+    let labelled = rows.iter().find(|row| row.label() == Some(name));
+    let near = labelled.map(|row| row.name);
+    Some(
+        match near.or_else(|| suggest(name, rows.iter().map(|row| row.name))) {
+            Some(near) => format!("there is no {word} `{name}`; did you mean `{near}`?"),
+            None => format!("there is no {word} `{name}`: `tollgate {word} list` shows them"),
+        },
+    )
+}
+
+/// A document without whatever could give access.
+fn masked(kind: Kind, body: &[u8], caller: &Caller) -> String {
+    if kind == Kind::Policy {
+        return String::from_utf8_lossy(body).into_owned();
+    }
+    let Ok(mut document) = serde_json::from_slice::<Value>(body) else {
+        return "(not JSON)".to_owned();
+    };
+    mask(&mut document);
+    if kind == Kind::Server && !caller.sees_settings() {
+        hide_settings(&mut document);
+    }
+    serde_json::to_string_pretty(&document).unwrap_or_default()
+}
+
+fn mask(value: &mut Value) {
+    match value {
+        Value::String(text) if text.starts_with("sha256:") => *text = show::shortened(text),
+        // Queries often hold keys.
+        Value::String(text) if text.starts_with("http") && text.contains('?') => {
+            let end = text.find('?').unwrap_or(text.len());
+            text.truncate(end);
+            text.push_str("?…");
+        }
+        Value::Array(items) => items.iter_mut().for_each(mask),
+        Value::Object(entries) => entries.values_mut().for_each(mask),
+        _ => {}
+    }
+}
+
+/// Keys are put into arguments, variables, headers and paths under any name, so only texts that are known to be plain stay.
+fn hide_settings(server: &mut Value) {
+    const PLAIN: [&str; 5] = ["transport", "state", "prefix", "timeout", "extra_methods"];
+    fn hide(value: &mut Value) {
+        match value {
+            Value::String(text) => *text = HIDDEN.to_owned(),
+            Value::Array(items) => items.iter_mut().for_each(hide),
+            Value::Object(entries) => entries.values_mut().for_each(hide),
+            _ => {}
+        }
+    }
+    for (key, value) in server.as_object_mut().into_iter().flatten() {
+        match value {
+            Value::String(url) if key == "url" && !url.contains('@') => *url = without_secrets(url),
+            _ if PLAIN.contains(&key.as_str()) => {}
+            _ => hide(value),
+        }
+    }
+}
+
+fn bindings(grant: &Grant) -> String {
+    let bound = grant.servers.iter().map(|(server, binding)| {
+        let policy = binding.policy.as_ref();
+        let policy = policy.map_or("(no policy)", |policy| &policy.name);
+        format!("{server}: {policy}")
+    });
+    let missing = grant.unresolved.iter();
+    let missing = missing.map(|server| format!("{server}: (not active)"));
+    let mut all: Vec<_> = bound.chain(missing).collect();
+    all.sort();
+    all.join(", ")
+}

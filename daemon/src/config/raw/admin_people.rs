@@ -1,0 +1,20 @@
+//! `admin.people` as typed.
+
+use proto::{admin::people::AdminRole, doc::Spanned};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Somebody who may use the admin API and the dashboard. One proof is needed, and each is enough by itself.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AdminPerson {
+    /// The name in audit lines and approvals, 1 to 64 of `A-Z a-z 0-9 _ . -`. Required.
+    pub name: Spanned<String>,
+    /// `viewer`, `approver`, `operator` or `admin`; each includes those before it. Required.
+    pub role: AdminRole,
+    /// `sha256:` and the 64 hexadecimal digits of the SHA-256 of the person's token, as `tollgate person new` prints it.
+    /// Default: none.
+    pub token_sha256: Option<Spanned<String>>,
+    /// The same of the person's client certificate, whoever issued it. Default: none.
+    pub certificate_sha256: Option<Spanned<String>>,
+}

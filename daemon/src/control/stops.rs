@@ -1,0 +1,224 @@
+//! Stops: their documents in the cluster, and their way into the active view.
+//!
+//! They do not wait for the view manager, which may be compiling policies or waiting for the ledger: a task of their own
+//! puts them into whichever view is active. A node keeps a copy in its data directory, for a start without a leader.
+
+use crate::{
+    clock, file,
+    freshness::Freshness,
+    hash::hash_token,
+    view::{ActiveView, Stop, StopTarget, Stops},
+};
+use cluster::handle::Handle;
+use proto::control::{Control, Kind, Resource};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+
+/// Most stops in force.
+pub const STOPS_MAX: usize = 1_000;
+/// The copy in the data directory. It exists only while something is stopped.
+const FILE: &str = "stops.json";
+const FILE_FORMAT: u32 = 1;
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// How often stops that have ended are taken out of the view. Requests compare the time themselves.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A stop as the cluster has it.
+#[derive(Serialize, Deserialize)]
+struct StopDocument {
+    /// As [`StopTarget`] is written.
+    target: String,
+    reason: String,
+    until_ms: Option<u64>,
+    cut: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StopsFile {
+    format: u32,
+    stops: Vec<StoredStop>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct StoredStop {
+    by: String,
+    since_ms: u64,
+    document: String,
+}
+
+/// A target has one stop at most: its name follows from the target, which may be too long to be one.
+pub fn name(target: &StopTarget) -> String {
+    let hash = hash_token(target.to_string().as_bytes());
+    hash.0[..16].iter().map(|b| format!("{b:02x}")).collect()
+}
+
+pub fn document(stop: &Stop) -> Arc<[u8]> {
+    let document = StopDocument {
+        target: stop.target.to_string(),
+        reason: stop.reason.clone(),
+        until_ms: stop.until_ms,
+        cut: stop.cuts,
+    };
+    serde_json::to_vec(&document)
+        .expect("invariant: plain structs of texts and integers are written to memory")
+        .into()
+}
+
+/// The stop that a resource of the cluster is.
+pub fn read(resource: &Resource) -> Stop {
+    StoredStop::of(resource).read()
+}
+
+impl StoredStop {
+    fn of(resource: &Resource) -> Self {
+        let body = resource.body.as_deref().unwrap_or_default();
+        Self {
+            by: resource.by.clone(),
+            since_ms: resource.changed_ms,
+            document: String::from_utf8_lossy(body).into_owned(),
+        }
+    }
+
+    /// One that cannot be read may cover anything, so it stops all.
+    fn read(&self) -> Stop {
+        let all = Stop {
+            target: StopTarget::All,
+            reason: "a stop that this release cannot read".to_owned(),
+            by: self.by.clone(),
+            since_ms: self.since_ms,
+            until_ms: None,
+            cuts: false,
+        };
+        let Ok(document) = serde_json::from_str::<StopDocument>(&self.document) else {
+            return all;
+        };
+        Stop {
+            target: StopTarget::parse(&document.target).unwrap_or(StopTarget::All),
+            reason: document.reason,
+            until_ms: document.until_ms,
+            cuts: document.cut,
+            ..all
+        }
+    }
+}
+
+/// Keeps the stops of the active view equal to those of the cluster.
+pub(super) struct StopKeeper {
+    cluster: Handle,
+    views: Arc<ActiveView>,
+    freshness: Arc<Freshness>,
+    /// Those in force.
+    active: watch::Sender<Vec<StoredStop>>,
+}
+
+impl StopKeeper {
+    /// The stops that are known are in force when this returns. Errors: the copy in the data directory cannot be read.
+    pub(super) fn start(
+        cluster: Handle,
+        views: Arc<ActiveView>,
+        freshness: Arc<Freshness>,
+        data_dir: &Path,
+    ) -> anyhow::Result<()> {
+        let path = data_dir.join(FILE);
+        let stored = match load(&path) {
+            Ok(stored) => stored,
+            // The cluster has replied, so the copy is not needed.
+            Err(_) if cluster.freshness().borrow().asked_ns != 0 => Vec::new(),
+            Err(why) => anyhow::bail!(
+                "{}: {why}. It has the stops in force, and no leader replies: start a majority of the voters, or \
+                 remove the file to serve without these stops until one does",
+                path.display()
+            ),
+        };
+        views.set_stops(Stops::new(stored.iter().map(StoredStop::read)));
+        let (active, to_store) = watch::channel(stored);
+        let mut control = cluster.control();
+        let keeper = Self {
+            cluster,
+            views,
+            freshness,
+            active,
+        };
+        keeper.update(&mut control);
+        tokio::spawn(store(path, to_store));
+        tokio::spawn(async move {
+            while !matches!(
+                timeout(EXPIRY_INTERVAL, control.changed()).await,
+                Ok(Err(_))
+            ) {
+                keeper.update(&mut control);
+            }
+        });
+        Ok(())
+    }
+
+    fn update(&self, control: &mut watch::Receiver<Arc<Control>>) {
+        // Read first: the control plane that it confirms is published before it.
+        let is_confirmed = self.cluster.freshness().borrow().asked_ns != 0;
+        let control = control.borrow_and_update().clone();
+        let mut stops: Vec<_> = match is_confirmed || control.version() > 0 {
+            true => control.iter(Kind::Stop).map(StoredStop::of).collect(),
+            false => self.active.borrow().clone(),
+        };
+        let at_ms = self.freshness.expiry_ms(clock::now());
+        stops.retain(|stop| stop.read().is_in_force(at_ms));
+        if stops != *self.active.borrow() {
+            self.views
+                .set_stops(Stops::new(stops.iter().map(StoredStop::read)));
+            tracing::warn!(in_force = stops.len(), "the stops have changed");
+            self.active.send_replace(stops);
+        }
+        self.views.confirm_stops(control.version());
+    }
+}
+
+fn load(path: &Path) -> Result<Vec<StoredStop>, String> {
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let bytes = file::regular(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    let file: StopsFile = serde_json::from_slice(&bytes).map_err(|error| error.to_string())?;
+    match file.format {
+        FILE_FORMAT => Ok(file.stops),
+        _ => Err("a later release wrote it".to_owned()),
+    }
+}
+
+/// Writes the copy whenever the stops change. A slow disk holds up no stop.
+async fn store(path: PathBuf, mut active: watch::Receiver<Vec<StoredStop>>) {
+    // A copy that could not be read is replaced too.
+    active.mark_changed();
+    while active.changed().await.is_ok() {
+        let (to, stops) = (path.clone(), active.borrow_and_update().clone());
+        if let Ok(Err(error)) = spawn_blocking(move || write(&to, stops)).await {
+            let path = path.display();
+            tracing::error!(%path, %error, "the stops cannot be stored: after a start without a leader this node would not know them");
+        }
+    }
+}
+
+fn write(path: &Path, stops: Vec<StoredStop>) -> io::Result<()> {
+    if stops.is_empty() {
+        if !path.exists() {
+            return Ok(());
+        }
+        fs::remove_file(path)?;
+    } else {
+        let (format, beside) = (FILE_FORMAT, path.with_extension("new"));
+        let mut options = File::options();
+        options.write(true).create(true).truncate(true).mode(0o600);
+        let mut file = options.open(&beside)?;
+        file.write_all(&serde_json::to_vec(&StopsFile { format, stops })?)?;
+        file.sync_all()?;
+        fs::rename(beside, path)?;
+    }
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}

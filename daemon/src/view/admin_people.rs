@@ -1,0 +1,14 @@
+//! The people who may use the admin API.
+
+use proto::{admin::people::AdminRole, grant::TokenHash};
+use std::sync::Arc;
+
+/// An entry of `admin.people`. Each of its proofs is enough by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdminPerson {
+    pub name: Arc<str>,
+    pub role: AdminRole,
+    pub token: Option<TokenHash>,
+    /// The hash of a client certificate's DER.
+    pub certificate: Option<TokenHash>,
+}
