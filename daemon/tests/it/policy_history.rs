@@ -1,0 +1,159 @@
+//! The dry run of a policy, its history, and the way back.
+
+use crate::{commands::ask, control_cluster::told, harness::*};
+use serde_json::{Value, json};
+use std::process::Output;
+
+fn policy(max: u64) -> String {
+    format!(
+        "# At most {max}.\nversion: '1'\ndefault: deny\ntools:\n  echo: {{ limits: [{{ counter: c, window: day, max: {max} }}] }}\n"
+    )
+}
+
+fn put(gate: &Gate, text: &str, more: &[&str]) -> Output {
+    let file = gate.path("p.yaml");
+    std::fs::write(&file, text).unwrap();
+    ask(
+        gate,
+        &[&["policy", "put", "p", file.to_str().unwrap()], more].concat(),
+    )
+}
+
+#[track_caller]
+fn done(output: Output) -> String {
+    assert!(output.status.success(), "{}", told(&output));
+    told(&output)
+}
+
+#[track_caller]
+fn refused(output: Output, why: &str) {
+    let said = told(&output);
+    assert!(
+        output.status.code() == Some(1) && said.contains(why),
+        "{said}"
+    );
+}
+
+#[track_caller]
+fn reply(gate: &Gate, arguments: &[&str]) -> Value {
+    done(ask(gate, &[arguments, &["--json"]].concat()))
+        .parse()
+        .unwrap()
+}
+
+fn versions(gate: &Gate) -> Vec<Value> {
+    let history = reply(gate, &["policy", "history", "p"]);
+    history["versions"].as_array().unwrap().clone()
+}
+
+#[test]
+fn a_policy_that_is_replaced_by_mistake_is_announced_recorded_and_brought_back() {
+    let upstream = upstream();
+    let gate = Gate::start(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n",
+        upstream.url()
+    ));
+    assert!(done(put(&gate, &policy(5), &[])).contains("the policy is new"));
+    let created = ask(
+        &gate,
+        &["grant", "create", "--id", "shop", "--server", "s=p"],
+    );
+    let token = Token {
+        text: String::from_utf8_lossy(&created.stdout).trim().to_owned(),
+        sha256: String::new(),
+    };
+    let denial = || {
+        gate.client("s", &token)
+            .call("delete_account", json!({}))
+            .denial()
+    };
+    let open = "version: '1'\ndefault: allow\n";
+    let planned = done(put(&gate, open, &["--dry-run"]));
+    assert_eq!(
+        (denial().as_deref(), versions(&gate).len()),
+        (Some("default"), 1)
+    );
+    refused(
+        put(&gate, "version: '1'\ndefault: maybe\n", &["--dry-run"]),
+        "2:10",
+    );
+    let made = done(put(&gate, open, &[]));
+    assert_eq!(denial(), None);
+    for line in [
+        "default: deny → allow",
+        "its counter ends",
+        "grants that have it (1): shop",
+    ] {
+        assert!(
+            planned.contains(line) && made.contains(line),
+            "{planned}{made}"
+        );
+    }
+
+    let planned = done(ask(&gate, &["policy", "rollback", "p", "--dry-run"]));
+    assert!(planned.contains("default: allow → deny") && denial().is_none());
+    let made = done(ask(&gate, &["policy", "rollback", "p"]));
+    assert!(made.contains("default: allow → deny"), "{made}");
+    assert_eq!(denial().as_deref(), Some("default"));
+    assert_eq!(
+        reply(&gate, &["policy", "show", "p"])["document"],
+        policy(5)
+    );
+
+    let versions = versions(&gate);
+    let [strict, lax] = [0, 1].map(|at| versions[at]["revision"].as_str().unwrap());
+    let is_change = |line: &Value| line["target"] == "p";
+    let lines = gate.audit(3, is_change);
+    let lines = lines
+        .iter()
+        .map(|line| json!([line["action"], line["detail"]]));
+    let expected = [
+        ("policy.put", "none", strict),
+        ("policy.put", strict, lax),
+        ("policy.rollback", lax, strict),
+    ];
+    let expected = expected.map(|(action, old, new)| {
+        json!([action, format!("old revision {old}, new revision {new}")])
+    });
+    assert_eq!(lines.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn twenty_earlier_versions_outlast_a_restart_and_the_policys_deletion() {
+    let gate = Gate::start("");
+    for max in 1..=23 {
+        done(put(&gate, &policy(max), &[]));
+    }
+    let gate = gate.restart(rustix::process::Signal::KILL);
+    eventually("it answers", || ask(&gate, &["status"]).status.success());
+    let numbers = |gate| Value::from_iter(versions(gate).iter().map(|row| row["version"].clone()));
+    assert_eq!(numbers(&gate), Value::from_iter((3..=23).rev()));
+    assert_eq!(
+        done(ask(&gate, &["policy", "history", "p", "3"])),
+        policy(3)
+    );
+    let rollback = |more: &[&str]| ask(&gate, &[&["policy", "rollback"], more].concat());
+    refused(rollback(&["p", "2"]), "has no version 2");
+    refused(rollback(&["p", "23"]), "is the present version");
+    refused(rollback(&["p", "--if-version", "22"]), "its version is 23");
+    refused(rollback(&["pp"]), "there is no policy `pp`");
+    done(rollback(&["p", "7", "--if-version", "23"]));
+
+    done(ask(&gate, &["policy", "delete", "p"]));
+    assert!(done(ask(&gate, &["policy", "history", "p"])).contains("it is deleted"));
+    done(rollback(&["p"]));
+    assert_eq!(
+        reply(&gate, &["policy", "show", "p"])["document"],
+        policy(7)
+    );
+}
+
+#[test]
+fn a_policy_of_the_files_can_be_compared_and_has_no_history() {
+    let written = json!({ "version": "1", "default": "allow" });
+    let gate = Gate::start(&format!("policies:\n{}", inline("p", &written)));
+    for part in ["default: allow → deny", "is in the node's files"] {
+        refused(put(&gate, &policy(1), &["--dry-run"]), part);
+    }
+    refused(ask(&gate, &["policy", "history", "p"]), "this node's files");
+}
