@@ -133,7 +133,8 @@ fn commands_reach_a_remote_gateway_as_a_person_whom_the_audit_trail_names() {
         assert_eq!(lines[0]["by"], "operator", "{lines:?}");
     }
     let file = office.gate.path("token");
-    let url = "http://gate.invalid:7422";
+    // The same gateway, under a name that the command does not know to be loopback.
+    let url: &str = &format!("http://127.1:{}", office.address.port());
     let file = file.to_str().unwrap();
     let in_clear = tollgate(&["whoami", "--admin-url", url, "--admin-token-file", file]);
     assert!(told(&in_clear).contains("use https"));

@@ -9,7 +9,7 @@ use super::{
     surface::{exit_codes, programs},
 };
 use clap::{Arg, Command};
-use proto::admin::{Form, METRICS, ROUTES};
+use proto::admin::{Form, METRICS, OPENAPI, ROUTES};
 use schemars::SchemaGenerator;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
@@ -57,7 +57,8 @@ const EXIT_CODES: &[(&str, u8, &str)] = &[
 const API_OPENING: &str = r#"# The admin API
 
 This page is made from the table of routes; a test keeps it so. The gateway serves the API on its admin socket, and with
-`admin.tcp` to callers that have a client certificate or send `Authorization: Bearer TOKEN`. It rejects browsers.
+`admin.tcp` to callers that have a client certificate or send `Authorization: Bearer TOKEN`. It rejects browsers. Each
+route names the lowest [role](roles.md) that may call it. `tollgate schema --openapi` prints the same as OpenAPI 3.1.
 
 ```sh
 curl --unix-socket /run/tollgate/admin.sock 'http://tollgate/v1/limits?top=5'
@@ -271,15 +272,16 @@ fn the_page_of_the_admin_api_has_every_route_and_field() {
             (fields, Form::Get | Form::Document) => format!(" Query: {fields}."),
         };
         let (method, reply) = (route.form.method(), types.name(reply.as_value()));
-        let (path, about) = (route.path, route.about);
+        let (path, about, role) = (route.path, route.about, route.role.as_str());
         let _ = writeln!(
             page,
-            "- **`{method} {path}`**: {about}{request} Reply: {reply}."
+            "- **`{method} {path}`** ({role}): {about}{request} Reply: {reply}."
         );
     }
     let _ = writeln!(
         page,
-        "- **`GET {METRICS}`**: The [metrics](metrics.md), as text for Prometheus.\n\n## Replies\n"
+        "- **`GET {OPENAPI}`** (viewer): The OpenAPI document.\n\
+         - **`GET {METRICS}`** (viewer): The [metrics](metrics.md), as text for Prometheus.\n\n## Replies\n"
     );
     let mut at = 0;
     while let Some(name) = types.named.get(at).copied() {

@@ -8,7 +8,7 @@
 use super::{code::names_only, files, none, read, root};
 use clap::CommandFactory as _;
 use proto::{
-    admin::{Failure, METRICS, ROUTES},
+    admin::{Failure, METRICS, OPENAPI, ROUTES},
     audit::{ArgumentKeys, LimitLine, Operation, Record, Rejection, Suppressed},
     id::{GrantId, NodeId, RequestId, ServerName},
     limit::Settled,
@@ -182,7 +182,7 @@ fn variables() -> Items {
 
 fn routes() -> Items {
     let mut generator = SchemaGenerator::default();
-    let mut items = Items::from([format!("route GET {METRICS}")]);
+    let mut items = Items::from([METRICS, OPENAPI].map(|path| format!("route GET {path}")));
     let mut schemas = vec![(
         "route failure ".to_owned(),
         generator.subschema_for::<Failure>(),
