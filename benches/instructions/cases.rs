@@ -89,10 +89,15 @@ pub fn all() -> Vec<Case> {
     ] {
         cases.push(Case {
             name: name.into(),
-            make: Box::new(move || request(connect)),
+            make: Box::new(move || request(Gateway::start(), connect)),
             within: Some(TASKS),
         });
     }
+    cases.push(Case {
+        name: "request with spans on, unsampled".into(),
+        make: Box::new(|| request(Gateway::start_unsampled(), Ends::connect)),
+        within: Some(TASKS),
+    });
     cases.push(case("tool definition, simd-json", || {
         definition(|json| ToolDefinition::read(json).ok())
     }));
@@ -135,8 +140,7 @@ fn decide() -> Work {
     }
 }
 
-fn request(connect: fn(SocketAddr) -> Ends) -> Work {
-    let gateway = Gateway::start();
+fn request(gateway: Gateway, connect: fn(SocketAddr) -> Ends) -> Work {
     let ends = RefCell::new(connect(gateway.address));
     // The first leases are small.
     for _ in 0..WARM_CALLS {

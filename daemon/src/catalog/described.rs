@@ -12,6 +12,7 @@ use crate::{
 };
 use proto::{admin::servers::Tool, id::ServerName};
 use std::{
+    cmp::Reverse,
     collections::HashMap,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
@@ -28,12 +29,15 @@ const LIST_WAIT: Duration = Duration::from_secs(30);
 const FRESH: Duration = Duration::from_secs(300);
 /// For how long a failure is the answer.
 const FAILURE_FRESH: Duration = Duration::from_secs(3);
+/// How long a page waits for a server that failed the last time.
+const RETRY_WAIT: Duration = Duration::from_secs(1);
 /// Bytes of JSON that all lists together had, beyond which the oldest are forgotten.
 const BYTES_MAX: usize = 32 << 20;
 
 /// A server's tools in the order of their names, or why there are none and what to do.
 pub type Described = Result<Arc<[Tool]>, String>;
 
+#[derive(Clone)]
 pub struct ToolList {
     pub tools: Arc<[Tool]>,
     bytes: usize,
@@ -50,23 +54,18 @@ pub struct Descriptions(Mutex<HashMap<ServerName, Entry>>);
 
 struct Entry {
     server: Arc<Server>,
-    known: Option<Known>,
+    /// The last list that it gave. A failure leaves it, so that a policy can be edited while its server is down.
+    list: Option<ToolList>,
+    /// When it was last asked, and why that failed if it did.
+    asked: Option<(Instant, Option<String>)>,
     /// Set while the server is asked: everybody waits for the same reply.
     asking: Option<watch::Receiver<Option<Described>>>,
-}
-
-struct Known {
-    at: Instant,
-    described: Described,
-    bytes: usize,
 }
 
 impl Descriptions {
     /// How many tools a server had when it was last asked.
     pub fn count(&self, server: &ServerName) -> Option<usize> {
-        let entries = lock(&self.0);
-        let described = &entries.get(server)?.known.as_ref()?.described;
-        Some(described.as_ref().ok()?.len())
+        Some(lock(&self.0).get(server)?.list.as_ref()?.tools.len())
     }
 
     /// Forgets servers that are gone.
@@ -82,33 +81,42 @@ impl Descriptions {
         metrics: Arc<ServerMetrics>,
         age_max: Option<Duration>,
     ) -> Described {
-        let mut asking = {
+        let (mut asking, failure) = {
             let mut entries = lock(&self.0);
             let new = || Entry {
                 server: server.clone(),
-                known: None,
+                list: None,
+                asked: None,
                 asking: None,
             };
             let entry = entries.entry(server.name.clone()).or_insert_with(new);
             if entry.server != *server {
                 *entry = new();
             }
-            let known = entry.known.as_ref();
-            let stale = known.filter(|known| age_max.is_none() && known.described.is_ok());
-            let stale = stale.map(|known| known.described.clone());
-            if let Some(known) = known.filter(|known| known.is_fresh(age_max)) {
-                return known.described.clone();
+            let asking = (!entry.is_fresh(age_max)).then(|| {
+                let ask = || self.clone().ask(server.clone(), context, metrics);
+                entry.asking.get_or_insert_with(ask).clone()
+            });
+            let failure = entry
+                .asked
+                .as_ref()
+                .and_then(|(_, failure)| failure.clone());
+            match (&entry.list, asking, failure) {
+                (Some(list), ..) if age_max.is_none() => return Ok(list.tools.clone()),
+                (_, Some(asking), failure) => (asking, failure.filter(|_| age_max.is_none())),
+                (Some(list), None, None) => return Ok(list.tools.clone()),
+                (_, None, failure) => return Err(failure.unwrap_or_default()),
             }
-            let ask = || self.clone().ask(server.clone(), context, metrics);
-            let asking = entry.asking.get_or_insert_with(ask).clone();
-            if let Some(stale) = stale {
-                return stale;
-            }
-            asking
         };
-        let replied = asking.wait_for(Option::is_some).await;
-        let described = replied.ok().and_then(|described| described.clone());
-        described.unwrap_or_else(|| Err("the gateway is stopping".into()))
+        let replied = async {
+            let replied = asking.wait_for(Option::is_some).await;
+            let described = replied.ok().and_then(|described| described.clone());
+            described.unwrap_or_else(|| Err("the gateway is stopping".into()))
+        };
+        match failure {
+            Some(failure) => timeout(RETRY_WAIT, replied).await.unwrap_or(Err(failure)),
+            None => replied.await,
+        }
     }
 
     /// Asks in a task of its own, which goes on when the operator leaves.
@@ -131,42 +139,39 @@ impl Descriptions {
                     health.failed(cause.kind.label(), now_ms);
                 }
             }
-            let known = Known {
-                at: Instant::now(),
-                bytes: listed.as_ref().map_or(0, |list| list.bytes),
-                described: listed.map(|list| list.tools).map_err(|error| error.advice),
-            };
-            let described = known.described.clone();
-            self.note(&server, known);
-            reply.send_replace(Some(described));
+            let listed = listed.map_err(|error| error.advice);
+            self.note(&server, &listed);
+            reply.send_replace(Some(listed.map(|list| list.tools)));
         });
         replied
     }
 
-    fn note(&self, server: &Arc<Server>, known: Known) {
+    fn note(&self, server: &Arc<Server>, listed: &Result<ToolList, String>) {
         let mut entries = lock(&self.0);
         let entry = entries.get_mut(&server.name);
         if let Some(entry) = entry.filter(|entry| entry.server == *server) {
-            (entry.known, entry.asking) = (Some(known), None);
+            entry.list = listed.clone().ok().or(entry.list.take());
+            entry.asked = Some((Instant::now(), listed.clone().err()));
+            entry.asking = None;
         }
-        let mut all: Vec<_> = entries.values_mut().map(|entry| &mut entry.known).collect();
-        all.sort_by_key(|known| std::cmp::Reverse(known.as_ref().map(|known| known.at)));
+        let mut all: Vec<_> = entries.values_mut().collect();
+        all.sort_by_key(|entry| Reverse(entry.asked.as_ref().map(|(at, _)| *at)));
         let mut newer_bytes = 0;
-        for known in all {
-            let is_beyond = newer_bytes > BYTES_MAX;
-            newer_bytes += known.as_ref().map_or(0, |known| known.bytes);
-            known.take_if(|_| is_beyond);
+        for entry in all {
+            if newer_bytes > BYTES_MAX {
+                (entry.list, entry.asked) = (None, None);
+            }
+            newer_bytes += entry.list.as_ref().map_or(0, |list| list.bytes);
         }
     }
 }
 
-impl Known {
+impl Entry {
     fn is_fresh(&self, age_max: Option<Duration>) -> bool {
-        let usual = match self.described {
-            Ok(_) => FRESH,
-            Err(_) => FAILURE_FRESH,
-        };
-        self.at.elapsed() < age_max.unwrap_or(usual)
+        self.asked.as_ref().is_some_and(|(at, failure)| {
+            let usual = failure.as_ref().map_or(FRESH, |_| FAILURE_FRESH);
+            at.elapsed() < age_max.unwrap_or(usual)
+        })
     }
 }
 
@@ -190,6 +195,10 @@ pub async fn describe(server: Arc<Server>, context: Context) -> Result<ToolList,
 }
 
 fn advice(server: &Server, error: &Error) -> String {
+    let reason = reason(error.kind.label(), &error.detail);
+    if error.detail.contains("check its") {
+        return reason;
+    }
     let is_command = matches!(server.transport, Transport::Stdio(_));
     let advice = match error.kind {
         ErrorKind::Overloaded | ErrorKind::Descriptors => "Try again later",
@@ -204,7 +213,7 @@ fn advice(server: &Server, error: &Error) -> String {
         ErrorKind::Forbidden => "Check its `ca_file` and its `proxy`",
         _ => "Check that its `url` is the endpoint for MCP, which mostly ends in /mcp",
     };
-    format!("{}. {advice}", reason(error.kind.label(), &error.detail))
+    format!("{reason}. {advice}")
 }
 
 impl From<ToolDefinition> for Tool {

@@ -87,7 +87,10 @@ fn a_dead_server_is_shown_as_failing_and_as_healthy_once_it_is_back() {
         client.call("echo", json!({}));
     }
     eventually("all are counted", || health(&gate, "s").calls == 32);
-    let parts = ["health healthy", "32 calls, 1 failed (3.1 %); p50"];
+    let parts = [
+        "health healthy",
+        "calls 32 in the last 5 minutes, 1 failed (3.1 %); p50",
+    ];
     says(&gate, &["server", "show", "s"], 0, &parts);
 
     client.call("http_status", json!({ "status": 503 }));
@@ -266,6 +269,25 @@ fn thousands_of_tools_are_listed_once_and_then_searched_and_paged_from_memory() 
     eventually("it is asked again", || {
         page("", 0, true).total == 5_000 && lists.load(Relaxed) == 2
     });
+}
+
+#[test]
+fn the_tools_of_a_server_that_has_died_stay_known_unless_they_must_be_fresh() {
+    let server = upstream();
+    let gate = Gate::start(&one_server(&server.url(), &new_token()));
+    let count = |refresh| {
+        let request = GetTools {
+            server: "s".into(),
+            refresh,
+            ..GetTools::default()
+        };
+        admin(&gate, &request).map(|tools| tools.total).ok()
+    };
+    let listed = count(false);
+    assert!(listed > Some(0));
+    drop(server);
+    eventually("it is found dead", || count(true).is_none());
+    assert_eq!((count(false), health(&gate, "s").state), (listed, Failing));
 }
 
 /// The expected levels are model-labelled.

@@ -1,7 +1,7 @@
 //! Spans for OpenTelemetry (docs/src/tracing.md).
 
 use crate::{
-    bridge::{command, config},
+    bridge::{command, config, only},
     commands::tollgate,
     control_cluster::told,
     harness::*,
@@ -25,6 +25,7 @@ use std::{
     sync::{Arc, Mutex},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
+use test_server::Eras;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
@@ -334,6 +335,39 @@ fn a_session_at_a_command_has_its_name_its_version_and_a_pipe() {
     assert!(session.is_string() && to_client["mcp.session.id"] == session);
     assert_eq!(to_server["network.transport"], "pipe");
     assert!(to_server["network.protocol.name"].is_null() && to_server["server.port"].is_null());
+}
+
+#[test]
+fn a_call_at_the_endpoint_for_all_servers_names_the_one_that_is_chosen() {
+    let (collector, server, token) = (Collector::start(), only(Eras::Legacy), new_token());
+    let files = config(
+        &json!({ "s": { "url": server.url() } }),
+        &json!({}),
+        &[&token],
+    );
+    let gate = Gate::start(&(files + &collector.section(0.0)));
+    let client = Client {
+        path: "/mcp".into(),
+        ..gate.client("s", &token)
+    };
+    let listed = client.modern("tools/list", json!({})).message();
+    let names = listed["result"]["tools"].as_array().unwrap().iter();
+    let mut names = names.filter_map(|tool| tool["name"].as_str());
+    let echo = names.find(|name| name.ends_with("echo")).unwrap();
+    let params = json!({ "name": echo, "_meta": { "traceparent": traceparent("01") } });
+    assert_eq!(client.modern("tools/call", params).status, 200);
+    let spans = collector.all(gate);
+    let [to_client, to_server] = &spans[..] else {
+        panic!("{spans:?}")
+    };
+    assert_eq!(hex(&to_client.parent_span_id), PARENT);
+    assert_eq!(to_server.name, "tools/call echo");
+    let [to_client, to_server] = [to_client, to_server].map(|span| attributes(&span.attributes));
+    assert_eq!(to_client["mcp.protocol.version"], "2026-07-28");
+    assert_eq!(to_server["mcp.protocol.version"], "2025-11-25");
+    assert!(
+        to_server["tollgate.server"] == "s" && to_server["server.port"] == server.addr().port()
+    );
 }
 
 #[test]

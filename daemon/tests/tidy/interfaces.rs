@@ -236,6 +236,7 @@ impl<'s> Types<'s> {
             (Some("string"), _) => "text".to_owned(),
             (Some("integer" | "number"), _) => "number".to_owned(),
             (Some("boolean"), _) => "boolean".to_owned(),
+            (None, None) if schema.get("type").is_none() => "json".to_owned(),
             _ => panic!("a type that the page cannot name: {schema}"),
         }
     }

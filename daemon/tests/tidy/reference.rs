@@ -66,7 +66,7 @@ impl Page<'_> {
                 format!("name: {value}{}", if null { " or null" } else { "" })
             }
             Some("object") => "document".to_owned(),
-            Some("integer") => "number".to_owned(),
+            Some("integer" | "number") => "number".to_owned(),
             Some("boolean") => "true, false".to_owned(),
             Some("string") => "text".to_owned(),
             other => panic!("a type that the reference page cannot name: {other:?} in {schema}"),

@@ -1,7 +1,7 @@
 //! One call after the other over loopback: client, gateway and upstream in one process, each with its own thread.
 
 use super::{CALL_BYTES, REPLY_BYTES, SMALL, load, world};
-use daemon::{server, spawner::Spawner};
+use daemon::{config, server, spawner::Spawner};
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
@@ -22,9 +22,24 @@ pub struct Gateway {
 
 impl Gateway {
     pub fn start() -> Self {
+        Self::start_with(false)
+    }
+
+    /// With spans switched on, and no request sampled.
+    #[allow(dead_code, reason = "only the count of instructions uses it")]
+    pub fn start_unsampled() -> Self {
+        Self::start_with(true)
+    }
+
+    fn start_with(has_spans: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let upstream = upstream();
-        let loaded = load(folder.path(), &format!("http://{upstream}/mcp"), SMALL);
+        let mut loaded = load(folder.path(), &format!("http://{upstream}/mcp"), SMALL);
+        if has_spans {
+            let text = format!("telemetry: {{ otlp: 'http://{upstream}', sample: 0 }}");
+            let section = config::load_text(&text, folder.path(), 1).expect("a configuration");
+            loaded.settings.telemetry = section.settings.telemetry;
+        }
         let server = server::Server::new(loaded, None, Spawner::default()).expect("a gateway");
         let address = server.addresses()[0];
         let (stop, stopped) = watch::channel(false);

@@ -69,7 +69,7 @@ pub(super) fn details(health: &Health) -> String {
     }
     text += &format!("last success  {}\n", ago(health.last_success.as_deref()));
     text += &format!("last error    {}\n", last_error(health));
-    text += &format!("in 5 minutes  {} calls", health.calls);
+    text += &format!("calls         {} in the last 5 minutes", health.calls);
     if health.calls > 0 {
         text += &format!(", {} failed ({})", health.errors, error_rate(health));
     }
@@ -126,7 +126,7 @@ fn last_error(health: &Health) -> String {
     let when = ago(health.last_failure.as_deref());
     match &health.last_error {
         Some(error) => format!("{when}: {}", plain(error)),
-        None => when,
+        None => "none".to_owned(),
     }
 }
 
