@@ -8,11 +8,7 @@ use crate::{
 };
 use agents::AGENTS;
 use anyhow::{Context as _, bail, ensure};
-use proto::{
-    admin::control::{Apply, Document, Folder},
-    control::Kind,
-    grant::encode_token,
-};
+use proto::{admin::control::Put, control::Kind, grant::encode_token};
 use serde_json::{Map, Value, json};
 use std::{
     fmt::Write as _,
@@ -50,7 +46,6 @@ enum Only {
 /// An endpoint of the demo: its name, the shipped policy before it, what that shows.
 struct Endpoint {
     name: &'static str,
-    policy: &'static str,
     document: &'static str,
     shows: &'static str,
 }
@@ -60,7 +55,6 @@ macro_rules! endpoints {
         /// All of them are in front of the same server, so that only the policy differs.
         const ENDPOINTS: &[Endpoint] = &[$(Endpoint {
             name: $name,
-            policy: $policy,
             document: include_str!(concat!("../../../config/policies/", $policy)),
             shows: $shows,
         }),+];
@@ -136,7 +130,7 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let address = address.context("the gateway has no listener")?;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let agent_tokens = AGENTS.map(|_| encode_token(&clock::random()));
-    let folder = folder(&server.url(), &tokens, &agent_tokens);
+    let documents = documents(&server.url(), &tokens, &agent_tokens);
     let (socket, text) = (
         scratch.0.join("admin.sock"),
         welcome(address, &scratch.0, &tokens),
@@ -145,7 +139,7 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     // The gateway also stops when the last sender is gone.
     let stop_early = stop.clone();
     // The admin API answers only after the gateway has said that it is ready.
-    let prepare = move || match furnish(&socket, &folder) {
+    let prepare = move || match furnish(&socket, documents) {
         Ok(()) => {
             print!(
                 "{text}\nThe dashboard, where simulated agents begin to work when you open it\n\n  {link}\n"
@@ -161,18 +155,23 @@ pub fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     }
 }
 
+/// A server, a policy or a grant: its name and its text.
+type Document = (Kind, &'static str, String);
+
 /// Puts servers, policies and grants into the cluster, where the dashboard can change them.
-fn furnish(socket: &Path, folder: &Folder) -> anyhow::Result<()> {
+fn furnish(socket: &Path, documents: Vec<Document>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let request = Apply {
-        dry_run: false,
-        prune: false,
-    };
-    let body = serde_json::to_vec(folder)?.into();
-    let applied = runtime.block_on(admin::call_with(socket, &request, body))?;
-    ensure!(applied.active, "its resources did not become active");
+    for (kind, name, text) in documents {
+        let request = Put {
+            kind,
+            name: name.to_owned(),
+            if_version: None,
+        };
+        let written = runtime.block_on(admin::call_with(socket, &request, text.into()))?;
+        ensure!(written.active, "`{name}` did not become active");
+    }
     Ok(())
 }
 
@@ -210,17 +209,8 @@ impl Drop for Scratch {
     }
 }
 
-fn folder(upstream: &str, tokens: &[String], agent_tokens: &[String]) -> Folder {
-    let mut documents = Vec::new();
-    let mut add = |kind, name: &str, file: &str, text: String| {
-        let (name, file) = (name.to_owned(), file.to_owned());
-        documents.push(Document {
-            kind,
-            name,
-            file,
-            text,
-        });
-    };
+/// In an order in which each finds what it names.
+fn documents(upstream: &str, tokens: &[String], agent_tokens: &[String]) -> Vec<Document> {
     let grant = |token: &String, servers: &[(&str, &str)], label: &str| {
         let servers = servers
             .iter()
@@ -229,36 +219,30 @@ fn folder(upstream: &str, tokens: &[String], agent_tokens: &[String]) -> Folder 
         let hash = hash_token(token.as_bytes()).to_string();
         json!({"token_sha256": hash, "label": label, "servers": servers}).to_string()
     };
+    let mut documents = Vec::new();
     for endpoint in ENDPOINTS {
-        add(
+        documents.push((
             Kind::Server,
             endpoint.name,
-            endpoint.name,
             json!({"url": upstream}).to_string(),
-        );
-        add(
-            Kind::Policy,
-            endpoint.name,
-            endpoint.policy,
-            endpoint.document.to_owned(),
-        );
+        ));
+        documents.push((Kind::Policy, endpoint.name, endpoint.document.to_owned()));
     }
     for (name, document) in agents::POLICIES {
-        add(Kind::Policy, name, name, document.to_owned());
+        documents.push((Kind::Policy, name, document.to_owned()));
     }
     let all: Vec<_> = ENDPOINTS.iter().map(|e| (e.name, e.name)).collect();
-    for (id, token) in GRANTS.iter().zip(tokens) {
-        add(Kind::Grant, id, id, grant(token, &all, "Yours to try"));
+    for (id, token) in GRANTS.into_iter().zip(tokens) {
+        documents.push((Kind::Grant, id, grant(token, &all, "Yours to try")));
     }
     for (agent, token) in AGENTS.iter().zip(agent_tokens) {
-        add(
+        documents.push((
             Kind::Grant,
             agent.id,
-            agent.id,
             grant(token, agent.servers, agent.label),
-        );
+        ));
     }
-    Folder { documents }
+    documents
 }
 
 fn configuration(port: u16, dir: &Path) -> String {
