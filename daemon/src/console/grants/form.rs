@@ -25,8 +25,8 @@ use proto::{
     time::{parse_rfc3339, rfc3339},
 };
 use serde::Deserialize;
-use serde_json::json;
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, slice};
 
 /// Names of each kind that are offered.
 const NAMES_MAX: usize = 500;
@@ -38,6 +38,15 @@ const LABEL_BYTES: usize = 128;
 
 type Bindings = BTreeMap<String, Option<String>>;
 
+/// What the form needs of a grant's document.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Stored {
+    servers: Bindings,
+    /// A name, or a list of names.
+    access: Value,
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Form {
@@ -46,6 +55,8 @@ struct Form {
     expires: String,
     server: Vec<String>,
     policy: Vec<String>,
+    /// Names of access sets, with commas between them. The field is shown only where there are sets.
+    access: Option<String>,
     /// `cluster`, `file`, or empty for a new grant.
     origin: String,
     /// The servers that the form began with. A grant with many has them on several pages.
@@ -95,6 +106,7 @@ impl Form {
         });
         match failure.status {
             StatusCode::CONFLICT if self.origin.is_empty() => "name".to_owned(),
+            _ if failure.message.contains("access set") => "access".to_owned(),
             _ => row.unwrap_or_default(),
         }
     }
@@ -173,6 +185,7 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
         names(visit, Kind::Server).await?,
         names(visit, Kind::Policy).await?,
     );
+    let sets = names(visit, Kind::Access).await?;
     let (is_new, is_file) = (form.origin.is_empty(), form.origin == "file");
     let field = |name, label, value| Field::new(name, label, value).problems(problems);
     let back = if is_new {
@@ -210,6 +223,11 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
                         div { button.button.small.quiet name="more" value="true" { (Icon::Plus) "Another server" } }
                     }
                 }
+                @if !sets.is_empty() || form.access.is_some() {
+                    (field("access", "Access sets", form.access.as_deref().unwrap_or_default()).optional().suggest("sets")
+                        .hint("It gets their servers too. Put commas between several."))
+                    datalist #sets { @for name in &sets { option value=(name) {} } }
+                }
                 (result)
             }
             footer.reversed { button.button.primary { (save) } a.button href=(back) { "Cancel" } }
@@ -246,9 +264,35 @@ pub(super) async fn new(visit: Visit) -> Reply {
 pub(super) async fn change(visit: Visit) -> Reply {
     visit.require::<Amend>()?;
     let (name, listing) = (visit.query::<Named>()?.name, visit.query::<Listing>()?);
-    let grant = visit.call(GetGrant { id: name.clone() }).await?;
-    let shown = listing.rows(&grant.servers);
-    let server: Vec<_> = shown.iter().map(|binding| binding.server.clone()).collect();
+    let (grant, document) = resources::one(&visit, Kind::Grant, &name).await?;
+    let document = document.filter(|_| grant.origin != "file");
+    // The active grant also has the servers of its access sets, which must not become its own.
+    let (bindings, access): (Vec<_>, _) =
+        match document.and_then(|text| serde_json::from_str::<Stored>(&text).ok()) {
+            Some(Stored { servers, access }) => {
+                let sets = access
+                    .as_array()
+                    .map_or(slice::from_ref(&access), Vec::as_slice)
+                    .iter();
+                let sets: Vec<_> = sets.filter_map(Value::as_str).collect();
+                (servers.into_iter().collect(), sets.join(", "))
+            }
+            None => {
+                let active = visit
+                    .call(GetGrant { id: name.clone() })
+                    .await?
+                    .servers
+                    .into_iter();
+                (
+                    active
+                        .map(|binding| (binding.server, binding.policy))
+                        .collect(),
+                    String::new(),
+                )
+            }
+        };
+    let shown = listing.rows(&bindings);
+    let server: Vec<_> = shown.iter().map(|(server, _)| server.clone()).collect();
     let expires = grant.expires.unwrap_or_default();
     let form = Form {
         name,
@@ -257,20 +301,16 @@ pub(super) async fn change(visit: Visit) -> Reply {
         expires,
         policy: shown
             .iter()
-            .map(|binding| binding.policy.clone().unwrap_or_default())
+            .map(|(_, policy)| policy.clone().unwrap_or_default())
             .collect(),
         had: server.clone(),
         server,
+        access: Some(access).filter(|sets| !sets.is_empty()),
         origin: grant.origin,
         more: false,
     };
-    page(
-        &visit,
-        &form,
-        &Problems::default(),
-        listing.pager(&visit, grant.servers.len()),
-    )
-    .await
+    let pager = listing.pager(&visit, bindings.len());
+    page(&visit, &form, &Problems::default(), pager).await
 }
 
 pub(super) async fn save(visit: Visit) -> Reply {
@@ -312,6 +352,14 @@ pub(super) async fn save(visit: Visit) -> Reply {
             document[key] = value.into();
         }
     }
+    let sets = form.access.iter().flat_map(|sets| sets.split([',', ' ']));
+    let sets: Vec<_> = sets
+        .filter(|set| !set.is_empty())
+        .map(str::to_owned)
+        .collect();
+    if !sets.is_empty() {
+        document["access"] = json!(sets);
+    }
     let failure = match form.origin.as_str() {
         "file" => {
             let text = ui::code(
@@ -349,7 +397,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 servers,
                 label: Some(label.to_owned()),
                 expires: (!keeps_end).then(|| expires.unwrap_or_else(|| "never".to_owned())),
-                ..Amend::default()
+                access: form.access.is_some().then_some(sets),
             };
             match visit.call(amend).await {
                 Ok(written) => {
