@@ -12,7 +12,3 @@ pub(super) fn bad(why: impl Into<String>) -> AdminError {
 pub(super) fn conflict(why: impl Into<String>) -> AdminError {
     (StatusCode::CONFLICT, why.into())
 }
-
-pub(super) fn unwritten() -> AdminError {
-    (StatusCode::NOT_IMPLEMENTED, "not written yet".into())
-}

@@ -1,6 +1,6 @@
 //! The same call on every other node. It travels as HTTP on a stream between nodes, and only voters may send one.
 
-use super::{AdminState, client, guard::Caller, listen, people::Peer};
+use super::{AdminState, client};
 use crate::peers::Preface;
 use ::cluster::handle::KnownMember;
 use bytes::Bytes;
@@ -10,16 +10,11 @@ use proto::{
     admin::{AdminCall, Failure, Unheard},
     command::Role,
 };
-use std::{net::Ipv4Addr, sync::Arc, time::Duration};
-use tokio::{
-    task::spawn_local,
-    time::{Instant, timeout, timeout_at},
-};
+use std::{net::Ipv4Addr, time::Duration};
+use tokio::time::{Instant, timeout_at};
 
 /// Most nodes that are asked at once.
 const AT_ONCE: usize = 256;
-/// How long a reply may take to reach the node that asked.
-const DELIVERY_WAIT: Duration = Duration::from_secs(5);
 
 /// What the other nodes said, by their names.
 pub(super) struct Replies<R> {
@@ -85,21 +80,5 @@ async fn ask_one<C: AdminCall>(
             Ok(Failure { error }) if !error.ends_with(C::PATH) => error,
             _ => "it runs an earlier release".into(),
         }),
-    }
-}
-
-/// Answers the calls of voters, for as long as the admin plane runs.
-pub(super) async fn serve(state: Arc<AdminState>) {
-    while let Some(mut relayed) = state.peers.accept_admin().await {
-        if !state.cluster.voters().contains_key(&relayed.origin) {
-            continue;
-        }
-        let state = state.clone();
-        spawn_local(async move {
-            let (delivered, caller) = (relayed.delivered(), Caller::node(relayed.origin));
-            listen::converse(&mut relayed.stream, state, Peer::Known(caller), None).await;
-            drop(relayed);
-            let _ = timeout(DELIVERY_WAIT, delivered).await;
-        });
     }
 }

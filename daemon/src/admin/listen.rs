@@ -3,7 +3,6 @@
 use super::{
     AdminState,
     dashboard::{self, Browser},
-    fleet,
     guard::Caller,
     people::Peer,
     tls::Certificates,
@@ -46,6 +45,8 @@ const HEADERS: usize = 32;
 const HEAD_WAIT: Duration = Duration::from_secs(5);
 /// How long a connection may last: each carries one request.
 const CONNECTION_LIFE: Duration = Duration::from_secs(60);
+/// How long a reply may take to reach the node that asked.
+const DELIVERY_WAIT: Duration = Duration::from_secs(5);
 /// Pause after an accept that failed (no file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
@@ -92,7 +93,7 @@ impl Listeners {
             };
             let served = runtime.block_on(async {
                 dashboard::start(&state);
-                spawn_local(fleet::serve(state.clone()));
+                spawn_local(serve_voters(state.clone()));
                 tokio::select! {
                     served = self.accept(state, shutdown) => served,
                     () = ended.closed() => Ok(()),
@@ -168,6 +169,22 @@ impl Listeners {
             () = stopped(shutdown.clone()) => {}
         }
         Ok(())
+    }
+}
+
+/// Answers the calls of voters, for as long as the admin plane runs.
+async fn serve_voters(state: Arc<AdminState>) {
+    while let Some(mut relayed) = state.peers.accept_admin().await {
+        if !state.cluster.voters().contains_key(&relayed.origin) {
+            continue;
+        }
+        let state = state.clone();
+        spawn_local(async move {
+            let (delivered, caller) = (relayed.delivered(), Caller::node(relayed.origin));
+            converse(&mut relayed.stream, state, Peer::Known(caller), None).await;
+            drop(relayed);
+            let _ = timeout(DELIVERY_WAIT, delivered).await;
+        });
     }
 }
 

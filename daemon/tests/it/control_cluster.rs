@@ -4,6 +4,7 @@
 use crate::{commands::ask, harness::*, ports::free_port};
 use serde_json::{Value, json};
 use std::{
+    path::{Path, PathBuf},
     process::{Command, Output},
     time::{Duration, Instant},
 };
@@ -25,6 +26,8 @@ fn files(upstream: &str, own: &Token) -> String {
 pub struct Node {
     gate: Option<Gate>,
     pub config: String,
+    /// The release that it runs.
+    pub program: PathBuf,
     /// Not the gateway's own: it outlives it.
     pub state: TempDir,
 }
@@ -54,6 +57,7 @@ impl Node {
         Self {
             gate: None,
             config,
+            program: env!("CARGO_BIN_EXE_tollgate").into(),
             state,
         }
     }
@@ -66,7 +70,7 @@ impl Node {
     pub fn offline(&self, arguments: &[&str]) {
         let file = self.state.path().join("init.yaml");
         std::fs::write(&file, &self.config).unwrap();
-        let output = Command::new(env!("CARGO_BIN_EXE_tollgate"))
+        let output = Command::new(&self.program)
             .args(arguments)
             .arg("-c")
             .arg(file)
@@ -87,7 +91,7 @@ impl Node {
     }
 
     pub fn start(&mut self) {
-        self.gate = Some(Gate::start(&self.config));
+        self.gate = Some(Gate::start_by(Command::new(&self.program), &self.config));
     }
 
     pub fn kill(&mut self) {
@@ -129,6 +133,10 @@ fn create(node: &Node, id: &str) -> Token {
 
 /// Three voters and a lease client.
 pub fn four(files: &str) -> Vec<Node> {
+    four_of(env!("CARGO_BIN_EXE_tollgate").as_ref(), files)
+}
+
+pub fn four_of(program: &Path, files: &str) -> Vec<Node> {
     let ports = [free_port(), free_port(), free_port()];
     let mut nodes = vec![
         Node::new("a", "voter", Some(ports[0]), &[ports[1], ports[2]], files),
@@ -136,6 +144,9 @@ pub fn four(files: &str) -> Vec<Node> {
         Node::new("c", "voter", Some(ports[2]), &[ports[0], ports[1]], files),
         Node::new("d", "client", None, &ports, files),
     ];
+    nodes
+        .iter_mut()
+        .for_each(|node| node.program = program.into());
     nodes[0].init();
     nodes[0].start();
     for (at, role) in [(1, "voter"), (2, "voter"), (3, "client")] {

@@ -182,3 +182,57 @@ fn the_commands_of_earlier_releases_operate_todays_gateway() {
         assert_eq!(lost(operator), before);
     });
 }
+
+#[test]
+#[ignore = "run by .ci/long upgrade"]
+fn new_commands_wait_for_every_voter_and_a_lease_client_of_the_last_release_goes_on() {
+    let (upstream, token) = (upstream(), new_token());
+    let policy = json!({ "version": "1", "default": "allow", "tools": {} });
+    let sections = sections(&inline("p", &policy), &[("g", &token, "p")]);
+    let files = format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n{sections}",
+        upstream.url()
+    );
+    let mut nodes = crate::control_cluster::four_of(&previous("597c760"), &files);
+    let mut upgrade = |at: usize| {
+        nodes[at].kill();
+        nodes[at].program = TODAY.into();
+        nodes[at].start();
+        let operator = Operator::today(nodes[at].gate().path("admin/admin.sock"));
+        eventually("a leader replies", || operator.run("cluster status").0 == 0);
+        operator
+    };
+    let first = upgrade(0);
+    for line in [
+        "stop all --reason drill",
+        "access put staff --server s=p",
+        "approvals",
+        "approvals approve apr_000000",
+        "policy history p",
+        "policy rollback p",
+        "grant revoke --who sub=x",
+    ] {
+        let (code, _, why) = first.run(line);
+        assert!(code == 1 && why.contains("voter"), "{line}: {why}");
+    }
+    assert!(first.run("audit").2.contains("earlier release"));
+    upgrade(1);
+    upgrade(2);
+    eventually("the rules are new", || {
+        first.run("access put staff --server s=p").0 == 0
+    });
+    let (code, out, why) = first.run("stop tool s/other --reason drill");
+    assert!(
+        code == 1 && (out + &why).contains("earlier release"),
+        "{why}"
+    );
+    let stored = first.token("grant create --id later --server s=p");
+    eventually("the old lease client has the later grant", || {
+        nodes[3]
+            .gate()
+            .client("s", &stored)
+            .call("echo", json!({}))
+            .status
+            == 200
+    });
+}

@@ -341,20 +341,7 @@ fn csv_row(line: &str) -> [String; CSV_COLUMNS.len()] {
 fn csv(rows: impl IntoIterator<Item: IntoIterator<Item = String>>) -> anyhow::Result<Vec<u8>> {
     let mut writer = csv::Writer::from_writer(Vec::new());
     for row in rows {
-        writer.write_record(row.into_iter().map(|cell| inert(&cell)))?;
+        writer.write_record(row.into_iter().map(|cell| printable::cell(&cell)))?;
     }
     Ok(writer.into_inner()?)
-}
-
-/// A cell that no spreadsheet takes for a formula. Where the decimal sign is a comma, a cell also begins behind a semicolon.
-fn inert(cell: &str) -> String {
-    let (mut text, mut is_at_start) = (String::with_capacity(cell.len()), true);
-    for c in printable::line(cell).chars() {
-        if is_at_start && matches!(c, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
-            text.push('\'');
-        }
-        is_at_start = c == ';' || is_at_start && (c.is_whitespace() || c == '"');
-        text.push(c);
-    }
-    text
 }
