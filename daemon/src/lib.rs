@@ -24,6 +24,7 @@ pub mod gateway;
 pub mod hash;
 pub mod http_client;
 pub mod http_io;
+pub mod identity;
 pub mod limiter;
 pub mod logs;
 pub mod metrics;

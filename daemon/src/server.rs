@@ -24,6 +24,7 @@ use crate::{
     freshness::Freshness,
     gateway::{self, SharedState, Worker},
     http_client,
+    identity::Identities,
     limiter::Limiter,
     metrics::Metrics,
     peers::Peers,
@@ -135,6 +136,11 @@ impl Server {
             let (metrics, catalog) = (shared.metrics.clone(), shared.catalog.clone());
             shared.spans = Some(Spans::start(telemetry, handle.name(), metrics, catalog)?);
         }
+        shared.identities = Identities::new(
+            Some(settings.cluster.data_dir.as_path()),
+            &settings.secret.key,
+        )
+        .into();
         let shared = Arc::new(shared);
         let connections = Arc::new(Connections::new(loaded.view.bounds.connections));
         Ok(Self {
@@ -277,6 +283,7 @@ impl Running {
             cluster: self.handle.clone(),
             data_dir: self.settings.cluster.data_dir.clone(),
             tcp: self.settings.admin.tcp.clone(),
+            identities: shared.identities.clone(),
             limiter: shared.limiter.clone(),
             audit: shared.audit.clone(),
             desk: shared.desk.clone(),

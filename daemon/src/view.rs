@@ -2,11 +2,15 @@
 
 mod admin_people;
 mod approvals;
+mod auth;
+mod people;
 mod remote;
 mod stops;
 
 pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
+pub use auth::{Auth, Issuer, KeySource, OAuthClient};
+pub use people::{Identity, Person, PersonalGrant, Standing, split_grant_id};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
 
@@ -15,6 +19,7 @@ use arc_swap::ArcSwapOption;
 use proto::{
     grant::TokenHash,
     id::{GrantId, PolicyName, ServerName},
+    identity::Who,
     policy::{Keys, Policy},
 };
 use serde::{Deserialize, Serialize};
@@ -55,6 +60,10 @@ pub struct View {
     pub revision: u64,
     /// Grants by the hash of their token (during a rotation one grant may have two).
     pub grants: HashMap<TokenHash, Arc<Grant>, foldhash::fast::RandomState>,
+    /// The keys in `grants` of those with `who`, in the order in which they are tried.
+    pub people: Vec<TokenHash>,
+    /// The issuers whose tokens are accepted.
+    pub auth: Arc<Auth>,
     pub servers: BTreeMap<ServerName, Arc<Server>>,
     /// Those for several servers, [`ALL_SERVERS`] among them.
     pub endpoints: Arc<BTreeMap<ServerName, Endpoint>>,
@@ -133,6 +142,10 @@ pub struct Unresolved {
 #[derive(Debug)]
 pub struct Grant {
     pub id: GrantId,
+    /// The people whom it is for; `None`: it has tokens.
+    pub who: Option<Arc<Who>>,
+    /// Of a person's copy: the id of the grant itself.
+    pub copy_of: Option<GrantId>,
     /// A name for people.
     pub label: Option<Arc<str>>,
     /// Refused from this moment on, milliseconds since 1970.
@@ -152,6 +165,21 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// The id that operators know it by: without the person, if it is a copy.
+    #[inline]
+    pub fn name(&self) -> &GrantId {
+        self.copy_of.as_ref().unwrap_or(&self.id)
+    }
+
+    /// Where it may have been revoked. People can be revoked in the cluster, wherever their grant is.
+    #[inline]
+    pub fn revocable_in(&self) -> DefinedIn {
+        match self.who {
+            Some(_) => DefinedIn::Cluster,
+            None => self.origin,
+        }
+    }
+
     /// Whether it has not expired at this time, milliseconds since 1970.
     pub fn lives(&self, at_ms: u64) -> bool {
         self.expires_ms.is_none_or(|expires_ms| at_ms < expires_ms)
@@ -267,9 +295,10 @@ pub struct Rlimits {
 }
 
 /// How a caller shows which grant is its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Credential {
     Token(TokenHash),
+    Person(Arc<PersonalGrant>),
 }
 
 /// Why a credential opens nothing.
@@ -285,15 +314,29 @@ pub enum AccessDenied {
     NoServer,
     /// The grant does not cover the server.
     OtherServer,
+    /// A revoked grant matches the person.
+    PersonRevoked,
+    /// A token with more scopes would have a grant.
+    Scope,
+    /// No grant that is for the person covers the server.
+    NoGrant,
 }
 
 impl View {
     /// The grant of a credential, at this time in milliseconds since 1970. The only look-up of grants: for the early refusal,
     /// for the decision, and for open streams after a change.
     #[inline]
-    pub fn grant(&self, credential: &Credential, at_ms: u64) -> Result<&Arc<Grant>, AccessDenied> {
+    pub fn grant<'a>(
+        &'a self,
+        credential: &'a Credential,
+        at_ms: u64,
+    ) -> Result<&'a Arc<Grant>, AccessDenied> {
         let found = match credential {
             Credential::Token(hash) => self.grants.get(hash),
+            Credential::Person(own) => {
+                let copy = own.current(self, at_ms);
+                return copy.map_or_else(|| self.grant_of(&own.person, None, at_ms), Ok);
+            }
         };
         let grant = found.ok_or(AccessDenied::Unknown)?;
         if grant.revoked {
@@ -309,12 +352,17 @@ impl View {
     }
 
     /// What a credential may do at a server.
-    pub fn authorize(
-        &self,
-        credential: &Credential,
+    pub fn authorize<'a>(
+        &'a self,
+        credential: &'a Credential,
         server: &str,
         at_ms: u64,
-    ) -> Result<(&Arc<Grant>, &Binding), AccessDenied> {
+    ) -> Result<(&'a Arc<Grant>, &'a Binding), AccessDenied> {
+        if let Credential::Person(own) = credential {
+            let copy = own.current(self, at_ms);
+            let found = copy.and_then(|copy| Some((copy, copy.servers.get(server)?)));
+            return found.map_or_else(|| self.binding_of(&own.person, server, at_ms), Ok);
+        }
         let grant = self.grant(credential, at_ms)?;
         if let Some(binding) = grant.servers.get(server) {
             return Ok((grant, binding));

@@ -90,6 +90,10 @@ calls! {
     Viewer Get "/v1/me" people::GetMe => people::Me;
     /// Makes a link that signs one browser in to the dashboard; only on the Unix socket.
     Admin Post "/v1/dashboard/link" dashboard::NewLink => dashboard::Link;
+    /// Lists the people who have called lately with a token of an issuer, on all nodes.
+    Viewer Get "/v1/people" people::GetPeople => people::People;
+    /// Says step by step what becomes of the token that is the request's body.
+    Viewer Document "/v1/auth/explain" people::ExplainToken => people::Explanation;
     /// Reads the configuration again.
     Operator Post "/v1/reload" Reload => Reloaded;
     /// Lists the sessions that hold a process or a connection.
@@ -259,6 +263,9 @@ pub struct Status {
     /// Grants in the view.
     pub grants: usize,
     pub sessions: usize,
+    /// The issuers of `auth`, with the age of their keys.
+    #[serde(default)]
+    pub issuers: Vec<people::IssuerStatus>,
     /// What the servers' lists of tools show to be wrong.
     #[serde(default)]
     pub warnings: Vec<String>,
@@ -350,6 +357,9 @@ pub struct Grant {
     pub label: Option<String>,
     /// The beginning of each of its tokens' hashes: enough to tell two apart.
     pub tokens: Vec<String>,
+    /// The people whom it is for in place of tokens, such as `groups=support`.
+    #[serde(default)]
+    pub who: Option<String>,
     /// `active`, `expired`, `revoked`, or `not active` on this node.
     pub state: String,
     /// RFC 3339.

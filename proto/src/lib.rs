@@ -23,6 +23,7 @@
 //! - `http1`: where does this HTTP/1.1 message end, and what does its head say?
 //! - `mcp_names`: which versions and methods does MCP have?
 //! - `doc`: what does this YAML or JSON document contain, and where?
+//! - `identity`: is this an identity provider's token for the gateway, and whom is a grant for?
 //! - `grant`: what does a token look like?
 //! - `faulty`, `faults`: which mistake was planted for a test?
 //! - `printable`: how is a stranger's text shown?
@@ -47,6 +48,7 @@ pub mod grant;
 pub mod held;
 pub mod http1;
 pub mod id;
+pub mod identity;
 pub mod limit;
 pub mod location;
 pub mod mcp;

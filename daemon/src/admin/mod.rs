@@ -8,6 +8,7 @@
 mod api;
 mod apply;
 mod approvals;
+mod auth;
 mod client;
 mod cluster;
 mod compare;
@@ -57,6 +58,7 @@ use crate::{
     catalog::Catalog,
     control::{ReloadError, ViewRequest},
     freshness::Freshness,
+    identity::Identities,
     limiter::Limiter,
     metrics::Metrics,
     peers::Peers,
@@ -80,6 +82,7 @@ pub struct AdminState {
     /// The TCP listener that the process was started with.
     pub tcp: Option<AdminTcp>,
     pub freshness: Arc<Freshness>,
+    pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
     pub desk: Arc<Desk>,

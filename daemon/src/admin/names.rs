@@ -45,6 +45,8 @@ impl Limits {
 pub(super) struct GrantLimit<'a> {
     pub(super) limit: &'a Arc<Limit>,
     pub(super) grant: &'a str,
+    /// The grant has `who`, so each of its people has counters.
+    is_for_people: bool,
     /// Whose counter the grant's calls are charged to, unless they belong to a session: grant id, server name or `*`.
     pub(super) scope_value: &'a str,
 }
@@ -62,6 +64,7 @@ impl<'a> GrantLimit<'a> {
             counted.map(|(limit, server)| Self {
                 limit,
                 grant: &grant.id,
+                is_for_people: grant.who.is_some(),
                 scope_value: match limit.scope {
                     Scope::Session | Scope::Grant => &grant.id,
                     Scope::Server => &server.name,
@@ -84,7 +87,8 @@ impl<'a> GrantLimit<'a> {
 
     /// Whether there are counters whose names only those nodes know that served their calls.
     pub(super) fn has_unknown(&self) -> bool {
-        self.limit.has_key || self.limit.scope == Scope::Session
+        let is_personal = self.is_for_people && self.limit.scope == Scope::Grant;
+        self.limit.has_key || self.limit.scope == Scope::Session || is_personal
     }
 }
 

@@ -138,6 +138,8 @@ handlers! { state, caller, body;
     GetGrant as request => grant(state, &request.id)?;
     admin::people::GetMe as _ => admin::people::Me { name: caller.name.to_string(), role: caller.role };
     admin::dashboard::NewLink as request => super::dashboard::link(state, caller, request).await?;
+    admin::people::GetPeople as request => super::auth::people(state, active(state)?, request).await?;
+    admin::people::ExplainToken as request => super::auth::explain(state, active(state)?, request, &body).await;
     Reload as _ => reload(state, caller).await?;
     GetSessions as _ => Sessions { sessions: state.sessions.rows() };
     EndSession as request => end_session(state, caller, &request.session).await?;

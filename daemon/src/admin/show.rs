@@ -44,6 +44,10 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
         servers: view.as_ref().map_or(0, |view| view.servers.len()),
         grants: view.as_ref().map_or(0, |view| by_id(view, None).len()),
         sessions: state.sessions.count_held(),
+        issuers: view
+            .iter()
+            .flat_map(|view| state.identities.status(&view.auth))
+            .collect(),
         warnings: (warnings.into_iter())
             .chain(slow_disk.map(|slow| format!("SLOW DISK: {slow}")))
             .collect(),
@@ -194,6 +198,7 @@ fn some_grants(view: &View, id: Option<&str>, unix_ms: u64) -> Vec<admin::Grant>
             origin: grant.origin.as_str().to_owned(),
             label: grant.label.as_ref().map(ToString::to_string),
             tokens,
+            who: grant.who.as_ref().map(ToString::to_string),
             state: state(grant, unix_ms).to_owned(),
             expires: grant.expires_ms.map(rfc3339),
             servers,
@@ -214,7 +219,7 @@ fn by_id<'v>(
         if !grant.former {
             entry.0 = grant;
         }
-        entry.1.push(hash);
+        entry.1.extend(grant.who.is_none().then_some(hash));
     }
     grants
 }
@@ -311,6 +316,8 @@ pub(super) mod tests {
             };
             Arc::new(Grant {
                 id: GrantId::new(id),
+                who: None,
+                copy_of: None,
                 label: Some(format!("the {id}").into()),
                 expires_ms,
                 revoked,
@@ -325,6 +332,8 @@ pub(super) mod tests {
         View {
             endpoints: Arc::default(),
             revision: 3,
+            people: Vec::new(),
+            auth: Arc::default(),
             policies: BTreeMap::new(),
             policy_texts: Arc::default(),
             admin_people: Arc::default(),

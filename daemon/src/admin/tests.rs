@@ -95,6 +95,7 @@ fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiv
         cluster: ::cluster::handle::Handle::disconnected(crate::clock::now()),
         data_dir: dir.path().to_owned(),
         tcp,
+        identities: Arc::default(),
         limiter: Arc::new(Limiter::new(
             ::cluster::handle::Handle::disconnected(crate::clock::now()),
             16,

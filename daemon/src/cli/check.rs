@@ -215,7 +215,11 @@ fn read_config(
     }
     if summarise {
         let ids: BTreeSet<_> = view.grants.values().map(|grant| &grant.id).collect();
-        let (servers, grants, tokens) = (view.servers.len(), ids.len(), view.grants.len());
+        let (servers, grants, tokens) = (
+            view.servers.len(),
+            ids.len(),
+            view.grants.len() - view.people.len(),
+        );
         report!("{file}: fine; servers: {servers}, grants: {grants}, tokens: {tokens}");
         if let Some(shared) = what_is_shared(view) {
             report!("{file}: {shared}");

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod many;
+mod people;
 mod sheet;
 
 use crate::{
@@ -52,6 +53,10 @@ struct New {
     /// An access set whose servers it may use. May be repeated
     #[arg(long, value_name = "SET")]
     access: Vec<String>,
+    /// Makes it a grant without a token, for people who sign in at the issuer: `everyone`, or a claim that their tokens must
+    /// have, such as groups=support. May be repeated: all claims must hold, one value of each suffices
+    #[arg(long, value_name = "CLAIM=VALUE")]
+    who: Vec<String>,
     /// When it ends: a date and time (2027-01-31T00:00:00Z) or a time from now (90d)
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
@@ -74,7 +79,9 @@ pub fn run(args: GrantArgs) -> anyhow::Result<ExitCode> {
     let stanza = stanza(&new, hash, clock::now().unix_ms)?;
     eprintln!("# Put this under `grants` in the configuration, or into a file of `grants_files`.");
     eprint!("{}", config::yaml(&[stanza]));
-    println!("{token}");
+    if new.who.is_empty() {
+        println!("{token}");
+    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -97,7 +104,10 @@ fn stanza(new: &New, hash: TokenHash, now_ms: u64) -> anyhow::Result<Value> {
     check_label(new.label.as_deref())?;
     let expires = new.expires.as_ref().map(|when| expiry(when, now_ms));
     let servers = bindings(&new.servers)?;
-    let mut stanza = json!({ "id": id, "token_sha256": hash.to_string(), "servers": servers });
+    let mut stanza = match new.who.is_empty() {
+        true => json!({ "id": id, "token_sha256": hash.to_string(), "servers": servers }),
+        false => json!({ "id": id, "who": people::who(&new.who)?.to_value(), "servers": servers }),
+    };
     if let Some(set) = new.access.iter().find(|set| !is_name(set)) {
         bail!("`{set}`: the name of an access set is 1 to 64 of A-Z a-z 0-9 _ . -");
     }
@@ -187,6 +197,7 @@ mod tests {
     fn new(label: Option<&str>, servers: &[&str], expires: Option<&str>) -> New {
         New {
             id: None,
+            who: Vec::new(),
             label: label.map(str::to_owned),
             servers: servers.iter().map(|s| (*s).to_owned()).collect(),
             expires: expires.map(str::to_owned),

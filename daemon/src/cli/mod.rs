@@ -15,6 +15,7 @@ mod admin_url;
 mod apply;
 mod approvals;
 mod audit;
+mod auth;
 pub mod check;
 pub mod cluster;
 pub mod connect;
@@ -86,6 +87,9 @@ pub enum Command {
     /// Make grants; create, rotate and revoke them in the cluster
     #[command(after_help = grant::EXAMPLES)]
     Grant(grant::GrantArgs),
+    /// Explain what becomes of a token, and list the people who have signed in
+    #[command(after_help = auth::EXAMPLES)]
+    Auth(auth::AuthArgs),
     /// Draft policies, and put them into the cluster
     Policy(policy::PolicyArgs),
     /// Put access sets into the cluster: servers with their policies, for many grants
@@ -161,6 +165,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Check(args) => check::run(args),
         Command::Import(args) => import::run(args),
         Command::Grant(args) => grant::run(args),
+        Command::Auth(args) => auth::run(args),
         Command::Policy(args) => policy::run(args),
         Command::Access(args) => access::run(args),
         Command::Server(args) => server::run(args),

@@ -173,7 +173,13 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
             .warnings
             .iter()
             .map(|warning| format!("warning: {}\n", plain(warning)));
+        let issuers: String = status
+            .issuers
+            .iter()
+            .map(super::auth::issuer_text)
+            .collect();
         status_text(status)
+            + &issuers
             + &super::stop::status_text(&status.stops)
             + &servers.unwrap_or_default()
             + &warnings.collect::<String>()
@@ -345,6 +351,7 @@ mod tests {
     #[test]
     fn a_status_says_in_words_why_the_gateway_is_not_ready() {
         let mut status = Status {
+            issuers: Vec::new(),
             version: "0.1.0".into(),
             pid: 7,
             uptime_s: 200,

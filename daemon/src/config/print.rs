@@ -90,6 +90,9 @@ fn active(loaded: &Loaded) -> Config {
         locate(&mut secret.value, base);
     }
     fill_approvals(&mut typed.approvals, view, base);
+    for issuer in &mut typed.auth.0 {
+        fill_issuer(issuer, base);
+    }
     fill_audit(&mut typed.audit, &settings.audit, base);
     fill_admin(&mut typed.admin, &settings.admin, base);
     fill_telemetry(&mut typed.telemetry, settings.telemetry.as_ref(), base);
@@ -302,7 +305,7 @@ fn locate(reference: &mut SecretRef, base: &Path) {
     }
 }
 
-/// Grants of all files, by id.
+/// Grants of all files by id, then those with `who` in their order.
 fn grants(view: &View) -> Vec<raw::Grant> {
     let mut grants: BTreeMap<&str, raw::Grant> = BTreeMap::new();
     let mut tokens: Vec<_> = view.grants.iter().collect();
@@ -324,6 +327,7 @@ fn grants(view: &View) -> Vec<raw::Grant> {
                 id: at(grant.id.to_string()),
                 label: grant.label.as_ref().map(|label| at(label.to_string())),
                 token_sha256: OneOrMany::default(),
+                who: grant.who.as_ref().map(|who| raw::Who(at(who.to_value()))),
                 former_tokens: Vec::new(),
                 expires: expires.clone(),
                 revoked: grant.revoked,
@@ -331,6 +335,7 @@ fn grants(view: &View) -> Vec<raw::Grant> {
             }
         });
         match (grant.former, expires) {
+            _ if grant.who.is_some() => {}
             (true, Some(until)) => entry.former_tokens.push(raw::FormerToken {
                 token_sha256: hash,
                 until,
@@ -338,7 +343,35 @@ fn grants(view: &View) -> Vec<raw::Grant> {
             _ => entry.token_sha256.0.push(hash),
         }
     }
-    grants.into_values().collect()
+    let people = view.grants_of_people();
+    let people: Vec<_> = people
+        .filter_map(|grant| grants.remove(&*grant.id))
+        .collect();
+    grants.into_values().chain(people).collect()
+}
+
+fn fill_issuer(raw: &mut raw::Issuer, base: &Path) {
+    let files = [&mut raw.ca_file, &mut raw.jwks].into_iter().flatten();
+    for file in files.filter(|file| !file.contains("://")) {
+        make_absolute(file, base);
+    }
+    if let Some(proxy) = raw
+        .proxy
+        .as_mut()
+        .filter(|proxy| super::has_password_in_clear(proxy))
+    {
+        proxy.value = HIDDEN.into();
+    }
+    let lent = raw
+        .lend
+        .as_mut()
+        .and_then(|lend| lend.value.0.client_secret.as_mut());
+    for secret in raw.client_secret.iter_mut().chain(lent) {
+        match &mut secret.value {
+            Text::From(reference) => locate(reference, base),
+            Text::Literal(text) => *text = HIDDEN.into(),
+        }
+    }
 }
 
 fn fill_audit(raw: &mut raw::Audit, active: &AuditSettings, base: &Path) {

@@ -326,10 +326,7 @@ fn problems_of_grants_and_policies_are_reported_with_their_places() {
         ),
         ("policies: {p: {file: nowhere.yaml}}\n", &["1:22 "]),
         ("grants_files: [nowhere.yaml]\n", &["1:16 "]),
-        (
-            "grants:\n- {}\n",
-            &["2:3 `id` is missing", "2:3 `token_sha256` is missing"],
-        ),
+        ("grants:\n- {}\n", &["2:3 `id` is missing"]),
         (
             "grants: [{id: 'a b', token_sha256: []}]\n",
             &[
@@ -491,9 +488,9 @@ fn problems_in_other_files_name_those_files() {
         told,
         [
             "tollgate.yaml:2:1: error: unknown key `server`; did you mean `servers`?",
-            "more.yaml:1:3: error: `token_sha256` is missing",
-            "more.yaml:2:3: error: unknown key `tokens`; known here: id, label, token_sha256, former_tokens, expires, revoked, servers",
-            "more.yaml:3:3: error: `token_sha256` is missing",
+            "more.yaml:1:7: error: the grant `a` has no token: give it `token_sha256`, or `who` for people who sign in",
+            "more.yaml:2:3: error: unknown key `tokens`; known here: id, label, token_sha256, who, former_tokens, expires, revoked, servers",
+            "more.yaml:3:7: error: the grant `b` has no token: give it `token_sha256`, or `who` for people who sign in",
         ]
     );
     assert_eq!(attempt.seen.len(), 2);

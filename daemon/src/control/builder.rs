@@ -3,7 +3,7 @@
 use crate::{
     config::{
         AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
-        Rejected, Resources, Surroundings, Unusable, resource, watch::Seen,
+        Rejected, Resources, Surroundings, Unusable, resource, watch::Seen, who_problem,
     },
     spawner::privileges,
     view::{AccessSummary, Binding, DefinedIn, Grant, RunAs, Server, Transport, Unresolved, View},
@@ -202,7 +202,7 @@ impl ViewBuilder {
             }
         }
 
-        let mut grants = files.view.grants.clone();
+        let (mut grants, mut people) = (files.view.grants.clone(), files.view.people.clone());
         for resource in control.iter(Kind::Grant) {
             let Some(cached) = self.grants.get(&resource.name).cloned() else {
                 continue;
@@ -215,10 +215,16 @@ impl ViewBuilder {
             let Some(grant) = &cached.value else {
                 continue;
             };
-            let barred = double || !cached.why.is_empty();
+            let unfit = grant
+                .who
+                .as_ref()
+                .and_then(|who| who_problem(who, grant.revoked, &files.view.auth));
+            let barred = double || !cached.why.is_empty() || unfit.is_some();
+            failures.add(resource, unfit);
             let bound = self.bind(resource, grant, barred, &resources);
             failures.add(resource, bound.why.iter().cloned());
             for token in &bound.tokens {
+                people.extend(grant.who.as_ref().map(|_| token.0));
                 insert(&mut grants, token.clone(), resource, control, &mut failures);
             }
         }
@@ -240,6 +246,8 @@ impl ViewBuilder {
             unresolved: failures.0.into_values().collect(),
             warnings: self.warnings(&servers),
             grants,
+            people,
+            auth: files.view.auth.clone(),
             servers,
             endpoints: files.view.endpoints.clone(),
             access: summaries(&resources, files),
@@ -449,6 +457,8 @@ fn insert(
     if other.origin == DefinedIn::Cluster || revoked {
         let refused = Grant {
             id: grant.id.clone(),
+            who: None,
+            copy_of: None,
             label: grant.label.clone(),
             expires_ms: grant.expires_ms,
             revoked,

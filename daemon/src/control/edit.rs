@@ -1,6 +1,6 @@
 //! Changes of a grant as edits of its document. Keys that this build does not know are kept.
 
-use super::write::WriteError;
+use super::{plan::has_who, write::WriteError};
 use proto::{
     admin::control::Amend,
     grant::TokenHash,
@@ -25,6 +25,11 @@ fn write(document: Map<String, Value>) -> Vec<u8> {
 /// Refuses the grant from now on; its name stays.
 pub fn revoke(body: &[u8]) -> Result<Vec<u8>, WriteError> {
     let mut document = read(body)?;
+    if has_who(&document) && document.get("revoked") != Some(&Value::Bool(true)) {
+        let why = "it has `who`, and revoking it would refuse those people under every grant. `tollgate grant delete` takes \
+                   only this grant from them, and `tollgate grant revoke --who CLAIM=VALUE` refuses people";
+        return Err(WriteError::Unfit(why.into()));
+    }
     document.insert("revoked".into(), Value::Bool(true));
     Ok(write(document))
 }
@@ -74,6 +79,10 @@ pub fn rotate(
     until_ms: Option<u64>,
 ) -> Result<Vec<u8>, WriteError> {
     let mut document = read(body)?;
+    if has_who(&document) {
+        let why = "it has `who`, and its people get their tokens from the issuer";
+        return Err(WriteError::Unfit(why.into()));
+    }
     if document.get("revoked").and_then(Value::as_bool) == Some(true) {
         let why = "it is revoked, and a revoked grant gets no new token: create another";
         return Err(WriteError::Unfit(why.into()));

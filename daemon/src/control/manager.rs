@@ -436,7 +436,20 @@ impl ViewManager {
             !grant.revoked
                 && (next.grants.get(*hash)).is_none_or(|next| next.revoked || next.barred)
         });
-        let gone: Vec<_> = gone.map(|(hash, _)| *hash).collect();
+        let is_revoked = |view: &View, key| {
+            view.grants
+                .get(key)
+                .filter(|grant| grant.revoked)
+                .map(|grant| grant.who.clone())
+        };
+        let revocations = (next.people.iter()).filter(|key| {
+            is_revoked(next, *key).is_some_and(|who| is_revoked(&old, *key) != Some(who))
+        });
+        let gone: Vec<_> = gone
+            .map(|(hash, _)| hash)
+            .chain(revocations)
+            .copied()
+            .collect();
         if gone.is_empty() && old.admin_people == next.admin_people {
             return;
         }
@@ -444,9 +457,9 @@ impl ViewManager {
         reduced.admin_people = next.admin_people.clone();
         for hash in gone {
             match next.grants.get(&hash) {
-                Some(grant) => reduced.grants.insert(hash, grant.clone()),
-                None => reduced.grants.remove(&hash),
-            };
+                Some(grant) => reduced.insert_grant(hash, grant.clone()),
+                None => drop(reduced.grants.remove(&hash)),
+            }
         }
         self.activate(reduced);
     }

@@ -171,6 +171,11 @@ fn change_of(
                 }
                 return Ok(None);
             }
+            Some(present) if has_who(present) != has_who(&wanted) => {
+                return Err(vec![format!(
+                    "{file}: the grant `{name}` cannot change between tokens and `who`: give the file another name"
+                )]);
+            }
             Some(present) => {
                 let tokens = present.iter().filter(|(key, _)| is_token_key(key));
                 wanted.extend(tokens.map(|(key, value)| (key.clone(), value.clone())));
@@ -178,6 +183,7 @@ fn change_of(
                     action = Action::Revoke;
                 }
             }
+            None if has_who(&wanted) => {}
             None => {
                 // Nobody has a token with this hash.
                 let unknown = TokenHash(clock::random());
@@ -219,6 +225,11 @@ fn check_grant(document: &Document, grant: &mut Object) -> Result<(), Vec<String
         )]),
         _ => Ok(()),
     }
+}
+
+pub(super) fn has_who(grant: &Object) -> bool {
+    let mut entries = grant.iter();
+    entries.any(|(key, value)| key.eq_ignore_ascii_case("who") && !value.is_null())
 }
 
 /// The reader of documents takes keys in any case.

@@ -29,7 +29,7 @@ impl Page {
     /// and metrics are not for pages.
     pub fn of(shared: &SharedState, request: &RequestHead, local: SocketAddr) -> Option<Self> {
         let (headers, path) = (&request.headers, request.uri.path());
-        if !path.starts_with(ENDPOINT) && path != REGISTER {
+        if !path.starts_with(ENDPOINT) && path != "/mcp" && path != REGISTER {
             return None;
         }
         check_origin(shared, &request.uri, headers, local).ok()?;

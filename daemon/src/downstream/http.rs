@@ -1,6 +1,6 @@
 //! What each path serves, in any version of HTTP.
 
-use super::browser::{Page, REGISTER};
+use super::{browser::Page, pages};
 use crate::{
     drain::Phase,
     gateway::{
@@ -64,19 +64,14 @@ pub async fn route(
         "/healthz" if serve.health => plain(StatusCode::OK, "ok\n"),
         "/readyz" if serve.health => ready(shared),
         "/metrics" if serve.metrics => metrics(shared, *info, request),
-        REGISTER if serve.mcp => no_registration(),
-        _ => {
-            if serve.mcp && gateway::endpoint(path).is_some() {
-                gateway::handle(worker, *info, caller, request, body).await
-            } else {
-                let reply = NO_PATH.reply(None);
-                let status = reply.status.as_u16();
-                shared
-                    .audit
-                    .rejected(reply.label, info.peer.ip(), path, status);
-                respond(reply)
-            }
+        _ if serve.mcp && gateway::endpoint(path).is_some() => {
+            gateway::handle(worker, *info, caller, request, body).await
         }
+        _ if serve.mcp && pages::has(path) => {
+            let served = Box::pin(pages::serve(worker, *info, request, body)).await;
+            served.unwrap_or_else(|| no_path(shared, *info, request.uri.path()))
+        }
+        _ => no_path(shared, *info, path),
     };
     let headers = &mut response.headers;
     if shared.drain.phase() > Phase::Running {
@@ -87,6 +82,15 @@ pub async fn route(
         page.let_read(headers);
     }
     response
+}
+
+fn no_path(shared: &SharedState, info: ConnectionInfo, path: &str) -> Response<ResponseBody> {
+    let reply = NO_PATH.reply(None);
+    let status = reply.status.as_u16();
+    shared
+        .audit
+        .rejected(reply.label, info.peer.ip(), path, status);
+    respond(reply)
 }
 
 fn ready(shared: &SharedState) -> Response<ResponseBody> {
@@ -113,14 +117,6 @@ fn metrics(
     }
     let text = shared.metrics.render();
     content("text/plain; version=0.0.4; charset=utf-8", text)
-}
-
-/// Clients with OAuth try to register after a 401 and show people only the error of that attempt.
-fn no_registration() -> Response<ResponseBody> {
-    const ERROR: &str = r#"{"error":"invalid_request","error_description":"This gateway takes grants, not OAuth: send `Authorization: Bearer tg_…` with a valid token"}"#;
-    let mut response = content("application/json", ERROR);
-    response.status = StatusCode::BAD_REQUEST;
-    response
 }
 
 fn plain(status: StatusCode, text: &'static str) -> Response<ResponseBody> {

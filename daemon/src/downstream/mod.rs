@@ -4,6 +4,7 @@ mod browser;
 mod http;
 mod http1;
 mod http2;
+mod pages;
 mod peer;
 mod proxied;
 mod timeout_io;
@@ -181,6 +182,7 @@ fn serve(
     let info = ConnectionInfo {
         peer,
         local: tcp.local_addr().unwrap_or(peer),
+        is_tls: listening.tls.is_some(),
         via: None,
     };
     let (worker, listening) = (worker.clone(), listening.clone());

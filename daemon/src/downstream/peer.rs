@@ -41,6 +41,7 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
             let info = ConnectionInfo {
                 peer: preface.client,
                 local: (Ipv4Addr::LOCALHOST, 0).into(),
+                is_tls: true,
                 via: Some(Via {
                     node: relayed.origin,
                     hops: preface.hops,

@@ -3,6 +3,7 @@
 use super::error::{self, LocalReply, Rejection};
 use crate::{
     budget::ByteShare,
+    identity::Person,
     metrics::ServerMetrics,
     permit::Permits,
     upstream::Profile,
@@ -12,7 +13,8 @@ use http::Uri;
 use proto::{
     held::Origin,
     http1::{FieldName, Fields},
-    id::ServerName,
+    id::{GrantId, ServerName},
+    identity::TOKEN_BYTES_MAX,
 };
 use std::{
     cell::RefCell,
@@ -25,7 +27,10 @@ use std::{
 use zeroize::Zeroizing;
 
 /// Longest `Authorization` that is remembered, bytes.
-const AUTHORIZATION_MAX: usize = 256;
+const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
+
+/// Bytes that are compared at a time.
+const BLOCK: usize = 48;
 
 /// A caller whose credential was right when it was checked.
 #[derive(Debug)]
@@ -40,7 +45,10 @@ pub struct Caller {
     pub upstream: Option<(Arc<Server>, Arc<Profile>)>,
     /// The server is one of several at the endpoint.
     pub is_member: bool,
+    /// For a person, their own copy.
     pub grant: Arc<Grant>,
+    /// Who has signed in, if the token is an issuer's.
+    pub person: Option<Arc<Person>>,
     pub calls: InFlightCounters,
     /// The grant's share of the memory for bodies and events.
     pub bytes: ByteShare,
@@ -59,8 +67,23 @@ impl Caller {
             server: &self.server,
             grant: &self.grant.id,
             label: self.grant.label.as_deref(),
-            person: None,
+            person: self.person.as_ref().map(|person| &*person.subject),
         }
+    }
+
+    /// Whose sessions and links these are. A person stays the owner with a new token, and whichever grant a server comes from.
+    #[inline]
+    pub fn owner(&self) -> &GrantId {
+        self.person
+            .as_ref()
+            .map_or(&self.grant.id, |person| &person.owner)
+    }
+
+    /// The time by which a request that was admitted is judged: a person's token that expires meanwhile does not cut its reply.
+    pub fn finishing_ms(&self, at_ms: u64) -> u64 {
+        self.person
+            .as_ref()
+            .map_or(at_ms, |person| at_ms.min(person.expires_ms - 1))
     }
 
     pub fn path(&self) -> String {
@@ -84,6 +107,9 @@ pub fn rejection(denied: AccessDenied) -> Rejection {
         AccessDenied::Unresolved => error::UNRESOLVED,
         AccessDenied::NoServer => error::NO_SERVER,
         AccessDenied::OtherServer => error::OTHER_SERVER,
+        AccessDenied::PersonRevoked => error::PERSON_REVOKED,
+        AccessDenied::Scope => error::SCOPE,
+        AccessDenied::NoGrant => error::NO_GRANT,
     }
 }
 
@@ -102,16 +128,19 @@ struct CachedCaller {
     /// As it was received; wiped when it is forgotten.
     authorization: Zeroizing<Vec<u8>>,
     host: String,
+    /// When the grant or the token has to be checked again, milliseconds since 1970.
+    until_ms: u64,
     caller: Rc<Caller>,
 }
 
 /// What of a head decides who calls, where it is simple enough to be compared: `Host` and `Authorization` once, and no
 /// `Origin`.
-fn plain<'h>(uri: &Uri, headers: &'h Fields) -> Option<(&'h str, &'h str)> {
+fn plain<'h>(uri: &'h Uri, headers: &'h Fields) -> Option<(&'h str, &'h str)> {
     let once = |name| headers.get(name).filter(|_| !headers.is_repeated(name));
-    let simple = uri.authority().is_none() && !headers.contains(FieldName::Origin);
+    let simple = !headers.contains(FieldName::Origin);
     let authorization = simple.then(|| once(FieldName::Authorization)).flatten()?;
-    Some((once(FieldName::Host)?, authorization))
+    let authority = uri.authority().map(|authority| authority.as_str());
+    Some((authority.or_else(|| once(FieldName::Host))?, authorization))
 }
 
 impl CallerCache {
@@ -131,7 +160,7 @@ impl CallerCache {
             && *cached.caller.endpoint == *endpoint
             && cached.host == host
             && is_same(&cached.authorization, authorization.as_bytes())
-            && cached.caller.grant.lives(at_ms)
+            && at_ms < cached.until_ms
         {
             return Ok(cached.caller.clone());
         }
@@ -144,6 +173,9 @@ impl CallerCache {
                 view: view.revision,
                 authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
                 host: host.into(),
+                until_ms: (caller.person.iter().map(|person| person.checked_until_ms))
+                    .chain(caller.grant.expires_ms)
+                    .fold(u64::MAX, u64::min),
                 caller: caller.clone(),
             });
         }
@@ -153,5 +185,27 @@ impl CallerCache {
 
 /// In a time that depends on the lengths alone.
 fn is_same(ours: &[u8], theirs: &[u8]) -> bool {
-    aws_lc_rs::constant_time::verify_slices_are_equal(ours, theirs).is_ok()
+    let (Some(last), true) = (
+        ours.last_chunk::<BLOCK>().zip(theirs.last_chunk()),
+        ours.len() == theirs.len(),
+    ) else {
+        return aws_lc_rs::constant_time::verify_slices_are_equal(ours, theirs).is_ok();
+    };
+    // The library compares byte by byte, and a provider's token has a thousand. This has no branch, and is done in vectors.
+    let mut differing = [0_u8; BLOCK];
+    let mut add = |(ours, theirs): (&[u8; BLOCK], &[u8; BLOCK])| {
+        differing = std::array::from_fn(|at| differing[at] | (ours[at] ^ theirs[at]));
+    };
+    ours.as_chunks()
+        .0
+        .iter()
+        .zip(theirs.as_chunks().0)
+        .for_each(&mut add);
+    add(last);
+    let words = differing
+        .as_chunks::<8>()
+        .0
+        .iter()
+        .map(|word| u64::from_ne_bytes(*word));
+    std::hint::black_box(words.fold(0, |all, word| all | word)) == 0
 }

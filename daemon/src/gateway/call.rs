@@ -330,7 +330,7 @@ pub fn reject(
         rejection.grant = Some(grant.clone());
         shared.audit.count_rejection(rejection);
     }
-    respond(reply)
+    identify::respond_to(context, reply)
 }
 
 /// Forwards the message and relays the reply. If the client leaves before the reply begins, the exchange goes on without it

@@ -15,6 +15,7 @@ use std::{
 pub struct ConnectionInfo {
     pub peer: SocketAddr,
     pub local: SocketAddr,
+    pub is_tls: bool,
     /// If the client is connected to another node.
     pub via: Option<Via>,
 }

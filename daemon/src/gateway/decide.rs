@@ -111,7 +111,7 @@ async fn check(
                 .as_ref()
                 .is_some_and(Target::is_legacy_bridge),
     };
-    if shared.freshness.is_stale_for(grant.origin, now) {
+    if shared.freshness.is_stale_for(grant.revocable_in(), now) {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
     let admission = checks
@@ -341,7 +341,7 @@ pub fn check_access(shared: &SharedState, caller: &Caller) -> Result<(), Rejecti
             .authorize(&caller.credential, &caller.server, at_ms)
             .map(|(grant, _)| grant),
     };
-    let origin = grant.map_err(rejection)?.origin;
+    let origin = grant.map_err(rejection)?.revocable_in();
     match shared.freshness.is_stale_for(origin, now) {
         true => Err(error::STALE),
         false => Ok(()),
@@ -355,7 +355,7 @@ fn active_view(shared: &SharedState) -> Result<Arc<View>, LocalReply> {
 
 fn authorize<'v>(
     view: &'v View,
-    caller: &Caller,
+    caller: &'v Caller,
     at_ms: u64,
 ) -> Result<(&'v Arc<Grant>, &'v Binding), LocalReply> {
     view.authorize(&caller.credential, &caller.server, at_ms)

@@ -90,7 +90,13 @@ const fn allowing(mut row: Rejection, allow: &'static str) -> Rejection {
 }
 
 const fn unauthorized(label: &'static str) -> Rejection {
-    let message = "A valid grant is required: send it as `Authorization: Bearer tg_…`";
+    challenging(
+        label,
+        "A valid grant is required: send it as `Authorization: Bearer tg_…`",
+    )
+}
+
+const fn challenging(label: &'static str, message: &'static str) -> Rejection {
     let mut row = refuse(StatusCode::UNAUTHORIZED, RPC_GATEWAY, label, message);
     row.authenticate = true;
     closing(row)
@@ -125,7 +131,19 @@ mod rows {
     pub const UNRESOLVED: Rejection = closing(retry(S::SERVICE_UNAVAILABLE, "grant_unresolved", 5, "This grant cannot be used on this node: its operator finds why in `tollgate status`"));
     pub const OTHER_SERVER: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "other_server", "This grant does not cover this server");
 
+    // Tokens of an issuer.
+    pub const SIGN_IN: Rejection = challenging("token_missing", "Sign in as the header WWW-Authenticate says, or send a grant's token as `Authorization: Bearer tg_…`");
+    pub const TOKEN_INVALID: Rejection = challenging("token_invalid", "The token is not accepted: sign in again. If that does not help, the gateway's log says why");
+    pub const TOKEN_ENDED: Rejection = challenging("token_expired", "The token has expired: renew it, or sign in again");
+    pub const SCOPE: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "insufficient_scope", "The token lacks a scope: sign in again with those that the header WWW-Authenticate names");
+    pub const NO_GRANT: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "no_grant", "You are signed in, but no grant gives you this server: ask the gateway's operator");
+    pub const PERSON_REVOKED: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "person_revoked", "Your access to this gateway is revoked: ask its operator");
+    pub const ISSUER: Rejection = closing(internal(retry(S::SERVICE_UNAVAILABLE, "issuer_unavailable", 5, "The token cannot be checked now, and may be good: keep it and try again")));
+    // Nobody reads this one: `identify::again` checks the token.
+    pub const TOKEN_UNSEEN: Rejection = retry(S::SERVICE_UNAVAILABLE, "token_unseen", 1, "");
+
     // Head and body.
+    pub const PAGE_BYTES: Rejection = closing(refuse(S::PAYLOAD_TOO_LARGE, INVALID_REQUEST, "body_bytes", "The body is too large: this path takes 64 KiB"));
     pub const HEADER_BYTES: Rejection = closing(refuse(S::REQUEST_HEADER_FIELDS_TOO_LARGE, INVALID_REQUEST, "header_bytes", "The request's head is too large"));
     pub const HEADER_REPEATED: Rejection = closing(refuse(S::BAD_REQUEST, INVALID_REQUEST, "header_repeated", "A header that must come once came twice"));
     pub const CONTENT_ENCODING: Rejection = closing(refuse(S::UNSUPPORTED_MEDIA_TYPE, INVALID_REQUEST, "content_encoding", "Send the body without Content-Encoding"));

@@ -12,6 +12,9 @@ use proto::{
 /// Between nodes alone: the server that was chosen at an endpoint for several.
 pub const MEMBER: &str = "tollgate-server";
 
+/// Between nodes alone: the gateway's URL as a person's client knows it, for which the token was issued.
+pub const BASE: &str = "tollgate-url";
+
 /// What the names of headers begin with that repeat an argument.
 const PARAM: &str = "mcp-param-";
 

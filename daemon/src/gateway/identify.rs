@@ -2,15 +2,20 @@
 
 use super::{
     access::{Caller, CallerCache, rejection},
+    body::{ResponseBody, respond},
     context::{ConnectionInfo, RequestContext},
     error::{self, LocalReply, Rejection},
     headers,
+    person::{self, Asked},
+    record,
     state::SharedState,
 };
 use crate::{
     attempts::source,
     clock,
     hash::hash_token,
+    http_io::Response,
+    identity::Identity,
     metrics::Stage,
     view::{Credential, View},
 };
@@ -21,9 +26,12 @@ use proto::{
     id::GrantId,
     time::Now,
 };
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
-/// Identifies who sent this head, and takes its headers.
+/// Identifies who sent this head, and takes its headers. `verified` is what its token says, if that was checked just now.
 pub fn identify(
     shared: &SharedState,
     connection: ConnectionInfo,
@@ -31,6 +39,7 @@ pub fn identify(
     endpoint: &str,
     uri: &Uri,
     headers: &mut Fields,
+    verified: Option<&Arc<Identity>>,
 ) -> Result<Box<RequestContext>, LocalReply> {
     let now = clock::now();
     let view = shared
@@ -42,7 +51,20 @@ pub fn identify(
     let caller = cache.caller(&view, endpoint, uri, headers, at_ms, || {
         check_origin_by(&view, uri, headers, connection.local)?;
         let member = connection.via.and_then(|_| headers.named(headers::MEMBER));
-        let found = bearer(headers).and_then(|hash| {
+        let hash = bearer(headers);
+        // Clients must get their challenge, however many others behind their address have failed.
+        match hash.map_err(|row| row.label) {
+            Err(label) if view.auth.is_configured() && label == error::TOKEN_MISSING.label => {
+                return Err(error::SIGN_IN.reply(None));
+            }
+            Err(label) if view.auth.is_configured() && label == error::TOKEN_MALFORMED.label => {
+                let (head, place) = ((uri, &*headers), (endpoint, member));
+                let found = signed_in(shared, &view, connection, head, place, verified, at_ms);
+                return found.map_err(|row| row.reply(None).closing());
+            }
+            Ok(_) | Err(_) => {}
+        }
+        let found = hash.and_then(|hash| {
             caller(
                 shared,
                 &view,
@@ -71,6 +93,128 @@ pub fn identify(
         batch_index: None,
         clearance: Default::default(),
     }))
+}
+
+/// After [`identify`] has failed: checks a token that is new to this node, or rejects the request.
+pub async fn again(
+    shared: &SharedState,
+    connection: ConnectionInfo,
+    cache: &CallerCache,
+    endpoint: &str,
+    uri: &Uri,
+    headers: &mut Fields,
+    mut reply: LocalReply,
+) -> Result<Box<RequestContext>, Box<Response<ResponseBody>>> {
+    let (view, mut identity) = (shared.views.load(), None);
+    if let (Some(view), Some(token)) = (&view, person::token(headers))
+        && (reply.label == error::TOKEN_UNSEEN.label || reply.label == error::SCOPE.label)
+    {
+        reply = match person::verify(shared, view, connection, token).await {
+            Err(row) => row.reply(None),
+            Ok(verified) if reply.label == error::SCOPE.label => {
+                identity = Some(verified);
+                reply
+            }
+            Ok(verified) => {
+                identity = Some(verified);
+                match identify(
+                    shared,
+                    connection,
+                    cache,
+                    endpoint,
+                    uri,
+                    headers,
+                    identity.as_ref(),
+                ) {
+                    Ok(context) => return Ok(context),
+                    Err(reply) => reply,
+                }
+            }
+        };
+    }
+    record::reject_unidentified(
+        shared,
+        connection,
+        uri.path(),
+        &reply,
+        owner(shared, headers),
+    );
+    let Some(view) =
+        view.filter(|view| view.auth.is_configured() && person::needs_challenge(&reply))
+    else {
+        return Err(respond(reply).into());
+    };
+    let base = person::base(&view, connection, uri, headers).url;
+    let asked = Asked {
+        base: &base,
+        path: uri.path(),
+        endpoint,
+        identity: identity.as_deref(),
+    };
+    Err(person::challenged(&view, &asked, reply).into())
+}
+
+/// A reply of the gateway to a caller who was identified. A token may have expired since.
+pub fn respond_to(context: &RequestContext, reply: LocalReply) -> Response<ResponseBody> {
+    let caller = &context.caller;
+    let Some(person) = caller
+        .person
+        .as_ref()
+        .filter(|_| person::needs_challenge(&reply))
+    else {
+        return respond(reply);
+    };
+    let asked = Asked {
+        base: &person.base,
+        path: &caller.path(),
+        endpoint: &caller.server,
+        identity: Some(&*person.identity),
+    };
+    person::challenged(&context.view, &asked, reply)
+}
+
+/// The caller behind a token that is no grant's.
+#[cold]
+fn signed_in(
+    shared: &SharedState,
+    view: &View,
+    connection: ConnectionInfo,
+    (uri, headers): (&Uri, &Fields),
+    (endpoint, member): (&str, Option<&str>),
+    verified: Option<&Arc<Identity>>,
+    at_ms: u64,
+) -> Result<Caller, Rejection> {
+    let token = person::token(headers).ok_or(error::TOKEN_INVALID)?;
+    let known = verified
+        .cloned()
+        .or_else(|| shared.identities.known(token, at_ms));
+    let shown = (known.ok_or(error::TOKEN_UNSEEN)?, token);
+    let base = person::base(view, connection, uri, headers);
+    let person = person::at_endpoint(shared, view, connection, shown, base, endpoint)?;
+    let own = view.personal_grant(&person, chosen(view, endpoint, member), at_ms);
+    let found = (own.map_err(rejection)).and_then(|own| {
+        caller(
+            shared,
+            view,
+            Credential::Person(own),
+            endpoint,
+            member,
+            at_ms,
+        )
+    });
+    let grant = found.as_ref().ok().map(|caller| caller.grant.name());
+    shared
+        .identities
+        .people
+        .note(&person.identity, grant, at_ms);
+    found.inspect_err(|row| person::log_denial(shared, connection, &person, endpoint, *row))
+}
+
+/// The server that a request is for; `None`: its endpoint has several, and none is chosen yet.
+fn chosen<'a>(view: &View, endpoint: &'a str, member: Option<&'a str>) -> Option<&'a str> {
+    let is_merged =
+        || view.endpoints.contains_key(endpoint) && !view.servers.contains_key(endpoint);
+    member.or_else(|| (!is_merged()).then_some(endpoint))
 }
 
 /// A server's name comes before an endpoint's: one of the cluster may be the same.
@@ -104,7 +248,10 @@ fn caller(
         }
     };
     Ok(Caller {
-        credential,
+        person: match &credential {
+            Credential::Token(_) => None,
+            Credential::Person(own) => Some(own.person.clone()),
+        },
         endpoint: merged.map_or(name, |(name, _)| name).clone(),
         server: name.clone(),
         upstream: server.map(|server| (server.clone(), shared.sessions.profile(server))),
@@ -113,6 +260,7 @@ fn caller(
         calls: shared.counters(&grant.id, name),
         bytes: shared.bytes.share(&grant.id),
         metrics: shared.metrics.server(name),
+        credential,
     })
 }
 
@@ -145,20 +293,23 @@ fn identify_again(
         .load()
         .ok_or_else(|| error::NO_VIEW.reply(None))?;
     let (before, at_ms) = (&context.caller, shared.freshness.expiry_ms(context.now));
-    let found = caller(
-        shared,
-        &view,
-        before.credential,
-        &before.endpoint,
-        member,
-        at_ms,
-    );
+    let credential = match (&before.credential, chosen(&view, &before.endpoint, member)) {
+        (Credential::Token(hash), _) => Ok(Credential::Token(*hash)),
+        (Credential::Person(own), Some(server)) => {
+            own.at(&view, server, at_ms).map(Credential::Person)
+        }
+        (Credential::Person(own), None) => view
+            .personal_grant(&own.person, None, at_ms)
+            .map(Credential::Person),
+    };
+    let found = (credential.map_err(rejection))
+        .and_then(|credential| caller(shared, &view, credential, &before.endpoint, member, at_ms));
     (context.caller, context.view) = (found.map_err(|row| row.reply(None))?.into(), view);
     Ok(())
 }
 
 /// The grant that a token belongs to, whether it is accepted or not.
-pub fn owner(shared: &SharedState, headers: &Fields) -> Option<GrantId> {
+fn owner(shared: &SharedState, headers: &Fields) -> Option<GrantId> {
     let hash = bearer(headers).ok()?;
     let view = shared.views.load()?;
     view.grants.get(&hash).map(|grant| grant.id.clone())
@@ -202,7 +353,7 @@ pub fn check_origin(
     check_origin_by(&view, uri, headers, local)
 }
 
-fn check_origin_by(
+pub fn check_host(
     view: &View,
     uri: &Uri,
     headers: &Fields,
@@ -213,9 +364,19 @@ fn check_origin_by(
         None => headers::single(headers, FieldName::Host)?,
     };
     let host = host.ok_or_else(|| error::HOST_MISSING.reply(None))?;
-    if !host_allowed(view, host, local) {
-        return Err(error::HOST.reply(None));
+    match host_allowed(view, host, local) {
+        true => Ok(()),
+        false => Err(error::HOST.reply(None)),
     }
+}
+
+fn check_origin_by(
+    view: &View,
+    uri: &Uri,
+    headers: &Fields,
+    local: SocketAddr,
+) -> Result<(), LocalReply> {
+    check_host(view, uri, headers, local)?;
     let Some(origin) = headers::single(headers, FieldName::Origin)? else {
         return Ok(());
     };

@@ -72,7 +72,7 @@ fn note_links(terms: &Terms, result: Option<&[u8]>) {
         let claims = terms
             .shared
             .sessions
-            .claims(&caller.grant.id, &caller.endpoint);
+            .claims(caller.owner(), &caller.endpoint);
         claims.note_links(uris, caller.server.clone());
     }
 }

@@ -29,6 +29,7 @@ mod inspect;
 mod merge;
 mod own_stream;
 mod pass;
+mod person;
 mod record;
 mod relay;
 mod route;
@@ -43,8 +44,9 @@ mod tests;
 pub use access::CallerCache;
 pub use body::{ResponseBody, respond};
 pub use context::{ConnectionInfo, Via};
-pub use error::{LocalReply, NO_PATH};
-pub use identify::check_origin;
+pub use error::{BODY_CUT, BODY_TIMEOUT, LocalReply, NO_PATH, PAGE_BYTES, Rejection};
+pub use identify::{check_host, check_origin};
+pub use person::base;
 pub use state::{Cut, SharedState, Worker};
 pub use stopped::wake_for_cuts;
 
@@ -100,13 +102,20 @@ where
         name,
         &head.uri,
         &mut head.headers,
+        None,
     );
     let mut context = match identified {
         Ok(context) => context,
         Err(reply) => {
-            let grant = identify::owner(shared, &head.headers);
-            record::reject_unidentified(shared, connection, head.uri.path(), &reply, grant);
-            return respond(reply);
+            let (uri, headers) = (&head.uri, &mut head.headers);
+            match Box::pin(identify::again(
+                shared, connection, cache, name, uri, headers, reply,
+            ))
+            .await
+            {
+                Ok(context) => context,
+                Err(response) => return *response,
+            }
         }
     };
     if head.method == Method::POST {

@@ -74,6 +74,9 @@ impl Passed<'_> {
 
     fn request(&self, context: &RequestContext) -> (RequestHead, Bytes) {
         let mut headers = headers::between_nodes(&context.headers);
+        if let Some(person) = &context.caller.person {
+            headers.append_named(headers::BASE, &person.base);
+        }
         if context.caller.is_member {
             headers.append_named(headers::MEMBER, &context.caller.server);
         }

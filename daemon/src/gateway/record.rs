@@ -70,9 +70,9 @@ impl Recorder {
             request: clock::request_id(),
             unix_ms: arrived.unix_ms,
             source: Some(context.connection.peer.ip()),
-            grant: caller.grant.id.clone(),
+            grant: caller.grant.name().clone(),
             label: caller.grant.label.clone(),
-            person: None,
+            person: caller.person.as_ref().map(|person| person.subject.clone()),
             approval: None,
             session: None,
             server: caller.server.clone(),
@@ -170,6 +170,9 @@ impl Recorder {
         self.server = caller.metrics.clone();
         if let Some(trace) = &mut self.trace {
             trace.server(caller.upstream.as_ref().map(|(server, _)| server));
+        }
+        if let Some(grant) = &caller.grant.copy_of {
+            (self.record.grant, self.record.label) = (grant.clone(), caller.grant.label.clone());
         }
     }
     /// Waits while the request is passed on. The other node records it, unless that fails.

@@ -13,6 +13,7 @@ use crate::{
     catalog::{Catalog, Listings},
     drain::Drain,
     freshness::Freshness,
+    identity::Identities,
     limiter::Limiter,
     metrics::Metrics,
     peers::Peers,
@@ -21,7 +22,7 @@ use crate::{
     sessions::{Access, Holder, Sessions},
     spans::Spans,
     upstream::{Upstreams, bridge::WaitingCalls, stdio},
-    view::{ActiveView, Grant},
+    view::{ActiveView, Grant, split_grant_id},
 };
 use bytes::Bytes;
 use dashmap::DashMap;
@@ -37,6 +38,7 @@ pub struct SharedState {
     pub views: Arc<ActiveView>,
     /// How old this node's knowledge of the cluster's grants is.
     pub freshness: Arc<Freshness>,
+    pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
     pub desk: Arc<Desk>,
@@ -108,6 +110,7 @@ impl SharedState {
         Self {
             views: Arc::default(),
             freshness,
+            identities: Arc::default(),
             limiter,
             audit,
             desk: Desk::in_cluster(peers.handle().clone()).into(),
@@ -157,7 +160,7 @@ impl SharedState {
     pub fn holder<'a>(&'a self, caller: &'a Caller, now: Now) -> Holder<'a> {
         Holder {
             sealer: &self.sealer,
-            grant: &caller.grant.id,
+            grant: caller.owner(),
             endpoint: &caller.endpoint,
             unix_ms: now.unix_ms,
         }
@@ -176,13 +179,18 @@ impl SharedState {
             .filter(|grant| good(grant))
             .flat_map(|grant| grant.servers.keys().map(|server| (&*grant.id, &**server)))
             .collect();
+        self.identities.sweep(&view, at_ms);
+        let has_access = |grant: &str, server: &ServerName| {
+            let (grant, person) = split_grant_id(grant);
+            alive.contains(&(grant, &**server))
+                && person.is_none_or(|key| self.identities.people.may_return(key, &view))
+        };
         self.sessions
-            .sweep(&view, |grant, server| alive.contains(&(grant, server)));
+            .sweep(&view, |grant, server| has_access(grant, server));
         self.listings.sweep();
         self.catalog
             .retain(|server| view.servers.contains_key(server));
-        self.catalog
-            .retain_readers(|grant, server| alive.contains(&(grant, server)));
+        self.catalog.retain_readers(has_access);
         self.in_flight.calls_of_grants.sweep();
         self.in_flight.calls_to_servers.sweep();
         self.in_flight.held_of_grants.sweep();

@@ -115,6 +115,7 @@ where
     let info = ConnectionInfo {
         peer: address,
         local: address,
+        is_tls: false,
         via: None,
     };
     handle(worker, info, connection, &mut head, body).await

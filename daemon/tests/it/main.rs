@@ -75,6 +75,7 @@ mod server_health;
 mod service;
 mod sessions;
 mod shutdown;
+mod sign_in;
 mod slow_disks;
 mod smuggling;
 mod snippets;

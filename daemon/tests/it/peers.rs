@@ -236,6 +236,73 @@ impl Client {
     }
 }
 
+impl Client {
+    /// Signs in as this person, knowing nothing but the URL, and calls `echo` so often: see `tests/peers/sign_in.mjs`.
+    pub fn sign_in(self, url: &str, person: &str, calls: usize) -> Option<Vec<Value>> {
+        let (set, script, era) = match self {
+            Client::TypeScript => (Set::Node, "sign_in.mjs", "legacy"),
+            Client::TypeScriptModern => (Set::Node, "sign_in.mjs", "modern"),
+            Client::Python => (Set::Python, "sign_in.py", "legacy"),
+            Client::PythonModern => (Set::PythonModern, "sign_in.py", "modern"),
+        };
+        let dir = installed(set)?;
+        let program = match set {
+            Set::Node => "node".into(),
+            _ => dir.join("bin/python"),
+        };
+        let child = Command::new(program)
+            .arg(sources().join(script))
+            .args([era, url, &format!("person={person}"), &calls.to_string()])
+            .env("PEERS_NODE", dir)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (ok, stdout, stderr) = output(child, CLIENT_MAX);
+        assert!(ok, "{self:?} failed:\n{stdout}\n{stderr}");
+        let lines = stdout.lines();
+        Some(
+            lines
+                .map(|line| serde_json::from_str(line).unwrap())
+                .collect(),
+        )
+    }
+}
+
+/// npm's `oidc-provider`, until dropped.
+pub struct OidcProvider {
+    child: Child,
+    pub issuer: String,
+}
+
+impl OidcProvider {
+    /// With the options of `tests/peers/provider.mjs`.
+    pub fn start(options: &Value) -> Option<Self> {
+        let mut child = Command::new("node")
+            .arg(sources().join("provider.mjs"))
+            .arg(options.to_string())
+            .env("PEERS_NODE", installed(Set::Node)?)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let stdout = std::io::BufReader::new(child.stdout.as_mut().unwrap());
+        let mut lines = std::io::BufRead::lines(stdout).map_while(Result::ok);
+        let issuer = lines.find(|line| line.starts_with("http://"));
+        let issuer = issuer.expect("oidc-provider starts");
+        Some(Self { child, issuer })
+    }
+}
+
+impl Drop for OidcProvider {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
 /// The command line of npm `@modelcontextprotocol/server-everything`, without its transport.
 pub fn everything() -> Option<Vec<String>> {
     node_server("everything")

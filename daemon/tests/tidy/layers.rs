@@ -34,6 +34,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("upstream", &["Grant", "GrantId", "policy"]),
     ("limiter", &["mcp", "scan"]),
     ("peers", &["mcp", "scan"]),
+    ("identity", &["mcp", "scan"]),
     ("audit", &[]),
     ("config", &[]),
     ("http_client", &["mcp", "scan"]),

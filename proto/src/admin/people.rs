@@ -1,4 +1,4 @@
-//! Who operates the gateway, and what each role may do.
+//! Who operates the gateway, and what each role may do; the people who call it with a token of an issuer.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,4 +38,82 @@ pub struct GetMe {}
 pub struct Me {
     pub name: String,
     pub role: AdminRole,
+}
+
+/// Most people in one reply.
+pub const PEOPLE_MAX: usize = 1_000;
+
+/// Which of the people who have called lately to list.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct GetPeople {
+    /// Only those whose subject, name or key contains this, in any case.
+    pub filter: Option<String>,
+    /// At most so many, the latest first: 100 unless it is given, and never over 1,000.
+    pub limit: Option<usize>,
+    /// Asks no other node.
+    pub local: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct People {
+    pub people: Vec<Person>,
+    /// How many fit, at least: nodes do not compare all of their people.
+    pub total: usize,
+    /// Nodes that did not answer.
+    pub unheard: Vec<super::Unheard>,
+}
+
+/// Somebody who has called with a token of an issuer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Person {
+    /// What follows the grant's id and a slash in the names of this person's counters and sessions.
+    pub key: String,
+    pub issuer: String,
+    /// As audit lines have it in `person`, and as `who` takes it in `sub`.
+    pub subject: String,
+    /// What the token calls the person.
+    pub name: Option<String>,
+    /// The grant that was used last; none: no grant covered the request.
+    pub grant: Option<String>,
+    /// When a connection last showed a token of theirs, RFC 3339.
+    pub last_seen: String,
+    /// The revoked grant that refuses them.
+    pub revoked_by: Option<String>,
+}
+
+/// Says what becomes of the token that is the request's body.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ExplainToken {
+    /// The endpoint that the client calls; without it, the one that the token names.
+    pub url: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Explanation {
+    pub accepted: bool,
+    pub steps: Vec<Step>,
+}
+
+/// One check of a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Step {
+    /// One word for what was checked.
+    pub about: String,
+    pub passed: bool,
+    /// What was found, and which key to change.
+    pub text: String,
+}
+
+/// What a node knows of an issuer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IssuerStatus {
+    pub issuer: String,
+    /// Keys that signatures are checked with.
+    pub keys: usize,
+    /// Seconds since they were fetched; none: never, or they are those of a file.
+    pub age_s: Option<u64>,
+    /// Why the last fetch failed, or what else must be changed.
+    pub problem: Option<String>,
 }

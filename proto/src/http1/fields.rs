@@ -127,14 +127,19 @@ impl Fields {
             let (name @ [_, ..], [b':', rest @ ..]) = line.split_at(name_bytes) else {
                 return Err(Malformed::Line);
             };
-            let (padded, [b'\r', b'\n', ..]) = rest.split_at(text_bytes(rest)) else {
+            let known = FieldName::of(name);
+            let value_bytes = match known {
+                Some(FieldName::Authorization) => long_text_bytes(rest),
+                _ => text_bytes(rest),
+            };
+            let (padded, [b'\r', b'\n', ..]) = rest.split_at(value_bytes) else {
                 return Err(Malformed::Line);
             };
             let (colon, value) = (start + name_bytes, padded.trim_ascii_start());
             let end = colon + 1 + padded.len();
             let value = end - value.len()..end - value.len() + value.trim_ascii_end().len();
             fields.note(Span {
-                known: FieldName::of(name),
+                known,
                 start,
                 colon,
                 value,
@@ -332,6 +337,19 @@ fn lower_token(bytes: &mut [u8]) -> usize {
         }
     }
     bytes.len()
+}
+
+/// [`text_bytes`] for a value that often has a thousand bytes: a provider's token.
+fn long_text_bytes(bytes: &[u8]) -> usize {
+    // Without a branch for each byte, so that the compiler uses vectors. Adding one makes 0x7f and what follows it negative.
+    let is_plain = |block: &&[u8; 64]| {
+        let each = block
+            .iter()
+            .map(|byte| byte.wrapping_add(1).cast_signed() > 0x20);
+        each.fold(true, |all, one| all & one)
+    };
+    let skipped = bytes.as_chunks().0.iter().take_while(is_plain).count() * 64;
+    skipped + text_bytes(&bytes[skipped..])
 }
 
 /// How many bytes at the beginning are text.

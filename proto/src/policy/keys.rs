@@ -15,6 +15,11 @@ impl Clone for Keys {
 }
 
 impl Keys {
+    /// Keeps nothing, for a grant that stands for the copies of many people.
+    pub fn unkept() -> Self {
+        Self(OnceLock::from(Box::<[CounterKey]>::default()))
+    }
+
     /// The key of the limit at this index. Only limits per grant without a `key` have one that lasts.
     pub(super) fn of(
         &self,

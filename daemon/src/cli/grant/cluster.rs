@@ -1,6 +1,6 @@
 //! Grants of the cluster. Tokens are made here: only their hashes are sent.
 
-use super::{New, bindings, check_label, expiry, many, mint, stanza};
+use super::{New, bindings, check_label, expiry, many, mint, people, stanza};
 use crate::{
     admin::{ClientError, shortened},
     cli::{
@@ -24,6 +24,7 @@ use std::process::ExitCode;
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ClusterGrantCommand {
     /// Create a grant in the cluster; its token goes to standard output, once
+    #[command(alias = "add")]
     Create(Create),
     /// Change a grant of the cluster: its servers, label and end; its token stays
     Set(Set),
@@ -97,7 +98,7 @@ pub(super) struct Renew {
 #[derive(Debug, clap::Args)]
 pub(super) struct End {
     /// The grant's id
-    #[arg(required_unless_present = "label")]
+    #[arg(required_unless_present_any = ["label", "who"])]
     id: Option<String>,
     /// Every grant with this label, in which `*` stands for any characters
     #[arg(long, value_name = "TEXT", conflicts_with = "id")]
@@ -105,6 +106,10 @@ pub(super) struct End {
     /// With --label: list them, and change nothing
     #[arg(long, requires = "label", conflicts_with = "id")]
     dry_run: bool,
+    /// Refuses the people whose tokens have this claim, such as sub=alice, under every grant. May be repeated: all claims must
+    /// hold. It prints how to let them in again
+    #[arg(long, value_name = "CLAIM=VALUE", conflicts_with_all = ["id", "label"])]
+    who: Vec<String>,
     #[command(flatten)]
     gateway: Gateway,
 }
@@ -123,6 +128,10 @@ pub(super) fn run(command: ClusterGrantCommand) -> anyhow::Result<ExitCode> {
 
 fn create(args: &Create) -> anyhow::Result<ExitCode> {
     if let Some(table) = &args.new.csv {
+        anyhow::ensure!(
+            args.new.who.is_empty(),
+            "a table makes grants with tokens: leave out --who"
+        );
         return many::create(table, &args.new, &args.gateway);
     }
     let (token, hash) = mint();
@@ -132,6 +141,9 @@ fn create(args: &Create) -> anyhow::Result<ExitCode> {
         .and_then(|document| document.remove("id"));
     let id = id.as_ref().and_then(serde_json::Value::as_str);
     let id = id.context("a grant has an id")?;
+    if !args.new.who.is_empty() {
+        return people::create(id, &document, &args.gateway);
+    }
     let body = document.to_string().into_bytes();
     let written = resources::put(Kind::Grant, id, Some(0), body, &args.gateway);
     hand_over(&args.gateway, id, "created", &token, written)
@@ -189,7 +201,9 @@ fn revoke(args: &End) -> anyhow::Result<ExitCode> {
     if let Some(label) = &args.label {
         return many::revoke(label, args.dry_run, &args.gateway);
     }
-    let name = args.id.clone().unwrap_or_default();
+    let Some(name) = args.id.clone() else {
+        return people::revoke(&args.who, &args.gateway);
+    };
     let done = format!("grant {name}: revoked");
     let written = args.gateway.call(&Revoke { name })?;
     resources::report(&args.gateway, &done, &written)

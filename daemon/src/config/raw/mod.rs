@@ -4,6 +4,7 @@
 mod access;
 mod admin_people;
 mod approvals;
+mod auth;
 mod bounds;
 mod cluster;
 mod servers;
@@ -13,6 +14,7 @@ pub use self::cluster::{Cluster, Join, Role, WhenSilent};
 pub use access::Access;
 pub use admin_people::AdminPerson;
 pub use approvals::{Approvals, Webhook};
+pub use auth::{Issuer, Lend, LentClient, Who};
 pub use bounds::Bounds;
 pub use servers::{Endpoint, Processes, Roots, Server, User};
 pub use telemetry::Telemetry;
@@ -42,6 +44,9 @@ pub struct Config {
     /// Access sets by name (1 to 64 of `A-Z a-z 0-9 _ . -`): servers with their policies, for many grants. Default: none.
     #[serde(deserialize_with = "or_default")]
     pub access: Entries<Access>,
+    /// The identity provider whose tokens are accepted for grants with `who`, or a list of at most 16. Default: none.
+    #[serde(deserialize_with = "or_default")]
+    pub auth: OneOrMany<Issuer>,
     /// Who may use which server under which policy. Default: none.
     #[serde(deserialize_with = "or_default")]
     pub grants: Vec<Grant>,
@@ -92,6 +97,10 @@ fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+fn has_none<T>(values: &OneOrMany<T>) -> bool {
+    values.0.is_empty()
 }
 
 /// A listener.
@@ -163,7 +172,7 @@ pub struct Policy {
     pub inline: Option<Spanned<serde_json::Value>>,
 }
 
-/// A grant: a token and what it may do.
+/// A grant: a token or people, and what they may do.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
@@ -173,14 +182,19 @@ pub struct Grant {
     /// A name for people, at most 128 bytes. Default: none.
     pub label: Option<Spanned<String>>,
     /// `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
-    /// rotation a list of at most 8. Required.
+    /// rotation a list of at most 8. A grant has this or `who`. Default: none.
+    #[serde(default, skip_serializing_if = "has_none")]
     pub token_sha256: OneOrMany<Spanned<String>>,
+    /// The people whom it is for, by the claims of their tokens from `auth`: `everyone`, or claims that must all hold, each
+    /// with a value or a list of which one suffices. Each person has limits of their own. Default: none.
+    pub who: Option<Who>,
     /// Tokens that were replaced, each with the moment from which it is refused; at most 8. Default: none.
     #[serde(default)]
     pub former_tokens: Vec<FormerToken>,
     /// Date and time (RFC 3339) from which the grant is refused. Default: never.
     pub expires: Option<Spanned<String>>,
-    /// Refuses the grant, and keeps its name for the audit trail. Default: false.
+    /// Refuses the grant, and keeps its name for the audit trail. With `who` it refuses those people under every grant.
+    /// Default: false.
     #[serde(default)]
     pub revoked: bool,
     /// The access sets whose servers it may use, one or a list of at most 16. For a server that several have, `servers` wins,

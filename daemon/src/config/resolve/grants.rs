@@ -1,14 +1,17 @@
 //! Grants: whose token opens which server under which policy.
 
-use super::{Bindings, Resolver, Resources};
+use super::{Bindings, Resolver, Resources, who_problem};
 use crate::{
     config::raw,
-    view::{DefinedIn, Grant},
+    hash::hash_token,
+    view::{Auth, DefinedIn, Grant},
 };
 use proto::{
     doc::{Entries, Node, Pos, Spanned},
     grant::TokenHash,
     id::{GrantId, ServerName},
+    identity::Who,
+    policy::Keys,
     time::parse_rfc3339,
 };
 use std::{
@@ -31,6 +34,8 @@ pub(crate) struct GrantDocument {
     pub(crate) tokens: Vec<Token>,
     /// The access sets whose servers are not among `servers` yet.
     pub(crate) access: Vec<Spanned<String>>,
+    /// In place of tokens.
+    pub(crate) who: Option<Arc<Who>>,
     /// Servers, each with the name of its policy there.
     pub(crate) servers: Entries<Option<Spanned<String>>>,
 }
@@ -52,7 +57,8 @@ impl GrantDocument {
         missing.map(ServerName::new).collect()
     }
 
-    /// The grant under each of its tokens; a token that was replaced is one that expires sooner.
+    /// The grant under each of its tokens; a token that was replaced is one that expires sooner. One with `who` is under the hash
+    /// of a text that does not have the form of a token, so that nobody can present it.
     pub(crate) fn by_token(
         &self,
         origin: DefinedIn,
@@ -61,8 +67,16 @@ impl GrantDocument {
     ) -> Vec<(TokenHash, Arc<Grant>)> {
         let unresolved = self.unresolved(&servers);
         let grant = |former, expires_ms| {
+            let mut servers = servers.clone();
+            if self.who.is_some() {
+                servers
+                    .values_mut()
+                    .for_each(|binding| binding.keys = Keys::unkept());
+            }
             Arc::new(Grant {
                 id: self.id.clone(),
+                who: self.who.clone(),
+                copy_of: None,
                 label: self.label.clone(),
                 expires_ms,
                 revoked: self.revoked,
@@ -70,11 +84,15 @@ impl GrantDocument {
                 former,
                 barred,
                 unresolved: unresolved.clone(),
-                servers: servers.clone(),
+                servers,
             })
         };
         let sooner = |until_ms: u64| self.expires_ms.map_or(until_ms, |at| at.min(until_ms));
         let present = grant(false, self.expires_ms);
+        if self.who.is_some() {
+            let key = format!("who {} {}", origin.as_str(), self.id);
+            return vec![(hash_token(key.as_bytes()), present)];
+        }
         let tokens = self.tokens.iter().map(|token| {
             let until_ms = token.until_ms.map(sooner);
             let former = until_ms.map(|until_ms| grant(true, Some(until_ms)));
@@ -87,6 +105,9 @@ impl GrantDocument {
 /// What all files of grants share.
 struct Known<'a> {
     resources: &'a Resources,
+    auth: &'a Auth,
+    /// The keys of the grants with `who`, in their order.
+    people: Vec<TokenHash>,
     /// Where each grant is, by its id.
     ids: BTreeMap<String, String>,
     tokens: HashMap<TokenHash, String>,
@@ -100,9 +121,12 @@ impl Resolver<'_> {
         &mut self,
         config: &raw::Config,
         resources: &Resources,
-    ) -> (Grants, BTreeMap<String, String>) {
+        auth: &Auth,
+    ) -> (Grants, Vec<TokenHash>, BTreeMap<String, String>) {
         let mut known = Known {
             resources,
+            auth,
+            people: Vec::new(),
             ids: BTreeMap::new(),
             tokens: HashMap::new(),
             used: HashSet::new(),
@@ -139,7 +163,13 @@ impl Resolver<'_> {
                 );
             }
         }
-        (known.granted, known.ids)
+        if let Some(issuer) = config.auth.0.iter().find_map(|raw| raw.issuer.as_ref())
+            && known.people.is_empty()
+        {
+            let message = "no grant of the files has `who`: people who sign in need one, here or in the cluster";
+            self.note(issuer.at, message);
+        }
+        (known.granted, known.people, known.ids)
     }
 
     /// A file without a single grant is one whose last grant was removed.
@@ -160,7 +190,15 @@ impl Resolver<'_> {
             self.error(raw.id.at, message);
         }
         let grant = self.grant_document(raw);
-        if grant.servers.is_empty() && grant.access.is_empty() {
+        if let Some((who, written)) = grant.who.as_ref().zip(raw.who.as_ref())
+            && let Some(why) = who_problem(who, grant.revoked, known.auth)
+        {
+            self.error(written.0.at, why);
+        }
+        if grant.servers.is_empty()
+            && grant.access.is_empty()
+            && !(grant.revoked && grant.who.is_some())
+        {
             let message = format!("the grant `{}` may use no server", raw.id.value);
             self.warning(raw.id.at, message);
         }
@@ -187,6 +225,9 @@ impl Resolver<'_> {
             }
         }
         let granted = grant.by_token(DefinedIn::File, false, servers);
+        if grant.who.is_some() {
+            known.people.extend(granted.iter().map(|(key, _)| *key));
+        }
         known.granted.extend(granted);
     }
 
@@ -205,6 +246,7 @@ impl Resolver<'_> {
         let expires = raw.expires.as_ref();
         GrantDocument {
             id: GrantId::new(&raw.id),
+            who: self.people(raw),
             label: raw.label.as_ref().map(|label| label.as_str().into()),
             expires_ms: expires.and_then(|expires| self.moment(expires)),
             revoked: raw.revoked,
@@ -212,6 +254,19 @@ impl Resolver<'_> {
             access,
             servers: raw.servers.clone(),
         }
+    }
+
+    fn people(&mut self, raw: &raw::Grant) -> Option<Arc<Who>> {
+        let written = raw.who.as_ref()?;
+        if !raw.token_sha256.0.is_empty() || !raw.former_tokens.is_empty() {
+            let message = "a grant has tokens or `who`, not both: make two grants";
+            self.error(written.0.at, message);
+        }
+        let who = self.who(written)?;
+        if !raw.revoked {
+            self.doubt_who(&who, written.0.at);
+        }
+        Some(Arc::new(who))
     }
 
     fn moment(&mut self, text: &Spanned<String>) -> Option<u64> {
@@ -222,8 +277,11 @@ impl Resolver<'_> {
 
     fn tokens(&mut self, raw: &raw::Grant) -> Vec<Token> {
         let present = &raw.token_sha256.0;
-        if present.is_empty() {
-            let message = format!("the grant `{}` has no token", raw.id.value);
+        if present.is_empty() && raw.who.is_none() {
+            let message = format!(
+                "the grant `{}` has no token: give it `token_sha256`, or `who` for people who sign in",
+                raw.id.value
+            );
             self.error(raw.id.at, message);
         }
         if let Some(beyond) = present.get(TOKENS_MAX) {

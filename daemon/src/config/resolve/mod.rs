@@ -3,6 +3,7 @@
 mod access;
 mod admin_people;
 mod approvals;
+mod auth;
 mod bind;
 mod cluster;
 mod command;
@@ -23,6 +24,7 @@ use crate::{
     view::{DefinedIn, View},
 };
 pub(crate) use access::AccessSet;
+pub(crate) use auth::who_problem;
 pub(crate) use bind::{Bindings, Entry, Rejected, Resources, Unusable};
 pub(crate) use grants::GrantDocument;
 use policies::CompileSettings;
@@ -169,7 +171,8 @@ impl Resolver<'_> {
         let servers = resources.usable_servers();
         let approvals = self.approvals(&config.approvals).into();
         let endpoints = self.endpoints(&config, &servers).into();
-        let (grants, grant_places) = self.grants(&config, &resources);
+        let auth = self.auth(&config);
+        let (grants, people, grant_places) = self.grants(&config, &resources, &auth);
         let settings = Settings {
             listeners: self.listeners(&config),
             runtimes: self.runtimes(&config),
@@ -182,7 +185,7 @@ impl Resolver<'_> {
             reload_interval: self.reload_interval(&config),
         };
         let admin_people = self.admin_people(&config.admin, |hash| grants.contains_key(hash));
-        let (hosts, origins) = (self.hosts(&config), self.origins(&config));
+        let (hosts, origins) = (self.hosts_with(&config, &auth), self.origins(&config));
         self.fill_pointers(node);
         self.settle()?;
         let view = View {
@@ -195,6 +198,8 @@ impl Resolver<'_> {
             unresolved: Arc::default(),
             warnings: Vec::new(),
             grants,
+            people,
+            auth: Arc::new(auth),
             servers,
             endpoints,
             access: Arc::default(),

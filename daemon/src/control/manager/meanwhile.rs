@@ -72,6 +72,24 @@ impl ViewManager {
             grants.remove(hash);
             grants.extend(now);
         }
+        // A revocation of people is a new grant.
+        let newer = control
+            .iter(Kind::Grant)
+            .filter(|stored| stored.version > view.control);
+        for stored in newer.filter(|_| view.auth.is_configured()) {
+            let (body, with) = (stored.body.as_deref(), Surroundings::new(&self.files));
+            let read = body.and_then(|body| resource::grant(&stored.name, body, with).value);
+            for read in read
+                .iter()
+                .filter(|read| read.revoked && read.who.is_some())
+            {
+                for (key, grant) in read.by_token(DefinedIn::Cluster, false, Bindings::default()) {
+                    reduced
+                        .get_or_insert_with(|| view.clone())
+                        .insert_grant(key, grant);
+                }
+            }
+        }
         reduced
     }
 }

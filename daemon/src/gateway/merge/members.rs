@@ -112,7 +112,7 @@ impl<'a> Members<'a> {
     /// Those of the grant at this endpoint.
     pub fn claims(&self) -> Claims {
         let (caller, sessions) = (&self.context.caller, &self.worker.shared.sessions);
-        sessions.claims(&caller.grant.id, &caller.endpoint)
+        sessions.claims(caller.owner(), &caller.endpoint)
     }
 
     /// Whether the server is only for clients with a session, and this one has none. `None`: its era is not known yet.

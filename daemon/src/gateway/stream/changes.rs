@@ -47,13 +47,16 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
     }
     let now = clock::now();
     let freshness = &terms.shared.freshness;
-    let at_ms = freshness.expiry_ms(now);
+    let at_ms = match terms.kind.is_endless() {
+        true => freshness.expiry_ms(now),
+        false => terms.caller.finishing_ms(freshness.expiry_ms(now)),
+    };
     let (credential, server) = (&terms.caller.credential, &terms.caller.server);
     let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
         return Reevaluation::Gone;
     };
     // A reply that was paid for is still relayed; a stream without an end is not.
-    let is_stale = freshness.is_stale_for(grant.origin, now);
+    let is_stale = freshness.is_stale_for(grant.revocable_in(), now);
     let mut began_at = terms.caller.upstream.iter();
     let has_moved =
         began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));

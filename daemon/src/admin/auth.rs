@@ -1,0 +1,69 @@
+//! People who call with a token of an issuer: who they are, and what becomes of a token.
+
+use super::{
+    AdminState,
+    error::{AdminError, bad},
+    fleet,
+};
+use crate::{clock, view::View};
+use proto::admin::people::{ExplainToken, Explanation, GetPeople, PEOPLE_MAX, People};
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+const PEOPLE_DEFAULT: usize = 100;
+/// How long other nodes may take.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+pub(super) async fn people(
+    state: &AdminState,
+    view: Arc<View>,
+    request: GetPeople,
+) -> Result<People, AdminError> {
+    let most = request.limit.unwrap_or(PEOPLE_DEFAULT).min(PEOPLE_MAX);
+    let asks_others = !request.local && view.auth.is_configured();
+    let (identities, filter) = (
+        state.identities.clone(),
+        request.filter.clone().unwrap_or_default(),
+    );
+    let own = tokio::task::spawn_blocking(move || identities.people.list(&view, &filter, most));
+    let (mut people, mut total) = own.await.map_err(|_| bad("the gateway is stopping"))?;
+    let mut unheard = Vec::new();
+    if asks_others {
+        let local = GetPeople {
+            local: true,
+            ..request
+        };
+        let asked = fleet::ask(state, &local, PATIENCE).await;
+        unheard = asked.unheard;
+        for (_, theirs) in asked.replies {
+            people.extend(theirs.people);
+            total = total.max(theirs.total);
+        }
+        people.sort_by(|one, other| other.last_seen.cmp(&one.last_seen));
+        let mut keys = HashSet::new();
+        people.retain(|person| keys.insert(person.key.clone()));
+        total = total.max(people.len());
+        people.truncate(most);
+    }
+    Ok(People {
+        people,
+        total,
+        unheard,
+    })
+}
+
+pub(super) async fn explain(
+    state: &AdminState,
+    view: Arc<View>,
+    request: ExplainToken,
+    body: &[u8],
+) -> Explanation {
+    let (token, at_ms) = (
+        String::from_utf8_lossy(body),
+        state.freshness.expiry_ms(clock::now()),
+    );
+    let url = request.url.as_deref();
+    state
+        .identities
+        .explain(&view, token.trim(), url, at_ms)
+        .await
+}

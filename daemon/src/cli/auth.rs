@@ -1,0 +1,168 @@
+//! `tollgate auth`
+
+use super::{status::Gateway, table::table};
+use crate::file;
+use anyhow::{Context as _, ensure};
+use proto::{
+    admin::people::{ExplainToken, Explanation, GetPeople, IssuerStatus, People},
+    identity::TOKEN_BYTES_MAX,
+    printable,
+    time::span,
+};
+use std::{
+    io::{self, IsTerminal as _},
+    process::ExitCode,
+};
+
+pub const EXAMPLES: &str = "Examples:
+  tollgate auth explain < token.txt
+  kubectl create token agent --audience https://gate.example.com | tollgate auth explain
+  tollgate auth explain --url https://gate.example.com/mcp/tickets < token.txt
+  tollgate auth people alice
+  tollgate grant revoke --who sub=alice";
+
+/// Arguments of `tollgate auth`.
+#[derive(Debug, clap::Args)]
+pub struct AuthArgs {
+    #[command(flatten)]
+    gateway: Gateway,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Say step by step what becomes of the token on standard input; the exit code is 1 if it opens nothing
+    #[command(after_help = EXAMPLES)]
+    Explain {
+        /// The endpoint that the client calls [default: the one that the token names]
+        #[arg(long)]
+        url: Option<String>,
+    },
+    /// List the people who have called lately, on all nodes
+    #[command(after_help = EXAMPLES)]
+    People {
+        /// Only those whose subject, name or key contains this
+        filter: Option<String>,
+        /// At most so many, the latest first; up to 1000 [default: 100]
+        #[arg(long, value_name = "N")]
+        limit: Option<usize>,
+    },
+}
+
+/// Runs `tollgate auth`.
+pub fn run(args: AuthArgs) -> anyhow::Result<ExitCode> {
+    match args.command {
+        Command::Explain { url } => {
+            let explanation = args
+                .gateway
+                .call_with(&ExplainToken { url }, token()?.into())?;
+            args.gateway.print(&explanation, explanation_text)?;
+            Ok(ExitCode::from(u8::from(!explanation.accepted)))
+        }
+        Command::People { filter, limit } => {
+            let request = GetPeople {
+                filter,
+                limit,
+                local: false,
+            };
+            args.gateway.show(&request, people_text)?;
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// Also takes a whole header, and a provider's whole answer, as people copy them.
+fn token() -> anyhow::Result<String> {
+    if io::stdin().is_terminal() {
+        eprintln!("Paste the token, then press Enter and Ctrl-D.");
+    }
+    let text = file::text(io::stdin(), 4 * TOKEN_BYTES_MAX as u64).context("standard input")?;
+    let answer: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let text = answer["access_token"]
+        .as_str()
+        .or(answer.as_str())
+        .unwrap_or(&text);
+    let is_label =
+        |word: &&str| ["authorization:", "bearer"].contains(&&*word.to_ascii_lowercase());
+    let token: String = text.split_whitespace().skip_while(is_label).collect();
+    ensure!(
+        !token.is_empty(),
+        "standard input is empty: tollgate auth explain < token.txt"
+    );
+    Ok(token)
+}
+
+fn explanation_text(explanation: &Explanation) -> String {
+    let lines = explanation.steps.iter().map(|step| {
+        let mark = if step.passed { "ok" } else { "NO" };
+        format!(
+            "{mark}  {:<10}{}\n",
+            step.about,
+            printable::line(&step.text)
+        )
+    });
+    lines.collect::<String>()
+        + if explanation.accepted {
+            "accepted\n"
+        } else {
+            "not accepted\n"
+        }
+}
+
+fn people_text(found: &People) -> String {
+    let rows = found.people.iter().map(|person| {
+        let state = person
+            .revoked_by
+            .as_ref()
+            .map(|grant| format!("revoked by {grant}"));
+        [
+            printable::line(&person.subject).into_owned(),
+            printable::line(person.name.as_deref().unwrap_or_default()).into_owned(),
+            state
+                .or(person.grant.clone())
+                .unwrap_or_else(|| "(none)".into()),
+            person.last_seen.clone(),
+            person.key.clone(),
+            person.issuer.clone(),
+        ]
+    });
+    let mut text = match found.people.is_empty() {
+        true => {
+            "nobody like that has called with a token of an issuer since the nodes started\n".into()
+        }
+        false => table(
+            &["SUBJECT", "NAME", "GRANT", "LAST SEEN", "KEY", "ISSUER"],
+            &[],
+            rows,
+        ),
+    };
+    if found.total > found.people.len() {
+        let (shown, total) = (found.people.len(), found.total);
+        text += &format!("{shown} of at least {total}: give a filter, or --limit\n");
+    }
+    for node in &found.unheard {
+        text += &format!(
+            "without the node {}: {}\n",
+            node.node,
+            printable::line(&node.why)
+        );
+    }
+    text
+}
+
+/// An issuer's lines in `tollgate status`.
+pub(super) fn issuer_text(status: &IssuerStatus) -> String {
+    let keys = match (status.keys, status.age_s) {
+        (0, None) => "NO KEYS, its tokens get 503".into(),
+        (keys, None) => format!("{keys} keys from a file"),
+        (keys, Some(age_s)) => format!("{keys} keys, fetched {} ago", span(age_s)),
+    };
+    let problem = status.problem.as_deref();
+    let problem = problem.map(|why| format!("          {}\n", printable::line(why)));
+    format!(
+        "issuer    {}: {keys}\n{}",
+        status.issuer,
+        problem.unwrap_or_default()
+    )
+}

@@ -1,0 +1,112 @@
+//! `auth`: the identity providers whose tokens are accepted.
+
+use super::super::units::Text;
+use proto::doc::{OneOrMany, Spanned};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
+};
+use std::{borrow::Cow, fmt};
+
+/// An identity provider whose tokens are accepted for grants with `who`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Issuer {
+    /// Its URL, exactly as its tokens have it in `iss`. Every other key but `url` needs it. Default: none.
+    pub issuer: Option<Spanned<String>>,
+    /// What its tokens may have in `aud` beside the URL that was asked: one text, or a list of at most 16. Default: none.
+    #[serde(default)]
+    pub audience: OneOrMany<Spanned<String>>,
+    /// Scopes that clients are told to ask for, and that every token must have; at most 16. Default: none.
+    #[serde(default)]
+    pub scopes: OneOrMany<Spanned<String>>,
+    /// The claim that tells people apart. It takes the place of `sub`, in `who` too. Default: `sub`.
+    pub subject: Option<Spanned<String>>,
+    /// A client of the provider that MCP clients are given in place of a registration: its id, or `client_id` and
+    /// `client_secret`. Default: none.
+    pub lend: Option<Spanned<Lend>>,
+    /// The gateway's own client at the provider, for sign-in with a browser, introspection and token exchange. Default:
+    /// none.
+    pub client_id: Option<Spanned<String>>,
+    /// That client's secret. Default: none.
+    pub client_secret: Option<Spanned<Text>>,
+    /// Asks the provider about tokens that are no JWT (RFC 7662); needs `client_id`. Default: false.
+    #[serde(default)]
+    pub introspect: bool,
+    /// The gateway's URL as clients know it, where a proxy in front changes scheme, host or path; the same for all issuers.
+    /// Default: from the request's `Host`.
+    pub url: Option<Spanned<String>>,
+    /// The URL or the file of its key set, for an issuer that is no OAuth server. Default: from its metadata.
+    pub jwks: Option<Spanned<String>>,
+    /// PEM file with the certificates to trust for it. Default: the system's.
+    pub ca_file: Option<Spanned<String>>,
+    /// The HTTP proxy on the way to it: a URL, `env` for `HTTPS_PROXY` and `NO_PROXY`, or `none`. Default: `none`.
+    pub proxy: Option<Spanned<String>>,
+}
+
+/// The client that is lent.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LentClient {
+    /// Its id at the provider. Required.
+    pub client_id: String,
+    /// Its secret, which the gateway adds when a client asks for a token. Default: none.
+    pub client_secret: Option<Spanned<Text>>,
+}
+
+/// A [`LentClient`], or only its id.
+#[derive(Clone, Debug, Serialize)]
+pub struct Lend(pub LentClient);
+
+impl<'de> Deserialize<'de> for Lend {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Reader;
+        impl<'de> Visitor<'de> for Reader {
+            type Value = LentClient;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a client's id in quotes, or `{client_id: …, client_secret: …}`")
+            }
+            fn visit_str<E: de::Error>(self, id: &str) -> Result<LentClient, E> {
+                Ok(LentClient {
+                    client_id: id.to_owned(),
+                    client_secret: None,
+                })
+            }
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<LentClient, A::Error> {
+                LentClient::deserialize(MapAccessDeserializer::new(map))
+            }
+        }
+        deserializer.deserialize_any(Reader).map(Self)
+    }
+}
+
+impl JsonSchema for Lend {
+    fn inline_schema() -> bool {
+        true
+    }
+    fn schema_name() -> Cow<'static, str> {
+        "Lend".into()
+    }
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let client = generator.subschema_for::<LentClient>();
+        json_schema!({ "anyOf": [{ "type": "string" }, client] })
+    }
+}
+
+/// `everyone`, or claims with their values. `Resolver::who` reads it.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(transparent)]
+pub struct Who(pub Spanned<serde_json::Value>);
+
+impl JsonSchema for Who {
+    fn inline_schema() -> bool {
+        true
+    }
+    fn schema_name() -> Cow<'static, str> {
+        "Who".into()
+    }
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "anyOf": [{ "type": "string", "enum": ["everyone"] }, { "type": "object" }] })
+    }
+}

@@ -1,0 +1,81 @@
+//! The identity providers whose tokens are accepted.
+
+use super::{ClientTls, Proxy};
+use std::{fmt, sync::Arc};
+use zeroize::Zeroizing;
+
+/// `auth`. Without an issuer only the tokens of grants are accepted.
+#[derive(Clone, Debug, Default)]
+pub struct Auth {
+    pub issuers: Vec<Arc<Issuer>>,
+    /// The gateway's URL as clients know it, without a slash at its end; `None`: it follows from `Host`.
+    pub url: Option<Arc<str>>,
+}
+
+/// An identity provider.
+#[derive(Debug, PartialEq)]
+pub struct Issuer {
+    /// What its tokens have in `iss`.
+    pub name: Arc<str>,
+    /// Accepted in `aud` beside the gateway's URL.
+    pub audiences: Vec<String>,
+    /// Every token must have all of them.
+    pub scopes: Vec<String>,
+    /// The claim that tells people apart.
+    pub subject: String,
+    pub keys: KeySource,
+    /// The gateway's own client there.
+    pub client: Option<OAuthClient>,
+    /// The client that every MCP client is given in place of a registration.
+    pub lent: Option<OAuthClient>,
+    /// It is asked about tokens that are no JWT.
+    pub introspects: bool,
+    pub tls: ClientTls,
+    pub proxy: Option<Arc<Proxy>>,
+}
+
+/// Where an issuer's public keys are.
+#[derive(Debug, PartialEq)]
+pub enum KeySource {
+    /// Its metadata says so.
+    Metadata,
+    Url(String),
+    /// The content of a file.
+    Json(serde_json::Value),
+}
+
+/// A client that is registered at an issuer.
+#[derive(PartialEq)]
+pub struct OAuthClient {
+    pub id: String,
+    pub secret: Option<Zeroizing<String>>,
+}
+
+impl fmt::Debug for OAuthClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "OAuthClient({})", self.id)
+    }
+}
+
+impl Auth {
+    pub fn is_configured(&self) -> bool {
+        !self.issuers.is_empty()
+    }
+
+    pub fn issuer(&self, name: &str) -> Option<&Arc<Issuer>> {
+        self.issuers.iter().find(|issuer| *issuer.name == *name)
+    }
+
+    /// The issuer to which MCP clients are sent: one that lends a client, or else the first OAuth server.
+    pub fn for_clients(&self) -> Option<&Arc<Issuer>> {
+        let all = || self.issuers.iter();
+        (all().find(|issuer| issuer.lent.is_some()))
+            .or_else(|| all().find(|issuer| issuer.keys == KeySource::Metadata))
+            .or_else(|| all().next())
+    }
+
+    /// The issuer at which browsers sign in: the first with a `client_id`.
+    pub fn for_browsers(&self) -> Option<&Arc<Issuer>> {
+        self.issuers.iter().find(|issuer| issuer.client.is_some())
+    }
+}

@@ -1,0 +1,322 @@
+//! People who come with a token of an issuer, and the grants that are for them.
+//!
+//! A grant with `who` is in [`View::grants`] like any other, under a key that is the hash of no token. A caller gets a copy of
+//! it with the id `<grant>/<key of the person>`, so that whatever is counted or bounded by grant is so by person.
+
+use super::{AccessDenied, Binding, Grant, View};
+use crate::lock;
+use proto::{
+    grant::TokenHash,
+    id::GrantId,
+    identity::{Claims, Fit},
+};
+use std::{
+    fmt,
+    ops::Deref,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+use zeroize::Zeroizing;
+
+/// What a verified token says.
+#[derive(Debug)]
+pub struct Identity {
+    pub issuer: Arc<str>,
+    pub subject: Arc<str>,
+    /// The same for all tokens of this person, on every node: 32 hexadecimal digits of a hash of issuer and subject.
+    pub key: Arc<str>,
+    /// The token is refused from this moment on, milliseconds since 1970.
+    pub expires_ms: u64,
+    /// A new request needs a new check from this moment on. It is earlier than `expires_ms` after an introspection.
+    pub checked_until_ms: u64,
+    pub audiences: Box<[Box<str>]>,
+    /// As JSON, which takes a fraction of the memory. `sub` is the subject, whichever claim that came from.
+    pub claims_json: Box<str>,
+    /// Set when the issuer no longer publishes the key that signed the token.
+    pub is_withdrawn: Arc<AtomicBool>,
+    pub standing: Mutex<Option<Arc<Standing>>>,
+}
+
+/// How a token compares with the grants of one view.
+#[derive(Debug)]
+pub struct Standing {
+    revision: u64,
+    is_revoked: bool,
+    /// It lacks one of its issuer's `scopes`.
+    lacks_scopes: bool,
+    /// The grants that it fits, or would fit with one more scope, by their places in [`View::people`].
+    grants: Box<[(usize, Option<Box<str>>)]>,
+}
+
+impl Identity {
+    pub fn claims(&self) -> Claims {
+        Claims::read(self.claims_json.as_bytes()).unwrap_or_default()
+    }
+
+    #[inline]
+    pub fn lives(&self, at_ms: u64) -> bool {
+        at_ms < self.expires_ms && !self.is_withdrawn.load(Relaxed)
+    }
+}
+
+/// The person who sends a request.
+pub struct Person {
+    pub identity: Arc<Identity>,
+    /// As it was sent. It may go to its own issuer, for an exchange, and nowhere else.
+    pub token: Zeroizing<String>,
+    /// The gateway's URL as this person's client knows it, without a slash at its end.
+    pub base: Arc<str>,
+    /// Stands for the grant in what must stay the same when the person's grant is another at each server.
+    pub owner: GrantId,
+}
+
+impl Person {
+    pub fn new(identity: Arc<Identity>, token: &str, base: Arc<str>) -> Self {
+        Self {
+            owner: copy_id("*", &identity),
+            token: Zeroizing::new(token.to_owned()),
+            identity,
+            base,
+        }
+    }
+}
+
+impl Deref for Person {
+    type Target = Identity;
+    fn deref(&self) -> &Identity {
+        &self.identity
+    }
+}
+
+impl fmt::Debug for Person {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Person({})", self.key)
+    }
+}
+
+/// A person with the copy of a grant that one view gave them.
+#[derive(Debug)]
+pub struct PersonalGrant {
+    pub person: Arc<Person>,
+    pub grant: Arc<Grant>,
+    revision: u64,
+    /// At an endpoint for several servers, the copies for those that were called.
+    members: Mutex<Vec<Arc<Self>>>,
+}
+
+impl PersonalGrant {
+    /// The copy, if it still holds by this view.
+    #[inline]
+    pub(super) fn current(&self, view: &View, at_ms: u64) -> Option<&Arc<Grant>> {
+        let holds = self.revision == view.revision && self.grant.lives(at_ms);
+        (holds && self.person.lives(at_ms)).then_some(&self.grant)
+    }
+
+    /// The person's grant at one of the servers of an endpoint.
+    pub fn at(&self, view: &View, server: &str, at_ms: u64) -> Result<Arc<Self>, AccessDenied> {
+        let mut members = lock(&self.members);
+        let has_server = |member: &Arc<Self>| member.grant.servers.contains_key(server);
+        if let Some(member) = members.iter().find(|member| has_server(member))
+            && member.current(view, at_ms).is_some()
+        {
+            return Ok(member.clone());
+        }
+        members.retain(|member| !has_server(member));
+        let member = view.personal_grant(&self.person, Some(server), at_ms)?;
+        members.push(member.clone());
+        Ok(member)
+    }
+}
+
+fn copy_id(grant: &str, identity: &Identity) -> GrantId {
+    GrantId::new(&[grant, "/", &identity.key].concat())
+}
+
+/// The id of a grant, and the key of the person if this is the id of a copy.
+pub fn split_grant_id(id: &str) -> (&str, Option<&str>) {
+    id.split_once('/')
+        .map_or((id, None), |(grant, key)| (grant, Some(key)))
+}
+
+impl View {
+    /// The grants with `who`, in the order in which they are tried.
+    pub fn grants_of_people(&self) -> impl Iterator<Item = &Arc<Grant>> {
+        self.people.iter().filter_map(|key| self.grants.get(key))
+    }
+
+    /// A revoked grant that matches these claims.
+    pub fn revocation(&self, claims: &Claims) -> Option<&Arc<Grant>> {
+        let mut revoked = self.grants_of_people().filter(|grant| grant.revoked);
+        revoked.find(|grant| grant.who.as_ref().is_some_and(|who| who.matches(claims)))
+    }
+
+    /// Adds or replaces a grant. A new one with `who` is tried last.
+    pub fn insert_grant(&mut self, key: TokenHash, grant: Arc<Grant>) {
+        if grant.who.is_some() && !self.people.contains(&key) {
+            self.people.push(key);
+        }
+        self.grants.insert(key, grant);
+    }
+
+    /// Whether a revoked grant matches this person.
+    pub fn is_revoked(&self, identity: &Identity) -> bool {
+        self.standing(identity).is_revoked
+    }
+
+    /// Compares a token with every grant once for each view.
+    fn standing(&self, identity: &Identity) -> Arc<Standing> {
+        let mut kept = lock(&identity.standing);
+        if let Some(standing) = kept.as_ref().filter(|kept| kept.revision == self.revision) {
+            return standing.clone();
+        }
+        let (claims, mut is_revoked, mut grants) = (identity.claims(), false, Vec::new());
+        for (place, key) in self.people.iter().enumerate() {
+            let grant = self.grants.get(key);
+            let fit =
+                grant.and_then(|grant| Some((grant.who.as_ref()?.fit(&claims), grant.revoked)));
+            match fit {
+                Some((Fit::Yes, true)) => is_revoked = true,
+                Some((Fit::Yes, false)) => grants.push((place, None)),
+                Some((Fit::LacksScope(scope), false)) => grants.push((place, Some(scope.into()))),
+                Some((Fit::LacksScope(_) | Fit::No(_), _)) | None => {}
+            }
+        }
+        let issuer = self.auth.issuer(&identity.issuer);
+        let mut scopes = issuer.iter().flat_map(|issuer| &issuer.scopes);
+        let standing = Standing {
+            revision: self.revision,
+            is_revoked,
+            lacks_scopes: scopes.any(|scope| !claims.has_scope(scope)),
+            grants: grants.into(),
+        };
+        kept.insert(Arc::new(standing)).clone()
+    }
+
+    /// The grants that have not expired and that a token fits, each with the scope that the token lacks for it.
+    fn candidates<'v, 's>(
+        &'v self,
+        standing: &'s Standing,
+        at_ms: u64,
+    ) -> impl Iterator<Item = (&'v Arc<Grant>, Option<&'s str>)> {
+        standing.grants.iter().filter_map(move |(place, lacking)| {
+            let grant = self.grants.get(self.people.get(*place)?)?;
+            grant.lives(at_ms).then_some((grant, lacking.as_deref()))
+        })
+    }
+
+    /// The grants that a person would have at a server, or at any, with one more scope. They come before the one that holds.
+    pub fn within_reach(
+        &self,
+        identity: &Identity,
+        server: Option<&str>,
+        at_ms: u64,
+    ) -> Vec<(&Arc<Grant>, String)> {
+        let standing = self.standing(identity);
+        let candidates = self.candidates(&standing, at_ms);
+        let candidates = candidates.filter(|(grant, _)| grant.names(server));
+        candidates
+            .map_while(|(grant, lacking)| Some((grant, lacking?.to_owned())))
+            .collect()
+    }
+
+    /// The first grant that a person fits and that names this server, or any. It is the view's own, not a copy.
+    pub fn grant_of(
+        &self,
+        identity: &Identity,
+        server: Option<&str>,
+        at_ms: u64,
+    ) -> Result<&Arc<Grant>, AccessDenied> {
+        if self.auth.issuer(&identity.issuer).is_none() || !identity.lives(at_ms) {
+            return Err(AccessDenied::Expired);
+        }
+        let standing = self.standing(identity);
+        if standing.is_revoked {
+            return Err(AccessDenied::PersonRevoked);
+        }
+        let (mut has_grant, mut lacks_scope) = (false, false);
+        for (grant, lacking) in self.candidates(&standing, at_ms) {
+            has_grant |= lacking.is_none();
+            if !grant.names(server) {
+                continue;
+            }
+            if lacking.is_some() || standing.lacks_scopes {
+                lacks_scope = true;
+                continue;
+            }
+            // A later grant may allow more, so it does not stand in for one that cannot be used here.
+            let is_bound = server.is_none_or(|server| grant.servers.contains_key(server));
+            return match is_bound && !(grant.barred && server.is_some()) {
+                true => Ok(grant),
+                false => Err(AccessDenied::Unresolved),
+            };
+        }
+        Err(match server {
+            _ if lacks_scope || standing.lacks_scopes => AccessDenied::Scope,
+            Some(server) if has_grant && !self.servers.contains_key(server) => {
+                AccessDenied::NoServer
+            }
+            _ => AccessDenied::NoGrant,
+        })
+    }
+
+    /// What a person may do at a server.
+    pub(super) fn binding_of(
+        &self,
+        identity: &Identity,
+        server: &str,
+        at_ms: u64,
+    ) -> Result<(&Arc<Grant>, &Binding), AccessDenied> {
+        let grant = self.grant_of(identity, Some(server), at_ms)?;
+        let binding = grant.servers.get(server);
+        Ok((grant, binding.ok_or(AccessDenied::Unresolved)?))
+    }
+
+    /// A person's copy of their grant at a server. Without a server it is a copy of their first grant, with every server that
+    /// any of their grants gives them.
+    pub fn personal_grant(
+        &self,
+        person: &Arc<Person>,
+        server: Option<&str>,
+        at_ms: u64,
+    ) -> Result<Arc<PersonalGrant>, AccessDenied> {
+        let first = self.grant_of(person, server, at_ms)?;
+        let mut copy = Grant {
+            id: copy_id(&first.id, person),
+            copy_of: Some(first.id.clone()),
+            who: first.who.clone(),
+            label: first.label.clone(),
+            expires_ms: first.expires_ms,
+            revoked: false,
+            origin: first.origin,
+            former: false,
+            barred: false,
+            unresolved: Vec::new(),
+            servers: Default::default(),
+        };
+        let all = self.servers.keys().filter(|_| server.is_none());
+        for name in server.into_iter().chain(all.map(|name| &**name)) {
+            if let Ok((grant, binding)) = self.binding_of(person, name, at_ms) {
+                copy.expires_ms = copy.expires_ms.into_iter().chain(grant.expires_ms).min();
+                let name = binding.server.name.clone();
+                copy.servers.insert(name, binding.clone());
+            }
+        }
+        Ok(Arc::new(PersonalGrant {
+            person: person.clone(),
+            grant: Arc::new(copy),
+            revision: self.revision,
+            members: Mutex::default(),
+        }))
+    }
+}
+
+impl Grant {
+    fn names(&self, server: Option<&str>) -> bool {
+        server.is_none_or(|server| {
+            self.servers.contains_key(server)
+                || self.unresolved.iter().any(|name| **name == *server)
+        })
+    }
+}

@@ -1,0 +1,321 @@
+//! The issuer's keys: rotation, outages, and answers that are no key set.
+
+use super::{
+    issuer::{Fault, Issuer, Key, changed},
+    *,
+};
+use rustix::process::Signal;
+use std::time::Instant;
+
+fn with_token(grants: Value, token: &Token) -> Value {
+    let own = json!({ "id": "own", "token_sha256": token.sha256, "servers": { "s": "open" } });
+    grants
+        .as_array()
+        .unwrap()
+        .iter()
+        .cloned()
+        .chain([own])
+        .collect()
+}
+
+#[test]
+fn a_new_key_is_fetched_for_its_first_token_and_a_withdrawn_one_ends_its_tokens() {
+    let (server, issuer, next) = (upstream(), Issuer::start(), Key::new("EdDSA", "k2"));
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let old = issuer.token(json!({}));
+    assert_eq!(echo(&gate, &old).status, 200);
+    let odd = [
+        json!("text"),
+        json!({ "kty": "RSA", "kid": "k2", "n": "not base64!", "e": "AQAB" }),
+        json!({ "kty": "EC", "crv": "P-521", "x": "AA", "y": "AA" }),
+        json!({ "kty": "oct", "k": "AA" }),
+        json!({ "kty": "OKP", "kid": 7 }),
+        changed(issuer.key.jwk(), &json!({ "use": "enc" })),
+    ];
+    issuer.change(|state| state.keys = odd.into_iter().chain([next.jwk()]).collect());
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                let token = next.sign(&Value::Null, &issuer.claims(&json!({})));
+                eventually("the new key is known", || {
+                    let status = echo(&gate, &token).status;
+                    assert_ne!(status, 401, "a client would throw its good token away");
+                    status == 200
+                });
+            });
+        }
+    });
+    assert_eq!(
+        issuer.asked("/keys"),
+        2,
+        "one at the start, and one for all of them"
+    );
+    assert_ne!(echo(&gate, &old).status, 200);
+    assert!(
+        done(&gate, &["status"]).contains(&format!("issuer    {}: 1 keys, fetched ", issuer.url))
+    );
+}
+
+#[test]
+fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_hangs() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let text = config(&server, &issuer.auth(), &staff("open"));
+    let view = daemon::config::load_text(&text, "/".as_ref(), 1)
+        .unwrap()
+        .view;
+    let identities = daemon::identity::Identities::default();
+    let verify = async |token: &str| {
+        identities
+            .verify(&view.auth, token, daemon::clock::now().unix_ms)
+            .await
+    };
+    let rest = issuer.token(json!({}));
+    let rest = rest.split_once('.').unwrap().1;
+    let unknown = |n: usize| {
+        format!(
+            "{}.{rest}",
+            issuer::encoded(format!(r#"{{"alg":"ES256","kid":"{n}"}}"#))
+        )
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        identities.sweep(&view, 0);
+        while verify(&issuer.token(json!({}))).await.is_err() {
+            tokio::task::yield_now().await;
+        }
+        issuer.change(|state| (state.fault, state.asked) = (Fault::Hangs, Vec::new()));
+        let (began, tokens) = (Instant::now(), Vec::from_iter((0..10_000).map(unknown)));
+        let mut flood = std::pin::pin!(futures_util::future::join_all(
+            tokens.iter().map(|token| verify(token))
+        ));
+        assert!(futures_util::FutureExt::now_or_never(flood.as_mut()).is_none());
+        let good = futures_util::FutureExt::now_or_never(verify(&issuer.token(json!({}))));
+        assert!(
+            good.is_some_and(|good| good.is_ok()),
+            "a token of a known key waits for nothing"
+        );
+        let is_unavailable =
+            |one: &Result<_, _>| matches!(one, Err(daemon::identity::TokenError::Unavailable(_)));
+        assert!(flood.await.iter().all(is_unavailable));
+        assert!(is_unavailable(&verify(&unknown(0)).await));
+        assert!((1..=1 + began.elapsed().as_secs() as usize / 30).contains(&issuer.asked("/")));
+    });
+}
+
+#[test]
+fn an_unknown_key_gets_401_after_a_fetch_and_503_while_none_may_follow() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let by = |id| {
+        echo(
+            &gate,
+            &Key::new("ES256", id).sign(&Value::Null, &issuer.claims(&json!({}))),
+        )
+    };
+    assert_eq!(by("a").status, 401);
+    let second = by("b");
+    assert_eq!(
+        (second.status, second.header("retry-after")),
+        (503, Some("5"))
+    );
+    assert_eq!(
+        (second.header("www-authenticate"), issuer.asked("/keys")),
+        (None, 2)
+    );
+}
+
+#[test]
+fn an_answer_that_is_no_key_set_loses_no_key() {
+    let server = upstream();
+    for (fault, why) in [
+        (Fault::HtmlKeys, "the reply is not JSON"),
+        (Fault::EndlessKeys, "the reply has over 262144 bytes"),
+        (Fault::None, "the key set has no RSA"),
+    ] {
+        let issuer = Issuer::start();
+        let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+        issuer.change(|state| (state.fault, state.keys) = (fault, Vec::new()));
+        let of_next_key = Key::new("ES256", "k2").sign(&Value::Null, &issuer.claims(&json!({})));
+        assert_eq!(echo(&gate, &of_next_key).status, 503, "{fault:?}");
+        assert_eq!(
+            echo(&gate, &issuer.token(json!({}))).status,
+            200,
+            "{fault:?}"
+        );
+        eventually(why, || done(&gate, &["status"]).contains(why));
+    }
+}
+
+#[test]
+fn start_reload_and_restart_need_no_provider() {
+    let (server, issuer, own) = (upstream(), Issuer::start(), new_token());
+    issuer.change(|state| state.fault = Fault::Down);
+    let grants = with_token(staff("open"), &own);
+    let gate = Gate::start(&config(&server, &issuer.auth(), &grants));
+    assert_eq!(echo(&gate, &own.text).status, 200);
+    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 503);
+    assert!(done(&gate, &["status"]).contains("NO KEYS"));
+
+    issuer.change(|state| state.fault = Fault::None);
+    eventually("the keys come", || {
+        echo(&gate, &issuer.token(json!({}))).status == 200
+    });
+    let stored = format!("issuers/{}.json", daemon::hash::fingerprint(&issuer.url));
+    eventually("they are stored", || gate.state().join(&stored).exists());
+
+    issuer.change(|state| state.fault = Fault::Hangs);
+    let auth = changed(issuer.auth(), &json!({ "audience": "renamed" }));
+    gate.rewrite(&config(&server, &auth, &grants));
+    let renamed = || issuer.token(json!({ "aud": "renamed" }));
+    eventually("the reload is active", || {
+        echo(&gate, &renamed()).status == 200
+    });
+    let gate = gate.restart(Signal::KILL);
+    eventually("the node is up", || echo(&gate, &renamed()).status == 200);
+    assert_eq!(echo(&gate, &own.text).status, 200);
+
+    std::fs::write(gate.state().join(&stored), "{\"version\":1,\"iss").unwrap();
+    let gate = gate.restart(Signal::KILL);
+    assert_eq!(
+        [
+            echo(&gate, &own.text).status,
+            echo(&gate, &renamed()).status
+        ],
+        [200, 503]
+    );
+}
+
+#[test]
+fn keys_that_the_first_format_stored_verify_a_token() {
+    let fixture = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/issuers-1");
+    // Its issuer is a port of loopback at which nothing listens.
+    let (server, auth) = (
+        upstream(),
+        json!({ "issuer": "http://127.0.0.1:1", "audience": "gate" }),
+    );
+    let gate = Gate::start(&config(&server, &auth, &staff("open")));
+    let (name, kept) = ("10d8eb39449320b2.json", gate.state().join("issuers"));
+    std::fs::create_dir(&kept).unwrap();
+    std::fs::copy(fixture.join(name), kept.join(name)).unwrap();
+    let gate = gate.restart(Signal::KILL);
+    let token = std::fs::read_to_string(fixture.join("token")).unwrap();
+    eventually("the token is accepted", || {
+        echo(&gate, token.trim()).status == 200
+    });
+    assert!(
+        done(&gate, &["auth", "people"]).contains("ad41e36c633f55b77ce80c66c8178c8e"),
+        "counters are stored under this key"
+    );
+}
+
+#[test]
+fn metadata_of_another_issuer_or_with_a_url_without_tls_is_not_used() {
+    let server = upstream();
+    for (change, why) in [
+        (
+            json!({ "issuer": "https://other.example.com" }),
+            "its metadata calls it `https://other.example.com`",
+        ),
+        (
+            json!({ "token_endpoint": "http://login.invalid/token" }),
+            "which is no https URL",
+        ),
+        (json!({ "jwks_uri": null }), "has no `jwks_uri`"),
+    ] {
+        let issuer = Issuer::start();
+        issuer.change(|state| state.metadata = change);
+        let gate = Gate::start(&config(&server, &issuer.auth(), &staff("open")));
+        eventually(why, || done(&gate, &["status"]).contains(why));
+        assert_eq!(
+            (
+                echo(&gate, &issuer.token(json!({}))).status,
+                issuer.asked("/keys")
+            ),
+            (503, 0)
+        );
+    }
+}
+
+#[test]
+fn an_issuer_that_is_no_oauth_server_has_its_keys_at_a_url_or_in_a_file() {
+    let (server, issuer, dir) = (upstream(), Issuer::start(), tempfile::tempdir().unwrap());
+    let write = |key: &Key| {
+        std::fs::write(
+            dir.path().join("keys.json"),
+            json!({ "keys": [key.jwk()] }).to_string(),
+        )
+    };
+    write(&issuer.key).unwrap();
+    let auth = json!([
+        { "issuer": "kubernetes/serviceaccount", "audience": "gate", "jwks": dir.path().join("keys.json") },
+        { "issuer": "ci", "audience": "gate", "jwks": format!("{}/keys", issuer.url) },
+    ]);
+    let grants = json!([{ "id": "jobs", "who": { "iss": ["kubernetes/serviceaccount", "ci"] }, "servers": { "s": "open" } }]);
+    let gate = start(&config(&server, &auth, &grants));
+    let [of_file, of_url] =
+        ["kubernetes/serviceaccount", "ci"].map(|name| issuer.token(json!({ "iss": name })));
+    assert_eq!(
+        [echo(&gate, &of_file).status, echo(&gate, &of_url).status],
+        [200, 200]
+    );
+    assert_eq!(issuer.asked("/.well-known"), 0);
+    write(&Key::new("ES256", "k2")).unwrap();
+    eventually("the file's old key is gone", || {
+        echo(&gate, &of_file).status == 401
+    });
+    assert_eq!(echo(&gate, &of_url).status, 200);
+}
+
+#[test]
+fn an_opaque_token_is_asked_about_once_and_a_silent_provider_means_503() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let auth = changed(
+        issuer.auth(),
+        &json!({ "introspect": true, "client_id": "gate", "client_secret": "s" }),
+    );
+    let gate = start(&config(&server, &auth, &staff("open")));
+    let answer = |changes: Value| {
+        issuer.change(|state| {
+            state.answer = changed(issuer.claims(&json!({ "active": true })), &changes)
+        })
+    };
+    answer(json!({}));
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| assert_eq!(echo(&gate, "good").status, 200));
+        }
+    });
+    assert_eq!(issuer.asked("/introspect"), 1);
+    for (token, changes) in [
+        ("inactive", json!({ "active": false })),
+        ("active-as-text", json!({ "active": "true" })),
+        (
+            "of-another-issuer",
+            json!({ "iss": "https://other.example.com" }),
+        ),
+        ("of-a-neighbour", json!({ "aud": "other" })),
+        ("refresh", json!({ "token_type": "refresh_token" })),
+        ("endless", json!({ "exp": null })),
+    ] {
+        answer(changes);
+        assert_eq!(
+            [echo(&gate, token).status, echo(&gate, token).status],
+            [401, 401],
+            "{token}"
+        );
+    }
+    assert_eq!(echo(&gate, "tg_mistyped").status, 401);
+    assert_eq!(
+        issuer.asked("/introspect"),
+        1 + 6,
+        "neither twice, nor about a grant's token"
+    );
+    issuer.change(|state| state.fault = Fault::Down);
+    assert_eq!(
+        [echo(&gate, "new").status, echo(&gate, "good").status],
+        [503, 200]
+    );
+}

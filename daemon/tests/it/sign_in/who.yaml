@@ -1,0 +1,22 @@
+# `fit` is match, the claim that does not hold, or `lacks` and a scope.
+- { who: everyone, claims: {}, fit: match }
+- { who: { groups: support }, claims: { groups: [sales, support] }, fit: match }
+- { who: { groups: support }, claims: { groups: support }, fit: match }
+- { who: { groups: support }, claims: { groups: [Support, support-2, "support sales"] }, fit: groups }
+- { who: { groups: support }, claims: { groups: [[support], { support: true }] }, fit: groups }
+- { who: { groups: support }, claims: {}, fit: groups }
+- { who: { groups: [a, b] }, claims: { groups: [b] }, fit: match }
+- { who: { groups: a, tid: x }, claims: { groups: [a], tid: z }, fit: tid }
+- { who: { verified: true, level: "3" }, claims: { verified: true, level: 3 }, fit: match }
+- { who: { verified: true }, claims: { verified: false }, fit: verified }
+- { who: { realm_access.roles: dev }, claims: { realm_access: { roles: [dev] } }, fit: match }
+- { who: { "https://example.com/roles": dev }, claims: { "https://example.com/roles": [dev] }, fit: match }
+- { who: { a.b: inner }, claims: { a.b: whole, a: { b: inner } }, fit: a.b }
+- { who: { kubernetes.io.namespace: ci }, claims: { kubernetes.io: { namespace: ci } }, fit: match }
+- { who: { scope: write }, claims: { scope: read write }, fit: match }
+- { who: { scope: write }, claims: { scp: [read, write] }, fit: match }
+- { who: { scp: write }, claims: { scope: write }, fit: match }
+- { who: { scope: [write, admin] }, claims: { scope: read writer }, fit: lacks write }
+- { who: { scope: "api://gate/mcp" }, claims: { scp: mcp }, fit: match }
+- { who: { scope: files/read }, claims: { scope: read }, fit: lacks files/read }
+- { who: { scope: write, groups: a }, claims: { groups: b }, fit: groups }

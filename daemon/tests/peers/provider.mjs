@@ -1,0 +1,101 @@
+// A real OpenID provider on loopback, npm's oidc-provider: node provider.mjs [OPTIONS], which prints its issuer and runs until
+// standard input ends.
+// OPTIONS is JSON: {"clients": [client metadata, …], "seconds": the life of access tokens, "opaque": true for tokens that are no
+// JWT, "audience": a fixed one, which makes it like Entra: no registration, no `resource`, no `iss` in answers}
+// Nobody types anything: whoever the cookie `person` or `login_hint` names is signed in, else alice, and consents to all.
+// GET /counts answers how often each grant type was used with success.
+import { generateKeyPairSync } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+
+const require = createRequire(join(process.env.PEERS_NODE, "package.json"));
+const { default: Provider } = await import(pathToFileURL(require.resolve("oidc-provider")).href);
+const { clients = [], seconds = 600, opaque = false, audience } = JSON.parse(process.argv[2] ?? "{}");
+const groups = { alice: ["support"], bob: ["sales"] };
+
+const server = createServer().listen(0, "127.0.0.1");
+await once(server, "listening");
+const issuer = `http://127.0.0.1:${server.address().port}`;
+const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
+const always = () => true;
+const provider = new Provider(issuer, {
+  clients,
+  jwks: { keys: [key] },
+  cookies: { keys: ["only for tests"] },
+  scopes: ["openid", "offline_access", "mcp"],
+  claims: { openid: ["sub"], profile: ["name"], groups: ["groups"] },
+  conformIdTokenClaims: false,
+  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, name: sub.toUpperCase(), groups: groups[sub] ?? [] }) }),
+  extraTokenClaims: (_, token) => ({ groups: groups[token.accountId] ?? [] }),
+  interactions: { url: (_, interaction) => `/interaction/${interaction.uid}` },
+  issueRefreshToken: (_, client) => client.grantTypeAllowed("refresh_token"),
+  rotateRefreshToken: true,
+  expiresWithSession: () => false,
+  clientBasedCORS: always,
+  ttl: { AccessToken: seconds, ClientCredentials: seconds, IdToken: 600, Interaction: 600, Session: 3600, Grant: 3600, RefreshToken: 3600 },
+  features: {
+    devInteractions: { enabled: false },
+    clientCredentials: { enabled: true },
+    introspection: { enabled: true, allowedPolicy: always },
+    revocation: { enabled: true, allowedPolicy: always },
+    registration: { enabled: !audience },
+    resourceIndicators: {
+      enabled: true,
+      defaultResource: () => audience,
+      useGrantedResource: always,
+      getResourceServerInfo: (_, resource) => ({ scope: "mcp", audience: resource, accessTokenFormat: opaque ? "opaque" : "jwt" }),
+    },
+  },
+});
+
+const counts = {};
+provider.on("grant.success", ({ oidc }) => {
+  counts[oidc.params.grant_type] = (counts[oidc.params.grant_type] ?? 0) + 1;
+});
+provider.on("server_error", (_, error) => console.error(error));
+
+if (audience) {
+  provider.use(async (context, next) => {
+    await next();
+    if ("resource" in context.query || "resource" in (context.oidc?.body ?? {})) {
+      context.status = 400;
+      context.body = { error: "invalid_target", error_description: "resource is not supported" };
+    } else if (context.oidc?.route === "discovery") {
+      delete context.body.authorization_response_iss_parameter_supported;
+    } else if (context.response.get("location")?.includes("iss=")) {
+      const location = new URL(context.response.get("location"));
+      location.searchParams.delete("iss");
+      context.set("location", location.href);
+    }
+  });
+}
+
+async function interact(request, response) {
+  const { prompt, params, session } = await provider.interactionDetails(request, response);
+  if (prompt.name === "login") {
+    const accountId = /(?:^|; )person=([^;]+)/.exec(request.headers.cookie)?.[1] ?? params.login_hint ?? "alice";
+    return provider.interactionFinished(request, response, { login: { accountId } });
+  }
+  const grant = new provider.Grant({ accountId: session.accountId, clientId: params.client_id });
+  grant.addOIDCScope(params.scope ?? "");
+  for (const [resource, scopes] of Object.entries(prompt.details.missingResourceScopes ?? {})) {
+    grant.addResourceScope(resource, scopes.join(" "));
+  }
+  return provider.interactionFinished(request, response, { consent: { grantId: await grant.save() } });
+}
+
+const callback = provider.callback();
+server.on("request", (request, response) => {
+  if (request.url === "/counts") {
+    response.end(JSON.stringify(counts));
+  } else if (request.url.startsWith("/interaction/")) {
+    interact(request, response).catch((error) => response.writeHead(400).end(String(error)));
+  } else {
+    callback(request, response);
+  }
+});
+process.stdout.write(`${issuer}\n`);
+process.stdin.on("end", () => process.exit(0)).resume();

@@ -1,0 +1,70 @@
+// The official TypeScript client signs in by itself and calls `echo`: node sign_in.mjs legacy|modern URL COOKIES CALLS
+// It knows nothing but the URL. In the place of a browser it follows redirects, with COOKIES (`name=value; …`) to begin with.
+// SIGN_IN_QUERY is appended to the authorization URL, and SIGN_IN_METHOD is its token_endpoint_auth_method (default: none).
+// Prints one JSON line for each call: {"result": …}
+import { createRequire } from "node:module";
+import { join } from "node:path";
+
+const require = createRequire(join(process.env.PEERS_NODE, "package.json"));
+const [era, url, cookies, calls] = process.argv.slice(2);
+const modern = era === "modern";
+const part = (name) => require(modern ? "@modelcontextprotocol/client" : `@modelcontextprotocol/sdk/client/${name}.js`);
+const { Client } = part("index");
+const { StreamableHTTPClientTransport } = part("streamableHttp");
+
+// Nothing listens there: the last redirect is read, and not followed.
+const redirectUrl = "http://127.0.0.1:1/callback";
+const kept = {};
+
+async function browse(start) {
+  const jar = new Map(cookies.split("; ").map((pair) => pair.split(/=(.*)/, 2)));
+  let location = start + (process.env.SIGN_IN_QUERY ?? "");
+  for (let step = 0; step < 10 && !location.startsWith(redirectUrl); step++) {
+    const cookie = [...jar].map((pair) => pair.join("=")).join("; ");
+    const reply = await fetch(location, { redirect: "manual", headers: { cookie } });
+    for (const set of reply.headers.getSetCookie()) jar.set(...set.split(";")[0].split(/=(.*)/, 2));
+    if (!reply.headers.has("location")) throw new Error(`${location}: ${reply.status} ${await reply.text()}`);
+    location = new URL(reply.headers.get("location"), location).href;
+  }
+  kept.answer = new URL(location).searchParams;
+  if (!kept.answer.has("code")) throw new Error(location);
+}
+
+const authProvider = {
+  redirectUrl,
+  clientMetadata: {
+    client_name: "tollgate-test",
+    redirect_uris: [redirectUrl],
+    grant_types: ["authorization_code", "refresh_token"],
+    response_types: ["code"],
+    token_endpoint_auth_method: process.env.SIGN_IN_METHOD ?? "none",
+  },
+  clientInformation: () => kept.client,
+  saveClientInformation: (client) => void (kept.client = client),
+  tokens: () => kept.tokens,
+  saveTokens: (tokens) => void (kept.tokens = tokens),
+  codeVerifier: () => kept.verifier,
+  saveCodeVerifier: (verifier) => void (kept.verifier = verifier),
+  discoveryState: () => kept.discovery,
+  saveDiscoveryState: (discovery) => void (kept.discovery = discovery),
+  redirectToAuthorization: (location) => browse(location.href),
+};
+
+const options = modern ? { versionNegotiation: { mode: { pin: "2026-07-28" } } } : {};
+const newClient = () => new Client({ name: "tollgate-test", version: "1" }, options);
+const newTransport = () => new StreamableHTTPClientTransport(new URL(url), { authProvider });
+
+const first = newTransport();
+await newClient()
+  .connect(first)
+  .catch((error) => {
+    if (!kept.answer?.has("code")) throw error;
+  });
+await first.finishAuth(modern ? kept.answer : kept.answer.get("code"));
+const client = newClient();
+await client.connect(newTransport());
+for (let call = 0; call < Number(calls); call++) {
+  const result = await client.callTool({ name: "echo", arguments: {} });
+  process.stdout.write(`${JSON.stringify({ result })}\n`);
+}
+await client.close();

@@ -1,0 +1,96 @@
+"""The official Python client signs in by itself and calls `echo`: python sign_in.py legacy|modern URL COOKIES CALLS
+
+It runs with either major version of the package. Arguments, variables and answers are those of sign_in.mjs.
+"""
+
+import asyncio
+import contextlib
+import importlib
+import json
+import os
+import sys
+from collections.abc import AsyncIterator
+from typing import Any
+from urllib.parse import parse_qsl, urljoin, urlsplit
+
+import mcp
+import mcp.shared.auth
+from mcp.client.auth import OAuthClientProvider
+from mcp.client.streamable_http import streamable_http_client
+
+ERA, URL, COOKIES, CALLS = sys.argv[1:]
+MODERN = ERA == "modern"
+# Nothing listens there: the last redirect is read, and not followed.
+REDIRECT = "http://127.0.0.1:1/callback"
+http = importlib.import_module("httpx2" if MODERN else "httpx")
+
+
+class Person:
+    """What the client keeps, and its browser."""
+
+    def __init__(self) -> None:
+        self.tokens: Any = None
+        self.client: Any = None
+        self.answer: dict[str, str] = {}
+
+    async def get_tokens(self) -> Any:
+        return self.tokens
+
+    async def set_tokens(self, tokens: Any) -> None:
+        self.tokens = tokens
+
+    async def get_client_info(self) -> Any:
+        return self.client
+
+    async def set_client_info(self, client: Any) -> None:
+        self.client = client
+
+    async def browse(self, location: str) -> None:
+        location += os.environ.get("SIGN_IN_QUERY", "")
+        cookies = dict(pair.split("=", 1) for pair in COOKIES.split("; "))
+        async with http.AsyncClient(cookies=cookies, trust_env=False) as browser:
+            for _ in range(10):
+                reply = await browser.get(location)
+                assert "location" in reply.headers, f"{location}: {reply.status_code} {reply.text}"
+                location = urljoin(location, reply.headers["location"])
+                if location.startswith(REDIRECT):
+                    break
+        self.answer = dict(parse_qsl(urlsplit(location).query))
+        assert "code" in self.answer, location
+
+    async def came_back(self) -> Any:
+        code, state = self.answer["code"], self.answer.get("state")
+        if MODERN:
+            return mcp.shared.auth.AuthorizationCodeResult(code=code, state=state, iss=self.answer.get("iss"))
+        return code, state
+
+
+@contextlib.asynccontextmanager
+async def connected(web: Any) -> AsyncIterator[Any]:
+    transport = streamable_http_client(URL, http_client=web)
+    if MODERN:
+        async with mcp.Client(transport, mode="2026-07-28") as client:
+            yield client
+    else:
+        async with transport as (read, write, _), mcp.ClientSession(read, write) as session:
+            await session.initialize()
+            yield session
+
+
+async def main() -> None:
+    person = Person()
+    metadata = mcp.shared.auth.OAuthClientMetadata(
+        client_name="tollgate-test",
+        redirect_uris=[REDIRECT],
+        grant_types=["authorization_code", "refresh_token"],
+        response_types=["code"],
+        token_endpoint_auth_method=os.environ.get("SIGN_IN_METHOD", "none"),
+    )
+    auth = OAuthClientProvider(URL, metadata, person, person.browse, person.came_back)
+    async with http.AsyncClient(auth=auth, trust_env=False, timeout=60) as web, connected(web) as client:
+        for _ in range(int(CALLS)):
+            result = await client.call_tool("echo", {})
+            print(json.dumps({"result": result.model_dump(mode="json", by_alias=True, exclude_none=True)}), flush=True)
+
+
+asyncio.run(main())
