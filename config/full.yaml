@@ -121,6 +121,34 @@ policies:
     # Servers that the set leaves out. Default: none.
     #except: [docs-hr]
 
+# The identity provider whose tokens are accepted for grants with `who`, or a list of at most 16. Default: none.
+#auth:
+  # Its URL, exactly as its tokens have it in `iss`.
+  #issuer: https://login.example.com
+  # What its tokens may have in `aud` beside the URL that was asked. Default: none.
+  #audience: api://tollgate
+  # Scopes that clients are told to ask for, and that every token must have. Default: none.
+  #scopes: [mcp]
+  # The claim that tells people apart. Default: `sub`.
+  #subject: sub
+  # A client of the provider that MCP clients are given in place of a registration: its id, or these keys. Default: none.
+  #lend:
+    #client_id: mcp-clients
+    #client_secret: { file: lent.secret }
+  # The gateway's own client at the provider, and its secret. Default: none.
+  #client_id: tollgate
+  #client_secret: { env: TOLLGATE_CLIENT_SECRET }
+  # Asks the provider about tokens that are no JWT. Default: false.
+  #introspect: false
+  # The gateway's URL as clients know it. Default: from the request's `Host`.
+  #url: https://gate.example.com
+  # The URL or the file of its key set, for an issuer that is no OAuth server. Default: from its metadata.
+  #jwks: keys.json
+  # PEM file with the certificates to trust for it. Default: the system's.
+  #ca_file: company-ca.pem
+  # The HTTP proxy on the way to it: a URL, `env` or `none`. Default: `none`.
+  #proxy: env
+
 # Who may use which server under which policy. Default: none.
 grants:
   # Its name in audit lines and limits, 1 to 64 of `A-Z a-z 0-9 _ . -`; it stays when the token is changed. Required.
@@ -128,8 +156,10 @@ grants:
     # A name for people, at most 128 bytes. Default: none.
     label: Support agent
     # `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
-    # rotation a list of at most 8. Required.
+    # rotation a list of at most 8. A grant has this or `who`.
     token_sha256: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af
+    # The people whom it is for, by the claims of their tokens from `auth`: `everyone`, or claims with values. Default: none.
+    #who: { groups: support }
     # Tokens that were replaced, each with the moment from which it is refused; at most 8. Default: none.
     former_tokens:
       # `sha256:` and the 64 hexadecimal digits of the token's SHA-256. Required.

@@ -10,7 +10,7 @@ mod stops;
 pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
 pub use auth::{Auth, Issuer, KeySource, OAuthClient};
-pub use people::{Identity, Person, PersonalGrant, Standing, split_grant_id};
+pub use people::{Identity, Person, PersonalGrant, Standing, copy_id, split_grant_id};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
 

@@ -4,6 +4,7 @@
 //! new one, by tools in the policy, grants and servers. `request` is one call after the other over loopback; the times of the same client on
 //! the upstream alone are beside it. A decision that outruns its lease is made again; the median knows nothing of those.
 
+#[allow(dead_code, reason = "the bench of instructions uses more of it")]
 mod inside;
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};

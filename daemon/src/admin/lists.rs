@@ -292,5 +292,6 @@ fn bindings(grant: &Grant) -> String {
     let missing = missing.map(|server| format!("{server}: (not active)"));
     let mut all: Vec<_> = bound.chain(missing).collect();
     all.sort();
+    all.extend(grant.who.as_ref().map(|who| format!("for {who}")));
     all.join(", ")
 }

@@ -5,6 +5,7 @@ use super::{
     error::{self, LocalReply, Rejection},
     record::Recorder,
     state::SharedState,
+    step_up,
 };
 use crate::{
     permit::Permit,
@@ -95,7 +96,12 @@ impl Checks<'_> {
         };
         let mut verdict = admit(&subject, policy, &caller, limiter.usage());
         let (charges, shadow) = match &mut verdict {
-            Verdict::Deny(denial) => return Err(denied(denial, recorder)),
+            Verdict::Deny(denial) => {
+                let (call, usage) = ((&subject, id), limiter.usage());
+                let other =
+                    step_up::instead_of_denial(self.view, self.context, call, &caller, usage);
+                return Err(other.unwrap_or_else(|| denied(denial, recorder)));
+            }
             Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
             Verdict::Hold(hold) => match self.is_cleared(hold) {
                 Ok(true) => (&mut hold.charges, None),

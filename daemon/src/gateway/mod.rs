@@ -36,6 +36,7 @@ mod route;
 mod scan;
 mod sse;
 mod state;
+mod step_up;
 mod stopped;
 mod stream;
 #[cfg(test)]

@@ -161,8 +161,8 @@ pub fn challenged(view: &View, asked: &Asked<'_>, reply: LocalReply) -> Response
         let first = asked
             .identity
             .and_then(|identity| reach(identity).into_iter().next());
-        let lacking = first
-            .map(|(_, scope)| scope)
+        let lacking = (reply.rule.clone())
+            .or(first.map(|(_, scope)| scope))
             .filter(|scope| !scopes.contains(scope));
         scopes.extend(lacking);
     }

@@ -130,7 +130,8 @@ impl PersonalGrant {
     }
 }
 
-fn copy_id(grant: &str, identity: &Identity) -> GrantId {
+/// The id of a person's copy of a grant.
+pub fn copy_id(grant: &str, identity: &Identity) -> GrantId {
     GrantId::new(&[grant, "/", &identity.key].concat())
 }
 

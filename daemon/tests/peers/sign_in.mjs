@@ -1,6 +1,7 @@
 // The official TypeScript client signs in by itself and calls `echo`: node sign_in.mjs legacy|modern URL COOKIES CALLS
 // It knows nothing but the URL. In the place of a browser it follows redirects, with COOKIES (`name=value; …`) to begin with.
 // SIGN_IN_QUERY is appended to the authorization URL, and SIGN_IN_METHOD is its token_endpoint_auth_method (default: none).
+// With SIGN_IN_CONSENT, that URL and the client's id get a PUT first, which is how one consents at Glewlwyd.
 // Prints one JSON line for each call: {"result": …}
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -19,6 +20,10 @@ const kept = {};
 async function browse(start) {
   const jar = new Map(cookies.split("; ").map((pair) => pair.split(/=(.*)/, 2)));
   let location = start + (process.env.SIGN_IN_QUERY ?? "");
+  if (process.env.SIGN_IN_CONSENT) {
+    const headers = { cookie: cookies, "content-type": "application/json" };
+    await fetch(process.env.SIGN_IN_CONSENT + kept.client.client_id, { method: "PUT", headers, body: '{"scope":"mcp"}' });
+  }
   for (let step = 0; step < 10 && !location.startsWith(redirectUrl); step++) {
     const cookie = [...jar].map((pair) => pair.join("=")).join("; ");
     const reply = await fetch(location, { redirect: "manual", headers: { cookie } });

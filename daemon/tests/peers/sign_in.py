@@ -49,6 +49,8 @@ class Person:
         location += os.environ.get("SIGN_IN_QUERY", "")
         cookies = dict(pair.split("=", 1) for pair in COOKIES.split("; "))
         async with http.AsyncClient(cookies=cookies, trust_env=False) as browser:
+            if consent := os.environ.get("SIGN_IN_CONSENT"):
+                await browser.put(consent + self.client.client_id, json={"scope": "mcp"})
             for _ in range(10):
                 reply = await browser.get(location)
                 assert "location" in reply.headers, f"{location}: {reply.status_code} {reply.text}"

@@ -37,6 +37,7 @@ fn written(hash: &TokenHash) -> String {
 
 fn load(folder: &std::path::Path, upstream: &str, size: Size) -> config::Loaded {
     let hash = written(&sha256(world::TOKEN.as_bytes()));
+    std::fs::write(folder.join("keys.json"), world::KEYS).expect("the keys are written");
     let text = world::configuration(folder, upstream, &hash, size);
     config::load_text(&text, folder, 1).unwrap_or_else(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();

@@ -87,6 +87,26 @@ impl Ends {
         }
     }
 
+    /// The same call with a person's token, which the gateway has seen after the first.
+    pub fn as_person(address: SocketAddr) -> Self {
+        Self::connect(address).signed_in()
+    }
+
+    /// The same at `/mcp`.
+    pub fn merged_as_person(address: SocketAddr) -> Self {
+        Self::merged(address).signed_in()
+    }
+
+    fn signed_in(mut self) -> Self {
+        self.request = self.edited(&[(world::TOKEN, world::PERSON)]).into();
+        self.call();
+        assert!(
+            self.buffer.ends_with(br#""isError":false}}"#),
+            "the server has answered"
+        );
+        self
+    }
+
     /// The same call in a session. Its `_meta` keeps its size.
     pub fn in_session(address: SocketAddr) -> Self {
         let mut ends = Self::connect(address);

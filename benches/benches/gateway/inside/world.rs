@@ -7,6 +7,9 @@ pub const SERVER: &str = "images";
 /// The tool that is called.
 pub const TOOL: &str = "img2img";
 pub const TOKEN: &str = "tg_bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
+/// A token of an issuer, signed with RS256, and the key set that it is checked with. The private key was thrown away.
+pub const PERSON: &str = include_str!("person.jwt").trim_ascii();
+pub const KEYS: &str = include_str!("keys.json");
 pub const VERSION: &str = "2026-07-28";
 
 /// A `tools/call` of exactly so many bytes.
@@ -72,6 +75,8 @@ grants:
   - id: bench
     token_sha256: "{token_sha256}"
     servers: {{ {SERVER}: calls }}
+  - {{ id: staff, who: {{ groups: staff }}, servers: {{ {SERVER}: calls }} }}
+auth: {{ issuer: "https://login.example.com", jwks: "{folder}/keys.json", scopes: mcp }}
 policies:
   calls:
     inline:

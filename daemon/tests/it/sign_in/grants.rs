@@ -45,7 +45,7 @@ fn the_first_grant_that_matches_and_names_the_server_holds_and_counts_each_perso
     for name in ["s", "t"] {
         let (own, merged) = (alice(format!("/mcp/{name}").leak()), alice("/mcp"));
         assert_eq!(
-            allowed(&own, "echo", 2) + allowed(&merged, &format!("{name}__echo"), 5),
+            allowed(&own, "echo", 2) + allowed(&merged, &format!("{name}_echo"), 5),
             5,
             "{name}"
         );
@@ -158,6 +158,46 @@ fn a_missing_scope_is_named_with_all_others() {
 }
 
 #[test]
+fn a_call_that_one_more_scope_would_allow_asks_for_it_and_any_other_is_denied() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let grants = json!([
+        { "id": "useless", "who": { "scope": "other" }, "servers": { "s": "quiet" } },
+        { "id": "writers", "who": { "groups": "a", "scope": "write" }, "servers": { "s": "open" } },
+        { "id": "staff", "who": "everyone", "servers": { "s": "quiet" } },
+    ]);
+    let gate = start(&config(&server, &issuer.auth(), &grants));
+    let reader = issuer.token(json!({ "groups": "a" }));
+    assert_eq!(
+        allowed(&client(&gate, "/mcp/s", &reader), "list_customers", 1),
+        1
+    );
+    for (path, tool) in [("/mcp/s", "echo"), ("/mcp", "s_echo")] {
+        let reply = client(&gate, path, &reader).call(tool, json!({}));
+        let challenge = reply
+            .header("www-authenticate")
+            .unwrap_or_else(|| panic!("{}", reply.text()));
+        assert!(
+            reply.status == 403 && challenge.ends_with(&format!(r#"{path}", scope="write""#)),
+            "{challenge}"
+        );
+    }
+    assert!(
+        echo(&gate, &issuer.token(json!({ "groups": "b" })))
+            .denial()
+            .is_some()
+    );
+    assert_eq!(server.recorder().count("echo"), 0);
+    assert_eq!(
+        echo(
+            &gate,
+            &issuer.token(json!({ "groups": "a", "scope": "write" }))
+        )
+        .denial(),
+        None
+    );
+}
+
+#[test]
 fn a_session_is_its_persons_on_every_node_and_with_every_token_until_they_are_revoked() {
     let (server, issuer) = (upstream(), Issuer::start());
     let grants = json!([
@@ -180,7 +220,7 @@ fn a_session_is_its_persons_on_every_node_and_with_every_token_until_they_are_re
     };
     for (path, tools) in [
         ("/mcp/s", &["echo"][..]),
-        ("/mcp", &["s__echo", "t__echo"][..]),
+        ("/mcp", &["s_echo", "t_echo"][..]),
     ] {
         let mut alice = on(0, "alice", &client(nodes[0].gate(), path, ""));
         eventually("the session begins", || {

@@ -1,0 +1,180 @@
+"""Real issuers before a real gateway, in a network namespace: python3 check.py BINARY FOLDER GLEWLWYD CLIENTS"""
+
+import gzip
+import json
+import os
+import re
+import sqlite3
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+from control_plane import NAMESPACE, SERVER, ControlPlane, eventually, run
+
+BINARY, FOLDER, GLEWLWYD, CLIENTS = map(Path, sys.argv[1:])
+PEERS = Path(__file__).resolve().parent.parent / "peers"
+PROVIDER, GATE = "http://127.0.0.1:4593", "http://127.0.0.1:7420"
+ISSUER, ENDPOINT = f"{PROVIDER}/api/oidc", f"{GATE}/mcp/s"
+
+
+def start(name: str, *command: str | Path, **variables: str) -> subprocess.Popen[bytes]:
+    with (FOLDER / f"{name}.log").open("a") as log:
+        return subprocess.Popen(command, stdout=log, stderr=log, env=os.environ | variables)
+
+
+def send(method: str, url: str, body: Any = None, **headers: str) -> Any:
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(url, data, {"Content-Type": "application/json"} | headers, method=method)
+    return urllib.request.urlopen(request, timeout=30)
+
+
+def session(user: str, password: str) -> str:
+    """The cookie of somebody who has signed in at Glewlwyd."""
+    reply = send("POST", f"{PROVIDER}/api/auth/", {"username": user, "password": password})
+    return reply.headers["Set-Cookie"].split(";")[0]
+
+
+def start_glewlwyd() -> subprocess.Popen[bytes]:
+    """With the scope `mcp`, open registration, and the user alice."""
+    docs = GLEWLWYD / "usr/share/doc/glewlwyd"
+    with sqlite3.connect(FOLDER / "glewlwyd.db") as database:
+        database.executescript(gzip.decompress((docs / "database/init.sqlite3.sql.gz").read_bytes()).decode())
+    config = gzip.decompress((docs / "glewlwyd.conf.sample.gz").read_bytes()).decode()
+    for old, new in {
+        "http://localhost:4593": PROVIDER,
+        'cookie_domain="localhost"': 'bind_address="127.0.0.1"',
+        "cookie_secure=1": "cookie_secure=0",
+        "/var/cache/glewlwyd": str(FOLDER),
+        '"/usr/': f'"{GLEWLWYD}/usr/',
+    }.items():
+        config = config.replace(old, new)
+    (FOLDER / "glewlwyd.conf").write_text(config)
+    libraries = ":".join(map(str, GLEWLWYD.glob("usr/lib/*-linux-gnu")))
+    process = start("glewlwyd", GLEWLWYD / "usr/bin/glewlwyd", "-c", FOLDER / "glewlwyd.conf", LD_LIBRARY_PATH=libraries)
+    cookie = eventually("Glewlwyd is up", lambda: session("admin", "password"))
+    key = run("openssl", "genrsa", "2048")
+    parameters = {
+        "iss": ISSUER,
+        "jwt-type": "rsa",
+        "jwt-key-size": "256",
+        "key": key,
+        "cert": run("openssl", "rsa", "-pubout", stdin=key),
+        "jwks-show": True,
+        "access-token-duration": 3_600,
+        "refresh-token-duration": 3_600,
+        "code-duration": 600,
+        "allow-non-oidc": True,
+        "auth-type-code-enabled": True,
+        "auth-type-refresh-enabled": True,
+        "subject-type": "public",
+        "scope": [],
+        "allowed-scope": ["openid", "mcp"],
+        "pkce-allowed": True,
+        "resource-allowed": True,
+        "resource-scope": {"mcp": [ENDPOINT]},
+        "register-client-allowed": True,
+        "register-client-auth-scope": [],
+        "register-client-credentials-scope": ["mcp"],
+    }
+    for path, body in (
+        ("scope", {"name": "mcp", "display_name": "MCP", "password_required": True, "password_max_age": 0}),
+        ("mod/plugin", {"module": "oidc", "name": "oidc", "display_name": "OIDC", "parameters": parameters}),
+        ("user", {"username": "alice", "password": "alice's", "scope": ["mcp", "g_profile"], "enabled": True}),
+    ):
+        send("POST", f"{PROVIDER}/api/{path}/", body, Cookie=cookie)
+    return process
+
+
+def start_gateway() -> subprocess.Popen[bytes]:
+    process = start("tollgate", BINARY, "serve", "-c", FOLDER / "tollgate.yaml")
+    eventually("the gateway has all keys", lambda: all(one["keys"] for one in json.loads(tollgate("status", "--json"))["issuers"]))
+    return process
+
+
+def tollgate(*arguments: str, stdin: str = "") -> str:
+    return run(BINARY, *arguments, "-c", FOLDER / "tollgate.yaml", stdin=stdin)
+
+
+def status(token: str) -> int:
+    call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "echo", "arguments": {}}}
+    try:
+        return send("POST", ENDPOINT, call, Authorization=f"Bearer {token}").status
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
+def calls(grant: str) -> list[str]:
+    """The person of each call that this grant has allowed."""
+    lines = map(json.loads, (FOLDER / "audit.jsonl").read_text().splitlines())
+    return [line["person"] for line in lines if (line.get("grant"), line.get("tool"), line.get("decision")) == (grant, "echo", "allow")]
+
+
+def check_clients() -> None:
+    for number, (era, *command) in enumerate(
+        (
+            ("legacy", "node", PEERS / "sign_in.mjs"),
+            ("modern", "node", PEERS / "sign_in.mjs"),
+            ("modern", CLIENTS / "bin/python", PEERS / "sign_in.py"),
+        )
+    ):
+        os.environ |= {
+            "PEERS_NODE": str(CLIENTS),
+            "SIGN_IN_QUERY": "&g_continue",
+            "SIGN_IN_CONSENT": f"{PROVIDER}/api/auth/grant/",
+            # Glewlwyd registers a client without a secret, and then refuses it a token.
+            "SIGN_IN_METHOD": "client_secret_basic",
+        }
+        answers = run(*command, era, ENDPOINT, session("alice", "alice's"), "2").splitlines()
+        assert [json.loads(answer)["result"]["content"][0]["text"] for answer in answers] == ["{}", "{}"], answers
+        eventually("the calls are recorded", lambda wanted=2 * number + 2: len(calls("people")) == wanted)
+        print(f"ok: {command[1].name} ({era}) signs in at Glewlwyd")
+    assert len(set(calls("people"))) == 1, "all clients are one person"
+
+
+def main() -> None:
+    run("ip", "link", "set", "lo", "up")
+    for name in [name for name in os.environ if re.fullmatch("(https?|all)_proxy", name, re.IGNORECASE)]:
+        del os.environ[name]
+    glewlwyd, plane = start_glewlwyd(), ControlPlane(FOLDER)
+    run("kubectl", "create", "namespace", NAMESPACE)
+    for account in ("agent", "other"):
+        run("kubectl", "create", "serviceaccount", account)
+    (FOLDER / "kubernetes-keys.json").write_bytes(plane.send("GET", "/openid/v1/jwks"))
+    agent = f"system:serviceaccount:{NAMESPACE}:agent"
+    workloads = {"iss": SERVER, "kubernetes.io.namespace": NAMESPACE, "sub": agent}
+    config = {
+        "auth": [{"issuer": SERVER, "jwks": "kubernetes-keys.json"}, {"issuer": ISSUER, "scopes": "mcp"}],
+        "servers": {"s": {"command": str(BINARY.with_name("tollgate-loadtest")), "args": ["upstream", "--stdio"], "same_user": True}},
+        "policies": {"p": {"inline": {"version": "1", "default": "allow"}}},
+        "grants": [
+            {"id": "people", "who": {"iss": ISSUER}, "servers": {"s": "p"}},
+            {"id": "workloads", "who": workloads, "servers": {"s": "p"}},
+        ],
+        "audit": {"sink": {"file": {"path": "audit.jsonl"}}},
+        "admin": {"socket": "admin.sock"},
+        "cluster": {"data_dir": "data"},
+    }
+    (FOLDER / "tollgate.yaml").write_text(json.dumps(config))
+    gateway = start_gateway()
+    check_clients()
+
+    def token(account: str, *more: str) -> str:
+        return run("kubectl", "create", "token", account, *more).strip()
+
+    good = token("agent", "--audience", GATE)
+    assert [status(good), status(token("other", "--audience", GATE)), status(token("agent"))] == [200, 403, 401]
+    assert "the grant `workloads`" in tollgate("auth", "explain", stdin=good)
+    eventually("the call is recorded", lambda: calls("workloads") == [agent])
+    print("ok: a service account calls; another account, and a token for the API server, do not")
+
+    for process in (glewlwyd, gateway):
+        process.kill()
+        process.wait()
+    start_gateway()
+    print("ok: the gateway starts with Glewlwyd's keys while Glewlwyd is down")
+
+
+main()
