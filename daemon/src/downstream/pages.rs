@@ -2,6 +2,8 @@
 
 use super::browser::REGISTER;
 use crate::{
+    bounds::Bounds,
+    budget::HeldBytes,
     gateway::{self, ConnectionInfo, ResponseBody, Worker, check_host, check_origin, respond},
     http_io::Response,
     identity::{Identities, PAGE_BODY_BYTES_MAX, Visit},
@@ -11,7 +13,10 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use proto::http1::{FieldName, RequestHead};
+use proto::{
+    http1::{FieldName, RequestHead},
+    id::GrantId,
+};
 use std::rc::Rc;
 use tokio::time::timeout;
 
@@ -50,7 +55,10 @@ pub async fn serve(
     let mut response = if is_public && request.method == Method::OPTIONS {
         preflight(request)
     } else {
-        let body = match timeout(view.bounds.body_timeout, read(body)).await {
+        // Anybody can send these bodies, so all of them together get the memory of one grant.
+        let held = shared.bytes.share(&GrantId::new("(pages)")).hold();
+        let reading = read(body, held, &view.bounds);
+        let body = match timeout(view.bounds.body_timeout, reading).await {
             Ok(Ok(body)) => body,
             Ok(Err(row)) => return Some(respond(row.reply(None))),
             Err(_) => return Some(respond(gateway::BODY_TIMEOUT.reply(None))),
@@ -74,7 +82,11 @@ pub async fn serve(
     Some(response.map(ResponseBody::full))
 }
 
-async fn read(mut body: impl Body<Data = Bytes> + Unpin) -> Result<Bytes, gateway::Rejection> {
+async fn read(
+    mut body: impl Body<Data = Bytes> + Unpin,
+    mut held: HeldBytes,
+    bounds: &Bounds,
+) -> Result<Bytes, gateway::Rejection> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| gateway::BODY_CUT)?;
@@ -82,8 +94,10 @@ async fn read(mut body: impl Body<Data = Bytes> + Unpin) -> Result<Bytes, gatewa
         if bytes.len() > PAGE_BODY_BYTES_MAX {
             return Err(gateway::PAGE_BYTES);
         }
+        held.set(bytes.len(), bounds)
+            .map_err(|_| gateway::BUFFERS)?;
     }
-    Ok(bytes.into())
+    Ok(held.with(bytes.into()))
 }
 
 fn preflight(request: &RequestHead) -> Response<Bytes> {

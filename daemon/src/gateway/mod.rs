@@ -45,7 +45,7 @@ mod tests;
 pub use access::CallerCache;
 pub use body::{ResponseBody, respond};
 pub use context::{ConnectionInfo, Via};
-pub use error::{BODY_CUT, BODY_TIMEOUT, LocalReply, NO_PATH, PAGE_BYTES, Rejection};
+pub use error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection};
 pub use identify::{check_host, check_origin};
 pub use person::base;
 pub use state::{Cut, SharedState, Worker};
