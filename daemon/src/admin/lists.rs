@@ -16,12 +16,15 @@ use proto::{
 };
 use serde_json::Value;
 use std::{
+    borrow::Borrow,
     collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
 /// Most resources of one page.
 const PAGE_MAX: usize = 1_000;
+/// Most servers that a summary names in a page, where hundreds in each row would make it heavy.
+const NAMED_MAX: usize = 12;
 const HIDDEN: &str = "(hidden)";
 
 /// What this node knows of one kind at one moment.
@@ -30,6 +33,8 @@ struct Listing {
     view: Option<Arc<View>>,
     control: Arc<Control>,
     at_ms: u64,
+    /// Most servers in a summary.
+    named_max: usize,
 }
 
 struct Row<'a> {
@@ -56,6 +61,7 @@ impl Listing {
             view: state.views.load(),
             control: state.cluster.control().borrow().clone(),
             at_ms: state.freshness.expiry_ms(clock::now()),
+            named_max: usize::MAX,
         }
     }
 
@@ -81,6 +87,14 @@ impl Listing {
         rows
     }
 
+    fn joined(&self, all: &[impl Borrow<str>]) -> String {
+        let named = all[..all.len().min(self.named_max)].join(", ");
+        match all.len().saturating_sub(self.named_max) {
+            0 => named,
+            more => format!("{named} and {more} more"),
+        }
+    }
+
     fn written(&self, rows: &[Row<'_>], caller: &Caller) -> Vec<Resource> {
         let unresolved = self.view.iter().flat_map(|view| &*view.unresolved);
         let unresolved = unresolved.filter(|found| found.kind == self.kind);
@@ -90,10 +104,13 @@ impl Listing {
             let why = row.stored.and_then(|_| unresolved.get(row.name));
             let (state, summary) = match &row.active {
                 Some(Active::Server(server)) => ("active", show::summary(server, caller)),
-                Some(Active::Grant(grant)) => (show::state(grant, self.at_ms), bindings(grant)),
+                Some(Active::Grant(grant)) => (
+                    show::state(grant, self.at_ms),
+                    self.joined(&bindings(grant)),
+                ),
                 Some(Active::Access(text)) => ("active", (*text).to_owned()),
                 Some(Active::Policy(on)) if !on.is_empty() => {
-                    ("active", format!("on {}", on.join(", ")))
+                    ("active", format!("on {}", self.joined(on)))
                 }
                 _ if self.kind == Kind::Policy && why.is_none() => ("not used", String::new()),
                 _ => ("not active", String::new()),
@@ -170,7 +187,10 @@ pub(super) fn list(state: &AdminState, caller: &Caller, kind: Kind) -> Resources
 }
 
 pub(super) fn search(state: &AdminState, caller: &Caller, request: &api::Search) -> SearchPage {
-    let listing = Listing::of(state, request.kind);
+    let listing = Listing {
+        named_max: NAMED_MAX,
+        ..Listing::of(state, request.kind)
+    };
     let mut rows = listing.rows();
     let text = request.text.as_deref().unwrap_or_default();
     let text = text.trim().to_lowercase();
@@ -282,7 +302,7 @@ fn hide_settings(server: &mut Value) {
     }
 }
 
-fn bindings(grant: &Grant) -> String {
+fn bindings(grant: &Grant) -> Vec<String> {
     let bound = grant.servers.iter().map(|(server, binding)| {
         let policy = binding.policy.as_ref();
         let policy = policy.map_or("(no policy)", |policy| &policy.name);
@@ -293,5 +313,5 @@ fn bindings(grant: &Grant) -> String {
     let mut all: Vec<_> = bound.chain(missing).collect();
     all.sort();
     all.extend(grant.who.as_ref().map(|who| format!("for {who}")));
-    all.join(", ")
+    all
 }

@@ -195,7 +195,10 @@ fn target(scope: StopScope, name: &str) -> Result<StopTarget, AdminError> {
         (StopScope::Tool, _) => Err(bad(
             "name tools with their server, as SERVER/TOOL; `*` matches any characters, as in 'billing/delete_*'",
         )),
-        (StopScope::Grant | StopScope::Server, _) => Err(bad(
+        (StopScope::Grant, _) => Err(bad(
+            "name one grant by its id, which `tollgate grant list` shows",
+        )),
+        (StopScope::Server, _) => Err(bad(
             "a name is 1 to 64 of A-Z a-z 0-9 _ . -; only tools can be named with `*`",
         )),
     }

@@ -4,25 +4,26 @@ use crate::{admin::RemoteAdmin, config::environment, file, view::ClientTls};
 use anyhow::{Context as _, ensure};
 use std::path::PathBuf;
 
+const HEADING: &str = "A remote gateway";
 const URL_VARIABLE: &str = "TOLLGATE_ADMIN_URL";
 const TOKEN_VARIABLE: &str = "TOLLGATE_ADMIN_TOKEN";
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct AdminUrl {
     /// The `admin.tcp` of a gateway, instead of a socket [default: $TOLLGATE_ADMIN_URL]
-    #[arg(long, global = true, value_name = "URL", conflicts_with_all = ["socket", "config"])]
+    #[arg(long, global = true, value_name = "URL", conflicts_with_all = ["socket", "config"], help_heading = HEADING)]
     admin_url: Option<String>,
     /// A file with your token for that gateway [default: the token in $TOLLGATE_ADMIN_TOKEN]
-    #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     admin_token_file: Option<PathBuf>,
     /// The certificates to trust there instead of the system's, PEM
-    #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     admin_ca_file: Option<PathBuf>,
     /// Your client certificate for that gateway, PEM
-    #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     admin_cert_file: Option<PathBuf>,
     /// Its private key, PEM [default: in --admin-cert-file]
-    #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     admin_key_file: Option<PathBuf>,
 }
 

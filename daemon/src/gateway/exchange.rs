@@ -28,7 +28,7 @@ use proto::{
     id::ServerName,
     limit::Outcome,
     mcp::Era,
-    policy::Policy,
+    policy::{Code, Policy},
     replies::{Asked, Awaited, outcome_of_status},
     scan::{Envelope, Kind, Value},
     tagged_id::tagged,
@@ -336,6 +336,9 @@ impl Exchange {
     pub fn reject(mut self, reply: LocalReply) -> LocalReply {
         let upstream = self.recorder.upstream_status();
         self.recorder.answered(&reply);
+        if reply.label == Code::Stopped.as_str() {
+            self.recorder.cut();
+        }
         self.recorder.status(reply.status.as_u16(), upstream);
         reply
     }

@@ -184,7 +184,8 @@ fn a_cut_ends_the_running_calls_that_it_covers_and_cancels_them_at_their_servers
         });
         let cut = gate.audit(2, |line| line["code"] == "stopped");
         assert!(
-            cut.iter().all(|line| line["decision"] == "error"),
+            cut.iter()
+                .all(|line| line["decision"] == "error" && line["end"] == "cut"),
             "{cut:?}"
         );
     }
@@ -223,7 +224,7 @@ fn a_cut_ends_calls_to_a_command_and_streams_without_an_end() {
 #[test]
 fn a_cut_ends_a_reply_whose_head_has_come_and_whose_body_has_not() {
     let server = Scripted::start(|_, _, stream| {
-        let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 999";
+        let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 999999";
         let _ = write!(
             stream,
             r#"{head}{}{{"jsonrpc":"2.0","id":1,"result":{{"#,
@@ -297,7 +298,8 @@ fn a_mistake_stops_nothing_and_says_what_may_be_meant() {
     gate.client("s", &token).modern("tools/list", json!({}));
     for (what, why) in [
         (&["grant", "suport"][..], "did you mean `support`"),
-        (&["grant", "sup*"], "only tools"),
+        (&["grant", "sup*"], "by its id"),
+        (&["server", "s*"], "only tools"),
         (&["server", "billing"], "there is no server `billing`"),
         (&["tool", "echo"], "SERVER/TOOL"),
         (&["tool", "billing/echo"], "there is no server `billing`"),
