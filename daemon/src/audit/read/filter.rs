@@ -12,6 +12,8 @@ use proto::{admin::trail::GetAudit, audit::bounded_tool, policy::Glob, time::rfc
 const NAME_BYTES_MAX: usize = 1_024;
 /// The end of the year 9998, up to which times sort as their texts do.
 const LATEST_MS: u64 = 253_370_764_799_000;
+/// The decisions and events of [`Entry::is_denied`].
+const DENIED: [&str; 4] = ["deny", "refuse", "rejected", "suppressed"];
 
 pub struct Filter {
     grant: Option<Glob>,
@@ -20,7 +22,8 @@ pub struct Filter {
     tool: Option<Glob>,
     event: Option<String>,
     request: Option<String>,
-    denied: bool,
+    /// If only denials are asked for: words of which each has one.
+    denied: Option<[Finder<'static>; 4]>,
     /// Arrivals from here on, and before `until_ms`.
     pub(super) since_ms: u64,
     until_ms: u64,
@@ -86,7 +89,7 @@ impl Filter {
             tool: glob(tool),
             event,
             request,
-            denied: query.denied,
+            denied: query.denied.then(|| DENIED.map(Finder::new)),
             since_ms,
             until_ms,
             since: rfc3339(since_ms.min(LATEST_MS)),
@@ -105,7 +108,9 @@ impl Filter {
         if let Some(time) = time_of(line) {
             let lacks = |word: &Finder<'_>| word.find(line).is_none();
             if !(self.since.as_bytes()..self.until.as_bytes()).contains(&time)
-                || line.ends_with(b"}") && self.words.iter().any(lacks)
+                || line.ends_with(b"}")
+                    && (self.words.iter().any(lacks)
+                        || self.denied.iter().any(|words| words.iter().all(lacks)))
             {
                 return Judged::Unwanted;
             }
@@ -130,6 +135,6 @@ impl Filter {
             && fits(&self.tool, &entry.tool)
             && self.event.iter().all(|event| *event == entry.event)
             && self.request.iter().all(|start| id.starts_with(start))
-            && (!self.denied || entry.is_denied())
+            && (self.denied.is_none() || entry.is_denied())
     }
 }
