@@ -15,6 +15,7 @@ pub mod clock;
 pub mod config;
 pub mod console;
 pub mod control;
+pub mod credentials;
 pub mod downstream;
 pub mod drain;
 pub mod figures;

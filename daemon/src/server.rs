@@ -142,6 +142,9 @@ impl Server {
         )
         .into();
         let shared = Arc::new(shared);
+        if let Some(url) = sockets::local_url(&settings.listeners, &addresses) {
+            let _ = shared.credentials.listener.set(url);
+        }
         let connections = Arc::new(Connections::new(loaded.view.bounds.connections));
         Ok(Self {
             shared,
@@ -298,6 +301,7 @@ impl Running {
             draining: draining.clone(),
             sessions: shared.sessions.clone(),
             catalog: shared.catalog.clone(),
+            credentials: shared.credentials.clone(),
         };
         let (observed, metrics) = (state.cluster.clone(), shared.metrics.clone());
         tokio::task::spawn_local(async move {
@@ -428,6 +432,7 @@ fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sock
             upstreams: Upstreams {
                 http: Rc::default(),
                 stdio: shared.stdio.clone(),
+                credentials: shared.credentials.clone(),
             },
             shared,
         });

@@ -1,6 +1,7 @@
 //! TLS of listeners, by rustls: certificate files, optional client certificates.
 
 pub mod client;
+pub mod jws;
 
 use crate::{file, settings::TlsFiles};
 use anyhow::Context;

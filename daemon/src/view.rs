@@ -3,16 +3,20 @@
 mod admin_people;
 mod approvals;
 mod auth;
+mod credentials;
 mod people;
 mod remote;
 mod stops;
+mod zone;
 
 pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
 pub use auth::{Auth, Issuer, KeySource, OAuthClient};
+pub use credentials::{Account, CallerHeader, Hidden, NO_VAULT_KEY, OAuth, OAuthMode, ServerAuth};
 pub use people::{Identity, Person, PersonalGrant, Standing, copy_id, split_grant_id};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
+pub use zone::Zone;
 
 use crate::bounds::Bounds;
 use arc_swap::ArcSwapOption;
@@ -197,7 +201,7 @@ pub struct Binding {
 }
 
 /// A server behind the gateway.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Server {
     /// Its name: the last segment of `/mcp/<name>`.
     pub name: ServerName,
@@ -238,7 +242,7 @@ impl State {
 }
 
 /// How a server is reached.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Transport {
     Http(Arc<HttpTarget>),
     /// A child process that speaks JSON-RPC lines.

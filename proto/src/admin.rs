@@ -2,6 +2,7 @@
 //! upstream's secret, but for the one reply that hands over a join token.
 
 pub mod approvals;
+pub mod connections;
 pub mod control;
 pub mod dashboard;
 pub mod figures;
@@ -144,6 +145,15 @@ calls! {
     Admin Document "/v1/servers/test" servers::TestServer => servers::Tested;
     /// Lists a server's tools with their risk.
     Viewer Get "/v1/servers/tools" servers::GetTools => servers::Tools;
+
+    /// Lists who has connected a server, or entered a key for it.
+    Viewer Get "/v1/servers/connections" connections::GetConnections => connections::Connections;
+    /// Makes a link with which a browser connects a server.
+    Admin Post "/v1/servers/connect" connections::ConnectServer => connections::ConnectLink;
+    /// Ends a connection to a server, or forgets a personal key.
+    Admin Post "/v1/servers/disconnect" connections::DisconnectServer => connections::Disconnected;
+    /// Stores a grant's personal key for a server.
+    Admin Post "/v1/grants/secret" connections::PutSecret => members::Done;
 
     /// Lists the calls that wait for a person's yes, or those that did.
     Viewer Get "/v1/approvals" approvals::GetApprovals => approvals::Approvals;

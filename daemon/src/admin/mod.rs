@@ -12,6 +12,7 @@ mod auth;
 mod client;
 mod cluster;
 mod compare;
+mod connections;
 mod control;
 mod dashboard;
 mod earlier;
@@ -57,6 +58,7 @@ use crate::{
     audit::Audit,
     catalog::Catalog,
     control::{ReloadError, ViewRequest},
+    credentials::Credentials,
     freshness::Freshness,
     identity::Identities,
     limiter::Limiter,
@@ -97,6 +99,7 @@ pub struct AdminState {
     pub draining: Arc<AtomicBool>,
     pub sessions: Arc<Sessions>,
     pub catalog: Arc<Catalog>,
+    pub credentials: Arc<Credentials>,
 }
 
 /// Opens the listeners and serves until `shutdown` turns true. Errors: a listener could not be made.

@@ -167,6 +167,11 @@ handlers! { state, caller, body;
     admin::servers::TestServer as request => super::servers::test(state, caller, request, &body).await?;
     admin::servers::GetTools as request => super::servers::tools(state, caller, request).await?;
 
+    admin::connections::GetConnections as request => super::connections::list(state, request).await?;
+    admin::connections::ConnectServer as request => super::connections::connect(state, caller, request).await?;
+    admin::connections::DisconnectServer as request => super::connections::disconnect(state, caller, request).await?;
+    admin::connections::PutSecret as request => super::connections::secret(state, caller, request).await?;
+
     admin::approvals::GetApprovals as request => super::approvals::list(state, caller, request).await?;
     admin::approvals::GetApproval as request => super::approvals::show(state, caller, request).await?;
     admin::approvals::AnswerApproval as request => super::approvals::answer(state, caller, request).await?;

@@ -239,6 +239,7 @@ fn context(state: &AdminState, view: &View) -> Context {
         upstreams: Upstreams {
             http: Rc::default(),
             stdio: state.servers.stdio.clone(),
+            credentials: state.credentials.clone(),
         },
         bounds: view.bounds.clone(),
         share: None,

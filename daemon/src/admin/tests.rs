@@ -90,6 +90,7 @@ fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiv
     let sampler = crate::figures::Sampler::new(metrics.clone(), views.clone());
     let stdio = crate::upstream::stdio::Pool::new(metrics.clone(), Default::default());
     let state = AdminState {
+        credentials: crate::credentials::Credentials::of_user(),
         views,
         freshness: Arc::new(Freshness::new(LONG)),
         cluster: ::cluster::handle::Handle::disconnected(crate::clock::now()),

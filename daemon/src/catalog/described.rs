@@ -134,6 +134,8 @@ impl Descriptions {
                 Ok(_) => health.succeeded(now_ms),
                 // The gateway's own bounds say nothing about the server.
                 Err(error) if error.cause.kind.label() == ErrorKind::Overloaded.label() => {}
+                // Nor does the lack of a caller at a server that is called as each person.
+                Err(error) if error.cause.kind == ErrorKind::NotConnected => {}
                 Err(ListError { cause, .. }) => {
                     health.explain(cause.kind.label(), &cause.detail);
                     health.failed(cause.kind.label(), now_ms);
@@ -201,6 +203,7 @@ fn advice(server: &Server, error: &Error) -> String {
     }
     let is_command = matches!(server.transport, Transport::Stdio(_));
     let advice = match error.kind {
+        ErrorKind::OAuth | ErrorKind::NotConnected => return error.detail.clone(),
         ErrorKind::Overloaded | ErrorKind::Descriptors => "Try again later",
         ErrorKind::Timeout if is_command => {
             "A command that installs itself first may need a second try"
@@ -208,7 +211,7 @@ fn advice(server: &Server, error: &Error) -> String {
         _ if is_command => {
             "Check its `command`; the gateway's log has what it wrote to standard error"
         }
-        ErrorKind::Credentials | ErrorKind::OAuth => "Check its credentials",
+        ErrorKind::Credentials => "Check its credentials",
         ErrorKind::Connect | ErrorKind::Timeout => "Check its `url`, and that it runs",
         ErrorKind::Forbidden => "Check its `ca_file` and its `proxy`",
         _ => "Check that its `url` is the endpoint for MCP, which mostly ends in /mcp",

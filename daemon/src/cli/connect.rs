@@ -1,6 +1,6 @@
 //! `tollgate connect`
 
-use super::{LOCAL_ENDPOINTS, remote::RemoteArgs};
+use super::{LOCAL_ENDPOINTS, login::SignInArgs, remote::RemoteArgs};
 use crate::{config, wrap};
 use anyhow::Context as _;
 use std::{path::PathBuf, process::ExitCode};
@@ -8,12 +8,13 @@ use std::{path::PathBuf, process::ExitCode};
 /// Arguments of `tollgate connect`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "For MCP clients that can only start commands, such as Claude Desktop. Examples:
+    after_help = "For MCP clients that can only start commands, such as Claude Desktop. Without a token it signs
+you in if the URL asks for OAuth. Examples:
   tollgate connect tickets --token-file tickets.token
   tollgate connect https://gateway.example.com/mcp/tickets"
 )]
 pub struct ConnectArgs {
-    /// A server of the gateway at 127.0.0.1:7420, or the URL of an endpoint
+    /// A server of the gateway at 127.0.0.1:7420, or the URL of an endpoint or of any server
     #[arg(value_name = "SERVER|URL")]
     endpoint: String,
     /// A file with the grant's token [default: the environment variable TOLLGATE_TOKEN]
@@ -24,6 +25,8 @@ pub struct ConnectArgs {
     headers: Vec<String>,
     #[command(flatten)]
     remote: RemoteArgs,
+    #[command(flatten)]
+    sign_in: SignInArgs,
 }
 
 /// Runs `tollgate connect`.
@@ -44,5 +47,8 @@ pub fn run(mut args: ConnectArgs) -> anyhow::Result<ExitCode> {
         true => args.endpoint,
         false => format!("{LOCAL_ENDPOINTS}/{}", args.endpoint),
     };
-    wrap::remote::run(args.remote.server(&url, &args.headers)?, None)
+    let (server, browser) = args
+        .sign_in
+        .apply(&args.remote.server(&url, &args.headers)?)?;
+    wrap::remote::run(server, browser, None)
 }

@@ -35,6 +35,8 @@ pub struct GrantArgs {
 enum Command {
     /// Make a grant: its token goes to standard output, once; the stanza for the configuration to standard error
     New(New),
+    /// Store a grant's personal key for a server, from standard input
+    Secret(super::connections::Secret),
     #[command(flatten)]
     Cluster(self::cluster::ClusterGrantCommand),
 }
@@ -70,6 +72,7 @@ struct New {
 pub fn run(args: GrantArgs) -> anyhow::Result<ExitCode> {
     let new = match args.command {
         Command::New(new) => new,
+        Command::Secret(args) => return super::connections::secret(args),
         Command::Cluster(command) => return self::cluster::run(command),
     };
     if let Some(table) = &new.csv {

@@ -19,12 +19,14 @@ mod auth;
 pub mod check;
 pub mod cluster;
 pub mod connect;
+mod connections;
 mod dashboard;
 pub mod demo;
 mod exposure;
 pub mod grant;
 pub mod import;
 pub mod limits;
+mod login;
 mod manual;
 mod person;
 pub mod policy;
@@ -77,6 +79,10 @@ pub enum Command {
     Wrap(wrap::WrapArgs),
     /// Connect standard input and output to an endpoint of a gateway
     Connect(connect::ConnectArgs),
+    /// Sign in to a server that wants OAuth, for wrap, connect and tools
+    Login(login::LoginArgs),
+    /// Sign out of such a server
+    Logout(login::LogoutArgs),
     /// List the tools of a server, with their arguments
     #[command(after_help = tools::EXAMPLES)]
     Tools(tools::ToolsArgs),
@@ -161,6 +167,8 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Serve(args) => serve::run(args),
         Command::Wrap(args) => wrap::run(args),
         Command::Connect(args) => connect::run(args),
+        Command::Login(args) => login::login(&args),
+        Command::Logout(args) => login::logout(&args),
         Command::Tools(args) => tools::run(&args),
         Command::Check(args) => check::run(args),
         Command::Import(args) => import::run(args),

@@ -2,7 +2,8 @@
 
 use crate::{
     config::{self, FileProblem, has_password_in_clear},
-    view::Server,
+    credentials::user,
+    view::{OAuth, Server},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use serde_json::json;
@@ -73,7 +74,8 @@ impl RemoteArgs {
         {
             eprintln!("tollgate: {}", remark.problem.message);
         }
-        let server = loaded.view.servers.values().next().cloned();
-        server.context("the URL cannot be used")
+        let server = loaded.view.servers.values().next();
+        let server = server.context("the URL cannot be used")?;
+        Ok(user::as_user(server, OAuth::default()))
     }
 }

@@ -3,6 +3,7 @@
 pub(super) mod health;
 
 use super::{
+    connections,
     resources::{self, Delete, Destination, List, Show},
     status::Gateway,
     table::plain,
@@ -42,6 +43,12 @@ enum Command {
     Show(Show),
     /// Let the gateway connect to a server and list its tools; exit with 1 if that fails
     Test(Test),
+    /// Print a link that connects a server with `oauth` to an account
+    Connect(connections::Connect),
+    /// End a connection to a server, or forget a personal key
+    Disconnect(connections::Disconnect),
+    /// List who has connected a server, or entered a key for it
+    Connections(connections::Connections),
 }
 
 #[derive(Debug, clap::Args)]
@@ -89,6 +96,9 @@ pub fn run(args: ServerArgs) -> anyhow::Result<ExitCode> {
         Command::List(args) => list(&args.gateway),
         Command::Show(args) => show(&args.gateway, args.name.clone()),
         Command::Test(args) => test(&args),
+        Command::Connect(args) => connections::connect(args),
+        Command::Disconnect(args) => connections::disconnect(args),
+        Command::Connections(args) => connections::list(args),
     }
 }
 

@@ -94,7 +94,16 @@ impl ToolsArgs {
             let loaded = config::load(path, 1).map_err(unusable)?;
             let view = &loaded.view;
             if let Some(server) = view.servers.get(name) {
-                return list_here(server, &view.bounds);
+                let socket = loaded
+                    .settings
+                    .admin
+                    .unix
+                    .clone()
+                    .filter(|socket| socket.exists());
+                return match socket.filter(|_| server.has_shared_connection()) {
+                    Some(socket) => list_by_gateway(&Gateway::at(socket), name),
+                    None => list_here(server, &view.bounds),
+                };
             }
             let names: Vec<&str> = view.servers.keys().map(|name| &**name).collect();
             let names = Some(names.join(", ")).filter(|names| !names.is_empty());

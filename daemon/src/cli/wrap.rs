@@ -1,6 +1,6 @@
 //! `tollgate wrap`
 
-use super::remote::RemoteArgs;
+use super::{login::SignInArgs, remote::RemoteArgs};
 use crate::{
     bounds::Bounds,
     config::units::HumanDuration,
@@ -57,9 +57,11 @@ pub struct WrapArgs {
     #[arg(
         last = true,
         required_unless_present = "upstream",
-        conflicts_with = "RemoteArgs"
+        conflicts_with_all = ["RemoteArgs", "SignInArgs"]
     )]
     command: Vec<OsString>,
+    #[command(flatten)]
+    sign_in: SignInArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -80,7 +82,12 @@ pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
     let (filter, trail) = filter(&args.policy, args.state, &args.command, args.audit)?;
     let filter = filter.holding(&server, hold);
     let ended = match &args.upstream {
-        Some(url) => wrap::remote::run(args.remote.server(url, &args.headers)?, Some(filter)),
+        Some(url) => {
+            let (server, browser) = args
+                .sign_in
+                .apply(&args.remote.server(url, &args.headers)?)?;
+            wrap::remote::run(server, browser, Some(filter))
+        }
         None => wrap::command::run(&args.command, filter),
     };
     trail.close();

@@ -192,16 +192,30 @@ fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {
     raw.timeout = some(HumanDuration(server.timeout));
     raw.state = some(server.state);
     raw.calls = some(server.calls as u64);
-    for values in [&mut raw.headers, &mut raw.env].into_iter().flatten() {
-        for (name, text) in &mut values.value.0 {
-            match &mut text.value {
-                Text::From(reference) => locate(reference, base),
-                Text::Literal(value) if is_secret(name) || !is_harmless(value) => {
-                    *value = HIDDEN.to_owned();
-                }
-                Text::Literal(_) => {}
-            }
+    let hide = |name: &str, text: &mut Text| match text {
+        Text::From(reference) => locate(reference, base),
+        Text::Literal(value) if is_secret(name) || !is_harmless(value) => {
+            *value = HIDDEN.to_owned();
         }
+        Text::Literal(_) => {}
+    };
+    for (name, header) in raw
+        .headers
+        .iter_mut()
+        .flat_map(|values| &mut values.value.0)
+    {
+        if let raw::Header::Fixed(text) = &mut header.value {
+            hide(name, text);
+        }
+    }
+    for (name, text) in raw.env.iter_mut().flat_map(|values| &mut values.value.0) {
+        hide(name, &mut text.value);
+    }
+    if let Some(secret) = &mut raw.client_secret {
+        hide("client_secret", &mut secret.value);
+    }
+    if let Some(file) = &mut raw.client_key_file {
+        file.value = base.join(&file.value).display().to_string();
     }
     if let Some(args) = &mut raw.args {
         let mut of_secret = false;
@@ -366,7 +380,8 @@ fn fill_issuer(raw: &mut raw::Issuer, base: &Path) {
         .lend
         .as_mut()
         .and_then(|lend| lend.value.0.client_secret.as_mut());
-    for secret in raw.client_secret.iter_mut().chain(lent) {
+    let keys = raw.vault_key.iter_mut().flat_map(|keys| &mut keys.0);
+    for secret in raw.client_secret.iter_mut().chain(lent).chain(keys) {
         match &mut secret.value {
             Text::From(reference) => locate(reference, base),
             Text::Literal(text) => *text = HIDDEN.into(),

@@ -4,6 +4,7 @@ use super::browser::REGISTER;
 use crate::{
     bounds::Bounds,
     budget::HeldBytes,
+    credentials,
     gateway::{self, ConnectionInfo, ResponseBody, Worker, check_host, check_origin, respond},
     http_io::Response,
     identity::{Identities, PAGE_BODY_BYTES_MAX, Visit},
@@ -22,12 +23,22 @@ use tokio::time::timeout;
 
 /// Whether a module may have a page at this path.
 pub fn has(path: &str) -> bool {
-    Identities::has_page(path)
+    Identities::has_page(path) || credentials::page::has(path)
 }
 
 /// `None`: this configuration has nothing there.
 async fn reply(worker: &Rc<Worker>, view: &View, visit: &Visit) -> Option<Response<Bytes>> {
-    let page = worker.shared.identities.page(&view.auth, visit).await;
+    let shared = &worker.shared;
+    if credentials::page::has(&visit.path) {
+        return Box::pin(credentials::page::serve(
+            &shared.credentials,
+            &shared.identities,
+            view,
+            visit,
+        ))
+        .await;
+    }
+    let page = shared.identities.page(&view.auth, visit).await;
     page.or_else(|| (visit.path == REGISTER).then(|| no_registration(view)))
 }
 

@@ -33,7 +33,7 @@ const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
 const BLOCK: usize = 48;
 
 /// A caller whose credential was right when it was checked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Caller {
     /// Looked up again once the body has arrived.
     pub credential: Credential,

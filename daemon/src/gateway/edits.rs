@@ -2,6 +2,7 @@
 
 use super::{error::LocalReply, exchange::Terms, record::Recorder, route::Target};
 use crate::{
+    credentials::stand_in,
     sessions::{Link, Session},
     view::Binding,
 };
@@ -54,6 +55,9 @@ impl<'a> Edits<'a> {
     pub fn narrow(&mut self, terms: &Terms, binding: &Binding, counts_calls: bool) {
         if !binding.server.roots {
             self.apply(splice::without_roots);
+        }
+        if self.original.request_state {
+            self.apply(stand_in::without_answer);
         }
         if let (Era::Modern, Some(policy)) = (terms.era, &binding.policy) {
             self.apply(|message, bounds| admit::narrowed(message, policy, counts_calls, bounds));

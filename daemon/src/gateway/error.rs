@@ -208,7 +208,9 @@ mod rows {
     pub const DESCRIPTORS: Rejection = internal(fail(S::SERVICE_UNAVAILABLE, "overloaded", "The gateway is out of file descriptors (`ulimit -n`, or LimitNOFILE in a systemd unit)"));
     pub const SESSION_GONE: Rejection = fail(S::BAD_GATEWAY, "session_gone", "The server behind the gateway keeps losing its sessions");
     pub const CREDENTIALS: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway refused the gateway's own credentials");
-    pub const OAUTH: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway wants an OAuth sign-in, which the gateway does not make: its operator must give it a valid token");
+    pub const OAUTH: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway wants an OAuth sign-in, and the gateway has no valid token for it: its log tells the operator what to do");
+    pub const NOT_CONNECTED: Rejection = fail(S::BAD_GATEWAY, "not_connected", "The server behind the gateway needs the caller's own connection or key: call again for the link");
+    pub const NO_ACCOUNT: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "no_account", "This server is called in a person's name");
     pub const REPLY: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The reply of the server behind the gateway was refused");
 }
 pub use rows::*;
@@ -389,6 +391,7 @@ impl LocalReply {
             ErrorKind::DuplicateId => DUPLICATE_ID.reply(id),
             ErrorKind::Credentials => CREDENTIALS.reply(id),
             ErrorKind::OAuth => OAUTH.reply(id),
+            ErrorKind::NotConnected => NOT_CONNECTED.reply(id),
         }
     }
 

@@ -266,6 +266,7 @@ impl Terms {
             upstreams: Upstreams {
                 http,
                 stdio: self.shared.stdio.clone(),
+                credentials: self.shared.credentials.clone(),
             },
             bounds: self.shared.bounds(),
             share: None,

@@ -8,6 +8,7 @@ use super::{
     record::Recorder,
     route::{OwnMessage, Target},
     state::Worker,
+    unconnected,
 };
 use crate::{
     bounds::Bounds,
@@ -72,6 +73,12 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
         Failure::Server(error) if error.unsent && error.kind == ErrorKind::SessionGone => {
             (Outcome::Unsent, Forwarded::Again)
         }
+        Failure::Server(error)
+            if error.kind == ErrorKind::NotConnected
+                && unconnected::must_connect(&exchange.terms.caller) =>
+        {
+            (error.outcome(), Forwarded::Again)
+        }
         Failure::Server(error) => {
             if error.kind == ErrorKind::Timeout && !error.unsent {
                 exchange.time_out();
@@ -79,13 +86,8 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
             tracing::info!(%request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
             exchange.recorder.explain(error.kind.label(), &error.detail);
-            let outcome = if error.unsent {
-                Outcome::Unsent
-            } else {
-                Outcome::Acted
-            };
             (
-                outcome,
+                error.outcome(),
                 Forwarded::Local(LocalReply::upstream(&error, id.as_deref())),
             )
         }
@@ -215,13 +217,20 @@ async fn send_otherwise(
             shared.waiting.answer(key, call.body);
             Ok(acknowledge(None))
         }
+        (Target::Gateway(OwnMessage::AwaitConnection), outgoing) => {
+            let request = match &outgoing {
+                Some(Outgoing::Call(call)) => Some(&call.body[..]),
+                Some(Outgoing::Stream(_) | Outgoing::Bridged(_)) | None => None,
+            };
+            unconnected::changes(shared, &caller, request).ok_or_else(internal)
+        }
         (Target::Gateway(message), _) => {
             match (message, &terms.session) {
                 (OwnMessage::Cancel(id), Some(session)) => shared.waiting.cancel(session.key, &id),
                 (OwnMessage::SetLevel(level), Some(session)) => {
                     shared.sessions.set_log_level(session, &access, level)
                 }
-                (OwnMessage::Other, _) | (_, None) => {}
+                (OwnMessage::Other | OwnMessage::AwaitConnection, _) | (_, None) => {}
             }
             Ok(acknowledge(id.as_deref()))
         }

@@ -2,6 +2,7 @@
 
 use super::{
     access::{Caller, CallerCache, rejection},
+    account,
     body::{ResponseBody, respond},
     context::{ConnectionInfo, RequestContext},
     error::{self, LocalReply, Rejection},
@@ -81,7 +82,7 @@ pub fn identify(
     shared
         .metrics
         .stage(Stage::Identify, read_ns.saturating_sub(now.boot_ns));
-    Ok(Box::new(RequestContext {
+    let mut context = Box::new(RequestContext {
         caller,
         headers: std::mem::take(headers),
         connection,
@@ -92,7 +93,9 @@ pub fn identify(
         permit,
         batch_index: None,
         clearance: Default::default(),
-    }))
+    });
+    account::bind(&mut context);
+    Ok(context)
 }
 
 /// After [`identify`] has failed: checks a token that is new to this node, or rejects the request.
@@ -305,6 +308,7 @@ fn identify_again(
     let found = (credential.map_err(rejection))
         .and_then(|credential| caller(shared, &view, credential, &before.endpoint, member, at_ms));
     (context.caller, context.view) = (found.map_err(|row| row.reply(None))?.into(), view);
+    account::bind(context);
     Ok(())
 }
 

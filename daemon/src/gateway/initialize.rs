@@ -4,9 +4,11 @@ use super::{
     error::{self, Failure},
     exchange::Terms,
     state::SharedState,
+    unconnected,
 };
 use crate::{
     clock,
+    credentials::stand_in,
     sessions::{Access, Found, Link, Owner, Session, Way},
     upstream::{
         Call, Error, ErrorKind, Reply,
@@ -48,7 +50,15 @@ pub async fn initialize(
             .count_new(access.grant, &access.server.name, access.bounds);
         counted.map_err(|unavailable| Failure::of(unavailable, id))?;
     }
-    let reply = if is_shared {
+    let reply = if Box::pin(unconnected::is_absent(shared, &terms.caller)).await {
+        let result = stand_in::description()
+            .initialized(session.version)
+            .to_string();
+        duplex::json(
+            StatusCode::OK,
+            mcp::result(id.unwrap_or_default(), result).into(),
+        )
+    } else if is_shared {
         describe(shared, access, &session, id).await?
     } else {
         let (was_sse, deadline) = (profile.is_sse(), terms.deadline.into());

@@ -12,6 +12,7 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod access;
+mod account;
 mod batch;
 mod body;
 mod call;
@@ -41,6 +42,7 @@ mod stopped;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod unconnected;
 
 pub use access::CallerCache;
 pub use body::{ResponseBody, respond};

@@ -1,6 +1,7 @@
 //! Passes a request on to another node, which identifies, decides, charges and records it as if its client had come there.
 
 use super::{
+    account,
     body::ResponseBody,
     context::RequestContext,
     error::{self, Rejection},
@@ -77,6 +78,7 @@ impl Passed<'_> {
         if let Some(person) = &context.caller.person {
             headers.append_named(headers::BASE, &person.base);
         }
+        account::forwarded(context).for_each(|field| headers.append(field));
         if context.caller.is_member {
             headers.append_named(headers::MEMBER, &context.caller.server);
         }

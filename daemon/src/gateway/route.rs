@@ -6,9 +6,11 @@ use super::{
     error::{self, LocalReply},
     headers,
     state::{SharedState, Worker},
+    unconnected,
 };
 use crate::{
     clock,
+    credentials::stand_in,
     hash::sha256,
     sessions::{Access, Found, Link, Owner, Session, Ticket, Unavailable, Way},
     upstream::{Connection, Error, ErrorKind},
@@ -78,6 +80,8 @@ pub enum OwnMessage {
     /// The id of a request, JSON text.
     Cancel(Vec<u8>),
     SetLevel(LogLevel),
+    /// A stream of a caller who has not connected the server yet.
+    AwaitConnection,
     /// `ping`, or a message that nobody needs.
     Other,
 }
@@ -183,7 +187,12 @@ impl Dialect {
         let token = || headers::bearer(&context.headers).unwrap_or_default();
         match self.session.as_ref().or(self.on_behalf.as_deref()) {
             Some(session) if session.location.is_some() => Owner::Session(session),
-            Some(session) if context.caller.is_member => Owner::Member(session, token()),
+            // A session that began before its server was connected gets its connection later, too.
+            Some(session)
+                if context.caller.is_member || unconnected::is_personal(&context.caller) =>
+            {
+                Owner::Member(session, token())
+            }
             Some(_) | None => Owner::Grant(token(), capabilities),
         }
     }
@@ -230,6 +239,20 @@ pub fn direct(
     dialect: &Dialect,
 ) -> Option<Route> {
     let access = worker.access(&context.caller, &context.view.bounds)?;
+    match access.server.account() {
+        None => known(worker, context, access, message, dialect),
+        Some(_) => None,
+    }
+}
+
+#[inline(always)]
+fn known(
+    worker: &Worker,
+    context: &RequestContext,
+    access: Access<'_>,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+) -> Option<Route> {
     if dialect.era == Era::Legacy {
         return match worker
             .shared
@@ -287,6 +310,11 @@ async fn route_message(
 ) -> Result<Route, LocalReply> {
     let (shared, id) = (&worker.shared, message.request_id());
     let access = access(worker, context)?;
+    if access.server.account().is_some()
+        && let Some(route) = Box::pin(for_account(worker, context, message, dialect)).await?
+    {
+        return Ok(route);
+    }
     if dialect.own_session().is_some() {
         return find(worker, context, dialect, Some(message)).await;
     }
@@ -338,12 +366,39 @@ async fn route_message(
         if message.method.starts_with("tasks/") && dialect.era == Era::Modern {
             return Err(LocalReply::unknown_method(id, dialect.era, message.method));
         }
-        if message.request_state {
+        if message.request_state && stand_in::answer(message).is_none() {
             // Sent on, it would run the tool a second time.
             return Err(error::REQUEST_STATE.reply(id));
         }
     }
     Ok(route)
+}
+
+/// At a server that tells callers apart. `None`: the other routes apply.
+async fn for_account(
+    worker: &Worker,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+) -> Result<Option<Route>, LocalReply> {
+    let (shared, caller, id) = (&worker.shared, &context.caller, message.request_id());
+    unconnected::check(shared, context, id)?;
+    let own = match message.method {
+        "initialize" => return Ok(None),
+        "subscriptions/listen" => Some(OwnMessage::AwaitConnection),
+        _ if id.is_none() => Some(OwnMessage::Other),
+        _ => {
+            let client = dialect.capabilities(Some(message));
+            unconnected::answer(shared, caller, message, dialect.era, &client).await?;
+            None
+        }
+    };
+    Ok(match own {
+        Some(own) if unconnected::is_absent(shared, caller).await => {
+            Some(Route::Here(Target::Gateway(own)))
+        }
+        Some(_) | None => known(worker, context, access(worker, context)?, message, dialect),
+    })
 }
 
 /// What a client may not tell a server on a connection that others use too.
@@ -384,7 +439,11 @@ pub async fn route_stream(
     if context.permit.is_none() {
         return Err(error::CALLS_GRANT.reply(None));
     }
+    unconnected::check(&worker.shared, context, None)?;
     if verb == Method::GET {
+        if unconnected::is_absent(&worker.shared, &context.caller).await {
+            return Ok(Route::Here(Target::Gateway(OwnMessage::AwaitConnection)));
+        }
         return find(worker, context, dialect, None).await;
     }
     let session = dialect.session.as_ref().filter(|session| session.can_end());

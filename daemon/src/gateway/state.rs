@@ -11,6 +11,7 @@ use crate::{
     bounds::Bounds,
     budget::ByteBudget,
     catalog::{Catalog, Listings},
+    credentials::Credentials,
     drain::Drain,
     freshness::Freshness,
     identity::Identities,
@@ -52,6 +53,7 @@ pub struct SharedState {
     /// Each holds a permit for its stream.
     pub sse_clients: DashMap<u128, SseClient>,
     pub catalog: Arc<Catalog>,
+    pub credentials: Arc<Credentials>,
     pub listings: Listings,
     pub stdio: Arc<stdio::Pool>,
     pub drain: Drain,
@@ -106,9 +108,10 @@ impl SharedState {
         peers: Peers,
         sealer: Sealer,
     ) -> Self {
-        let peers = Arc::new(peers);
+        let (peers, views) = (Arc::new(peers), Arc::<ActiveView>::default());
         Self {
-            views: Arc::default(),
+            credentials: Credentials::of_node(peers.clone(), views.clone()),
+            views,
             freshness,
             identities: Arc::default(),
             limiter,
@@ -161,7 +164,11 @@ impl SharedState {
         Holder {
             sealer: &self.sealer,
             grant: caller.owner(),
-            endpoint: &caller.endpoint,
+            endpoint: match &caller.upstream {
+                // A session at a server that tells callers apart belongs to one account.
+                Some((server, _)) if !caller.is_member => server.scope(),
+                Some(_) | None => &caller.endpoint,
+            },
             unix_ms: now.unix_ms,
         }
     }

@@ -72,11 +72,13 @@ fn worker(bounds: &str) -> Rc<Worker> {
         crate::seal::Sealer::new(&loaded.settings.secret.key),
     );
     shared.views.activate(loaded.view);
+    let credentials = shared.credentials.clone();
     Rc::new(Worker {
         shared: Arc::new(shared),
         upstreams: Upstreams {
             http: Rc::default(),
             stdio,
+            credentials,
         },
     })
 }

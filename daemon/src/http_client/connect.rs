@@ -5,7 +5,7 @@ use crate::{
     bounds::Bounds,
     http_io::ByteStream,
     tls,
-    view::{ClientTls, PoolKey},
+    view::{ClientTls, PoolKey, Zone},
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use rustix::io::Errno;
@@ -28,6 +28,8 @@ use tokio_rustls::TlsConnector;
 const FILES_LIFE: Duration = Duration::from_secs(60);
 /// After this time without an answer the next address is tried too (RFC 8305 §5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// How long a name is looked up that a proxy will resolve too.
+const PROXIED_LOOKUP: Duration = Duration::from_secs(1);
 /// Most addresses of one name that are tried.
 const ADDRESSES_MAX: usize = 16;
 
@@ -60,10 +62,17 @@ impl Connector {
 
     async fn layers(&self, to: &PoolKey, bounds: &Bounds) -> Result<Stream, HttpError> {
         let mut stream = match &to.proxy {
-            None => tcp(&to.host, to.port).await?,
+            None => tcp(&to.host, to.port, to.zone).await?,
             Some(proxy) => {
+                // A name that only the proxy can resolve is left to the proxy's rules.
+                if to.zone.is_some()
+                    && let Ok(Ok(found)) =
+                        timeout(PROXIED_LOOKUP, lookup_host((&*to.host, to.port))).await
+                {
+                    admitted(found.collect(), to.zone)?;
+                }
                 let reaching = async {
-                    let stream = tcp(&proxy.host, proxy.port).await?;
+                    let stream = tcp(&proxy.host, proxy.port, None).await?;
                     match proxy.tls {
                         true => self.tls(stream, &proxy.host, &ClientTls::default()).await,
                         false => Ok(stream),
@@ -138,9 +147,30 @@ pub(super) fn failed(error: &io::Error) -> HttpError {
     HttpError::unsent(kind, error.to_string())
 }
 
-async fn tcp(host: &str, port: u16) -> Result<Stream, HttpError> {
-    let connecting = async { first_to_answer(lookup_host((host, port)).await?.collect()).await };
-    let tcp = connecting.await.map_err(|error| failed(&error))?;
+/// The addresses, unless one of them is closer to this machine than the zone allows.
+fn admitted(addresses: Vec<SocketAddr>, zone: Option<Zone>) -> Result<Vec<SocketAddr>, HttpError> {
+    let is_refused = |address: &&SocketAddr| zone.is_some_and(|zone| !zone.admits(address.ip()));
+    match addresses.iter().find(is_refused) {
+        Some(address) => Err(HttpError::unsent(
+            HttpErrorKind::Forbidden,
+            format!(
+                "{} is a private or local address, to which this server may not send Tollgate. If its authorization \
+                 server is there, name that as its `issuer` (--issuer)",
+                address.ip()
+            ),
+        )),
+        None => Ok(addresses),
+    }
+}
+
+/// The addresses that were judged are those that are connected to.
+async fn tcp(host: &str, port: u16, zone: Option<Zone>) -> Result<Stream, HttpError> {
+    let found = lookup_host((host, port))
+        .await
+        .map_err(|error| failed(&error))?;
+    let tcp = first_to_answer(admitted(found.collect(), zone)?)
+        .await
+        .map_err(|error| failed(&error))?;
     let _ = tcp.set_nodelay(true);
     Ok(Box::new(tcp))
 }

@@ -26,6 +26,8 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
+pub const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
+
 /// How often [`HttpClient::sweep`] is to be called.
 pub const SWEEP: Duration = Duration::from_secs(2);
 

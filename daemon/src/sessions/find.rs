@@ -183,11 +183,9 @@ impl Sessions {
         let (version, capabilities) = match owner.at(access) {
             Owner::Session(session) => (Some(session.version), session.capabilities.clone()),
             Owner::Member(session, _) => (None, session.capabilities.without_roots()),
-            Owner::Grant(_, capabilities) if slot.grant.is_some() => {
-                (None, capabilities.without_roots())
-            }
+            Owner::Grant(_, capabilities) if !slot.is_local => (None, capabilities.without_roots()),
             Owner::Grant(..) => {
-                context.share = None;
+                context.share.take_if(|_| slot.grant.is_none());
                 (None, Capabilities::default())
             }
         };
@@ -225,7 +223,7 @@ impl Sessions {
         };
         let location = self.location_of(&client.connection, version.is_none());
         let located = Located::new(location.clone(), usage);
-        if slot.grant.is_none() || version.is_none() && !has_state {
+        if slot.is_local || version.is_none() && !has_state {
             let mut state = slot.state();
             state.set(located);
             state.confirm_at = None;
@@ -237,7 +235,7 @@ impl Sessions {
         }
         let link = match version {
             Some(_) => Link::Direct(client.connection),
-            None => Link::Bridge(Bridge::start(greeted, slot.grant.is_none(), &context).await),
+            None => Link::Bridge(Bridge::start(greeted, slot.is_local, &context).await),
         };
         if let (Link::Bridge(bridge), Some(_)) = (&link, member) {
             bridge.make_private();

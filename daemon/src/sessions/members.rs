@@ -19,6 +19,7 @@ use tokio::{sync::watch, time::sleep};
 const ADOPTION_TRIES: usize = 20;
 const ADOPTION_PAUSE: Duration = Duration::from_millis(50);
 
+/// Here and below, `server` is a [`Server::scope`](crate::view::Server::scope).
 pub(super) fn key(session: &Session, server: &str) -> u64 {
     hash(&[server.as_bytes(), &session.key.to_le_bytes()])
 }
@@ -32,7 +33,7 @@ impl Sessions {
 
     /// Asks the ledger whether another node has opened one, and tells the session's streams on this node.
     pub async fn look_for_own(&self, session: &Session, access: &Access<'_>) {
-        let (owner, server) = (Owner::Member(session, &[]), &access.server.name);
+        let (owner, server) = (Owner::Member(session, &[]), access.server.scope());
         if !self.peers.are_possible() || owner.is_shared(access) || self.has_own(session, server) {
             return;
         }
@@ -101,7 +102,7 @@ impl Sessions {
         let owner = Owner::Member(session, &[]);
         let Some(slot) = self
             .slots
-            .get(&key(session, &access.server.name))
+            .get(&key(session, access.server.scope()))
             .map(|slot| slot.clone())
         else {
             return;

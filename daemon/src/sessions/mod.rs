@@ -75,6 +75,11 @@ impl Access<'_> {
     fn is_stateless(&self) -> bool {
         self.server.state == State::None || self.profile.is_modern()
     }
+
+    /// Whether one connection can serve all grants.
+    fn is_for_all(&self) -> bool {
+        self.is_stateless() && self.server.account().is_none()
+    }
 }
 
 /// Whose connection is wanted.
@@ -107,11 +112,12 @@ impl<'a> Owner<'a> {
     }
 
     fn key(self, access: &Access<'_>) -> u64 {
-        let server = access.server.name.as_bytes();
+        let server = || access.server.scope().as_bytes();
         match self.at(access) {
             Self::Session(session) => session.key,
-            Self::Member(session, _) => members::key(session, &access.server.name),
-            Self::Grant(..) if access.is_stateless() => hash(&[server]),
+            Self::Member(session, _) => members::key(session, access.server.scope()),
+            Self::Grant(..) if access.is_for_all() => hash(&[server()]),
+            Self::Grant(..) if access.is_stateless() => hash(&[server(), access.grant.as_bytes()]),
             Self::Grant(token, capabilities) => {
                 let Capabilities { bits, extensions } = capabilities.without_roots();
                 let declared = [
@@ -119,7 +125,7 @@ impl<'a> Owner<'a> {
                     extensions.as_deref().unwrap_or_default().as_bytes(),
                 ]
                 .concat();
-                hash(&[server, access.grant.as_bytes(), token, &declared])
+                hash(&[server(), access.grant.as_bytes(), token, &declared])
             }
         }
     }
@@ -236,6 +242,7 @@ impl Sessions {
             grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
             server: access.server.name.clone(),
             is_shared: owner.is_shared(access),
+            is_local: owner.is_shared(access) && access.is_stateless(),
             calls: Permits::default(),
             streams: Permits::default(),
             turn: tokio::sync::Mutex::default(),
@@ -439,6 +446,7 @@ mod tests {
                 grant: None,
                 server: ServerName::new("s"),
                 is_shared: false,
+                is_local: false,
                 calls: Permits::default(),
                 streams: Permits::default(),
                 turn: tokio::sync::Mutex::default(),

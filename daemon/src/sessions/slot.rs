@@ -69,11 +69,13 @@ impl Drop for Held {
 pub struct Slot {
     pub(super) key: LocationKey,
     pub(super) name: SessionName,
-    /// `None`: it is for all grants on this node, and the ledger does not have it.
+    /// `None`: it is for all grants on this node.
     pub(super) grant: Option<GrantId>,
     pub(super) server: ServerName,
     /// It is for clients without a session.
     pub(super) is_shared: bool,
+    /// Its server remembers nothing, so each node has one of its own, and the ledger does not have it.
+    pub(super) is_local: bool,
     pub(super) calls: Permits,
     pub(super) streams: Permits,
     /// Locked while the location is read, renewed or written.
@@ -172,7 +174,7 @@ impl Slot {
     }
 
     pub(super) async fn read(&self, peers: &Peers) {
-        if self.grant.is_some()
+        if !self.is_local
             && let Some(recorded) = peers.location(self.key).await
         {
             self.state().adopt(recorded);

@@ -15,6 +15,13 @@ pub use side::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{env, io, os::unix::net::UnixDatagram};
 
+/// The program that shows a URL in the user's browser.
+pub const URL_OPENER: &str = if cfg!(target_os = "macos") {
+    "open"
+} else {
+    "xdg-open"
+};
+
 /// Open files that macOS always allows. It calls its hard limit infinite, and may refuse that value.
 const OPEN_MAX: u64 = 10_240;
 

@@ -32,6 +32,8 @@ const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
 pub struct Client {
     pub connection: Connection,
     pub version: &'static str,
+    /// Its server tells callers apart, and it is one caller's.
+    pub is_for_account: bool,
     wait: Duration,
 }
 
@@ -73,6 +75,7 @@ impl Client {
         Self {
             connection,
             version,
+            is_for_account: server.account().is_some(),
             wait: server.timeout,
         }
     }
@@ -145,7 +148,7 @@ impl Client {
             Err(failure) if connection.may_be_sse(failure.status) => {
                 let both = |error: Error| match (failure.kind, error.kind) {
                     (ErrorKind::Credentials | ErrorKind::OAuth, _) => failure.into(),
-                    (_, ErrorKind::Credentials | ErrorKind::OAuth) => error,
+                    (_, kind) if kind.is_of_credentials() => error,
                     _ => Error::unsent(error.kind, format!("{}; {}", failure.why, error.detail)),
                 };
                 let connection = Connection::open_sse(server, context).await.map_err(both)?;

@@ -1,16 +1,18 @@
 //! Servers over streamable HTTP.
 
+mod authorized;
 mod cookies;
 pub mod credentials;
 pub(super) mod redirect;
 
 pub(super) use cookies::cookies_of;
 
-use super::{Body, Call, Error, ErrorKind, Reply};
+use super::{Body, Call, Error, ErrorKind, Reply, Upstreams};
 use crate::{
     bounds::Bounds,
     budget::UNCOUNTED_BYTES,
-    http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind},
+    credentials::Credentials,
+    http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, USER_AGENT},
     http_io::Response,
     view::HttpTarget,
 };
@@ -23,8 +25,6 @@ use proto::{
 use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
 use tokio::time::Instant;
 
-const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
-
 /// The id by which a server knows its session, and the cookies that lead to it.
 pub type SessionId = OnceLock<Arc<str>>;
 
@@ -35,7 +35,7 @@ pub struct Endpoint {
 }
 
 pub async fn call(
-    client: &HttpClient,
+    upstreams: &Upstreams,
     target: &HttpTarget,
     session: &SessionId,
     call: Call,
@@ -44,7 +44,7 @@ pub async fn call(
 ) -> Result<Reply, Error> {
     let opens = call.expects.as_ref().is_some_and(|e| e.is_initialize);
     let request = request(Method::POST, call.headers, target, session);
-    let mut sending = Sending::new(client, target, request, call.deadline, bounds);
+    let mut sending = Sending::new(upstreams, target, request, call.deadline, bounds);
     let reply = sending.send(None, call.body, sent).await?;
     if opens && let Some(id) = reply.headers.get(FieldName::McpSessionId) {
         let _ = session.set(cookies::with_id(id, &reply.headers));
@@ -54,7 +54,7 @@ pub async fn call(
 
 /// Sends a message whose reply comes on another way.
 pub async fn post(
-    client: &HttpClient,
+    upstreams: &Upstreams,
     target: &HttpTarget,
     endpoint: &Endpoint,
     body: Bytes,
@@ -63,33 +63,33 @@ pub async fn post(
 ) -> Result<Reply, Error> {
     let mut request = request(Method::POST, Fields::default(), target, &SessionId::new());
     cookies::add(&mut request.headers, &endpoint.cookies);
-    Sending::new(client, target, request, deadline, bounds)
+    Sending::new(upstreams, target, request, deadline, bounds)
         .send(Some(&endpoint.path), body, &mut false)
         .await
 }
 
 pub async fn stream(
-    client: &HttpClient,
+    upstreams: &Upstreams,
     target: &HttpTarget,
     session: &SessionId,
     headers: Fields,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
     let request = request(Method::GET, headers, target, session);
-    Sending::new(client, target, request, None, bounds)
+    Sending::new(upstreams, target, request, None, bounds)
         .send(None, Bytes::new(), &mut false)
         .await
 }
 
 pub async fn close(
-    client: &HttpClient,
+    upstreams: &Upstreams,
     target: &HttpTarget,
     session: &SessionId,
     headers: Fields,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
     let request = request(Method::DELETE, headers, target, session);
-    Sending::new(client, target, request, None, bounds)
+    Sending::new(upstreams, target, request, None, bounds)
         .send(None, Bytes::new(), &mut false)
         .await
 }
@@ -123,6 +123,8 @@ fn request(
 /// One request, which may have to be sent more than once.
 struct Sending<'a> {
     client: &'a HttpClient,
+    /// Until the request has the credential that its server needs.
+    credentials: Option<&'a Arc<Credentials>>,
     target: &'a HttpTarget,
     request: RequestHead,
     deadline: Instant,
@@ -134,14 +136,15 @@ type Attempt = Result<Response<HttpBody>, HttpError>;
 impl<'a> Sending<'a> {
     #[inline]
     fn new(
-        client: &'a HttpClient,
+        upstreams: &'a Upstreams,
         target: &'a HttpTarget,
         request: RequestHead,
         deadline: Option<std::time::Instant>,
         bounds: &'a Bounds,
     ) -> Self {
         Self {
-            client,
+            client: &upstreams.http,
+            credentials: target.auth.is_some().then_some(&upstreams.credentials),
             target,
             request,
             deadline: deadline.map_or_else(
@@ -159,6 +162,9 @@ impl<'a> Sending<'a> {
         body: Bytes,
         sent: &mut bool,
     ) -> Result<Reply, Error> {
+        if let Some(credentials) = self.credentials.take() {
+            return Box::pin(authorized::send(self, credentials, path, body, sent)).await;
+        }
         let (target, observed) = (self.target, &self.target.observed);
         let known = observed
             .path
@@ -200,6 +206,7 @@ impl<'a> Sending<'a> {
             request,
             deadline,
             bounds,
+            ..
         } = self;
         let failed = |kind, detail| Error {
             kind,

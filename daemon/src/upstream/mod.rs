@@ -19,6 +19,7 @@ pub use profile::Profile;
 use crate::{
     bounds::Bounds,
     budget::ByteShare,
+    credentials::Credentials,
     http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind},
     http_io::Response,
     metrics::Metrics,
@@ -27,7 +28,7 @@ use crate::{
     view::{HttpTarget, HttpTransport, Server, Transport},
 };
 use bytes::Bytes;
-use proto::http1::Fields;
+use proto::{http1::Fields, limit::Outcome};
 use std::{
     rc::Rc,
     sync::{Arc, OnceLock},
@@ -66,6 +67,7 @@ pub struct ExpectedReply {
 pub struct Upstreams {
     pub http: Rc<HttpClient>,
     pub stdio: Arc<stdio::Pool>,
+    pub credentials: Arc<Credentials>,
 }
 
 /// What work needs that may outlive its request.
@@ -83,6 +85,7 @@ impl Context {
         let upstreams = Upstreams {
             http: Rc::default(),
             stdio: stdio::Pool::new(Metrics::new(), spawner).into(),
+            credentials: Credentials::of_user(),
         };
         Self {
             upstreams,
@@ -209,7 +212,7 @@ impl Connection {
     ) -> Result<Reply, Error> {
         match self {
             Self::Http(target, session) => {
-                http::call(&upstreams.http, target, session, call, bounds, sent).await
+                http::call(upstreams, target, session, call, bounds, sent).await
             }
             Self::Sse(session) => {
                 *sent = true;
@@ -231,7 +234,7 @@ impl Connection {
     ) -> Result<Reply, Error> {
         match self {
             Self::Http(target, session) => {
-                http::stream(&upstreams.http, target, session, headers, bounds).await
+                http::stream(upstreams, target, session, headers, bounds).await
             }
             Self::Sse(session) => session.channel.stream(),
             Self::Stdio(process) => process.channel.stream(),
@@ -247,7 +250,7 @@ impl Connection {
     ) -> Result<Reply, Error> {
         match self {
             Self::Http(target, session) if session.get().is_some() => {
-                http::close(&upstreams.http, target, session, headers, bounds).await
+                http::close(upstreams, target, session, headers, bounds).await
             }
             Self::Http(..) | Self::Sse(_) | Self::Stdio(_) => {
                 self.release();
@@ -299,6 +302,15 @@ impl Error {
         }
     }
 
+    /// What it means for the charges of its call.
+    pub fn outcome(&self) -> Outcome {
+        match self.unsent {
+            true => Outcome::Unsent,
+            false if self.kind.is_of_credentials() => Outcome::Rejected,
+            false => Outcome::Acted,
+        }
+    }
+
     /// The server may have acted before it broke off or broke the protocol.
     pub fn broken(detail: impl Into<String>) -> Self {
         Self {
@@ -331,13 +343,20 @@ pub enum ErrorKind {
     DuplicateId,
     /// The server refused the gateway's credentials.
     Credentials,
-    /// The same, and it asked for OAuth.
+    /// The server needs an OAuth token, and there is no good one.
     OAuth,
+    /// Whoever calls must sign in, or enter a key.
+    NotConnected,
     /// The server answered a POST with the stream of HTTP+SSE.
     OtherTransport,
 }
 
 impl ErrorKind {
+    /// Whether the server lacks a good credential. It has executed nothing then.
+    pub fn is_of_credentials(self) -> bool {
+        matches!(self, Self::Credentials | Self::OAuth | Self::NotConnected)
+    }
+
     /// The word in audit lines and metrics.
     pub fn label(self) -> &'static str {
         match self {
@@ -349,6 +368,7 @@ impl ErrorKind {
             ErrorKind::Redirect => "upstream_redirect",
             ErrorKind::DuplicateId => "duplicate_id",
             ErrorKind::Credentials | ErrorKind::OAuth => "upstream_credentials",
+            ErrorKind::NotConnected => "not_connected",
         }
     }
 }

@@ -64,10 +64,15 @@ impl Profile {
         self.is_legacy.store(era == Era::Legacy, Relaxed);
         let has_state = greeted.client.has_state();
         self.has_no_sessions.store(!has_state, Relaxed);
+        let mut description = greeted.description.clone();
+        // All callers read the profile, and a server may write its instructions for one account.
+        description
+            .instructions
+            .take_if(|_| greeted.client.is_for_account);
         let learned = Learned {
             era,
             is_sse: matches!(greeted.client.connection, Connection::Sse(_)),
-            description: greeted.description.clone(),
+            description,
             rejects_modern: greeted.rejects_modern,
         };
         *known = Some(learned.into());

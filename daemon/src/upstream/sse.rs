@@ -96,7 +96,7 @@ const NO_ENDPOINT: &str = "it sent no `endpoint` event of HTTP+SSE";
 
 /// Opens the stream, and reads it up to the event that says where messages go.
 async fn begin(target: &HttpTarget, context: &Context) -> Result<(Endpoint, Messages), Error> {
-    let (client, headers) = (&context.upstreams.http, messages::headers(None));
+    let (client, headers) = (&context.upstreams, messages::headers(None));
     let reply = http::stream(client, target, &SessionId::new(), headers, &context.bounds).await?;
     match reply.status {
         status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
@@ -197,7 +197,7 @@ impl Writer<'_> {
         body: Bytes,
         request: Option<&RequestKey>,
     ) -> Result<(), Error> {
-        let (client, bounds) = (&self.context.upstreams.http, &self.context.bounds);
+        let (client, bounds) = (&self.context.upstreams, &self.context.bounds);
         let deadline = request.map(|_| Instant::now() + bounds.call_life);
         let why =
             match http::post(client, self.target, &self.endpoint, body, deadline, bounds).await {
@@ -209,7 +209,11 @@ impl Writer<'_> {
                     credentials::rejection(self.target, reply.status)
                 }
                 Ok(reply) => Error::broken(format!("it answered the POST with {}", reply.status)),
-                Err(error) if error.unsent && error.kind != ErrorKind::Redirect => {
+                Err(error)
+                    if error.unsent
+                        && error.kind != ErrorKind::Redirect
+                        && !error.kind.is_of_credentials() =>
+                {
                     line.not_written();
                     return Err(error);
                 }

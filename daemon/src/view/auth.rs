@@ -1,6 +1,6 @@
 //! The identity providers whose tokens are accepted.
 
-use super::{ClientTls, Proxy};
+use super::{ClientTls, Hidden, Proxy};
 use std::{fmt, sync::Arc};
 use zeroize::Zeroizing;
 
@@ -10,6 +10,8 @@ pub struct Auth {
     pub issuers: Vec<Arc<Issuer>>,
     /// The gateway's URL as clients know it, without a slash at its end; `None`: it follows from `Host`.
     pub url: Option<Arc<str>>,
+    /// They seal the credentials for servers: the first seals, and all open.
+    pub vault_keys: Arc<[Hidden]>,
 }
 
 /// An identity provider.

@@ -1,5 +1,6 @@
 //! A server at a URL, and the way to it.
 
+use super::{Account, ServerAuth, Zone};
 use http::{HeaderName, HeaderValue, Uri};
 use proto::id::ServerName;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use std::{
 };
 
 /// An HTTP endpoint. What all requests to it have in common is worked out when the configuration is loaded.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct HttpTarget {
     /// For log messages.
     pub server: ServerName,
@@ -21,10 +22,13 @@ pub struct HttpTarget {
     pub transport: HttpTransport,
     /// Headers added to every request, values marked sensitive.
     pub headers: Vec<(HeaderName, HeaderValue)>,
+    pub auth: Option<Arc<ServerAuth>>,
+    /// Set in the copy that one caller uses.
+    pub account: Option<Arc<Account>>,
     pub pool: Arc<PoolKey>,
     /// Path and query.
     pub path: Uri,
-    pub observed: Observed,
+    pub observed: Arc<Observed>,
     /// The `Host` header.
     pub host: String,
 }
@@ -57,9 +61,11 @@ pub struct Observed {
     pub warned: Mutex<Option<Instant>>,
 }
 
-impl PartialEq for Observed {
-    fn eq(&self, _: &Self) -> bool {
-        true
+/// Only the configuration counts, so a caller's copy equals the original.
+impl PartialEq for HttpTarget {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.server, &self.url, self.transport) == (&other.server, &other.url, other.transport)
+            && (&self.headers, &self.auth, &self.pool) == (&other.headers, &other.auth, &other.pool)
     }
 }
 
@@ -74,6 +80,8 @@ pub struct PoolKey {
     pub proxy: Option<Arc<Proxy>>,
     /// The variable that names a proxy which the configuration does not follow, for the message if connecting fails.
     pub unused_proxy: Option<&'static str>,
+    /// Where a server has named the host: the zone of that server, which no address may be closer than.
+    pub zone: Option<Zone>,
 }
 
 /// Every request hashes its key, and keys seldom differ in the rest alone.
@@ -158,9 +166,11 @@ impl HttpTarget {
             server: ServerName::new(&pool.host),
             transport: HttpTransport::Auto,
             headers,
+            auth: None,
+            account: None,
             pool: Arc::new(pool),
             path: path.parse().unwrap_or_else(|_| Uri::from_static("/")),
-            observed: Observed::default(),
+            observed: Arc::default(),
             host: authority.to_string(),
             url,
         })

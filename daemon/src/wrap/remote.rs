@@ -1,9 +1,13 @@
 //! A server or a gateway at a URL. It may restart: messages wait for it, and a lost session is opened again. Nothing that
 //! may have run is repeated.
 
+mod sign_in;
+mod stand_in;
+
 use super::{Filter, INTERNAL_ERROR, MESSAGE_BYTES_MAX, REQUESTS_MAX, client::Client, log};
 use crate::{
     bounds::Bounds,
+    credentials::user::Browser,
     http_client::SWEEP,
     spawner::Spawner,
     upstream::{
@@ -21,6 +25,7 @@ use proto::{
     replies::{self, is_same_id, outcome_of_status},
     scan::{self, Body, Envelope, Sender, loose, repair},
 };
+use sign_in::SignIns;
 use std::{
     cell::{Cell, RefCell},
     process::ExitCode,
@@ -63,12 +68,17 @@ struct Remote {
     /// Reads the session's own stream.
     listener: Cell<Option<JoinHandle<()>>>,
     params: RefCell<ParamHeaders>,
+    sign_ins: SignIns,
+    /// The client has the list with the one tool that leads to the sign-in.
+    lists_connect: Cell<bool>,
 }
 
 struct Session {
     server: upstream::client::Client,
     /// The request that opened it; `None` before that, and in 2026-07-28.
     initialize: Option<Vec<u8>>,
+    /// It began while the user was signing in, and the server has not heard of it.
+    is_stand_in: bool,
 }
 
 impl Session {
@@ -80,7 +90,11 @@ impl Session {
 /// A response, and what its HTTP status says about the call.
 type Response = (Vec<u8>, Option<Outcome>);
 
-pub fn run(server: Arc<Server>, filter: Option<Filter>) -> anyhow::Result<ExitCode> {
+pub fn run(
+    server: Arc<Server>,
+    browser: Browser,
+    filter: Option<Filter>,
+) -> anyhow::Result<ExitCode> {
     let Transport::Http(target) = &server.transport else {
         anyhow::bail!("the server has no URL");
     };
@@ -97,6 +111,7 @@ pub fn run(server: Arc<Server>, filter: Option<Filter>) -> anyhow::Result<ExitCo
         session: Mutex::new(Rc::new(Session {
             server: blank.clone(),
             initialize: None,
+            is_stand_in: false,
         })),
         blank,
         server,
@@ -105,6 +120,8 @@ pub fn run(server: Arc<Server>, filter: Option<Filter>) -> anyhow::Result<ExitCo
         is_loss_untold: Cell::default(),
         listener: Cell::default(),
         params: RefCell::default(),
+        sign_ins: SignIns::new(browser),
+        lists_connect: Cell::default(),
     });
     let (sender, lines) = mpsc::channel(1);
     std::thread::spawn(move || client.read(|message| drop(sender.blocking_send(message))));
@@ -188,7 +205,7 @@ impl Remote {
             }
             let (remote, task_id) = (self.clone(), id.clone());
             let task = spawn_local(async move {
-                match remote.forward(&line).await {
+                match Box::pin(remote.forward_as_user(&line)).await {
                     Ok(Some((response, outcome))) => remote.client.deliver(&response, outcome),
                     Ok(None) => {}
                     Err(error) => remote.fail(id.as_deref(), &error),
@@ -216,6 +233,20 @@ impl Remote {
                 let (session, response) = self.open(line).await?;
                 *current = session;
                 return Ok(Some(response));
+            }
+            _ if current.is_stand_in && message.request_id().is_none() => return Ok(None),
+            _ if current.is_stand_in => {
+                let (session, _) = self
+                    .open(current.initialize.as_deref().unwrap_or_default())
+                    .await?;
+                if session.initialize.is_none() {
+                    return Err(Error::unsent(
+                        ErrorKind::Protocol,
+                        "it begins no session: restart the client",
+                    ));
+                }
+                self.begin(&session).await?;
+                *current = session;
             }
             "notifications/initialized" => return self.begin(&current).await.map(|()| None),
             // Without a session, closing the call's stream has cancelled it.
@@ -372,6 +403,7 @@ impl Remote {
         let mut session = Session {
             server: self.blank.clone(),
             initialize: None,
+            is_stand_in: false,
         };
         let open_sse = || Connection::open_sse(&self.server, &self.context);
         session.server.connection = if self.is_sse.get() {
@@ -391,7 +423,9 @@ impl Remote {
             }
             match open_sse().await {
                 Ok(connection) => connection,
-                Err(error) if error.kind == ErrorKind::OAuth => return Err(error),
+                Err(error) if matches!(error.kind, ErrorKind::OAuth | ErrorKind::NotConnected) => {
+                    return Err(error);
+                }
                 Err(_) => return Ok((session, response?)),
             }
         };
@@ -466,18 +500,16 @@ impl Remote {
 
     /// Answers a request with an error, because its server will not answer.
     fn fail(&self, id: Option<&[u8]>, error: &Error) {
-        let (outcome, what) = match error.unsent {
-            true if matches!(error.kind, ErrorKind::Credentials | ErrorKind::OAuth) => {
-                (Outcome::Unsent, "cannot be used")
-            }
-            true => (Outcome::Unsent, "cannot be reached"),
-            false => (Outcome::Acted, "failed"),
+        let what = match error.unsent {
+            _ if error.kind.is_of_credentials() => "cannot be used",
+            true => "cannot be reached",
+            false => "failed",
         };
         let why = format!("The server {what}: {}", error.detail);
         log(&why);
         if let Some(id) = id {
-            let error = mcp::error(Some(id), INTERNAL_ERROR, &why, None);
-            self.client.deliver(&error, Some(outcome));
+            let response = mcp::error(Some(id), INTERNAL_ERROR, &why, None);
+            self.client.deliver(&response, Some(error.outcome()));
         }
     }
 }

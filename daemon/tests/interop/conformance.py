@@ -4,6 +4,7 @@ import fnmatch
 import re
 import subprocess
 
+import oauth
 from world import MODERN, MODULES, NODE
 
 SUITES = {
@@ -65,4 +66,4 @@ def check(world, only):
             is_excluded = any(fnmatch.fnmatch(name, pattern) for pattern in EXCLUDED.get(behind, []))
             problem = "passes, but is excluded" if is_excluded else "fails through the gateway"
             results[f"{suite} at {behind}, {name}"] = problem if through.get(name, False) == is_excluded else None
-    return results
+    return results | oauth.check([NODE, str(MODULES / "conformance-0.2/dist/index.js")], world.tollgate, only)

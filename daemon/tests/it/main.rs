@@ -21,6 +21,7 @@ mod commands;
 mod control;
 mod control_cluster;
 mod counted_once;
+mod credentials;
 mod damaged_log;
 mod dashboard;
 mod decision;

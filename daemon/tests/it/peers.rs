@@ -270,6 +270,15 @@ impl Client {
     }
 }
 
+/// The command that runs a script of `tests/peers` with the packages from npm.
+pub fn node_script(name: &str) -> Option<Command> {
+    let mut command = Command::new("node");
+    command
+        .arg(sources().join(name))
+        .env("PEERS_NODE", installed(Set::Node)?);
+    Some(command)
+}
+
 /// npm's `oidc-provider`, until dropped.
 pub struct OidcProvider {
     child: Child,

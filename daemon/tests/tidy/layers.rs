@@ -32,6 +32,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("figures", &[]),
     ("catalog", &["Grant", "GrantId", "Policy"]),
     ("upstream", &["Grant", "GrantId", "policy"]),
+    ("credentials", &["Grant", "GrantId", "policy"]),
     ("limiter", &["mcp", "scan"]),
     ("peers", &["mcp", "scan"]),
     ("identity", &["mcp", "scan"]),

@@ -5,6 +5,7 @@ use crate::{
     catalog::Lister,
     cli::{status::Gateway, tools::list_by_gateway},
     config::{FileProblem, Loaded},
+    credentials::{AS_EACH_PERSON, USE_LOGIN},
 };
 use anyhow::bail;
 use proto::{
@@ -24,7 +25,16 @@ pub(super) fn check(loaded: &Loaded, socket: Option<&Path>) -> anyhow::Result<Ve
     let (view, mut tools, mut failed) = (&loaded.view, BTreeMap::new(), Vec::new());
     let running = running(socket.or(loaded.settings.admin.unix.as_deref()));
     let of_files = view.servers.iter();
-    let of_files = of_files.map(|(name, server)| (name.clone(), lister.list(server, &view.bounds)));
+    let of_files = of_files.map(|(name, server)| {
+        let has = |active: &View| active.servers.iter().any(|known| *known.name == **name);
+        let listed = match &running {
+            Some((gateway, active)) if server.has_shared_connection() && has(active) => {
+                list_by_gateway(gateway, name)
+            }
+            _ => lister.list(server, &view.bounds),
+        };
+        (name.clone(), listed)
+    });
     let of_cluster = running.iter().flat_map(|(gateway, active)| {
         let stored = active.servers.iter().filter(|server| {
             server.origin == "cluster" && !view.servers.contains_key(&*server.name)
@@ -40,6 +50,12 @@ pub(super) fn check(loaded: &Loaded, socket: Option<&Path>) -> anyhow::Result<Ve
         match listed {
             // A gateway of an earlier release cannot list tools.
             Err(error) if matches!(error.downcast_ref(), Some(ClientError::NoRoute { .. })) => {
+                remark!("server {name}: not checked: {error}");
+            }
+            Err(error)
+                if error.to_string().contains(AS_EACH_PERSON)
+                    || error.to_string().contains(USE_LOGIN) =>
+            {
                 remark!("server {name}: not checked: {error}");
             }
             Ok(found) => {

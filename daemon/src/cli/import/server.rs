@@ -26,7 +26,7 @@ const DESCRIPTIVE: &[&str] = &["disabled", "enabled", "description", "name", "ga
 /// Keys that the gateway has nothing for, and without which a server would not work or would be less safe.
 #[rustfmt::skip]
 const UNSUPPORTED: [(&[&str], &str); 5] = [
-    (&["oauth", "auth", "authProviderType", "oauth_resource", "scopes"], "the gateway does not sign in to servers"),
+    (&["oauth", "auth", "authProviderType", "oauth_resource", "scopes"], "add it to the configuration yourself, with `oauth: shared` or `oauth: person`"),
     (&["envFile"], "put its variables under `env`, or import with --wrap"),
     (&["headersHelper"], "put the headers under `headers`"),
     (&["sandboxEnabled"], "the command would leave the client's sandbox"),
@@ -146,7 +146,7 @@ impl Translator<'_> {
         let is_remote = !is_local(&now);
         if is_remote && !has_secret(&now) && !headers.iter().any(|(name, _)| is_secret(name)) {
             self.values.remark(
-                "has no credentials. If your client signs in to it (OAuth), it does not work through the gateway: \
+                "has no credentials. If your client signs in to it (OAuth), the gateway needs `oauth` for it: \
                  `tollgate check --live` tells, and --skip leaves it with the client",
             );
         }

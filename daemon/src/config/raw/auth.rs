@@ -13,7 +13,7 @@ use std::{borrow::Cow, fmt};
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Issuer {
-    /// Its URL, exactly as its tokens have it in `iss`. Every other key but `url` needs it. Default: none.
+    /// Its URL, exactly as its tokens have it in `iss`. Every other key but `url` and `vault_key` needs it. Default: none.
     pub issuer: Option<Spanned<String>>,
     /// What its tokens may have in `aud` beside the URL that was asked: one text, or a list of at most 16. Default: none.
     #[serde(default)]
@@ -37,6 +37,9 @@ pub struct Issuer {
     /// The gateway's URL as clients know it, where a proxy in front changes scheme, host or path; the same for all issuers.
     /// Default: from the request's `Host`.
     pub url: Option<Spanned<String>>,
+    /// The key that seals connections and personal keys for servers, at least 32 characters and the same on all nodes. Of a
+    /// list of at most 8, the first seals and all open. Default: none.
+    pub vault_key: Option<OneOrMany<Spanned<Text>>>,
     /// The URL or the file of its key set, for an issuer that is no OAuth server. Default: from its metadata.
     pub jwks: Option<Spanned<String>>,
     /// PEM file with the certificates to trust for it. Default: the system's.

@@ -16,7 +16,7 @@ pub use admin_people::AdminPerson;
 pub use approvals::{Approvals, Webhook};
 pub use auth::{Issuer, Lend, LentClient, Who};
 pub use bounds::Bounds;
-pub use servers::{Endpoint, Processes, Roots, Server, User};
+pub use servers::{CallerValue, Endpoint, Header, Processes, Roots, Server, User};
 pub use telemetry::Telemetry;
 
 use super::units::{ByteSize, HumanDuration, SecretRef};

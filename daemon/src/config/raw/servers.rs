@@ -1,12 +1,16 @@
 //! A server behind the gateway, as typed.
 
 use crate::{
-    config::units::{ByteSize, HumanDuration, Text},
-    view::{HttpTransport, State},
+    config::units::{ByteSize, HumanDuration, SecretRef, Text},
+    view::{HttpTransport, OAuthMode, State},
 };
-use proto::doc::{Entries, Spanned};
+use proto::doc::{Entries, OneOrMany, Spanned};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
+};
+use std::fmt;
 
 /// A server: an HTTP endpoint (`url`) or a child process (`command`).
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
@@ -17,7 +21,24 @@ pub struct Server {
     /// What `url` speaks: `http` (streamable HTTP), `sse` (HTTP+SSE), or `auto` to find out. Default: `auto`.
     pub transport: Option<Spanned<HttpTransport>>,
     /// Headers added to every request to `url`. Default: none.
-    pub headers: Option<Spanned<Entries<Spanned<Text>>>>,
+    pub headers: Option<Spanned<Entries<Spanned<Header>>>>,
+    /// Headers of the client that are passed on to `url`, at most 32. Default: none.
+    pub forward_headers: Option<Spanned<Vec<Spanned<String>>>>,
+    /// Whose OAuth token `url` gets: the gateway's own (`client`), that of one connection (`shared`) or of each person's
+    /// (`person`), or one in exchange for the caller's (`exchange`, or `on_behalf_of` as in Entra). Default: none.
+    pub oauth: Option<Spanned<OAuthMode>>,
+    /// The gateway's client at the authorization server. Default: it registers one; for an exchange, `auth.client_id`.
+    pub client_id: Option<Spanned<String>>,
+    /// That client's secret. Default: none.
+    pub client_secret: Option<Spanned<Text>>,
+    /// PEM file with that client's P-256 or RSA key, instead of a secret (`private_key_jwt`). Default: none.
+    pub client_key_file: Option<Spanned<String>>,
+    /// The scopes that are asked for, at most 32. Default: those that the server names.
+    pub scopes: Option<Spanned<OneOrMany<Spanned<String>>>>,
+    /// The only authorization server that is accepted; it may have a private address. Default: the one that the server names.
+    pub issuer: Option<Spanned<String>>,
+    /// The `audience` that tokens are asked for, at authorization servers that want one. Default: none.
+    pub audience: Option<Spanned<String>>,
     /// PEM file with the authorities to trust for `url` instead of the system's. Default: the system's.
     pub ca_file: Option<Spanned<String>>,
     /// PEM file with the client certificate that `url` is shown, and its chain. Default: none.
@@ -67,6 +88,95 @@ pub struct Server {
     pub timeout: Option<Spanned<HumanDuration>>,
     /// Most calls in flight, at least 1. Default: `bounds.calls_server`.
     pub calls: Option<Spanned<u64>>,
+}
+
+/// The value of a header.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Header {
+    /// The same for every caller.
+    Fixed(Text),
+    /// Another for each caller.
+    Caller(CallerValue),
+}
+
+/// What a header takes from the caller: exactly one of `claim` and `personal`.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CallerValue {
+    /// A claim of the caller's token, such as `sub`. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim: Option<String>,
+    /// What each caller is asked to enter, such as `Your API key`. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub personal: Option<String>,
+    /// Text put before the value, e.g. `"Bearer "`. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+}
+
+impl Header {
+    pub fn fixed(&self) -> Option<&Text> {
+        match self {
+            Self::Fixed(text) => Some(text),
+            Self::Caller(_) => None,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Header {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Keys {
+            file: Option<String>,
+            env: Option<String>,
+            prefix: Option<String>,
+            claim: Option<String>,
+            personal: Option<String>,
+        }
+        struct Reader;
+        impl<'de> Visitor<'de> for Reader {
+            type Value = Header;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(
+                    "text in quotes, `{file: …}` or `{env: …}`, or `{claim: …}` or `{personal: …}`",
+                )
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<Header, E> {
+                Ok(Header::Fixed(Text::Literal(text.to_owned())))
+            }
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Header, A::Error> {
+                let Keys {
+                    file,
+                    env,
+                    prefix,
+                    claim,
+                    personal,
+                } = Keys::deserialize(MapAccessDeserializer::new(map))?;
+                match (
+                    claim.is_some(),
+                    personal.is_some(),
+                    file.is_some() || env.is_some(),
+                ) {
+                    (false, false, _) => {
+                        Ok(Header::Fixed(Text::From(SecretRef { file, env, prefix })))
+                    }
+                    (true, false, false) | (false, true, false) => {
+                        Ok(Header::Caller(CallerValue {
+                            claim,
+                            personal,
+                            prefix,
+                        }))
+                    }
+                    _ => Err(de::Error::custom(
+                        "give exactly one of `file`, `env`, `claim` and `personal`",
+                    )),
+                }
+            }
+        }
+        deserializer.deserialize_any(Reader)
+    }
 }
 
 /// How processes are shared.

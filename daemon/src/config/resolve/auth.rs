@@ -76,6 +76,7 @@ impl Resolver<'_> {
             }
             auth.issuers.push(Arc::new(issuer));
         }
+        self.vault(config, &mut auth);
         auth
     }
 

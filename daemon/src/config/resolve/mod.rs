@@ -7,6 +7,7 @@ mod auth;
 mod bind;
 mod cluster;
 mod command;
+mod credentials;
 mod endpoints;
 mod grants;
 mod policies;

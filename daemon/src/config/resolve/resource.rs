@@ -82,15 +82,17 @@ pub(crate) fn stored_server(name: &str, body: &[u8], with: Surroundings<'_>) -> 
 
 /// Whether the first release accepts the keys of a server, and every text under the name of a header or variable.
 fn fits_first_release(raw: &raw::Server) -> bool {
-    let mut values = raw
-        .headers
-        .iter()
-        .chain(&raw.env)
-        .flat_map(|values| values.value.iter());
+    let headers = || raw.headers.iter().flat_map(|values| values.value.iter());
+    let env = raw.env.iter().flat_map(|values| values.value.iter());
+    let mut values = (headers().map(|(name, header)| (name, header.value.fixed())))
+        .chain(env.map(|(name, text)| (name, Some(&text.value))));
     let has_secret_text = values.any(|(name, text)| {
-        matches!(text.value, Text::Literal(_)) && is_secret_in_every_release(name)
+        matches!(text, Some(Text::Literal(_))) && is_secret_in_every_release(name)
     });
-    let has_later_key = raw.same_user.is_some()
+    let has_later_key = headers().any(|(_, header)| header.value.fixed().is_none())
+        || raw.oauth.is_some()
+        || raw.forward_headers.is_some()
+        || raw.same_user.is_some()
         || raw.state.is_some()
         || raw.prefix.is_some()
         || raw.roots.is_some()

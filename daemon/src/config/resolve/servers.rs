@@ -20,7 +20,7 @@ const METHOD_BYTES_MAX: usize = 128;
 const TIMEOUT_LEAST: Duration = Duration::from_millis(100);
 
 /// Headers that the gateway sets itself, or that belong to one connection.
-const OWN_HEADERS: &[&str] = &[
+pub(super) const OWN_HEADERS: &[&str] = &[
     "accept",
     "connection",
     "content-encoding",
@@ -137,10 +137,10 @@ impl Resolver<'_> {
             self.path(file)
         });
         let headers = match &raw.headers {
-            Some(headers) => self.headers(&headers.value),
+            Some(headers) => self.headers(&headers.value, raw::Header::fixed),
             None => Vec::new(),
         };
-        let identity = self.identity(raw);
+        let (identity, auth) = (self.identity(raw), self.server_auth(raw));
         let uri = self.url(url)?;
         let loopback = uri.host().is_some_and(is_loopback);
         if uri.scheme_str() == Some("http")
@@ -148,6 +148,16 @@ impl Resolver<'_> {
             && headers.iter().any(|(n, _)| is_secret(n.as_str()))
         {
             self.warning(url.at, "secrets in `headers` travel unencrypted: use https");
+        } else if uri.scheme_str() == Some("http")
+            && !loopback
+            && auth
+                .iter()
+                .any(|auth| auth.oauth.is_some() || auth.is_personal())
+        {
+            self.warning(
+                url.at,
+                "tokens and personal keys travel unencrypted: use https",
+            );
         }
         for (key, file) in [("ca_file", &raw.ca_file), ("cert_file", &raw.cert_file)] {
             if let (Some("http"), Some(file)) = (uri.scheme_str(), file) {
@@ -157,7 +167,7 @@ impl Resolver<'_> {
         let mut target = HttpTarget::new(uri, headers, ca_file)
             .map_err(|why| self.error(url.at, why))
             .ok()?;
-        target.server = ServerName::new(name);
+        (target.server, target.auth) = (ServerName::new(name), auth);
         target.transport = raw
             .transport
             .as_ref()
@@ -229,12 +239,15 @@ impl Resolver<'_> {
         false
     }
 
-    pub(super) fn headers(
+    /// `fixed` picks the values that are the same for every caller.
+    pub(super) fn headers<V>(
         &mut self,
-        headers: &Entries<Spanned<Text>>,
+        headers: &Entries<Spanned<V>>,
+        fixed: impl Fn(&V) -> Option<&Text>,
     ) -> Vec<(HeaderName, HeaderValue)> {
         let mut resolved: Vec<(HeaderName, HeaderValue)> = Vec::new();
-        for (name, text) in headers.iter() {
+        let mut names = Vec::new();
+        for (name, value) in headers.iter() {
             let parsed = HeaderName::from_bytes(name.as_bytes());
             let Ok(header) = parsed else {
                 self.error(
@@ -246,9 +259,17 @@ impl Resolver<'_> {
             if OWN_HEADERS.contains(&header.as_str()) || header.as_str().starts_with("mcp-") {
                 self.error(name.at, format!("the gateway sets `{}` itself", name.value));
             }
-            if resolved.iter().any(|(known, _)| *known == header) {
+            if names.contains(&header) {
                 self.error(name.at, format!("`{}` is set twice", name.value));
             }
+            names.push(header.clone());
+            let Some(text) = fixed(&value.value) else {
+                continue;
+            };
+            let text = &Spanned {
+                value: text.clone(),
+                at: value.at,
+            };
             if text.value.is_in_clear() && is_secret(header.as_str()) {
                 self.secret_in_clear(name, text.at);
             }
@@ -308,7 +329,7 @@ macro_rules! keys {
         &[$((stringify!($key), |raw| raw.$key.as_ref().map(|value| value.at))),*]
     };
 }
-const HTTP_KEYS: &[OtherKey] = keys!(transport headers ca_file cert_file key_file proxy);
+const HTTP_KEYS: &[OtherKey] = keys!(transport headers forward_headers oauth client_id client_secret client_key_file scopes issuer audience ca_file cert_file key_file proxy);
 const STDIO_KEYS: &[OtherKey] =
     keys!(args env pass_env dir processes processes_max user same_user memory cpu files);
 

@@ -29,7 +29,7 @@ impl Resolver<'_> {
         let queue = self.in_range("queue", &raw.queue, 1, QUEUE_MAX);
         let url = self.collector(raw)?;
         let headers = match &raw.headers {
-            Some(headers) => self.headers(&headers.value),
+            Some(headers) => self.headers(&headers.value, |text| Some(text)),
             None => self
                 .otlp("HEADERS", "name=value,name=value", headers)
                 .unwrap_or_default(),

@@ -8,6 +8,7 @@ use super::{
 use crate::{
     catalog::{LIST_WAIT, ListKind},
     gateway::{
+        account,
         body::ResponseBody,
         context::RequestContext,
         identify, own_stream,
@@ -200,7 +201,8 @@ impl Subscription {
                 _ = connections.wait_for(|()| members.own(binding).is_some()) => {}
                 () = self.listen(members, binding, false, &mut starting).then(|()| pending()) => {}
             }
-            let _open = sessions.keep_open(session, &binding.server.name);
+            let _open =
+                sessions.keep_open(session, &account::scope(members.context, &binding.server));
             self.listen(members, binding, true, &mut starting).await;
             pending().await
         };

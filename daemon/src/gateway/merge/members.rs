@@ -4,6 +4,7 @@ use crate::{
     catalog::{Fetched, LIST_WAIT, ListKind, Listing, OWN_LIST},
     drain::{Drain, Phase},
     gateway::{
+        account,
         body::messages,
         call::{self, Request},
         context::RequestContext,
@@ -209,7 +210,9 @@ impl<'a> Members<'a> {
     /// The client's session, if it has a connection of its own to this server.
     pub fn own(&self, binding: &Binding) -> Option<&'a Session> {
         let (session, sessions) = (self.client.session.as_ref(), &self.worker.shared.sessions);
-        session.filter(|session| sessions.has_own(session, &binding.server.name))
+        session.filter(|session| {
+            sessions.has_own(session, &account::scope(self.context, &binding.server))
+        })
     }
 
     /// Sends a Modern request to one of them, on the session's own connection or else on the shared one. The caller holds a
@@ -261,7 +264,8 @@ impl<'a> Members<'a> {
         // A space comes first, so that no grant's key begins with `OWN_LIST`.
         format!(
             " {grant} {} {} {kind:?} {policy:?} {bits} {extensions:?}",
-            server.name, server.prefix
+            account::scope(self.context, server),
+            server.prefix
         )
     }
 

@@ -11,6 +11,7 @@ mod search;
 mod session;
 
 use super::{
+    account,
     body::{ResponseBody, respond},
     call::{self, Request, reject},
     context::RequestContext,
@@ -142,7 +143,14 @@ async fn message(
             (Vec::new(), None)
         }
         Plan::Server(server, renamed, name) => {
-            let has_own = |session: &Session| shared.sessions.has_own(session, &server);
+            let servers = context.caller.grant.servers.get(&*server);
+            let own = servers.filter(|binding| binding.server.auth().is_some());
+            let scope = own.map(|binding| account::scope(context, &binding.server).into_owned());
+            let has_own = |session: &Session| {
+                shared
+                    .sessions
+                    .has_own(session, scope.as_ref().unwrap_or(&server))
+            };
             let may_open = |session: &Session| shared.peers.are_possible() && !has_own(session);
             let opening = dialect
                 .session
@@ -287,7 +295,7 @@ async fn plan(
                     Box::pin(pass::to_all_nodes(shared, context, body)).await;
                 }
                 (Some(OwnMessage::Cancel(_) | OwnMessage::Other), _) => {}
-                (Some(OwnMessage::SetLevel(_)) | None, _) => {
+                (Some(OwnMessage::SetLevel(_) | OwnMessage::AwaitConnection) | None, _) => {
                     return Err(LocalReply::unknown_method(id, era, method));
                 }
             }

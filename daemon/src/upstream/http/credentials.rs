@@ -3,7 +3,7 @@
 use crate::{
     lock,
     upstream::{Error, ErrorKind},
-    view::{HttpTarget, Server, Transport},
+    view::{HttpTarget, OAuthMode, Server, Transport},
 };
 use http::{StatusCode, header::AUTHORIZATION};
 use proto::http1::{FieldName, Fields};
@@ -30,10 +30,22 @@ pub(super) fn note(target: &HttpTarget, request: &Fields, status: StatusCode, he
     {
         return;
     }
+    // A token that is renewed, or a key that its owner must correct, is no matter for the operator.
+    if !target
+        .auth
+        .iter()
+        .any(|auth| auth.oauth.is_some() || auth.is_personal())
+    {
+        warn(target, &rejection(target, status).detail);
+    }
+}
+
+/// Tells the operator why a server cannot be used.
+pub(super) fn warn(target: &HttpTarget, why: &str) {
     let mut warned = lock(&target.observed.warned);
     if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
         *warned = Some(Instant::now());
-        tracing::warn!(server = %target.server, "{}", rejection(target, status).detail);
+        tracing::warn!(server = %target.server, "{why}");
     }
 }
 
@@ -49,18 +61,28 @@ pub fn kind(server: &Server) -> ErrorKind {
 pub fn rejection(target: &HttpTarget, status: StatusCode) -> Error {
     let has_token = target.headers.iter().any(|(name, _)| name == AUTHORIZATION);
     let (kind, advice) = match (target.observed.wants_oauth.load(Relaxed), has_token) {
+        _ if target
+            .oauth()
+            .is_some_and(|oauth| oauth.mode != OAuthMode::User) =>
+        {
+            (
+                ErrorKind::Credentials,
+                "it does not let the account of its `oauth` do this",
+            )
+        }
         (true, false) => (
             ErrorKind::OAuth,
-            "it wants an OAuth sign-in, which Tollgate does not make. If it issues tokens or API keys, put one into its \
-             `headers` (--header); otherwise reach it through a command that signs in, such as mcp-remote",
+            "it wants an OAuth sign-in. In a configuration, give it `oauth: shared` and run `tollgate server connect`, or \
+             `oauth: person` or `client`; for yourself, run `tollgate login` with its URL",
         ),
         (true, true) => (
             ErrorKind::OAuth,
-            "it uses OAuth, and refused the token in its `headers` (--header). Tollgate renews no token: put a new one there",
+            "it uses OAuth, and refused the token in its `headers` (--header). Put a new one there, or remove it and let \
+             Tollgate sign in (`oauth` in a configuration)",
         ),
         (false, _) if target.headers.is_empty() => (
             ErrorKind::Credentials,
-            "it wants credentials, and has no `headers` (--header). Put its key there; Tollgate makes no OAuth sign-in",
+            "it wants credentials, and has no `headers` (--header). Put its key there",
         ),
         (false, _) => (
             ErrorKind::Credentials,

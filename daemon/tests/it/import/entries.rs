@@ -179,7 +179,7 @@ fn an_entry_that_cannot_move_stays_is_named_and_stops_no_other() {
         (
             ".mcp.json",
             json!({ "url": url, "oauth": {} }),
-            "does not sign in",
+            "`oauth: shared`",
         ),
         (
             ".mcp.json",

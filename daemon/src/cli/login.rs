@@ -1,0 +1,141 @@
+//! `tollgate login` and `tollgate logout`, and the flags of every command that signs in.
+
+use super::remote::RemoteArgs;
+use crate::{
+    config,
+    credentials::{
+        Credentials, SHARED,
+        user::{self, Browser, UserSignIn},
+    },
+    view::{Hidden, OAuth, Server},
+};
+use anyhow::{Context as _, ensure};
+use std::{path::PathBuf, process::ExitCode, sync::Arc};
+use tokio::runtime::{Builder, LocalOptions};
+
+/// How the user signs in to a server that asks for OAuth.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Signing in")]
+pub(super) struct SignInArgs {
+    /// A client that is registered at the authorization server [default: Tollgate registers one]
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// A file with that client's secret [default: the environment variable TOLLGATE_CLIENT_SECRET]
+    #[arg(long, value_name = "FILE", requires = "client_id")]
+    client_secret_file: Option<PathBuf>,
+    /// A scope to ask for; may be repeated [default: those that the server names]
+    #[arg(long = "scope", value_name = "SCOPE")]
+    scopes: Vec<String>,
+    /// The only authorization server to accept [default: the one that the server names]
+    #[arg(long, value_name = "URL")]
+    issuer: Option<String>,
+    /// The port in the redirect URI, http://127.0.0.1:PORT/callback [default: a free one]
+    #[arg(long, value_name = "PORT")]
+    callback_port: Option<u16>,
+    /// Only print the link, and open no browser
+    #[arg(long)]
+    no_browser: bool,
+}
+
+impl SignInArgs {
+    /// The server as these flags sign in to it.
+    pub(super) fn apply(&self, server: &Arc<Server>) -> anyhow::Result<(Arc<Server>, Browser)> {
+        let secret = match &self.client_secret_file {
+            Some(path) => {
+                let secret = crate::file::token(path);
+                Some(
+                    secret
+                        .with_context(|| format!("cannot read the secret in {}", path.display()))?,
+                )
+            }
+            None => {
+                config::environment("TOLLGATE_CLIENT_SECRET").filter(|secret| !secret.is_empty())
+            }
+        };
+        let scopes = self
+            .scopes
+            .iter()
+            .flat_map(|scopes| scopes.split_whitespace());
+        let oauth = OAuth {
+            client_id: self.client_id.clone(),
+            client_secret: secret.map(Hidden),
+            scopes: scopes.map(str::to_owned).collect(),
+            issuer: self.issuer.clone(),
+            ..OAuth::default()
+        };
+        let browser = Browser {
+            port: self.callback_port,
+            stays_closed: self.no_browser,
+        };
+        Ok((user::as_user(server, oauth), browser))
+    }
+}
+
+/// Arguments of `tollgate login`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "`wrap --upstream`, `connect` and `tools` then use this sign-in for the same URL. Examples:
+  tollgate login https://mcp.example.com/mcp
+  tollgate login https://mcp.example.com/mcp --client-id abc123 --callback-port 8765"
+)]
+pub struct LoginArgs {
+    /// The server's URL
+    url: String,
+    /// A further header; ${NAME} is replaced by that environment variable
+    #[arg(long = "header", value_name = "NAME: VALUE")]
+    headers: Vec<String>,
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(flatten)]
+    sign_in: SignInArgs,
+}
+
+/// Arguments of `tollgate logout`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:
+  tollgate logout https://mcp.example.com/mcp")]
+pub struct LogoutArgs {
+    /// The server's URL, as it was signed in to
+    url: String,
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build_local(LocalOptions::default())?;
+    runtime.block_on(Box::pin(work))
+}
+
+/// Runs `tollgate login`.
+pub fn login(args: &LoginArgs) -> anyhow::Result<ExitCode> {
+    let (server, browser) = args
+        .sign_in
+        .apply(&args.remote.server(&args.url, &args.headers)?)?;
+    let target = server.http().context("the server has no URL")?;
+    let failed = || format!("cannot sign in to {}", target.host);
+    block_on(async {
+        let sign_in = UserSignIn::begin(&Credentials::of_user(), target, browser).await;
+        let sign_in = sign_in.with_context(failed)?;
+        remark!("Open this link in a browser on this machine, within 10 minutes:");
+        report!("{}", sign_in.link);
+        sign_in.finish().await.with_context(failed)
+    })?;
+    remark!("Signed in to {}.", target.host);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `tollgate logout`.
+pub fn logout(args: &LogoutArgs) -> anyhow::Result<ExitCode> {
+    let server = args.remote.server(&args.url, &[])?;
+    let target = server.http().context("the server has no URL")?;
+    let was_signed_in =
+        block_on(async { Ok(Credentials::of_user().disconnect(target, SHARED).await?) })?;
+    ensure!(
+        was_signed_in,
+        "you are not signed in at this URL: write it as your client's configuration does"
+    );
+    remark!("Signed out of {}.", target.host);
+    Ok(ExitCode::SUCCESS)
+}
