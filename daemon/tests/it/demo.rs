@@ -1,6 +1,7 @@
 //! `tollgate demo` does what it prints.
 
 use crate::{
+    dashboard::{Tab, between},
     harness::{Client, PATIENCE, eventually},
     peers,
 };
@@ -40,7 +41,7 @@ impl Demo {
             for line in stdout.lines().map_while(Result::ok) {
                 text.push_str(&line);
                 text.push('\n');
-                if line.starts_with("What is used up") {
+                if line.contains("/enter?code=") {
                     let _ = sender.send(std::mem::take(&mut text));
                 }
             }
@@ -257,6 +258,31 @@ fn the_client_configuration_works_in_an_official_client() {
             .contains("https://"),
         "{answers:?}"
     );
+}
+
+#[test]
+fn the_link_works_again_and_again_and_agents_work_only_once_it_is_opened() {
+    let demo = Demo::start();
+    let link = demo.text.lines().last().unwrap().trim();
+    let audit = between(&demo.text, "Every request leaves a line in ", "\n");
+    std::thread::sleep(Duration::from_millis(300));
+    assert!(
+        !std::fs::read_to_string(audit)
+            .unwrap()
+            .contains("tools/call")
+    );
+    Tab::follow(link);
+    let tab = Tab::follow(link);
+    eventually("a full limit and a waiting call", || {
+        let overview = tab.page("");
+        overview.contains("100% used") && overview.contains("Charge over $200")
+    });
+    // The agents have limits of their own.
+    let reply = demo
+        .client("images", "agent-a")
+        .call("generate_image", json!({ "prompt": "mine" }));
+    assert_eq!(reply.denial(), None);
+    assert!(tab.page("servers/change?name=images").contains(">Save<"));
 }
 
 #[test]

@@ -41,14 +41,14 @@ pub(super) const AGENTS: [Agent; 3] = [
         label: "Draws banners (simulated)",
         servers: &[("images", "images"), ("flux", "flux")],
         habits: &[
-            // It begins with a burst, which meets the limit at once.
+            // It begins in a hurry, and meets the limit within seconds.
             |n| {
                 let arguments = json!({ "prompt": format!("spring banner, variant {n}") });
                 (
                     "images",
                     "generate_image",
                     arguments,
-                    if n < 31 { 8 } else { 1_700 },
+                    if n < 32 { 110 } else { 1_500 },
                 )
             },
             |_| {
@@ -56,7 +56,7 @@ pub(super) const AGENTS: [Agent; 3] = [
                     "flux",
                     "flux_generate_image",
                     json!({ "prompt": "a tollgate in the fog" }),
-                    2_400,
+                    2_200,
                 )
             },
         ],
@@ -66,6 +66,14 @@ pub(super) const AGENTS: [Agent; 3] = [
         label: "Collects invoices (simulated)",
         servers: &[("payments", "billing")],
         habits: &[
+            |n| {
+                (
+                    "payments",
+                    "list_customers",
+                    json!({}),
+                    if n < 5 { 60 } else { 20_000 },
+                )
+            },
             |n| match n % 9 {
                 2 => ("payments", "create_charge", charge(4_900, "gbp", n), 1_500),
                 6 => (
@@ -78,7 +86,7 @@ pub(super) const AGENTS: [Agent; 3] = [
                     "payments",
                     "create_charge",
                     charge(900 + n % 7 * 500, "usd", n),
-                    if n < 8 { 60 } else { 1_500 },
+                    1_200,
                 ),
             },
             |n| {
@@ -96,14 +104,9 @@ pub(super) const AGENTS: [Agent; 3] = [
         label: "Answers tickets (simulated)",
         servers: &[("back-office", "support")],
         habits: &[
-            |n| match n % 25 {
-                5 => ("back-office", "delete_account", json!({}), 600),
-                _ => (
-                    "back-office",
-                    "list_customers",
-                    json!({}),
-                    if n < 20 { 20 } else { 600 },
-                ),
+            |n| match n % 30 {
+                1 => ("back-office", "delete_account", json!({}), 600),
+                _ => ("back-office", "list_customers", json!({}), 240),
             },
             |n| {
                 (

@@ -5,6 +5,8 @@ tools:
     require:
       - conditions: [{ path: args.currency, op: in, value: [usd, eur] }]
         on_deny: USD or EUR only
+      - conditions: [{ path: args.amount, op: exists, value: true }]
+        on_deny: A charge needs an amount
     deny_if:
       - conditions: [{ path: args.amount, op: gt, value: 50000 }]
         on_deny: Over $500
@@ -13,4 +15,6 @@ tools:
         message: Charge over $200
     limits:
       - { counter: spend, window: minute, max: 110000, scope: grant, increment_from: args.amount }
-  list_customers: {}
+  list_customers:
+    limits:
+      - { counter: exports, window: day, max: 5, scope: grant, on_deny: Five exports a day }
