@@ -327,6 +327,9 @@ admin:
       #token_sha256: sha256:60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752
       # The same of the person's client certificate, whoever issued it. Default: none.
       #certificate_sha256: sha256:fd61a03af4f77d870fc21e05e7e80678095c92d808cfb3b5c279ee04c74aca13
+      # The accounts at `auth.issuer` that sign in to the dashboard under this name, by their claims, as in a grant's `who`.
+      # The first entry that matches holds. Default: none.
+      #who: { sub: 00u1a2b3c4 }
   # A TCP listener beside it. Default: none.
   #tcp:
     # IP address and port. Without `tls` it must be a loopback address. Required.

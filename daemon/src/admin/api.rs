@@ -44,11 +44,6 @@ impl Api {
         reply.await.map_err(failed)?
     }
 
-    /// Whoever has this token.
-    pub fn caller_with_token(&self, token: &[u8]) -> Option<Caller> {
-        people::with_token(&self.0, token)
-    }
-
     /// Whoever was given this [`Caller::name`] earlier, with the role of this moment.
     pub fn caller_named(&self, name: &str) -> Option<Caller> {
         people::named(&self.0, name)

@@ -5,9 +5,11 @@ use super::{
     error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
-    people::Peer,
+    people::{self, Peer},
     routes,
+    tls::ClientCertificate,
 };
+use crate::hash::hash_token;
 use axum::{body::Body, response::Response};
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
@@ -42,16 +44,31 @@ pub trait Pages: Send + Sync {
 pub struct Browser {
     pub address: IpAddr,
     pub is_tls: bool,
+    certificate: Option<ClientCertificate>,
 }
 
 impl Browser {
     pub(super) fn new(peer: SocketAddr, is_tls: bool) -> Self {
         let address = peer.ip();
-        Self { address, is_tls }
+        Self {
+            address,
+            is_tls,
+            certificate: None,
+        }
+    }
+
+    pub fn has_certificate(&self) -> bool {
+        self.certificate.is_some()
     }
 }
 
 impl Api {
+    /// Whoever a request to the API would be with this token, which may be empty, and the browser's certificate.
+    pub fn caller_at(&self, browser: &Browser, token: &str) -> Option<Caller> {
+        let token = (!token.is_empty()).then(|| hash_token(token.as_bytes()));
+        people::identify(&self.0, token, browser.certificate)
+    }
+
     /// Whether `hosts` in the configuration has this name.
     pub fn serves_host(&self, name: &str) -> bool {
         let view = self.0.views.load();
@@ -77,7 +94,10 @@ pub(super) async fn reply(
         || path == METRICS
         || request.headers().contains_key(header::AUTHORIZATION);
     match state.pages.clone().zip(browser).filter(|_| !is_call) {
-        Some((pages, browser)) => {
+        Some((pages, mut browser)) => {
+            if let Peer::Remote(certificate) = peer {
+                browser.certificate = *certificate;
+            }
             pages
                 .serve(Api(state.clone()), request.map(Body::new), browser)
                 .await

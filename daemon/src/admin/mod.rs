@@ -5,6 +5,7 @@
 //! and `earlier` completes the replies of earlier releases for it. `api` makes the same calls in this process, and `fleet`
 //! on other nodes.
 
+mod accounts;
 mod api;
 mod apply;
 mod approvals;
@@ -39,6 +40,7 @@ mod tls;
 mod trail;
 mod warnings;
 
+pub use accounts::Account;
 pub use api::Api;
 pub use client::{AdminAddress, ClientError, call, call_at, call_with, send};
 pub use dashboard::{Browser, Pages};

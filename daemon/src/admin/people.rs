@@ -76,11 +76,6 @@ pub(super) fn identify(
     })
 }
 
-/// Whoever has this token: a person, or the holder of the admin token.
-pub(super) fn with_token(state: &AdminState, token: &[u8]) -> Option<Caller> {
-    identify(state, Some(hash_token(token)), None)
-}
-
 /// Whoever was given this name earlier, with the role of this moment; none: the name no longer opens anything.
 pub(super) fn named(state: &AdminState, name: &str) -> Option<Caller> {
     match name {

@@ -10,18 +10,19 @@ use super::{
     },
 };
 use crate::hash::fingerprint;
-use axum::{Router, routing::get};
-use http::StatusCode;
+use axum::{Router, response::IntoResponse as _, routing::get};
+use http::{StatusCode, header};
 use maud::{Markup, html};
 use proto::{
-    admin::trail::{AuditLine, GetAudit, GetUsage},
+    admin::trail::{AuditLine, GetAudit, GetUsage, LINES_MAX},
+    printable,
     time::parse_rfc3339,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
 const SHOWN: [(&str, &str); 4] = [
-    ("", "Everything"),
+    ("", "All"),
     ("calls", "Requests"),
     ("denied", "Denials"),
     ("changes", "Changes"),
@@ -35,8 +36,32 @@ const GROUPS: [(&str, &str); 6] = [
     ("grant,tool", "By grant and tool"),
 ];
 
+/// The columns of an export, as JSON Pointers into a line.
+const EXPORTED: [&str; 18] = [
+    "/time",
+    "/event",
+    "/node",
+    "/request",
+    "/grant",
+    "/label",
+    "/person",
+    "/server",
+    "/method",
+    "/tool",
+    "/decision",
+    "/code",
+    "/rule",
+    "/policy/name",
+    "/latency_us",
+    "/by",
+    "/action",
+    "/target",
+];
+
 pub(super) fn router() -> Router {
-    Router::new().route("/activity", get(show))
+    Router::new()
+        .route("/activity", get(show))
+        .route("/activity.csv", get(export))
 }
 
 /// The activity with one filter.
@@ -154,10 +179,46 @@ async fn show(visit: Visit) -> Reply {
     let body = html! { (filter.form(&problems)) (problems.general()) (found.unwrap_or_default()) };
     let page = Page::new(Section::Activity, "Activity", body)
         .about(html! { "The audit trail of all nodes, newest first." });
+    let export = visit.url(&format!("activity.csv?{}", visit.parts().1));
+    let page = page.actions(html! {
+        @if filter.by.is_empty() {
+            a.button href=(export) download title={ "The newest " (count(LINES_MAX.into())) " lines that match" } { (Icon::Download) "Export CSV" }
+        }
+    });
     let is_present = [&filter.before, &filter.until, &filter.by, &filter.request]
         .iter()
         .all(|text| text.is_empty());
     Ok(if is_present { page.live(2_000) } else { page }.into())
+}
+
+async fn export(visit: Visit) -> Reply {
+    let found = visit
+        .call(visit.query::<Filter>()?.lines(LINES_MAX as usize))
+        .await?;
+    let heading = EXPORTED.map(|column| column.split('/').nth(1).unwrap_or_default().to_owned());
+    let rows = found.lines.iter().map(|line| {
+        let line = serde_json::to_value(line).unwrap_or_default();
+        EXPORTED.map(|column| match line.pointer(column) {
+            None | Some(Value::Null) => String::new(),
+            Some(Value::String(text)) => printable::cell(text),
+            Some(number) => number.to_string(),
+        })
+    });
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    for row in std::iter::once(heading).chain(rows) {
+        // Memory takes every row.
+        let _ = writer.write_record(row);
+    }
+    // The file's name is the only place that can say so.
+    let attachment = match found.is_partial || found.older.is_some() {
+        true => "attachment; filename=activity-incomplete.csv",
+        false => "attachment; filename=activity.csv",
+    };
+    let headers = [
+        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (header::CONTENT_DISPOSITION, attachment),
+    ];
+    Ok((headers, writer.into_inner().unwrap_or_default()).into_response())
 }
 
 async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
@@ -244,6 +305,14 @@ pub(super) fn subject(line: &AuditLine) -> &str {
     called.or(done).unwrap_or(&line.event)
 }
 
+/// A rule's place without its tool, which stands beside it.
+pub(super) fn short_rule(rule: &str) -> &str {
+    let below = rule
+        .strip_prefix("/tools/")
+        .and_then(|rest| rest.split_once('/'));
+    below.map_or(rule, |(_tool, rest)| rest)
+}
+
 /// Rows that open.
 pub(super) fn trail(visit: &Visit, lines: &[AuditLine]) -> Markup {
     html! {
@@ -277,8 +346,8 @@ fn row(visit: &Visit, line: &AuditLine) -> Markup {
                 span.clip { (ui::text(who.unwrap_or_default())) }
                 span.clip { (ui::text(subject(line))) @if let Some(place) = place { span.muted { " · " (ui::text(place)) } } }
                 span.clip.muted {
-                    (ui::text(why.unwrap_or_default()))
-                    @if let Some(rule) = line.rule.as_ref().filter(|_| why.is_some()) { " " code { (ui::text(rule)) } }
+                    (ui::text(why.filter(|code| *code != "rule" || line.rule.is_none()).unwrap_or_default()))
+                    @if let Some(rule) = line.rule.as_ref().filter(|_| why.is_some()) { " " code { (ui::text(short_rule(rule))) } }
                 }
                 span.num.muted { (line.latency_us.map(words::latency).unwrap_or_default()) }
                 (Icon::Forward)

@@ -167,7 +167,7 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                 }
             }
             @if is_open && visit.may::<AnswerApproval>() && is_asked && !has_answered {
-                form method="post" action=(visit.url("approvals/answer")) data-in-place {
+                form method="post" action=(visit.url("approvals/answer")) data-in-place data-steady {
                     (visit.token()) (visit.return_here()) (hidden("id", id))
                     // Enter in the note presses a form's first button, and must not answer.
                     button disabled hidden {}

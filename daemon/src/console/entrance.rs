@@ -10,15 +10,25 @@ use super::{
         field::{Field, Problems, hidden},
     },
 };
-use crate::{admin::Api, clock};
+use crate::{
+    admin::{Api, Browser},
+    clock,
+    identity::SignInError,
+};
 use axum::{
     body::Body,
-    response::{IntoResponse as _, Response},
+    response::{AppendHeaders, IntoResponse as _, Response},
 };
 use http::{StatusCode, header, request::Parts};
 use maud::{Markup, html};
 use serde::Deserialize;
+use std::sync::Arc;
 
+/// Where a browser leaves for the identity provider, and where it comes back.
+pub(super) const DEPARTURE: &str = "/sign-in/account";
+pub(super) const ARRIVAL: &str = "/sign-in/callback";
+/// Longest page to go on to afterwards, bytes.
+const NEXT_BYTES: usize = 300;
 /// Wrong tokens and links of one address in a minute.
 const ATTEMPTS_MAX: usize = 10;
 
@@ -49,20 +59,31 @@ pub(super) fn enter(
             "This link was used already, or is older than a minute. `tollgate dashboard` prints a new one.",
         ));
     };
-    let mut response = admit(console, listener, Credential::Name(by), "");
-    // After a redirect from another site's page, a browser would keep the cookie back.
-    if guard::is_from_elsewhere(&head.headers) {
-        *response.status_mut() = StatusCode::OK;
-        if let Some(location) = response.headers_mut().remove(header::LOCATION) {
-            let location = location.to_str().unwrap_or_default();
-            let page = layout::alone(
-                "Signed in",
-                html! { a.button.primary href=(location) { "Open the dashboard" } },
-            );
-            return Ok((response.headers().clone(), layout::html(page)).into_response());
-        }
-    }
-    Ok(response)
+    let response = admit(console, listener, Credential::Name(by), "");
+    Ok(match guard::is_from_elsewhere(&head.headers) {
+        true => by_own_page(response),
+        false => response,
+    })
+}
+
+/// Turns a redirect into a page that moves on. A browser keeps the cookie back from a redirect that another site has begun.
+fn by_own_page(redirect: Response) -> Response {
+    let mut headers = redirect.into_parts().0.headers;
+    let location = headers.remove(header::LOCATION);
+    let location = location
+        .as_ref()
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or("/");
+    let page = layout::alone(
+        "Signed in",
+        html! { a.button.primary href=(location) { "Open the dashboard" } },
+    );
+    (
+        headers,
+        [(header::REFRESH, format!("0; url={location}"))],
+        layout::html(page),
+    )
+        .into_response()
 }
 
 /// Takes a person's token, on `admin.tcp`.
@@ -82,7 +103,7 @@ pub(super) async fn sign_in(
     // Counted first: beyond the bound a right guess must look like a wrong one.
     count_attempt(console, listener)?;
     let credential = Credential::Token(claim.token.trim().to_owned());
-    if credential.caller(api).is_some() {
+    if credential.caller(api, listener.browser()).is_some() {
         console.attempts.take_back(&listener.source());
         return Ok(admit(console, listener, credential, &claim.next));
     }
@@ -94,8 +115,68 @@ pub(super) async fn sign_in(
     Ok(page(
         StatusCode::FORBIDDEN,
         "Sign in",
-        token_form(&claim.next, &problems),
+        token_form(api, listener, &claim.next, &problems),
     ))
+}
+
+/// Both ends of a sign-in at the identity provider.
+pub(super) async fn with_account(
+    console: Arc<Console>,
+    api: Api,
+    listener: Listener,
+    origin: String,
+    head: Parts,
+) -> Result<Response, Failure> {
+    count_attempt(&console, &listener)?;
+    // The client that asks the provider belongs to this thread.
+    let answered = tokio::task::spawn_local(async move {
+        let (redirect_uri, query) = (origin + ARRIVAL, head.uri.query().unwrap_or_default());
+        let response = if head.uri.path() == DEPARTURE {
+            let claim: Claim = serde_html_form::from_str(query).unwrap_or_default();
+            let next = if claim.next.len() <= NEXT_BYTES {
+                claim.next.as_str()
+            } else {
+                ""
+            };
+            let departure = Box::pin(api.begin_sign_in(&redirect_uri, next)).await?;
+            let headers = [
+                (header::SET_COOKIE, departure.set_cookie),
+                (header::LOCATION, departure.location),
+            ];
+            (StatusCode::SEE_OTHER, headers).into_response()
+        } else {
+            let cookies = head
+                .headers
+                .get(header::COOKIE)
+                .map(|value| String::from_utf8_lossy(value.as_bytes()));
+            let cookies = cookies.unwrap_or_default();
+            let signed_in = Box::pin(api.finish_sign_in(&redirect_uri, query, &cookies)).await?;
+            let admitted = admit(
+                &console,
+                &listener,
+                Credential::Account(signed_in.account),
+                &signed_in.carried,
+            );
+            (
+                AppendHeaders([(header::SET_COOKIE, signed_in.set_cookie)]),
+                by_own_page(admitted),
+            )
+                .into_response()
+        };
+        console.attempts.take_back(&listener.source());
+        Ok::<_, SignInError>(response)
+    });
+    match answered.await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error @ SignInError::Unavailable(_))) => {
+            Err(Failure::new(StatusCode::BAD_GATEWAY, error.to_string()))
+        }
+        Ok(Err(error)) => Err(Failure::forbidden(error.to_string())),
+        Err(_) => Err(Failure::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "The sign-in failed.",
+        )),
+    }
 }
 
 fn count_attempt(console: &Console, listener: &Listener) -> Result<(), Failure> {
@@ -137,14 +218,14 @@ pub(super) async fn sign_out(visit: Visit) -> Response {
 }
 
 /// What somebody gets who is not signed in.
-pub(super) fn welcome(listener: &Listener, head: &Parts, next: &str) -> Response {
+pub(super) fn welcome(api: &Api, listener: &Listener, head: &Parts, next: &str) -> Response {
     let body = html! {
         @match listener {
             Listener::Loopback(_) => {
                 p.muted { "Run this on the gateway's machine, and open the link that it prints." }
                 (ui::code("command", "Terminal", "tollgate dashboard"))
             }
-            Listener::Tcp(_) => (token_form(next, &Problems::default())),
+            Listener::Tcp(_) => (token_form(api, listener, next, &Problems::default())),
         }
         // A browser sends no cookie with a link from a chat or a mail, but with the next one.
         @if guard::is_from_elsewhere(&head.headers) && listener.is_tls() {
@@ -158,13 +239,20 @@ pub(super) fn welcome(listener: &Listener, head: &Parts, next: &str) -> Response
     page(status, "Sign in", body)
 }
 
-fn token_form(next: &str, problems: &Problems) -> Markup {
-    let hint = "Your own token of `admin.people`, or the admin token.";
+fn token_form(api: &Api, listener: &Listener, next: &str, problems: &Problems) -> Markup {
+    let hint = match listener.browser().is_some_and(Browser::has_certificate) {
+        true => "Leave it empty to sign in with your certificate.",
+        false => "Your own token of `admin.people`, or the admin token.",
+    };
     html! {
+        @if api.offers_accounts() {
+            @let query = serde_html_form::to_string([("next", own_page(next))]).unwrap_or_default();
+            a.button.primary href={ (DEPARTURE) "?" (query) } { "Sign in with your company's account" }
+        }
         form.stack method="post" action="/sign-in" {
             (hidden("next", own_page(next)))
             (Field::new("token", "Token", "").password().hint(hint).problems(problems))
-            button.button.primary { "Sign in" }
+            button.button.primary[!api.offers_accounts()] { "Sign in" }
         }
     }
 }

@@ -111,6 +111,10 @@ async fn route(
         (&Method::POST, "/sign-in") => {
             return entrance::sign_in(&console, &api, &listener, body).await;
         }
+        (&Method::GET, entrance::DEPARTURE | entrance::ARRIVAL) if listener.browser().is_some() => {
+            let origin = origin(&host, listener.is_tls());
+            return entrance::with_account(console, api, listener, origin, head).await;
+        }
         (_, path) => {
             if let Some(asset) = assets::find(path) {
                 return Ok(asset);
@@ -127,11 +131,16 @@ async fn route(
         .open(&head.headers, listener.name(), is_tls);
     let signed_in = sessions.into_iter().find_map(|session| {
         let here = target.strip_prefix(&session.base(is_tls))?.to_owned();
-        let caller = session.credential.caller(&api)?;
+        let caller = session.credential.caller(&api, listener.browser())?;
         Some((session, here, caller))
     });
     let Some((session, here, caller)) = signed_in else {
-        return Ok(entrance::welcome(&listener, &head, without_base(target)));
+        return Ok(entrance::welcome(
+            &api,
+            &listener,
+            &head,
+            without_base(target),
+        ));
     };
     if listener.browser().is_none() {
         console.loopback.touch();
@@ -240,12 +249,16 @@ fn is_certified(console: &Console, name: &str) -> bool {
     })
 }
 
+fn origin(host: &Authority, is_tls: bool) -> String {
+    let scheme = if is_tls { "https" } else { "http" };
+    format!("{scheme}://{host}")
+}
+
 /// Another page may link to ours, and do nothing else with it. A page on another port of this host is another page.
 fn check_origin(head: &Parts, host: &Authority, is_tls: bool) -> Result<(), Failure> {
-    let scheme = if is_tls { "https" } else { "http" };
     let reads = head.method == Method::GET || head.method == Method::HEAD;
     let origin_fits = match value(&head.headers, "origin") {
-        Some(origin) => origin.eq_ignore_ascii_case(&format!("{scheme}://{host}")),
+        Some(named) => named.eq_ignore_ascii_case(&origin(host, is_tls)),
         None => reads,
     };
     let destination = value(&head.headers, "sec-fetch-dest");

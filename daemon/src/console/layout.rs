@@ -153,7 +153,7 @@ fn document(title: &str, body: Markup) -> Markup {
 
 fn logo() -> Markup {
     html! {
-        svg.logo viewBox="0 0 24 24" aria-hidden="true" { rect width="24" height="24" rx="6" {} path d="M7 18v-7l11-4.5" {} }
+        svg.logo viewBox="0 0 24 24" aria-hidden="true" { rect width="24" height="24" rx="6" {} path d="M5 18h6M8 18v-5.5" {} path.arm d="m8 12.5 11.5-6" {} }
         "Tollgate"
     }
 }

@@ -34,6 +34,16 @@ fn name(counter: &Counter) -> (String, &str) {
     (name, server)
 }
 
+/// Whether a grant's id may name the counter. A client without a session counts under its grant.
+pub(super) fn is_of_grant(counter: &Counter) -> bool {
+    matches!(counter.scope.as_str(), "grant" | "session")
+}
+
+/// A person's counter is named by their grant, a slash, and their key.
+pub(super) fn grant_of(counter: &Counter) -> &str {
+    counter.scope_value.split('/').next().unwrap_or_default()
+}
+
 /// One item of a `ul.items`: the limit, who fills it, and how full it is.
 pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
     let (name, server) = name(counter);
@@ -44,8 +54,9 @@ pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
                 span.clip title=(ui::text(&counter.limit)) { (ui::text(&name)) }
                 span.clip.muted.small {
                     @match counter.scope.as_str() {
-                        "grant" if !who.is_empty() => a.plain href=(super::grants::url(visit, &counter.scope_value)) { (who) },
+                        "grant" if !who.is_empty() => a.plain href=(super::grants::url(visit, grant_of(counter))) { (who) },
                         "all" | "server" => "all grants",
+                        "session" if !who.is_empty() => { (who) " (per session)" }
                         scope => { (scope) " " (who) },
                     }
                     @if let Some(key) = &counter.key { " · " (ui::text(key)) }

@@ -252,12 +252,12 @@ fn denial_list(visit: &Visit, denials: &AuditPage) -> Markup {
                         }
                         span.clip.muted.small {
                             @match &line.policy {
-                                Some(policy) => a.plain href=(policy_url(visit, &policy.name, server, rule)) { (ui::text(&policy.name)) " " (ui::text(rule)) },
+                                Some(policy) => a.plain href=(policy_url(visit, &policy.name, server, rule)) { "policy " (ui::text(&policy.name)) " · " (ui::text(activity::short_rule(rule))) },
                                 None => (ui::text(server)),
                             }
                         }
                     }
-                    (ui::badge(if line.code.as_deref() == Some("approval") { Tone::Warn } else { Tone::Bad }, line.code.as_deref().unwrap_or("denied")))
+                    (ui::badge(if matches!(line.code.as_deref(), Some("limit" | "approval")) { Tone::Warn } else { Tone::Bad }, line.code.as_deref().unwrap_or("denied")))
                     span.muted.small.when { (words::relative_text(&line.time)) }
                 }
             }

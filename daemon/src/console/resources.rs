@@ -108,7 +108,7 @@ pub(super) fn without_places(message: &str) -> String {
 pub(super) fn checked_name(name: &str) -> Result<&str, &'static str> {
     match name.trim() {
         name if is_name(name) => Ok(name),
-        _ => Err("Use 1 to 64 letters, digits, `_`, `.` or `-`, without spaces."),
+        _ => Err("Use 1 to 64 letters, digits, dots, hyphens or underscores, without spaces."),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::ui::Tone;
 use crate::{
-    admin::{Api, Caller},
+    admin::{Account, Api, Browser, Caller},
     clock,
     hash::sha256,
     lock,
@@ -37,16 +37,18 @@ pub(super) fn is_same(one: &str, other: &str) -> bool {
 pub(super) enum Credential {
     /// The name of whoever asked for a link.
     Name(String),
-    /// The token and not its holder's name, so that a session ends when the token is replaced.
+    /// The token and not its holder's name, so that a session ends when the token is replaced. Empty beside a certificate.
     Token(String),
+    Account(Account),
 }
 
 impl Credential {
-    pub fn caller(&self, api: &Api) -> Option<Caller> {
+    pub fn caller(&self, api: &Api, browser: Option<&Browser>) -> Option<Caller> {
         match self {
             Self::Name(name) => api.caller_named(name),
+            Self::Account(account) => api.caller_of(account),
             Self::Token(token) if token.len() > TOKEN_BYTES => None,
-            Self::Token(token) => api.caller_with_token(token.as_bytes()),
+            Self::Token(token) => api.caller_at(browser?, token),
         }
     }
 }

@@ -237,6 +237,11 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let advice = ui::empty(Icon::Alert, "Nothing to show here", &self.message, html! {});
         let page = Page::new(Section::None, self.title(), html! { div.card { (advice) } });
-        page.status(self.status).into()
+        let page = page.status(self.status);
+        // A page that is fetched again comes back by itself when the gateway does.
+        match self.status.is_server_error() {
+            true => page.live(3_000).into(),
+            false => page.into(),
+        }
     }
 }

@@ -194,7 +194,7 @@ fn the_files_of_the_admin_api_import_each_other_in_no_circle() {
         let others = others.filter(|other| other != name);
         imports.entry(name.to_owned()).or_default().extend(others);
     }
-    assert!(imports["listen"].iter().any(|name| name == "routes"));
+    assert!(imports["dashboard"].iter().any(|name| name == "routes"));
     // Taking away each file that imports none of the rest leaves only circles, and the files that lead to one.
     while let Some((last, _)) =
         (imports.iter()).find(|(_, others)| !others.iter().any(|name| imports.contains_key(name)))

@@ -17,4 +17,7 @@ pub struct AdminPerson {
     pub token_sha256: Option<Spanned<String>>,
     /// The same of the person's client certificate, whoever issued it. Default: none.
     pub certificate_sha256: Option<Spanned<String>>,
+    /// The accounts at `auth.issuer` that sign in to the dashboard under this name, by their claims, as in a grant's `who`. The
+    /// first entry that matches holds. Default: none.
+    pub who: Option<super::Who>,
 }

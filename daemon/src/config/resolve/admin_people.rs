@@ -1,8 +1,11 @@
 //! `admin.people`: names and proofs that belong to one person each.
 
-use super::Resolver;
-use crate::{config::raw, view::AdminPerson};
-use proto::{admin::people::AdminRole, doc::Spanned, grant::TokenHash};
+use super::{Resolver, who_problem};
+use crate::{
+    config::raw,
+    view::{AdminPerson, Auth},
+};
+use proto::{admin::people::AdminRole, doc::Spanned, grant::TokenHash, identity::Who};
 use std::collections::{HashMap, HashSet};
 
 const PEOPLE_MAX: usize = 1_000;
@@ -14,6 +17,7 @@ impl Resolver<'_> {
     pub(super) fn admin_people(
         &mut self,
         admin: &raw::Admin,
+        auth: &Auth,
         is_of_grant: impl Fn(&TokenHash) -> bool,
     ) -> Vec<AdminPerson> {
         let written = admin.people.as_deref().unwrap_or_default();
@@ -36,8 +40,8 @@ impl Resolver<'_> {
                 let message = format!("the name `{}` is taken: choose another", name.value);
                 self.error(name.at, message);
             }
-            if raw.token_sha256.is_none() && raw.certificate_sha256.is_none() {
-                let message = "a person needs `token_sha256` or `certificate_sha256`: `tollgate person new` prints an entry";
+            if raw.token_sha256.is_none() && raw.certificate_sha256.is_none() && raw.who.is_none() {
+                let message = "a person needs `token_sha256` or `certificate_sha256`, or `who`: `tollgate person new` prints an entry";
                 self.error(name.at, message);
             }
             let token = self.proof(raw.token_sha256.as_ref(), name, &mut owners);
@@ -52,10 +56,28 @@ impl Resolver<'_> {
                 name: name.as_str().into(),
                 role: raw.role,
                 token,
+                who: raw.who.as_ref().and_then(|who| self.accounts(who, auth)),
                 certificate: self.proof(raw.certificate_sha256.as_ref(), name, &mut owners),
             });
         }
         people
+    }
+
+    fn accounts(&mut self, written: &raw::Who, auth: &Auth) -> Option<Who> {
+        let (who, at) = (self.who(written)?, written.0.at);
+        if let Some(why) = who_problem(&who, false, auth) {
+            self.error(at, why);
+        } else if auth.for_browsers().is_none() {
+            self.error(at, "signing in to the dashboard needs `auth.client_id`");
+        } else if who.is_everyone() {
+            self.warning(
+                at,
+                "everyone with an account at the issuer gets this role: name a group or a `sub`",
+            );
+        } else {
+            self.doubt_who(&who, at);
+        }
+        Some(who)
     }
 
     fn proof(

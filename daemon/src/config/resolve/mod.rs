@@ -185,7 +185,8 @@ impl Resolver<'_> {
             secret,
             reload_interval: self.reload_interval(&config),
         };
-        let admin_people = self.admin_people(&config.admin, |hash| grants.contains_key(hash));
+        let admin_people =
+            self.admin_people(&config.admin, &auth, |hash| grants.contains_key(hash));
         let (hosts, origins) = (self.hosts_with(&config, &auth), self.origins(&config));
         self.fill_pointers(node);
         self.settle()?;

@@ -3,6 +3,7 @@
 //   main[data-live="MS"]   is fetched again at this interval while the tab is visible
 //   form[data-in-place]    is submitted without leaving the page
 //   form[data-auto="ID"]   is also submitted when a field changes, by the button of this id if one is named
+//   form[data-steady]      ignores a click that comes just after it has moved, which was meant for another form
 //   [data-copy="ID"]       copies the text of that element
 //   [data-key="K"]         is a link that `g` and then K follows
 //   time[data-clock]       is shown in the reader's time zone
@@ -11,6 +12,7 @@ const root = document.documentElement;
 root.classList.add("script");
 
 const TYPING_PAUSE_MS = 250;
+const STEADY_MS = 500;
 const ANSWER_WAIT_MS = 60_000;
 
 /** Counts what the person has asked for: the answer to an older request is dropped. */
@@ -21,6 +23,8 @@ let pending = 0;
 let edits = 0;
 /** The number of each field's last edit. @type {WeakMap<EventTarget, number>} */
 const edited = new WeakMap();
+/** When each steady form has last moved or appeared. @type {WeakMap<Element, number>} */
+const moved = new WeakMap();
 
 /**
  * Whether the element can become the other one.
@@ -122,12 +126,16 @@ async function load(url, request) {
 
 /**
  * @param {Document} page
- * @param {string} id
  * @param {(field: Element) => boolean} keeps
  */
-function swap(page, id, keeps) {
-  const [old, next] = [document.getElementById(id), page.getElementById(id)];
+function swap(page, keeps) {
+  const [old, next] = [document.getElementById("frame"), page.getElementById("frame")];
+  const places = () => new Map([...document.querySelectorAll("form[data-steady]")].map((form) => [form, form.getBoundingClientRect().top]));
+  const before = places();
   if (old && next) morph(old, next, keeps);
+  for (const [form, top] of places()) {
+    if (before.get(form) !== top) moved.set(form, performance.now());
+  }
   document.title = page.title;
 }
 
@@ -135,8 +143,9 @@ async function refresh() {
   const began = turn;
   if (document.hidden || pending || !document.querySelector("main[data-live]")) return;
   const answer = await load(location.href, { headers: { "Tollgate-Live": "1" } });
-  if (!answer || began !== turn || getSelection()?.type === "Range") return;
-  if (answer.page.getElementById("frame")) swap(answer.page, "frame", () => true);
+  const isSelecting = getSelection()?.type === "Range" && !document.activeElement?.matches("input, textarea");
+  if (!answer || began !== turn || isSelecting) return;
+  if (answer.page.getElementById("frame")) swap(answer.page, () => true);
   else location.reload();
 }
 
@@ -179,7 +188,7 @@ async function submit(form, button, quiet) {
   else if (response.redirected || !writes) history.replaceState(null, "", response.url);
   for (const open of document.querySelectorAll("[popover]:popover-open")) /** @type {HTMLElement} */ (open).hidePopover();
   const owner = (/** @type {Element} */ field) => /** @type {HTMLInputElement} */ (field).form;
-  swap(page, "frame", (field) => !leaves && (edited.get(field) ?? 0) > (owner(field) === form ? sent : 0));
+  swap(page, (field) => !leaves && (edited.get(field) ?? 0) > (owner(field) === form ? sent : 0));
   document.getElementById("said")?.replaceChildren(...(page.getElementById("said")?.childNodes ?? []));
   if (quiet) return;
   if (leaves) scrollTo(0, 0);
@@ -196,7 +205,8 @@ document.addEventListener("submit", (event) => {
   if (!(form instanceof HTMLFormElement) || !form.matches("[data-in-place], [data-auto]")) return;
   event.preventDefault();
   clearTimeout(typing);
-  if (!form.hasAttribute("aria-busy")) void submit(form, event.submitter, false);
+  const isSteady = performance.now() - (moved.get(form) ?? -Infinity) > STEADY_MS;
+  if (isSteady && !form.hasAttribute("aria-busy")) void submit(form, event.submitter, false);
 });
 
 document.addEventListener("input", (event) => {

@@ -18,10 +18,11 @@ use http::StatusCode;
 use maud::{Markup, html};
 use proto::{
     admin::{
-        GetGrant,
+        GetGrant, GetStatus,
         control::{Amend, Put, Search},
     },
     control::Kind,
+    identity::Who,
     time::{parse_rfc3339, rfc3339},
 };
 use serde::Deserialize;
@@ -53,6 +54,8 @@ struct Form {
     name: String,
     label: String,
     expires: String,
+    /// `CLAIM=VALUE` with commas between them, for a new grant of people.
+    who: String,
     server: Vec<String>,
     policy: Vec<String>,
     /// Names of access sets, with commas between them. The field is shown only where there are sets.
@@ -106,6 +109,7 @@ impl Form {
         });
         match failure.status {
             StatusCode::CONFLICT if self.origin.is_empty() => "name".to_owned(),
+            _ if failure.message.contains("`who`") => "who".to_owned(),
             _ if failure.message.contains("access set") => "access".to_owned(),
             _ => row.unwrap_or_default(),
         }
@@ -187,6 +191,7 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
     );
     let sets = names(visit, Kind::Access).await?;
     let (is_new, is_file) = (form.origin.is_empty(), form.origin == "file");
+    let has_issuer = is_new && !visit.call(GetStatus {}).await?.issuers.is_empty();
     let field = |name, label, value| Field::new(name, label, value).problems(problems);
     let back = if is_new {
         visit.url("grants")
@@ -215,6 +220,10 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
                 div.columns {
                     (field("label", "Label", &form.label).optional().hint("A name for people."))
                     (field("expires", "Expires", &form.expires).optional().placeholder("never").hint("`90d`, or a date."))
+                }
+                @if has_issuer {
+                    (field("who", "People", &form.who).optional().placeholder("groups=support")
+                        .hint("For people who sign in at the identity provider. Without this the grant gets a token."))
                 }
                 fieldset.field {
                     legend { "Access" }
@@ -297,6 +306,7 @@ pub(super) async fn change(visit: Visit) -> Reply {
     let form = Form {
         name,
         label: grant.label.unwrap_or_default(),
+        who: String::new(),
         had_expires: expires.clone(),
         expires,
         policy: shown
@@ -340,6 +350,13 @@ pub(super) async fn save(visit: Visit) -> Reply {
             .flatten(),
     };
     let servers = form.bindings(&mut problems);
+    let pairs: Vec<_> = form
+        .who
+        .split(',')
+        .map(|pair| pair.trim().to_owned())
+        .collect();
+    let who = (!form.who.trim().is_empty()).then(|| Who::from_pairs(&pairs));
+    let who = who.and_then(|who| problems.check("who", who));
     if !problems.is_empty() {
         return page(&visit, &form, &problems, html! {}).await;
     }
@@ -371,18 +388,32 @@ pub(super) async fn save(visit: Visit) -> Reply {
         }
         "" => {
             let (token, hash) = token::mint();
-            document["token_sha256"] = hash.into();
+            match &who {
+                Some(who) => document["who"] = who.to_value(),
+                None => document["token_sha256"] = hash.into(),
+            }
             let put = Put {
                 kind: Kind::Grant,
                 name: name.clone(),
                 if_version: Some(0),
             };
             let servers: Vec<_> = servers.keys().map(String::as_str).collect();
-            match token::outcome(visit.call_with(put, document.to_string()).await) {
-                Ok(remark) => {
-                    return Ok(token::hand_over(&visit, &name, &servers, &token, remark).into());
+            match (visit.call_with(put, document.to_string()).await, who) {
+                (Ok(written), Some(_)) => {
+                    return resources::report(
+                        &visit,
+                        &url(&visit, &name),
+                        format!("The grant `{name}` is created."),
+                        &written,
+                    );
                 }
-                Err(failure) => failure,
+                (Err(failure), Some(_)) => failure,
+                (written, None) => match token::outcome(written) {
+                    Ok(remark) => {
+                        return Ok(token::hand_over(&visit, &name, &servers, &token, remark).into());
+                    }
+                    Err(failure) => failure,
+                },
             }
         }
         _ => {

@@ -22,8 +22,9 @@ use axum::{
 use maud::{Markup, html};
 use proto::{
     admin::{
-        Binding, GetGrant, GetLimits,
+        Binding, Counter, GetGrant, GetLimits,
         control::{Put, Resource, Revoke},
+        people::GetPeople,
         stop::{GetStops, StopScope},
         trail::{GetUsage, UsageRow},
     },
@@ -131,18 +132,21 @@ async fn show(visit: Visit) -> Reply {
         visit.call(people),
         activity::recent(&visit, "grant", &name),
     );
-    let (tokens, bindings) = active
-        .map(|active| (active.tokens, active.servers))
-        .unwrap_or_default();
+    let active = active.map(|active| (active.tokens, active.servers, active.who));
+    let (tokens, bindings, who) = active.unwrap_or_default();
     let is_stopped = stops::covers(&stops.unwrap_or_default().stops, StopScope::Grant, &name);
     let mut people = people.unwrap_or_default().rows;
     people.retain(|row| row.key.iter().any(|person| !person.is_empty()));
     let counters = counters.map(|found| {
         let mut own = found.counters;
-        own.retain(|counter| counter.scope == "grant" && counter.scope_value == name);
+        own.retain(|counter| limits::is_of_grant(counter) && limits::grant_of(counter) == name);
         own.sort_by_key(|counter| std::cmp::Reverse(counter.used_permille));
         own
     });
+    let counters = match counters {
+        Ok(own) if who.is_some() => Ok(with_subjects(&visit, own).await),
+        other => other,
+    };
     let names: Vec<_> = bindings
         .iter()
         .map(|binding| binding.server.as_str())
@@ -152,7 +156,7 @@ async fn show(visit: Visit) -> Reply {
         div.columns.aside #parts {
             div.stack {
                 (ui::card("Limits", html! {}, match &counters {
-                    Ok(own) if own.is_empty() => ui::nothing("It has used nothing of a limit in the present windows."),
+                    Ok(own) if own.is_empty() => ui::nothing("None of its limits is in use."),
                     Ok(own) => html! { ul.items { @for counter in own.iter().take(ITEMS_MAX) { (limits::item(&visit, counter, limits::actions(&visit, counter))) } } },
                     Err(failure) => failure.part(),
                 }))
@@ -163,6 +167,7 @@ async fn show(visit: Visit) -> Reply {
                 dl.facts.pad {
                     dt { "State" } dd { (state(&grant, is_stopped)) }
                     dt { "Expires" } dd { (end(&grant)) }
+                    @if let Some(who) = &who { dt { "People" } dd { code { (ui::text(who)) } } }
                     @for token in &tokens { dt { "Token" } dd { code { (token) } } }
                     dt { "Endpoint" } dd { code { (clients::endpoint(&visit, &names).0) } }
                     dt { "Origin" } dd { (resources::provenance(&grant)) }
@@ -177,9 +182,30 @@ async fn show(visit: Visit) -> Reply {
         None => page,
     };
     Ok(page
-        .actions(actions(&visit, &grant, is_stopped))
+        .actions(actions(&visit, &grant, is_stopped, who.is_some()))
         .live(3_000)
         .into())
+}
+
+/// Puts each person's subject in the place of the key by which their counters are named.
+async fn with_subjects(visit: &Visit, mut counters: Vec<Counter>) -> Vec<Counter> {
+    let request = GetPeople {
+        filter: None,
+        limit: Some(1_000),
+        local: false,
+    };
+    let people = visit
+        .call(request)
+        .await
+        .map(|found| found.people)
+        .unwrap_or_default();
+    for counter in counters.iter_mut().take(ITEMS_MAX) {
+        let (grant, key) = counter.scope_value.split_once('/').unwrap_or_default();
+        if let Some(person) = people.iter().find(|person| person.key == key) {
+            counter.scope_value = format!("{grant}/{}", person.subject);
+        }
+    }
+    counters
 }
 
 fn binding_card(visit: &Visit, listing: &Listing, bindings: &[Binding]) -> Markup {
@@ -222,7 +248,7 @@ fn people_card(visit: &Visit, people: &[UsageRow]) -> Markup {
     )
 }
 
-fn actions(visit: &Visit, grant: &Resource, is_stopped: bool) -> Markup {
+fn actions(visit: &Visit, grant: &Resource, is_stopped: bool, is_for_people: bool) -> Markup {
     let (name, is_revoked, is_file) = (
         grant.name.as_str(),
         grant.state == "revoked",
@@ -241,11 +267,12 @@ fn actions(visit: &Visit, grant: &Resource, is_stopped: bool) -> Markup {
     html! {
         @if visit.may::<Put>() && !is_revoked {
             (ui::link_button(&visit.url_with("grants/change", &[("name", name)]), Icon::Edit, "Change"))
-            (ui::link_button(&visit.url_with("grants/rotate", &[("name", name)]), Icon::Refresh, "Rotate"))
+            @if !is_for_people { (ui::link_button(&visit.url_with("grants/rotate", &[("name", name)]), Icon::Refresh, "Rotate")) }
         }
         @if !is_stopped && !is_revoked { (stops::button(visit, StopScope::Grant, name, "Stop")) }
         @if visit.may::<Revoke>() && !is_file {
             @if is_revoked { (confirm("Delete", "Its id is free again afterwards. The audit trail keeps its lines.", "grants/delete")) }
+            @else if is_for_people { (confirm("Delete", "Its people lose this grant, and keep their others.", "grants/delete")) }
             @else { (confirm("Revoke", "Its token is refused on every node, for good. To pause it, stop it instead.", "grants/revoke")) }
         }
     }

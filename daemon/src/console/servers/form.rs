@@ -138,8 +138,8 @@ fn read_command(text: &str) -> Result<Value, &'static str> {
 }
 
 fn read_document(text: &str) -> Result<Value, String> {
-    if text.contains("?…") {
-        return Err("The query of a URL is not shown, since it may hold a key: write it again in the place of `?…`.".to_owned());
+    if text.contains('…') {
+        return Err("What may hold a key, such as the query of a URL, is not shown: write it again in the place of `…`.".to_owned());
     }
     let read = doc::parse(text).and_then(|node| doc::from_node::<Value>(&node));
     let document = read.map_err(|problems| {
@@ -164,6 +164,8 @@ fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -> Page
         ("document", "YAML or JSON"),
     ];
     kinds.retain(|(kind, _)| *kind != "command" || is_file || visit.console.site.allows_commands);
+    // The other forms would drop the keys that they have no field for.
+    kinds.retain(|(kind, _)| *kind == "document" || is_new || is_file);
     let field = |name, label, value| Field::new(name, label, value).problems(problems);
     let back = if is_new {
         visit.url("servers")

@@ -237,7 +237,11 @@ fn tool_card(
     let body = match &tools {
         None => ui::nothing("Asking the server for its tools…"),
         Some(Err(failure)) => failure.part(),
-        Some(Ok(found)) if found.total == 0 => ui::nothing("There is no such tool."),
+        Some(Ok(found)) if found.total == 0 => ui::nothing(if listing.q.is_empty() {
+            "It has no tools."
+        } else {
+            "No tool has this in its name."
+        }),
         Some(Ok(found)) => html! {
             (table(&[("Tool", ""), ("Class", "wide"), ("Risk", ""), ("Why", "wider")], html! { @for tool in &found.tools { (tool_row(tool)) } }))
             (listing.pager(visit, found.total))
@@ -252,10 +256,9 @@ fn tool_card(
 
 fn tool_row(tool: &Tool) -> Markup {
     let tone = match tool.risk {
-        Risk::Low => Tone::Plain,
-        Risk::Medium => Tone::Accent,
-        Risk::High => Tone::Warn,
-        Risk::Critical => Tone::Bad,
+        Risk::Low => Tone::Good,
+        Risk::Medium => Tone::Warn,
+        Risk::High | Risk::Critical => Tone::Bad,
     };
     let description: String = tool
         .description

@@ -1,5 +1,6 @@
 //! The dashboard as a browser without a script meets it. `daemon/tests/browser/` has the tests with a real one.
 
+mod accounts;
 mod forms;
 mod guards;
 mod strangers;

@@ -38,7 +38,7 @@ fn markup_in_a_tool_a_label_an_argument_and_a_reason_is_shown_as_text() {
     let waiting = tab.page("approvals");
     let arguments = between(&waiting, "<pre id=\"arguments-", "</pre>");
     assert!(
-        arguments.contains("&lt;!channel&gt;") && arguments.contains("202e"),
+        arguments.contains("&lt;!channel&gt;") && arguments.contains("U+202E"),
         "{arguments}"
     );
     assert!(
@@ -68,6 +68,11 @@ fn markup_in_a_tool_a_label_an_argument_and_a_reason_is_shown_as_text() {
     ] {
         shows_text(path);
     }
+    let exported = tab.page("activity.csv?show=denied");
+    assert!(
+        exported.starts_with("time,event,") && exported.contains(",'=1+1 <img"),
+        "{exported}"
+    );
     assert!(
         tab.submit(
             "approvals/answer",

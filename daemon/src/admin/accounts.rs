@@ -1,0 +1,146 @@
+//! People of `admin.people` who sign in to the dashboard with their account at the identity provider.
+
+use super::{
+    Api,
+    guard::Caller,
+    operate::{ChangeError, ChangeResult, audited},
+};
+use crate::{
+    hash::fingerprint,
+    identity::{Departure, Identity, SignIn, SignInError, person_key},
+    view::{AdminPerson, View},
+};
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::sync::Arc;
+
+/// Longest subject, bytes: an [`Account`] must fit into a cookie.
+const SUBJECT_BYTES: usize = 120;
+
+/// What is remembered of a sign-in.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Account {
+    /// A hash of the issuer, and of the name and the `who` of the entry that matched. A change of one ends the session.
+    #[serde(rename = "e")]
+    entry: String,
+    #[serde(rename = "s")]
+    subject: String,
+}
+
+/// Who came back from the provider.
+pub struct SignedIn {
+    pub account: Account,
+    /// What [`Api::begin_sign_in`] was given.
+    pub carried: String,
+    /// Removes the cookie of the departure.
+    pub set_cookie: String,
+}
+
+fn entry(issuer: &str, person: &AdminPerson) -> Option<String> {
+    let who = person.who.as_ref()?.to_value();
+    Some(fingerprint(
+        &json!([issuer, &*person.name, who]).to_string(),
+    ))
+}
+
+fn caller(person: &AdminPerson) -> Caller {
+    Caller {
+        name: person.name.clone(),
+        role: person.role,
+    }
+}
+
+impl Api {
+    pub fn offers_accounts(&self) -> bool {
+        self.0.views.load().is_some_and(|view| {
+            view.auth.for_browsers().is_some()
+                && view.admin_people.iter().any(|person| person.who.is_some())
+        })
+    }
+
+    fn view_for_sign_in(&self) -> Result<Arc<View>, SignInError> {
+        let view = self.0.views.load().filter(|_| self.offers_accounts());
+        view.ok_or(SignInError::NotConfigured)
+    }
+
+    pub async fn begin_sign_in(
+        &self,
+        redirect_uri: &str,
+        carried: &str,
+    ) -> Result<Departure, SignInError> {
+        let view = self.view_for_sign_in()?;
+        SignIn::new(&self.0.identities, &view, redirect_uri)?
+            .begin(carried)
+            .await
+    }
+
+    /// The first entry whose `who` matches decides. The audit trail says which account took its name.
+    pub async fn finish_sign_in(
+        &self,
+        redirect_uri: &str,
+        query: &str,
+        cookies: &str,
+    ) -> Result<SignedIn, SignInError> {
+        let view = self.view_for_sign_in()?;
+        let sign_in = SignIn::new(&self.0.identities, &view, redirect_uri)?;
+        let arrival = sign_in.finish(query, cookies).await?;
+        let (identity, claims) = (&arrival.identity, arrival.identity.claims());
+        let subject = &*identity.subject;
+        let matches =
+            |person: &&AdminPerson| person.who.as_ref().is_some_and(|who| who.matches(&claims));
+        let person = view.admin_people.iter().find(matches);
+        let person = person.ok_or_else(|| {
+            SignInError::Refused(format!(
+                "no `who` of `admin.people` matches the account `{}`",
+                proto::printable::line(subject)
+            ))
+        })?;
+        let account = async {
+            let entry = entry(&identity.issuer, person).filter(|_| subject.len() <= SUBJECT_BYTES);
+            let why = || format!("the account's subject has more than {SUBJECT_BYTES} bytes");
+            let entry =
+                entry.ok_or_else(|| ChangeError::refused((StatusCode::FORBIDDEN, why())))?;
+            Ok(ChangeResult::plain(Account {
+                entry,
+                subject: subject.to_owned(),
+            }))
+        };
+        let account = audited(
+            &self.0,
+            &caller(person),
+            "dashboard.sign_in",
+            Some(subject),
+            account,
+        )
+        .await;
+        Ok(SignedIn {
+            account: account.map_err(|(_, why)| SignInError::Refused(why))?,
+            carried: arrival.carried,
+            set_cookie: arrival.set_cookie,
+        })
+    }
+
+    /// With the role of this moment; none: its entry has changed, or its subject is revoked.
+    pub fn caller_of(&self, account: &Account) -> Option<Caller> {
+        let view = self.0.views.load()?;
+        let issuer = &view.auth.for_browsers()?.name;
+        let mut people = view.admin_people.iter();
+        let person =
+            people.find(|person| entry(issuer, person).as_ref() == Some(&account.entry))?;
+        let identity = Identity {
+            issuer: issuer.clone(),
+            subject: account.subject.as_str().into(),
+            key: person_key(issuer, &account.subject).into(),
+            expires_ms: u64::MAX,
+            checked_until_ms: u64::MAX,
+            audiences: Box::default(),
+            claims_json: json!({ "iss": &**issuer, "sub": account.subject })
+                .to_string()
+                .into(),
+            is_withdrawn: Arc::default(),
+            standing: None.into(),
+        };
+        (!view.is_revoked(&identity)).then(|| caller(person))
+    }
+}

@@ -1,0 +1,143 @@
+//! Signing in with an account at the identity provider.
+
+use super::{Office, Tab, between, request};
+use crate::{
+    harness::{Gate, Reply, Token, eventually, upstream},
+    sign_in::{issuer::Issuer, web::field},
+};
+use serde_json::{Value, json};
+
+/// Leaves for the provider, which then vouches for these claims, and comes back.
+fn arrive(office: &Office, issuer: &Issuer, mut claims: Value) -> Reply {
+    let welcome = request(office.address, "GET /grants", &[], "").text();
+    let departure = between(&welcome, r#"href="/sign-in/"#, "\"");
+    let left = request(
+        office.address,
+        &format!("GET /sign-in/{departure}"),
+        &[],
+        "",
+    );
+    let url = left.header("location").unwrap();
+    let callback = format!("http://{}/sign-in/callback", office.address);
+    assert_eq!(field(url, "redirect_uri"), Some(callback));
+    claims["nonce"] = field(url, "nonce").into();
+    let token = issuer.token(claims);
+    issuer.change(|state| state.answer = json!({ "id_token": token }));
+    let cookie = left
+        .header("set-cookie")
+        .unwrap()
+        .split(';')
+        .next()
+        .unwrap();
+    let line = format!(
+        "GET /sign-in/callback?code=c&state={}",
+        field(url, "state").unwrap()
+    );
+    assert_eq!(
+        request(office.address, &line, &[], "").status,
+        403,
+        "another browser"
+    );
+    let headers = [
+        ("Cookie", cookie),
+        ("Sec-Fetch-Site", "cross-site"),
+        ("Sec-Fetch-Dest", "document"),
+    ];
+    request(office.address, &line, &headers, "")
+}
+
+fn tab(office: &Office, arrived: &Reply) -> Tab {
+    let next = arrived
+        .header("refresh")
+        .unwrap_or_else(|| panic!("{}", arrived.text()));
+    Tab {
+        address: office.address,
+        base: between(next, "0; url=", "grants").to_owned(),
+        cookie: arrived
+            .header("set-cookie")
+            .unwrap()
+            .split(';')
+            .next()
+            .unwrap()
+            .to_owned(),
+        form_token: String::new(),
+    }
+}
+
+#[test]
+fn an_account_that_matches_gets_its_role_until_it_is_revoked_or_its_entry_changes() {
+    let issuer = Issuer::start();
+    let auth = format!("auth: {{ issuer: '{}', client_id: gate }}", issuer.url);
+    let office = Office::start("viewer, who: { groups: audit }", &auth);
+    let stranger = arrive(
+        &office,
+        &issuer,
+        json!({ "sub": "mallory", "groups": ["sales"] }),
+    );
+    assert_eq!(
+        (stranger.status, stranger.header("set-cookie")),
+        (403, None)
+    );
+    assert!(stranger.text().contains("mallory"));
+
+    let [alice, bob] = ["alice", "bob"].map(|sub| {
+        tab(
+            &office,
+            &arrive(&office, &issuer, json!({ "sub": sub, "groups": ["audit"] })),
+        )
+    });
+    let page = alice.page("grants");
+    assert!(page.contains(">ana<") && !page.contains("Create grant"));
+    office.gate.audit(1, |line| {
+        line["action"] == "dashboard.sign_in" && line["target"] == "alice" && line["by"] == "ana"
+    });
+
+    let revoked = "grants: [{ id: gone, who: { sub: alice }, revoked: true }]\n";
+    office.gate.rewrite(&format!("{revoked}{}", office.config));
+    eventually("alice is out", || alice.get("grants", &[]).status == 403);
+    bob.page("grants");
+    office
+        .gate
+        .rewrite(&office.config.replace("groups: audit", "groups: board"));
+    eventually("bob is out", || bob.get("grants", &[]).status == 403);
+}
+
+#[test]
+fn a_grant_for_people_is_made_in_the_form_and_its_page_shows_them() {
+    let (issuer, server) = (Issuer::start(), upstream());
+    let limits = json!([{ "counter": "c", "window": "day", "max": 5, "scope": "grant" }]);
+    let policy =
+        json!({ "version": "1", "default": "deny", "tools": { "echo": { "limits": limits } } });
+    let gate = Gate::start(&format!(
+        "auth: {}\nservers: {{ s: {{ url: '{}' }} }}\npolicies: {{ p: {{ inline: {policy} }} }}\n",
+        issuer.auth(),
+        server.url()
+    ));
+    let tab = Tab::open(&gate);
+    assert!(tab.page("grants/new").contains(r#"name="who""#));
+    let made = tab.submit(
+        "grants/save",
+        &[
+            ("name", "team"),
+            ("who", "groups=support"),
+            ("server", "s"),
+            ("policy", "p"),
+        ],
+    );
+    assert!(
+        made.contains("groups=support") && !made.contains("Rotate"),
+        "{made}"
+    );
+    let token = Token {
+        text: issuer.token(json!({ "groups": ["support"] })),
+        sha256: String::new(),
+    };
+    eventually("alice calls", || {
+        gate.client("s", &token).call("echo", json!({})).status == 200
+    });
+    eventually("her counter and her calls", || {
+        let page = tab.page("grants/show?name=team");
+        page.contains(">team/alice<") && page.contains("People in the last hour")
+    });
+    assert!(tab.page("activity?person=alice").contains(">alice<"));
+}
