@@ -31,6 +31,7 @@ pub mod logs;
 pub mod metrics;
 pub mod peers;
 pub mod permit;
+pub mod policy_form;
 pub mod seal;
 pub mod server;
 pub mod sessions;

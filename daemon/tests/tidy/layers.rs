@@ -13,6 +13,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("server", &[]),
     ("console", &["gateway", "cluster", "AdminState"]),
     ("admin", &["gateway"]),
+    ("policy_form", &["gateway", "cluster"]),
     ("downstream", &["policy", "upstream"]),
     (
         "gateway",

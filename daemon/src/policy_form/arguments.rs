@@ -1,0 +1,147 @@
+//! The arguments of a tool that conditions can test, read from its schema.
+
+use super::{row::Effect, value::quoted};
+use serde_json::Value;
+
+/// Most arguments that are offered for one tool. Others can be named in the text.
+const ARGUMENTS_MAX: usize = 40;
+/// Most levels of objects and lists that are looked into.
+const DEPTH_MAX: usize = 3;
+const PATH_BYTES_MAX: usize = 80;
+/// Most values of an `enum` that are offered, and the longest of them in bytes.
+const CHOICES_MAX: usize = 24;
+const CHOICE_BYTES_MAX: usize = 48;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Argument {
+    /// As a condition writes it.
+    pub path: String,
+    pub kind: Kind,
+    pub required: bool,
+    /// The texts that its schema allows, if it lists them.
+    pub choices: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Text,
+    /// A text whose name says that it is a file or a directory.
+    File,
+    Number,
+    Boolean,
+    List,
+    Object,
+    Unknown,
+}
+
+impl Kind {
+    /// The operators that fit, the most useful one first.
+    pub fn operators(self, effect: Effect) -> &'static [&'static str] {
+        match (self, effect) {
+            (Self::Text, _) => &[
+                "eq", "neq", "in", "not_in", "contains", "regex", "within", "exists",
+            ],
+            (Self::File, _) => &[
+                "within", "eq", "neq", "in", "not_in", "contains", "regex", "exists",
+            ],
+            (Self::Number, Effect::Require) => &[
+                "lte", "lt", "gte", "gt", "eq", "neq", "in", "not_in", "exists",
+            ],
+            (Self::Number, _) => &[
+                "gt", "gte", "lt", "lte", "eq", "neq", "in", "not_in", "exists",
+            ],
+            (Self::Boolean, _) => &["eq", "neq", "exists"],
+            (Self::List, _) => &["contains", "exists"],
+            (Self::Object, _) => &["exists"],
+            (Self::Unknown, _) => &[
+                "eq", "neq", "in", "not_in", "gt", "gte", "lt", "lte", "contains", "regex",
+                "within", "exists",
+            ],
+        }
+    }
+
+    pub fn is_text(self) -> bool {
+        matches!(self, Self::Text | Self::File)
+    }
+
+    /// The kind of the argument at a path.
+    pub fn at(arguments: &[Argument], path: &str) -> Self {
+        let found = arguments.iter().find(|argument| argument.path == path);
+        found.map_or(Self::Unknown, |argument| argument.kind)
+    }
+
+    fn of(schema: &Value, path: &str) -> Self {
+        let mut types = match &schema["type"] {
+            Value::Array(types) => types.iter().filter_map(Value::as_str).collect(),
+            one => Vec::from_iter(one.as_str()),
+        };
+        types.retain(|name| *name != "null");
+        let name = path.rsplit('.').next().unwrap_or(path).to_lowercase();
+        let name = name.trim_end_matches("[*]").trim_end_matches('s');
+        let files = ["path", "file", "filename", "dir", "directory", "folder"];
+        match types[..] {
+            ["string"] if files.iter().any(|word| name.ends_with(word)) => Self::File,
+            ["string"] => Self::Text,
+            ["number" | "integer"] => Self::Number,
+            ["boolean"] => Self::Boolean,
+            ["array"] => Self::List,
+            ["object"] => Self::Object,
+            _ => Self::Unknown,
+        }
+    }
+}
+
+/// The arguments of an `inputSchema`: the outer ones first, so that the bound cuts off only the deepest.
+pub fn arguments(schema: &Value) -> Vec<Argument> {
+    let mut found = Vec::new();
+    let mut level = vec![("args".to_owned(), schema)];
+    for depth in 0..DEPTH_MAX {
+        let inner = level.iter().flat_map(|(path, outer)| inside(path, *outer));
+        let inner = inner.filter(|(path, ..)| path.len() <= PATH_BYTES_MAX);
+        let mut next = Vec::new();
+        for (path, own, required) in inner.take(ARGUMENTS_MAX - found.len()) {
+            let own = resolved(own, schema);
+            let choices = own["enum"].as_array().into_iter().flatten();
+            let choices = choices.filter_map(Value::as_str);
+            let choices = choices.filter(|choice| choice.len() <= CHOICE_BYTES_MAX);
+            found.push(Argument {
+                kind: Kind::of(own, &path),
+                path: path.clone(),
+                required: required && depth == 0,
+                choices: choices.take(CHOICES_MAX).map(String::from).collect(),
+            });
+            next.push((path, own));
+        }
+        level = next;
+    }
+    found
+}
+
+/// The members or elements of a value, each with its path and whether it is required.
+fn inside<'s>(path: &str, schema: &'s Value) -> Vec<(String, &'s Value, bool)> {
+    let members = schema["properties"].as_object().into_iter().flatten();
+    let members = members.take(ARGUMENTS_MAX).map(|(name, member)| {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-$".contains(c);
+        let path = match !name.is_empty() && name.chars().all(is_plain) {
+            true => format!("{path}.{name}"),
+            false => format!("{path}[{}]", quoted(name)),
+        };
+        let mut required = schema["required"].as_array().into_iter().flatten();
+        (path, member, required.any(|r| r.as_str() == Some(name)))
+    });
+    let elements = schema.get("items").filter(|_| path != "args");
+    let elements = elements.map(|items| (format!("{path}[*]"), items, false));
+    members.chain(elements).collect()
+}
+
+/// Looks through what generators wrap around a type: "this or null", and a reference into the same schema.
+fn resolved<'s>(schema: &'s Value, root: &'s Value) -> &'s Value {
+    let choices = schema["anyOf"].as_array().into_iter().flatten();
+    let mut choices = choices.filter(|choice| choice["type"] != "null");
+    let schema = match (choices.next(), choices.next()) {
+        (Some(only), None) => only,
+        _ => schema,
+    };
+    let pointer = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#'));
+    pointer.and_then(|to| root.pointer(to)).unwrap_or(schema)
+}

@@ -1,0 +1,415 @@
+//! Writes a changed row into the document, and checks that nothing else has changed its meaning.
+
+use super::{
+    Argument, Kind, PolicyForm,
+    row::{self, Action, Condition, Effect, Limit, Row, Rule},
+    text::{Obstacle, Step, Text},
+    value::{self, items},
+};
+use proto::{
+    doc::{Node, Problem, Severity},
+    policy::{dialect, ir},
+};
+
+const TOOLS: Step<'static> = Step::Field("tools");
+const HIDE: Step<'static> = Step::Field("hide");
+
+/// Why a change was not made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub field: Field,
+    pub message: String,
+}
+
+/// A place in a [`Row`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Field {
+    Row,
+    Limit(usize),
+    /// The rule, and the condition in it.
+    Condition(usize, usize),
+}
+
+impl Refusal {
+    pub fn new(field: Field, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { field, message }
+    }
+}
+
+impl From<Obstacle> for Refusal {
+    fn from(obstacle: Obstacle) -> Self {
+        let message = match obstacle {
+            Obstacle::Shared => {
+                "An anchor shares these rules with others: change them in the text."
+            }
+            Obstacle::Layout => {
+                "This cannot be changed safely here, because of an anchor or the text's layout: change it in the text."
+            }
+        };
+        Self::new(Field::Row, message)
+    }
+}
+
+impl PolicyForm {
+    /// The document in which a tool has this row. Another action replaces what made the former one.
+    pub fn with_row(&self, tool: &str, row: &Row, arguments: &[Argument]) -> Result<Self, Refusal> {
+        let (now, mut text) = (self.row(tool), self.editable()?);
+        if tool.contains('*') && !self.standing(tool).named {
+            let why = "In a policy, * stands for any characters, so a rule for this name would cover other tools: write it in the text.";
+            return Err(Refusal::new(Field::Row, why));
+        }
+        let entry = self.entry(tool);
+        let mut wanted = row.clone();
+        let switches = row.action != now.action;
+        if switches {
+            switch(&mut wanted, entry.map(|(_, entry)| entry));
+        }
+        let writer = Writer {
+            tool,
+            arguments,
+            now: &now,
+            wanted: &wanted,
+        };
+        writer.check()?;
+
+        let mut comments = Vec::new();
+        if switches && now.action == Action::Hide {
+            comments = self.unhide(&mut text, tool)?;
+        }
+        let hides = switches && wanted.action == Action::Hide;
+        let own = entry.is_some_and(|(name, _)| name == tool);
+        let differs = (&wanted.limits, &wanted.rules) != (&now.limits, &now.rules);
+        let is_implied = entry.is_some() || self.allows_others();
+        let needs_entry = !hides && (differs || (switches && !is_implied) || !comments.is_empty());
+        if needs_entry && !own {
+            // A name takes the place of its pattern altogether, so it starts with the pattern's rules.
+            let rules = entry.map_or_else(|| value::map([]), |(_, rules)| rules.clone());
+            text.extend(&[TOOLS], value::map([(tool, rules)]), &comments)?;
+        }
+        if needs_entry || own {
+            writer.write(&mut text)?;
+        }
+        if hides {
+            let path = [TOOLS, Step::Name(tool)];
+            if text.get(&path).is_some_and(|e| e.entries().is_empty()) {
+                comments = text.take(&path)?;
+            }
+            text.extend(&[HIDE], value::list([value::text(tool)]), &comments)?;
+        }
+
+        let changed = self.checked(&text, tool)?;
+        match changed.row(tool).action {
+            action if !switches || action == wanted.action => Ok(changed),
+            Action::Hide => {
+                let why = "A pattern hides this tool: change the pattern first.";
+                Err(Refusal::new(Field::Row, why))
+            }
+            _ => Err(Obstacle::Layout.into()),
+        }
+    }
+
+    /// The document that no longer names a tool.
+    pub fn without(&self, tool: &str) -> Result<Self, Refusal> {
+        let mut text = self.editable()?;
+        self.unhide(&mut text, tool)?;
+        text.take(&[TOOLS, Step::Name(tool)])?;
+        self.checked(&text, tool)
+    }
+
+    /// The document that allows or denies the tools that it does not name.
+    pub fn with_default(&self, allows: bool) -> Result<Self, Refusal> {
+        let mut text = self.editable()?;
+        let word = if allows { "allow" } else { "deny" };
+        text.set(&[Step::Field("default")], value::text(word))?;
+        Self::read(&text.text).map_err(|problems| first_error(Field::Row, &problems))
+    }
+
+    /// The document with a draft's rules for the tools that only its default covers so far.
+    pub fn with_draft(&self, draft: &Self) -> Result<Self, Refusal> {
+        let mut text = self.editable()?;
+        let is_open = |tool: &str| self.listed.find(tool).or(self.hidden.find(tool)).is_none();
+        let hidden = draft.loaded.policy.hide.iter().map(|hidden| &*hidden.name);
+        let hidden = hidden.filter(|tool| is_open(tool)).map(value::text);
+        let listed = draft
+            .document
+            .root
+            .field("tools")
+            .map_or(&[][..], Node::entries);
+        let listed = listed.iter().filter(|entry| is_open(&entry.key));
+        let listed = listed.map(|entry| (&*entry.key, entry.value.clone()));
+        text.extend(&[HIDE], value::list(hidden), &[])?;
+        text.extend(&[TOOLS], value::map(listed), &[])?;
+        Self::read(&text.text).map_err(|problems| first_error(Field::Row, &problems))
+    }
+
+    fn editable(&self) -> Result<Text, Refusal> {
+        let why = "Rows change only the native format: convert the policy, or change its text.";
+        let text = self.is_native().then(|| self.document.clone());
+        text.ok_or_else(|| Refusal::new(Field::Row, why))
+    }
+
+    /// Removes a name from `hide`, and returns its comments.
+    fn unhide(&self, text: &mut Text, tool: &str) -> Result<Vec<String>, Obstacle> {
+        let mut comments = Vec::new();
+        let hidden = self.loaded.policy.hide.iter().enumerate().rev();
+        for (at, _) in hidden.filter(|(_, hidden)| hidden.name == tool) {
+            comments.extend(text.take(&[HIDE, Step::Item(at)])?);
+            remove_if_empty(text, &[HIDE])?;
+        }
+        Ok(comments)
+    }
+
+    /// Loads the changed text, which must say the same as this one about everything but the tool.
+    fn checked(&self, text: &Text, tool: &str) -> Result<Self, Refusal> {
+        let changed = Self::read(&text.text);
+        let changed = changed.map_err(|problems| first_error(Field::Row, &problems))?;
+        let rest = |policy: &ir::Policy| {
+            let mut policy = policy.clone();
+            policy.tools.retain(|listed| listed.name != tool);
+            policy.hide.retain(|hidden| hidden.name != tool);
+            // Without rules for every tool, or without any tool, their order means nothing.
+            policy.all_first &= !policy.all.is_empty() && !policy.tools.is_empty();
+            serde_json::to_string(&policy).ok()
+        };
+        match rest(&self.loaded.policy) == rest(&changed.loaded.policy) {
+            true => Ok(changed),
+            false => Err(Obstacle::Shared.into()),
+        }
+    }
+}
+
+/// Gives a row what its new action needs, and takes away what contradicts it. Of what only becomes idle, the plain parts
+/// go too: a person who steps through the actions leaves nothing behind, and loses nothing that took thought.
+fn switch(row: &mut Row, entry: Option<&Node>) {
+    let action = row.action;
+    let has_only = |list: &str, index: Option<usize>, keys: &[&str]| {
+        let node = index.and_then(|at| items(entry?.field(list)).get(at));
+        let entries = node.map_or(&[][..], Node::entries);
+        entries.iter().all(|entry| keys.contains(&&*entry.key))
+    };
+    let is_alone = row.limits.len() == 1;
+    row.limits.retain(|limit| {
+        let keys = ["counter", "window", "max", "scope"];
+        let is_plain = is_alone && has_only("limits", limit.index, &keys);
+        action == Action::Limit || (action != Action::Allow && !is_plain)
+    });
+    row.rules.retain(|rule| {
+        let index = rule.source.map(|(_, index)| index);
+        let is_plain = rule.conditions.is_empty()
+            && rule.message.is_empty()
+            && has_only(rule.effect.key(), index, &["conditions"]);
+        match (rule.effect, action) {
+            (Effect::Approve, Action::Allow | Action::Limit) => false,
+            (Effect::Approve, Action::Deny | Action::Hide) => !is_plain,
+            (_, Action::Hide) if rule.always_denies() => !is_plain,
+            _ => action == Action::Deny || !rule.always_denies(),
+        }
+    });
+    match action {
+        Action::Limit if row.limits.is_empty() => row.limits.push(Limit::new(30, "minute")),
+        Action::Approve if row.rules.iter().all(|rule| rule.effect != Effect::Approve) => {
+            row.rules.push(Rule::new(Effect::Approve, Vec::new()));
+        }
+        Action::Deny if !row.rules.iter().any(Rule::always_denies) => {
+            row.rules.push(Rule::new(Effect::Deny, Vec::new()));
+        }
+        _ => {}
+    }
+}
+
+/// Writes the difference between two rows into the tool's own entry.
+struct Writer<'a> {
+    tool: &'a str,
+    arguments: &'a [Argument],
+    now: &'a Row,
+    wanted: &'a Row,
+}
+
+impl<'a> Writer<'a> {
+    /// Loads each changed part as a policy of its own, so that an error is told beside its field.
+    fn check(&self) -> Result<(), Refusal> {
+        let alone = |field: Field, list: &str, part: Result<Node, String>| {
+            let part = part.map_err(|why| Refusal::new(field, why))?;
+            let policy = value::map([
+                ("version", value::text("1")),
+                ("default", value::text("deny")),
+                ("all_tools", value::map([(list, value::list([part]))])),
+            ]);
+            let loaded = dialect::load_node(&policy);
+            loaded.map(drop).map_err(|all| first_error(field, &all))
+        };
+        for (at, limit) in self.wanted.limits.iter().enumerate() {
+            if !self.now.limits.contains(limit) {
+                alone(Field::Limit(at), "limits", limit_node(limit, "calls"))?;
+            }
+        }
+        for (rule_at, rule) in self.wanted.rules.iter().enumerate() {
+            let mut conditions = rule.conditions.iter().enumerate();
+            if !self.now.rules.contains(rule) {
+                conditions.try_for_each(|(at, condition)| {
+                    let condition = self.condition_node(condition);
+                    let rule = condition.map(|c| value::map([("conditions", value::list([c]))]));
+                    alone(Field::Condition(rule_at, at), "require", rule)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Additions come before removals: a list that is never empty keeps its style, and indexes stay valid.
+    fn write(&self, text: &mut Text) -> Result<(), Refusal> {
+        let (now, wanted) = (self.now, self.wanted);
+        for limit in &wanted.limits {
+            let old = now.limits.iter().find(|old| old.index == limit.index);
+            self.write_limit(text, old, limit)?;
+        }
+        let stays = |rule: &Rule| rule.source.filter(|(list, _)| *list == rule.effect);
+        for rule in &wanted.rules {
+            match now.rules.iter().find(|old| old.source == stays(rule)) {
+                Some(old) => self.change_rule(text, old, rule)?,
+                None => self.add_rule(text, rule)?,
+            }
+        }
+        let limits = now.limits.iter().filter_map(|old| old.index);
+        let limits = limits.filter(|at| wanted.limits.iter().all(|new| new.index != Some(*at)));
+        let rules = now.rules.iter().filter_map(|old| old.source);
+        let rules = rules.filter(|old| wanted.rules.iter().all(|new| stays(new) != Some(*old)));
+        let gone =
+            (limits.map(|at| ("limits", at))).chain(rules.map(|(list, at)| (list.key(), at)));
+        for (list, at) in gone.rev() {
+            match items(text.get(&self.path(list, &[]))).len() {
+                1 => text.remove(&self.path(list, &[]))?,
+                _ => text.remove(&self.path(list, &[Step::Item(at)]))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn path(&self, list: &'a str, rest: &[Step<'a>]) -> Vec<Step<'a>> {
+        [&[TOOLS, Step::Name(self.tool), Step::Field(list)], rest].concat()
+    }
+
+    fn write_limit(
+        &self,
+        text: &mut Text,
+        old: Option<&Limit>,
+        new: &Limit,
+    ) -> Result<(), Refusal> {
+        let Some((old, at)) = old.zip(new.index) else {
+            let path = self.path("limits", &[]);
+            let taken = items(text.get(&path)).iter();
+            let taken: Vec<_> = taken.filter_map(|l| l.field("counter")?.as_str()).collect();
+            let numbered = (2..taken.len() + 2).map(|n| format!("calls_{n}"));
+            let mut names = ["calls".to_owned()].into_iter().chain(numbered);
+            let name = names.find(|name| !taken.contains(&name.as_str()));
+            let limit = limit_node(new, &name.unwrap_or_default()).map_err(of_row)?;
+            return Ok(text.add(&path, None, limit)?);
+        };
+        let path = |key| self.path("limits", &[Step::Item(at), Step::Field(key)]);
+        if old.max != new.max {
+            text.set(&path("max"), row::number(&new.max).map_err(of_row)?)?;
+        }
+        if old.window != new.window {
+            text.set(&path("window"), value::text(&new.window))?;
+        }
+        if old.scope != new.scope {
+            text.set(&path("scope"), value::text(&new.scope))?;
+        }
+        Ok(())
+    }
+
+    fn add_rule(&self, text: &mut Text, rule: &Rule) -> Result<(), Refusal> {
+        let conditions = rule.conditions.iter().map(|c| self.condition_node(c));
+        let conditions = conditions.collect::<Result<Vec<_>, _>>().map_err(of_row)?;
+        let mut entries = vec![("conditions", value::list(conditions))];
+        if !rule.message.is_empty() {
+            entries.push((rule.effect.message_keys()[0], value::text(&rule.message)));
+        }
+        let path = self.path(rule.effect.key(), &[]);
+        Ok(text.add(&path, None, value::map(entries))?)
+    }
+
+    fn change_rule(&self, text: &mut Text, old: &Rule, new: &Rule) -> Result<(), Refusal> {
+        let Some((effect, at)) = old.source else {
+            return Ok(());
+        };
+        let path = |key: &'a str, rest: &[Step<'a>]| {
+            let steps = [&[Step::Item(at), Step::Field(key)], rest].concat();
+            self.path(effect.key(), &steps)
+        };
+        for condition in &new.conditions {
+            let was = old.conditions.iter().find(|c| c.index == condition.index);
+            if was == Some(condition) {
+                continue;
+            }
+            let node = self.condition_node(condition).map_err(of_row)?;
+            let Some(at) = was.and_then(|was| was.index) else {
+                text.add(&path("conditions", &[]), None, node)?;
+                continue;
+            };
+            for key in ["path", "op", "value"] {
+                if let Some(value) = node.child(key) {
+                    let path = path("conditions", &[Step::Item(at), Step::Field(key)]);
+                    text.set(&path, value.clone())?;
+                }
+            }
+        }
+        for at in old.conditions.iter().rev().filter_map(|old| old.index) {
+            if new.conditions.iter().all(|new| new.index != Some(at)) {
+                text.remove(&path("conditions", &[Step::Item(at)]))?;
+            }
+        }
+        if old.message != new.message {
+            let keys = effect.message_keys();
+            let mut paths = keys.iter().rev().map(|key| path(key, &[]));
+            let found = paths.find(|path| text.get(path).is_some());
+            let path = found.unwrap_or_else(|| path(keys[0], &[]));
+            match new.message.is_empty() {
+                true => text.remove(&path)?,
+                false => text.set(&path, value::text(&new.message))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn condition_node(&self, condition: &Condition) -> Result<Node, String> {
+        let is_text = match Kind::at(self.arguments, &condition.path) {
+            Kind::List => Kind::at(self.arguments, &format!("{}[*]", condition.path)).is_text(),
+            kind => kind.is_text(),
+        };
+        Ok(value::map([
+            ("path", value::text(&condition.path)),
+            ("op", value::text(&condition.op)),
+            ("value", condition.operand(is_text)?),
+        ]))
+    }
+}
+
+fn limit_node(limit: &Limit, counter: &str) -> Result<Node, String> {
+    let mut entries = vec![
+        ("counter", value::text(counter)),
+        ("window", value::text(&limit.window)),
+        ("max", row::number(&limit.max)?),
+    ];
+    if limit.scope != "grant" {
+        entries.push(("scope", value::text(&limit.scope)));
+    }
+    Ok(value::map(entries))
+}
+
+fn remove_if_empty(text: &mut Text, path: &[Step<'_>]) -> Result<(), Obstacle> {
+    match items(text.get(path)).is_empty() {
+        true => text.remove(path),
+        false => Ok(()),
+    }
+}
+
+fn of_row(message: String) -> Refusal {
+    Refusal::new(Field::Row, message)
+}
+
+fn first_error(field: Field, problems: &[Problem]) -> Refusal {
+    let error = problems.iter().find(|p| p.severity == Severity::Error);
+    Refusal::new(field, error.map_or("", |problem| &problem.message))
+}

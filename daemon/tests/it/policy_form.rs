@@ -1,0 +1,438 @@
+//! The model behind the policy editor: rows are read from a document's text, and written back as small edits of it.
+
+use daemon::policy_form::{
+    Action, Condition, EMPTY, Effect, Field, Kind, Limit, PolicyForm, Refusal, Row, Rule, arguments,
+};
+use proto::policy::report;
+use serde_json::json;
+use std::path::Path;
+
+fn read(text: &str) -> PolicyForm {
+    PolicyForm::read(text).unwrap_or_else(|problems| panic!("{problems:?} in\n{text}"))
+}
+
+/// A native policy in YAML whose default is to deny.
+fn yaml(rest: &str) -> String {
+    format!("{EMPTY}{rest}")
+}
+
+fn edit(text: &str, tool: &str, change: impl Fn(&mut Row)) -> Result<String, Refusal> {
+    let form = read(text);
+    let mut row = form.row(tool);
+    change(&mut row);
+    Ok(form.with_row(tool, &row, &[])?.text().to_owned())
+}
+
+fn when(effect: Effect, path: &str, op: &str, value: &str) -> Rule {
+    Rule::new(effect, vec![Condition::new(path, op, value)])
+}
+
+/// The policies of `config/policies` and of the book.
+pub fn shipped() -> Vec<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let files = |dir: &str| {
+        let entries = std::fs::read_dir(root.join(dir)).unwrap();
+        let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        paths.sort();
+        (paths.into_iter()).filter_map(|path| std::fs::read_to_string(path).ok())
+    };
+    let mut policies: Vec<String> = files("config/policies").collect();
+    for page in files("docs/src") {
+        let blocks = page.split(",policy\n").skip(1);
+        policies.extend(blocks.map(|block| block.split("```").next().unwrap().to_owned()));
+    }
+    assert!(policies.len() >= 10);
+    policies
+}
+
+const LIMIT: &str = "{ counter: calls, window: minute, max: 30 }";
+
+#[test]
+fn another_action_is_a_small_edit_in_the_style_of_the_document() {
+    use Action::*;
+    for (before, action, after) in [
+        ("", Allow, "tools:\n  a: {}\n"),
+        ("", Hide, "hide:\n  - a\n"),
+        (
+            "tools: {} # none yet\n",
+            Allow,
+            "tools: # none yet\n  a: {}\n",
+        ),
+        ("tools:\n  b: {}", Allow, "tools:\n  b: {}\n  a: {}"),
+        (
+            "Tools:\n    a: {}  # é\n    b: {}\n",
+            Limit,
+            "Tools:\n    a:  # é\n        limits:\n            - counter: calls\n              window: minute\n              max: 30\n    b: {}\n",
+        ),
+        (
+            "tools:\n  a:\n    limits:\n    - LIMIT\n\n  # next\n  b: {}\n",
+            Allow,
+            "tools:\n  a: {}\n\n  # next\n  b: {}\n",
+        ),
+        (
+            "tools:\n  a: { limits: [LIMIT] }\n",
+            Approve,
+            "tools:\n  a: { approve: [{ conditions: [] }] }\n",
+        ),
+        (
+            "tools:\n  a: {}\n",
+            Deny,
+            "tools:\n  a:\n    deny_if:\n      - conditions: []\n",
+        ),
+        (
+            "tools: {b: {}, a: {}}\nhide: [x]\n",
+            Hide,
+            "tools: {b: {}}\nhide: [x, a]\n",
+        ),
+        (
+            "hide: [a, 'it''s', y]\n",
+            Allow,
+            "hide: ['it''s', y]\ntools:\n  a: {}\n",
+        ),
+        (
+            "hide:\n  # why\n  - a # and more\n",
+            Allow,
+            "tools:\n  # why\n  # and more\n  a: {}\n",
+        ),
+        (
+            "tools:\n  # Reading\n  a: {}\n  b: {}\n",
+            Hide,
+            "tools:\n  # Reading\n  b: {}\nhide:\n  - a\n",
+        ),
+        (
+            "tools:\n  \"*\": { limits: [LIMIT] }\n",
+            Allow,
+            "tools:\n  \"*\": { limits: [LIMIT] }\n  a: {}\n",
+        ),
+        (
+            "tools:\n  a: &same {}\n  b: *same\nhide: [x]\n",
+            Allow,
+            "tools:\n  a: &same {}\n  b: *same\nhide: [x]\n",
+        ),
+    ] {
+        let [before, after] = [before, after].map(|text| yaml(&text.replace("LIMIT", LIMIT)));
+        let changed = edit(&before, "a", |row| row.action = action);
+        assert_eq!(changed, Ok(after), "{action:?} in\n{before}");
+    }
+}
+
+#[test]
+fn json_stays_json_with_its_comments_and_commas() {
+    let json =
+        |rest: &str| format!("{{\n\t\"version\": \"1\",\n\t\"default\": \"deny\"{rest}\n}}\n");
+    for (before, action, after) in [
+        (
+            " // safe",
+            Action::Allow,
+            ", // safe\n\t\"tools\": {\n\t\t\"a\": {}\n\t}",
+        ),
+        (",", Action::Hide, ",\n\t\"hide\": [\"a\"],"),
+        (
+            ",\n\t\"hide\": [\n\t\t\"x\", /* kept, ] */\n\t\t\"a\"\n\t],\n\t\"tools\": {\"b\": {}}",
+            Action::Allow,
+            ",\n\t\"hide\": [\n\t\t\"x\" /* kept, ] */\n\t],\n\t\"tools\": {\"b\": {}, \"a\": {}}",
+        ),
+        (
+            ",\n\t\"tools\": {\n\t\t\"a\": {}\n\t}",
+            Action::Deny,
+            ",\n\t\"tools\": {\n\t\t\"a\": {\n\t\t\t\"deny_if\": [\n\t\t\t\t{ \"conditions\": [] }\n\t\t\t]\n\t\t}\n\t}",
+        ),
+    ] {
+        let changed = edit(&json(before), "a", |row| row.action = action);
+        assert_eq!(changed, Ok(json(after)), "{before}");
+    }
+}
+
+const RICH: &str = "# Payments
+version: 1
+default: allow
+tools:
+  refund:   # money
+    limits:
+      - counter: spend
+        window: daily
+        max: \"1000\"   # euros
+        increment_from: args.amount
+        key: args.customer
+      - max_in_flight: 2
+    approve:
+      - by: [ana]
+        message: >
+          Over
+          the bound
+        conditions:
+          - path: args.amount
+            op: gt
+            value: 100
+          - {path: args.currency, op: in, value: [usd, 'a,b', '5', 5]}
+  get_*: {}
+  one: &same
+    deny_if: [{conditions: [{path: args.x, op: regex, value: '^a]'}]}]
+  two: *same
+hide: [drop_*]
+";
+
+#[test]
+fn a_changed_field_changes_its_value_and_no_other_byte() {
+    type Change = fn(&mut Row);
+    let changes: [(Change, &str, &str); 7] = [
+        (|row| row.limits[0].max = "2_000".into(), "\"1000\"", "2000"),
+        (|row| row.limits[0].window = "week".into(), "daily", "week"),
+        (
+            |row| row.limits[0].scope = "all".into(),
+            "customer\n",
+            "customer\n        scope: all\n",
+        ),
+        (
+            |row| row.rules[0].conditions[0].op = "gte".into(),
+            "op: gt",
+            "op: gte",
+        ),
+        (
+            |row| row.rules[0].conditions[1].value += ", no",
+            "[usd, 'a,b', '5', 5]",
+            "[usd, \"a,b\", \"5\", 5, \"no\"]",
+        ),
+        (
+            |row| row.rules[0].message = "a: #b".into(),
+            ">\n          Over\n          the bound",
+            "\"a: #b\"",
+        ),
+        (
+            |row| drop(row.rules[0].conditions.remove(0)),
+            "          - path: args.amount\n            op: gt\n            value: 100\n",
+            "",
+        ),
+    ];
+    for (change, old, new) in changes {
+        assert_eq!(edit(RICH, "refund", change), Ok(RICH.replace(old, new)));
+    }
+}
+
+#[test]
+fn a_row_says_what_it_does_not_show() {
+    let form = read(RICH);
+    for (tool, action, note) in [
+        ("refund", Action::Approve, "by, key, max_in_flight"),
+        ("get_user", Action::Allow, "pattern get_*"),
+        ("two", Action::Allow, "anchor"),
+        ("drop_all", Action::Hide, "pattern drop_*"),
+    ] {
+        assert_eq!(form.row(tool).action, action, "{tool}");
+        let notes = form.standing(tool).notes.concat();
+        assert!(notes.contains(note), "{tool}: {notes}");
+    }
+    assert_eq!(form.standing("other").line, None);
+}
+
+#[test]
+fn an_edit_that_would_reach_other_tools_is_refused() {
+    for (tool, why) in [
+        ("one", "anchor"),
+        ("two", "anchor"),
+        ("drop_all", "pattern"),
+        ("a*", "any characters"),
+        ("a, b", "several names"),
+    ] {
+        let refusal = edit(RICH, tool, |row| row.action = Action::Limit).unwrap_err();
+        assert!(refusal.message.contains(why), "{tool}: {refusal:?}");
+    }
+}
+
+#[test]
+fn a_wrong_entry_is_told_with_its_field() {
+    for (op, value, why) in [
+        ("gt", "much", "number"),
+        ("gt", "1,000", "country"),
+        ("regex", "(", "pattern"),
+        ("eq", "", "value"),
+        ("eq", "\"a", "quotes"),
+        ("within", "../x", "directory"),
+    ] {
+        let add = |row: &mut Row| row.rules.push(when(Effect::Deny, "args.a", op, value));
+        let refusal = edit(RICH, "refund", add).unwrap_err();
+        assert_eq!(refusal.field, Field::Condition(1, 0), "{refusal:?}");
+        assert!(refusal.message.contains(why), "{refusal:?}");
+    }
+    let refusal = edit(RICH, "refund", |row| row.limits[0].max = "-1".into());
+    assert_eq!(refusal.unwrap_err().field, Field::Limit(0));
+}
+
+#[test]
+fn stepping_through_the_actions_leaves_nothing_behind_and_keeps_conditions() {
+    let guarded =
+        "tools:\n  a:\n    require:\n      - conditions: [{ path: args.n, op: lt, value: 5 }]\n";
+    for start in ["tools:\n  b: {}\n  a: {}\n", guarded].map(yaml) {
+        let mut text = start.clone();
+        for action in Action::ALL.into_iter().cycle().skip(1).take(5) {
+            text = edit(&text, "a", |row| row.action = action).unwrap();
+            assert_eq!(read(&text).row("a").action, action);
+        }
+        assert_eq!(text, start);
+    }
+}
+
+#[test]
+fn a_schema_gives_arguments_with_their_kinds() {
+    let found = arguments(&json!({
+        "required": ["id"],
+        "properties": {
+            "id": { "type": "string", "enum": ["5", "6"] },
+            "a.b": { "anyOf": [{ "type": "integer" }, { "type": "null" }] },
+            "paths": { "type": "array", "items": { "type": "string" } },
+            "tree": { "$ref": "#/$defs/tree" },
+        },
+        "$defs": { "tree": { "type": "object", "properties": { "up": { "$ref": "#/$defs/tree" } } } },
+    }));
+    let kinds: Vec<_> = found.iter().map(|a| (&*a.path, a.kind)).collect();
+    let expected = [
+        ("args.id", Kind::Text),
+        ("args[\"a.b\"]", Kind::Number),
+        ("args.paths", Kind::List),
+        ("args.tree", Kind::Object),
+        ("args.paths[*]", Kind::File),
+        ("args.tree.up", Kind::Object),
+        ("args.tree.up.up", Kind::Object),
+    ];
+    assert_eq!(kinds, expected);
+    let mut row = Row::plain(Action::Allow);
+    row.rules.push(when(Effect::Require, "args.id", "eq", "5"));
+    let form = read(EMPTY).with_row("a", &row, &found).unwrap();
+    assert!(form.text().contains("value: \"5\""), "{}", form.text());
+}
+
+#[test]
+fn a_converted_policy_keeps_its_counters_and_its_rows() {
+    let foreign = shipped().into_iter().map(|text| read(&text));
+    for old in foreign.filter(|form| !form.is_native()) {
+        let new = old
+            .converted()
+            .unwrap_or_else(|why| panic!("{why}\n{}", old.text()));
+        assert!(new.is_native());
+        assert!(old.names().all(|name| old.row(name) == new.row(name)));
+        for change in report::compare(old.loaded(), new.loaded()) {
+            if let report::Change::Limit { counter, .. } = &change {
+                assert_eq!(*counter, report::CounterChange::Kept, "{change}");
+            }
+        }
+    }
+    let reading = "version: '1'\ntools:\n  a: {rules: [{name: n, rate_limit: 5/hour}]}\n  b:
+    rules: [{name: n, conditions: [{path: state.a._rate_hour, op: gt, value: 0}]}]\n";
+    assert!(read(reading).converted().unwrap_err().contains("line 5"));
+}
+
+/// What a policy decides about some calls of a tool, and what it charges.
+fn decisions(form: &PolicyForm, tool: &str) -> Vec<(&'static str, Vec<String>)> {
+    let decide = |arguments| {
+        let report = report::call(form.loaded(), tool, arguments, 0).unwrap();
+        (report.code, report.charges)
+    };
+    [
+        "{}",
+        r#"{"amount": 7, "currency": "usd"}"#,
+        r#"{"amount": 70000}"#,
+    ]
+    .map(decide)
+    .into()
+}
+
+/// One random change of a row.
+fn change(row: &mut Row, mut below: impl FnMut(usize) -> usize) {
+    let (rule, limit) = (
+        below(row.rules.len().max(1)),
+        below(row.limits.len().max(1)),
+    );
+    let tests = [
+        ("gt", "5"),
+        ("in", "usd, \"x y\", no"),
+        ("exists", "true"),
+        ("regex", "^a#[,}]"),
+    ];
+    let (op, value) = tests[below(tests.len())];
+    match (below(9), row.rules.get_mut(rule), row.limits.get_mut(limit)) {
+        (0, _, Some(limit)) => limit.max = below(1_000).to_string(),
+        (1, _, Some(_)) => drop(row.limits.remove(limit)),
+        (2, _, Some(_)) => row.limits.push(Limit::new(9, "hour")),
+        (3, Some(_), _) => drop(row.rules.remove(rule)),
+        (4, Some(rule), _) => rule
+            .conditions
+            .push(Condition::new("args.amount", op, value)),
+        (5, Some(rule), _) => rule.message = format!("no: \"{}\"", below(9)),
+        (6, ..) => row
+            .rules
+            .push(when(Effect::ALL[below(3)], "args.currency", op, value)),
+        _ => row.action = Action::ALL[below(5)],
+    }
+}
+
+#[test]
+fn any_edit_of_a_row_changes_the_meaning_of_that_tool_alone() {
+    let documents = shipped()
+        .into_iter()
+        .chain([RICH.to_owned(), EMPTY.to_owned()]);
+    for (seed, text) in (1_u64..).zip(documents) {
+        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mut below = |bound: usize| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            (state >> 33) as usize % bound
+        };
+        let mut form = read(&text);
+        if !form.is_native() {
+            form = form.converted().unwrap();
+        }
+        let named = form.names().map(|name| name.replace('*', "x"));
+        let tools: Vec<String> = named.chain(["new".into(), "null".into()]).collect();
+        for _ in 0..40 {
+            let tool = &tools[below(tools.len())];
+            let (before, mut row) = (form.row(tool), form.row(tool));
+            change(&mut row, &mut below);
+            let story = format!("seed {seed}: {tool} as {row:?} in\n{}", form.text());
+            let changed = match form.with_row(tool, &row, &[]) {
+                Ok(changed) => changed,
+                Err(refusal) => {
+                    let has_cause = form.text().contains('*');
+                    assert!(
+                        has_cause && refusal.field == Field::Row,
+                        "{refusal:?}, {story}"
+                    );
+                    continue;
+                }
+            };
+            for other in tools.iter().filter(|other| *other != tool) {
+                assert_eq!(
+                    decisions(&form, other),
+                    decisions(&changed, other),
+                    "{story}"
+                );
+                assert_eq!(form.row(other), changed.row(other), "{story}");
+            }
+            let after = changed.row(tool);
+            if row.action == before.action {
+                assert_eq!(fields(&after), fields(&row), "{story}");
+            } else {
+                assert_eq!(after.action, row.action, "{story}");
+                let code = decisions(&changed, tool)[1].0;
+                assert_eq!(code == "hidden", row.action == Action::Hide, "{story}");
+                assert!(row.action != Action::Deny || code != "admit", "{story}");
+            }
+            form = changed;
+        }
+    }
+}
+
+/// What a row's fields hold, in any order.
+fn fields(row: &Row) -> Vec<String> {
+    let limits = (row.limits.iter()).map(|l| format!("{} {} {}", l.max, l.window, l.scope));
+    let rules = row.rules.iter().map(|rule| {
+        let conditions = rule.conditions.iter();
+        let tests: Vec<_> = conditions
+            .map(|c| (&c.path, &c.op, c.value.replace('"', "")))
+            .collect();
+        format!("{:?} {tests:?} {}", rule.effect, rule.message)
+    });
+    let mut fields: Vec<String> = limits.chain(rules).collect();
+    fields.sort();
+    fields
+}
