@@ -5,6 +5,7 @@ pub mod approvals;
 pub mod connections;
 pub mod control;
 pub mod dashboard;
+pub mod editor;
 pub mod figures;
 pub mod members;
 pub mod people;
@@ -132,6 +133,14 @@ calls! {
     /// Revokes a grant.
     Admin Post "/v1/control/revoke" control::Revoke => control::Written;
 
+    /// Lists the policies, each with the servers and grants that use it.
+    Viewer Get "/v1/policies" editor::GetPolicies => editor::Policies;
+    /// Shows one policy with its text, from a file or from the cluster.
+    Viewer Get "/v1/policies/one" editor::GetPolicy => editor::PolicyText;
+    /// Drafts a policy from the risk of a server's tools, and stores nothing.
+    Viewer Get "/v1/policies/draft" editor::DraftPolicy => editor::Drafted;
+    /// Decides a call by the policy in the request's body, and sends nothing to a server.
+    Viewer Document "/v1/policies/try" editor::TryCall => editor::Tried;
     /// Compares the policy in the request's body with the present one, and changes nothing.
     Viewer Document "/v1/policies/compare" policies::ComparePolicy => policies::Compared;
     /// Lists the last versions of a policy.

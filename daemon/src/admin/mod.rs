@@ -29,6 +29,7 @@ mod names;
 mod openapi;
 mod operate;
 mod people;
+mod policies;
 mod quorum;
 mod remembered;
 mod remote;

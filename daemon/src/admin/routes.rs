@@ -159,6 +159,10 @@ handlers! { state, caller, body;
     Amend as request => control::amend(state, caller, request).await?;
     Revoke as request => control::revoke(state, caller, request).await?;
 
+    admin::editor::GetPolicies as _ => super::policies::list(state, &*active(state)?);
+    admin::editor::GetPolicy as request => super::policies::show(state, &*active(state)?, &request.name)?;
+    admin::editor::DraftPolicy as request => super::policies::draft(state, caller, request).await?;
+    admin::editor::TryCall as request => super::policies::try_call(request, body).await?;
     admin::policies::ComparePolicy as request => super::history::compare(state, caller, request, &body).await?;
     admin::policies::GetHistory as request => super::history::history(state, request).await?;
     admin::policies::Rollback as request => super::history::rollback(state, caller, request).await?;

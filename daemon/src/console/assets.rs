@@ -9,7 +9,10 @@ const STYLE: &str = concat!(
     include_str!("assets/console.css"),
     include_str!("policies/policies.css")
 );
-const SCRIPT: &str = include_str!("assets/console.js");
+const SCRIPT: &str = concat!(
+    include_str!("assets/console.js"),
+    include_str!("policies/policies.js")
+);
 const ICON: &str = include_str!("assets/icon.svg");
 
 static VERSION: LazyLock<String> = LazyLock::new(|| fingerprint(&[STYLE, SCRIPT, ICON].concat()));

@@ -60,6 +60,8 @@ mod own_reply;
 mod peers;
 mod piped;
 mod played;
+mod policy_editor;
+mod policy_form;
 mod policy_history;
 mod ports;
 mod proof;

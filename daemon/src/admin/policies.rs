@@ -1,0 +1,172 @@
+//! Policies with their texts and their users, a draft for a server, and a call to try.
+
+use super::{
+    AdminState,
+    error::{AdminError, bad},
+    guard::Caller,
+    servers,
+};
+use crate::{
+    catalog::ToolDefinition,
+    clock,
+    policy_form::draft,
+    view::{DefinedIn, View},
+};
+use bytes::Bytes;
+use http::StatusCode;
+use proto::{
+    admin::{
+        editor::{
+            DraftPolicy, Drafted, GRANTS_NAMED_MAX, Policies, PolicyText, PolicyUse, Tried, TryCall,
+        },
+        servers::GetTools,
+    },
+    control::{Control, Kind},
+    doc,
+    policy::{self, report},
+    time::rfc3339,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) fn list(state: &AdminState, view: &View) -> Policies {
+    let control = state.cluster.control().borrow().clone();
+    let policies = uses(&control, view, |_| true);
+    Policies { policies }
+}
+
+pub(super) fn show(state: &AdminState, view: &View, name: &str) -> Result<PolicyText, AdminError> {
+    let missing = || {
+        let why = format!("there is no policy `{name}`, neither in the files nor in the cluster");
+        (StatusCode::NOT_FOUND, why)
+    };
+    let control = state.cluster.control().borrow().clone();
+    let policy = uses(&control, view, |other| other == name)
+        .pop()
+        .ok_or_else(missing)?;
+    let document = match view.policy_texts.get(name) {
+        Some(text) => text.clone(),
+        None => {
+            let stored = control.get(Kind::Policy, name).ok_or_else(missing)?;
+            doc::decode(stored.body.as_deref().unwrap_or_default()).unwrap_or_default()
+        }
+    };
+    Ok(PolicyText { policy, document })
+}
+
+fn uses(control: &Control, view: &View, is_wanted: impl Fn(&str) -> bool) -> Vec<PolicyUse> {
+    let stored = control
+        .iter(Kind::Policy)
+        .filter(|stored| is_wanted(&stored.name));
+    let stored = stored.map(|stored| {
+        let mut unresolved = view.unresolved.iter();
+        let unresolved =
+            unresolved.find(|found| found.kind == Kind::Policy && found.name == stored.name);
+        PolicyUse {
+            name: stored.name.clone(),
+            origin: DefinedIn::Cluster.as_str().to_owned(),
+            version: Some(stored.version),
+            changed: Some(rfc3339(stored.changed_ms)),
+            by: Some(stored.by.clone()),
+            why: unresolved
+                .map(|found| found.why.clone())
+                .unwrap_or_default(),
+            ..PolicyUse::default()
+        }
+    });
+    let in_files = view.policy_texts.keys().map(|name| PolicyUse {
+        name: name.clone(),
+        origin: DefinedIn::File.as_str().to_owned(),
+        ..PolicyUse::default()
+    });
+    let wanted = stored
+        .chain(in_files)
+        .filter(|policy| is_wanted(&policy.name));
+    let mut policies: BTreeMap<_, _> = wanted.map(|policy| (policy.name.clone(), policy)).collect();
+
+    let mut users: BTreeMap<&str, (BTreeSet<&str>, BTreeSet<&str>)> = BTreeMap::new();
+    for grant in view.grants.values().filter(|grant| !grant.revoked) {
+        for (server, binding) in &grant.servers {
+            if let Some(policy) = binding
+                .policy
+                .as_ref()
+                .filter(|policy| is_wanted(&policy.name))
+            {
+                let (servers, grants) = users.entry(&policy.name).or_default();
+                servers.insert(server);
+                grants.insert(&grant.id);
+            }
+        }
+    }
+    for (name, (servers, grants)) in users {
+        if let Some(policy) = policies.get_mut(name) {
+            policy.servers = servers.into_iter().map(String::from).collect();
+            policy.grants_total = grants.len();
+            policy.grants = grants
+                .into_iter()
+                .take(GRANTS_NAMED_MAX)
+                .map(String::from)
+                .collect();
+        }
+    }
+    policies.into_values().collect()
+}
+
+pub(super) async fn draft(
+    state: &AdminState,
+    caller: &Caller,
+    request: DraftPolicy,
+) -> Result<Drafted, AdminError> {
+    let all = GetTools {
+        server: request.server,
+        ..GetTools::default()
+    };
+    let tools = servers::tools(state, caller, all).await?.tools;
+    aside(move || {
+        let tools: Vec<ToolDefinition> = tools.into_iter().map(Into::into).collect();
+        let document = draft::draft(&tools, draft::Dialect::Native, |_| String::new());
+        Ok(Drafted { document })
+    })
+    .await
+}
+
+pub(super) async fn try_call(request: TryCall, document: Bytes) -> Result<Tried, AdminError> {
+    aside(move || {
+        let text = doc::decode(&document).map_err(|problem| vec![problem]);
+        let loaded = text
+            .and_then(|text| policy::load(&text))
+            .map_err(|problems| {
+                let why = report::problems_text(&problems, "policy");
+                (StatusCode::UNPROCESSABLE_ENTITY, why.trim_end().to_owned())
+            })?;
+        let arguments = request.arguments.as_deref().unwrap_or("{}");
+        let report =
+            report::call(&loaded, &request.tool, arguments, clock::now().unix_ms).map_err(bad)?;
+        // Rules such as `(default deny)` are not written anywhere.
+        let written = report
+            .rule
+            .as_ref()
+            .filter(|(rule, _)| rule.starts_with('/'));
+        Ok(Tried {
+            admitted: report.admitted,
+            code: report.code.to_owned(),
+            line: written.map(|(_, at)| at.line),
+            rule: report.rule.map(|(rule, _)| rule),
+            message: report.message,
+            details: [report.questions, report.charges].concat(),
+        })
+    })
+    .await
+}
+
+/// Revocations run on this thread, and a document can be long.
+async fn aside<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, AdminError> + Send + 'static,
+) -> Result<T, AdminError> {
+    let failed = |_| {
+        (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the call failed".to_owned(),
+        )
+    };
+    tokio::task::spawn_blocking(work).await.map_err(failed)?
+}

@@ -1,0 +1,259 @@
+//! The editor's requests: what they ask the gateway, and which page answers them.
+
+use super::{
+    aside,
+    fields::{Sent, State},
+    history, page, review,
+    work::Work,
+};
+use crate::{
+    console::{Failure, Reply, Visit, ui::Tone},
+    policy_form::{EMPTY, with_line_feeds},
+};
+use http::StatusCode;
+use proto::{
+    admin::{
+        control::List,
+        editor::{DraftPolicy, GetPolicy, PolicyText, Tried, TryCall},
+        servers::{GetTools, Tool},
+    },
+    control::Kind,
+};
+use serde::Deserialize;
+use std::time::Duration;
+
+/// How long a page waits for a server's tools.
+const TOOLS_WAIT: Duration = Duration::from_secs(15);
+
+/// What the page needs besides the [`Work`].
+pub(super) struct Surroundings {
+    /// The policy as it is saved now, with line feeds; none if it is new or was deleted.
+    pub saved: Option<PolicyText>,
+    /// Whether the saved text has `\r\n`.
+    pub has_returns: bool,
+    pub servers: Vec<String>,
+    pub tried: Option<Result<Tried, Failure>>,
+    pub name_problem: Option<String>,
+    /// Whether the person has asked to go on, which mistakes prevent.
+    pub is_held_back: bool,
+    /// Whether a row's button has chosen the call to try.
+    pub shows_trial: bool,
+}
+
+impl Surroundings {
+    pub(super) fn saved_text(&self) -> &str {
+        self.saved.as_ref().map_or("", |saved| &saved.document)
+    }
+
+    pub(super) fn is_from_file(&self) -> bool {
+        self.saved
+            .as_ref()
+            .is_some_and(|saved| saved.policy.version.is_none())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Address {
+    name: String,
+    server: String,
+    q: String,
+    /// A rule to show, as audit lines name it.
+    rule: String,
+    /// An earlier version to begin with.
+    from: Option<u64>,
+}
+
+pub(super) async fn new(visit: Visit) -> Reply {
+    let address: Address = visit.query()?;
+    let around = surroundings(&visit, None).await?;
+    let only = around.servers.first().filter(|_| around.servers.len() == 1);
+    let server = only.cloned().unwrap_or(address.server);
+    let state = State {
+        name: if address.name.is_empty() {
+            server.clone()
+        } else {
+            address.name
+        },
+        is_new: true,
+        text: EMPTY.to_owned(),
+        server,
+        ..State::default()
+    };
+    Box::pin(answer(
+        &visit,
+        Sent {
+            state,
+            ..Sent::default()
+        },
+        around,
+        "",
+    ))
+    .await
+}
+
+pub(super) async fn open(visit: Visit) -> Reply {
+    let Address {
+        name,
+        mut server,
+        q,
+        rule,
+        from,
+    } = visit.query()?;
+    let saved = visit.call(GetPolicy { name: name.clone() }).await?;
+    let (version, used_on) = (saved.policy.version, saved.policy.servers.first().cloned());
+    let around = surroundings(&visit, Some(saved)).await?;
+    if server.is_empty() {
+        // A policy belongs to no server until a grant uses it, but is mostly named after one.
+        let named = around
+            .servers
+            .iter()
+            .filter(|server| name.starts_with(*server));
+        let only = around.servers.first().filter(|_| around.servers.len() == 1);
+        let guess = named.max_by_key(|server| server.len()).or(only);
+        server = used_on.or(guess.cloned()).unwrap_or_default();
+    }
+    let text = match from {
+        Some(from) => history::text(&visit, &name, from)
+            .await
+            .map(|text| with_line_feeds(&text)),
+        None => Some(around.saved_text().to_owned()),
+    };
+    let state = State {
+        text: text.ok_or_else(|| Failure::missing("That version is no longer kept."))?,
+        version: version.unwrap_or(0),
+        search: q,
+        name,
+        server,
+        ..State::default()
+    };
+    Box::pin(answer(
+        &visit,
+        Sent {
+            state,
+            ..Sent::default()
+        },
+        around,
+        &rule,
+    ))
+    .await
+}
+
+pub(super) async fn submit(visit: Visit) -> Reply {
+    let sent = Sent::read(&visit.form::<Vec<(String, String)>>()?);
+    let saved = match sent.state.is_new {
+        true => None,
+        false => saved(&visit, &sent.state.name).await?,
+    };
+    let around = surroundings(&visit, saved).await?;
+    Box::pin(answer(&visit, sent, around, "")).await
+}
+
+pub(super) async fn saved(visit: &Visit, name: &str) -> Result<Option<PolicyText>, Failure> {
+    match visit
+        .call(GetPolicy {
+            name: name.to_owned(),
+        })
+        .await
+    {
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+pub(super) async fn surroundings(
+    visit: &Visit,
+    mut saved: Option<PolicyText>,
+) -> Result<Surroundings, Failure> {
+    let servers = visit.call(List { kind: Kind::Server }).await?.resources;
+    let mut servers: Vec<String> = servers.into_iter().map(|server| server.name).collect();
+    servers.sort();
+    servers.dedup();
+    let has_returns = saved
+        .as_ref()
+        .is_some_and(|saved| saved.document.contains("\r\n"));
+    if let Some(saved) = &mut saved {
+        saved.document = with_line_feeds(&saved.document);
+    }
+    Ok(Surroundings {
+        saved,
+        has_returns,
+        servers,
+        tried: None,
+        name_problem: None,
+        is_held_back: false,
+        shows_trial: false,
+    })
+}
+
+async fn answer(visit: &Visit, mut sent: Sent, mut around: Surroundings, rule: &str) -> Reply {
+    let button = sent.button.clone();
+    around.shows_trial = sent.rows.iter().any(|row| row.button == "try");
+    let tools = tools(visit, &mut sent.state, button == "retry").await;
+    let server = sent.state.server.clone();
+    let draft = match button == "draft" {
+        true => Some(visit.call(DraftPolicy { server }).await),
+        false => None,
+    };
+    let (saved, text) = (
+        around.saved_text().to_owned(),
+        draft.clone().and_then(Result::ok),
+    );
+    let work = aside(move || {
+        Work::new(
+            sent,
+            tools,
+            &saved,
+            text.as_ref().map(|draft| &*draft.document),
+        )
+    });
+    let mut work = work.await?;
+    if let Some(Err(failure)) = draft {
+        work.outcome = Some((Tone::Bad, format!("No draft: {failure}")));
+    }
+    if let Ok(form) = &work.form {
+        let steps = form.loaded().policy.steps().map(|(_, step)| step);
+        let steps = steps.filter(|step| rule.starts_with(&step.rule));
+        let step = steps.max_by_key(|step| step.rule.len());
+        work.line = work.line.or(step.map(|step| step.place.at.line as usize));
+    }
+    if matches!(&*button, "review" | "save") {
+        if work.state.is_new {
+            around.name_problem = review::name_problem(visit, &work.state.name).await;
+        }
+        if work.is_whole() && around.name_problem.is_none() {
+            return Box::pin(review::answer(visit, work.state, around, button == "save")).await;
+        }
+        around.is_held_back = true;
+    }
+    if work.form.is_ok() && !work.state.tool.trim().is_empty() {
+        let arguments = Some(work.state.arguments.clone()).filter(|text| !text.trim().is_empty());
+        let tool = work.state.tool.trim().to_owned();
+        around.tried = Some(
+            visit
+                .call_with(TryCall { tool, arguments }, work.state.text.clone())
+                .await,
+        );
+    }
+    Ok(page::show(visit, &work, &around)
+        .refused_if(around.is_held_back)
+        .into())
+}
+
+/// The server's tools; or none, and the reason in the state.
+async fn tools(visit: &Visit, state: &mut State, refresh: bool) -> Option<Vec<Tool>> {
+    if state.server.is_empty() || !state.unreached.is_empty() {
+        return None;
+    }
+    let listed = visit.call(GetTools {
+        server: state.server.clone(),
+        refresh,
+        ..GetTools::default()
+    });
+    state.unreached = match tokio::time::timeout(TOOLS_WAIT, listed).await {
+        Ok(Ok(listed)) => return Some(listed.tools),
+        Ok(Err(failure)) => failure.message,
+        Err(_) => format!("no answer within {} s", TOOLS_WAIT.as_secs()),
+    };
+    None
+}

@@ -1,0 +1,203 @@
+//! The difference before a policy is saved, a change that somebody else has made meanwhile, and the saving.
+
+use super::{
+    aside, diff,
+    editor::{self, Surroundings},
+    fields::State,
+    history, list, page,
+};
+use crate::{
+    console::{
+        Page, Reply, Section, Visit,
+        ui::{self, Icon, Tone, field::hidden, words},
+    },
+    policy_form::{PolicyForm, merge},
+};
+use maud::{Markup, html};
+use proto::{
+    admin::{
+        control::Put,
+        policies::{ComparePolicy, Compared},
+    },
+    control::{Kind, NAME_BYTES_MAX},
+};
+
+/// Most differences in meaning that are listed.
+const DIFFERENCES_MAX: usize = 200;
+
+/// Why a new policy cannot have this name.
+pub(super) async fn name_problem(visit: &Visit, name: &str) -> Option<String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.chars().all(is_plain) {
+        return Some(format!(
+            "A name is 1 to {NAME_BYTES_MAX} letters, digits, `_`, `.` or `-`."
+        ));
+    }
+    let taken = editor::saved(visit, name).await.ok().flatten();
+    taken.map(|_| "A policy has this name already: choose another.".to_owned())
+}
+
+/// Saves the text, or shows what that would change.
+pub(super) async fn answer(
+    visit: &Visit,
+    mut state: State,
+    mut around: Surroundings,
+    saves: bool,
+) -> Reply {
+    let present = |around: &Surroundings| {
+        around
+            .saved
+            .as_ref()
+            .and_then(|s| s.policy.version)
+            .unwrap_or(0)
+    };
+    let url = visit.url_with(
+        "policies/edit",
+        &[("name", &state.name), ("server", &state.server)],
+    );
+    let mut refused = None;
+    if saves && state.version == present(&around) {
+        if state.text == around.saved_text() {
+            return visit.done(&url, "Nothing has changed.");
+        }
+        let put = Put {
+            kind: Kind::Policy,
+            name: state.name.clone(),
+            if_version: Some(state.version),
+        };
+        let line_end = if around.has_returns { "\r\n" } else { "\n" };
+        match visit
+            .call_with(put, state.text.replace('\n', line_end))
+            .await
+        {
+            Ok(written) if written.active => {
+                return visit.done(&url, format!("The policy `{}` is saved.", state.name));
+            }
+            Ok(_) => {
+                return visit.redirect(
+                    &url,
+                    Tone::Warn,
+                    "The policy is saved, but not yet active on this node.",
+                );
+            }
+            Err(failure) => refused = Some(failure),
+        }
+        if !state.is_new {
+            around = editor::surroundings(visit, editor::saved(visit, &state.name).await?).await?;
+        }
+    }
+    let mut overtaken = None;
+    if state.version != present(&around) {
+        overtaken = Some(catch_up(visit, &mut state, &around).await);
+        (state.version, refused) = (present(&around), None);
+    }
+
+    let name = state.name.clone();
+    let compared = visit
+        .call_with(ComparePolicy { name }, state.text.clone())
+        .await;
+    let (old, new) = (around.saved_text().to_owned(), state.text.clone());
+    let is_same = old == new;
+    let difference = aside(move || diff::show(&old, &new)).await?;
+    let body = html! {
+        form.stack #review method="post" action=(page::action(visit, &state)) data-in-place data-unsaved[!is_same] {
+            (page::carried(visit, &state))
+            @for (name, value) in [("name", &state.name), ("server", &state.server), ("q", &state.search), ("tool", &state.tool), ("arguments", &state.arguments)] {
+                (hidden(name, value))
+            }
+            @if let Some(failure) = &refused { (ui::notice(Tone::Bad, ui::message(&format!("Not saved: {failure}")))) }
+            @if let Some(notice) = &overtaken { (notice) }
+            div.row.bar {
+                button.button name="do" value="update" { (Icon::Back) "Back to the editor" }
+                span.push {}
+                @if around.is_from_file() {
+                    span.muted { "Copy the text into the policy's file." }
+                    (ui::copy_button("changed-text"))
+                } @else if visit.may::<Put>() {
+                    button.button.primary name="do" value="save" { (Icon::Check) "Save policy" }
+                } @else {
+                    span.muted { "Saving needs the role admin." }
+                    (ui::copy_button("changed-text"))
+                }
+            }
+            section.card #changes tabindex="-1" data-focus aria-labelledby="changes-title" {
+                header { h2 #changes-title { "What changes" } }
+                @match &compared {
+                    Ok(compared) => { (meaning(visit, compared)) }
+                    Err(failure) => { (failure.part()) }
+                }
+            }
+            @if !is_same { (ui::card("In the text", html! {}, difference)) }
+            @let is_copied = around.is_from_file() || !visit.may::<Put>();
+            textarea #changed-text name="text" rows="16" readonly hidden[!is_copied] aria-label="The changed text" { "\n" (state.text) }
+        }
+    };
+    let is_refused = saves && (refused.is_some() || overtaken.is_some());
+    let page = Page::new(Section::Policies, &format!("Review {}", state.name), body);
+    let page = page
+        .about(html! { "Nothing is saved yet." })
+        .back(visit.url("policies"), "Policies");
+    Ok(page.refused_if(is_refused).into())
+}
+
+/// Brings somebody else's change into the text where the two do not touch, and says what has happened.
+async fn catch_up(visit: &Visit, state: &mut State, around: &Surroundings) -> Markup {
+    let Some(saved) = &around.saved else {
+        return ui::notice(
+            Tone::Warn,
+            html! { "Somebody has deleted this policy meanwhile. Saving creates it again." },
+        );
+    };
+    let base = history::text(visit, &state.name, state.version).await;
+    let (theirs, ours) = (saved.document.clone(), state.text.clone());
+    let merged =
+        aside(move || merge(&base?, &theirs, &ours).filter(|text| PolicyForm::read(text).is_ok()));
+    let outcome = match merged.await.ok().flatten() {
+        Some(merged) => {
+            state.text = merged;
+            "Your text has that change too now. Below is what yours adds to it."
+        }
+        None => {
+            "The two changes cannot be joined. Below is what saving would do to that version, which stays in the history."
+        }
+    };
+    ui::notice(
+        Tone::Warn,
+        html! {
+            b { "This policy was changed while you were editing" } ", " (list::changed(&saved.policy)) ". " (outcome)
+        },
+    )
+}
+
+/// What would be decided otherwise, and for whom.
+pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
+    let differences = &compared.differences;
+    html! {
+        @if differences.is_empty() {
+            (ui::nothing(match compared.old_revision {
+                Some(_) => "Every call is decided as before.",
+                None => "This is a new policy.",
+            }))
+        } @else {
+            ul.differences {
+                @for difference in differences.iter().take(DIFFERENCES_MAX) {
+                    li { @match difference.split_once(": ") {
+                        Some((subject, what)) => {
+                            code { (ui::text(subject.strip_prefix("tool ").unwrap_or(subject))) } " " span { (ui::message(what)) }
+                        }
+                        None => { span { (ui::message(difference)) } }
+                    } }
+                }
+                @if differences.len() > DIFFERENCES_MAX { li.muted { "And " (differences.len() - DIFFERENCES_MAX) " more." } }
+            }
+        }
+        p.affected {
+            (Icon::Key)
+            @if compared.grants_total == 0 { span { "No grant has this policy yet." } }
+            @else { span {
+                b { (words::counted(compared.grants_total, "grant")) " affected: " }
+                (list::names(visit, "grants", &compared.grants, compared.grants_total))
+            } }
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! The row of one tool in the editor. `fields` reads what it sends.
+
+use super::{
+    brief,
+    fields::{key, source},
+    work::{ShownRow, Work},
+};
+use crate::{
+    console::ui::{
+        self, Icon, Tone,
+        field::{hidden, problem},
+    },
+    policy_form::{Action, Argument, Condition, Effect, Field, Kind, Limit, Rule},
+};
+use maud::{Markup, html};
+use proto::admin::servers::{Risk, Tool};
+
+const WINDOWS: [(&str, &str); 6] = [
+    ("second", "a second"),
+    ("minute", "a minute"),
+    ("hour", "an hour"),
+    ("day", "a day"),
+    ("week", "a week"),
+    ("month", "a month"),
+];
+const SCOPES: [(&str, &str); 4] = [
+    ("grant", "for each grant"),
+    ("session", "for each session"),
+    ("server", "for the server"),
+    ("all", "for the gateway"),
+];
+const EFFECTS: [(&str, &str); 3] = [
+    ("require", "Allow only if"),
+    ("deny_if", "Deny if"),
+    ("approve", "Ask first if"),
+];
+const OPERATORS: [(&str, &str); 12] = [
+    ("eq", "is"),
+    ("neq", "is not"),
+    ("in", "is one of"),
+    ("not_in", "is none of"),
+    ("lt", "is less than"),
+    ("lte", "is at most"),
+    ("gt", "is more than"),
+    ("gte", "is at least"),
+    ("contains", "contains"),
+    ("regex", "matches"),
+    ("within", "is within"),
+    ("exists", "is given"),
+];
+
+pub(super) fn class(action: Action) -> &'static str {
+    match action {
+        Action::Allow => "good",
+        Action::Limit => "accent",
+        Action::Approve => "warn",
+        Action::Deny => "bad",
+        Action::Hide => "plain",
+    }
+}
+
+pub(super) fn participle(action: Action) -> &'static str {
+    match action {
+        Action::Allow => "allowed",
+        Action::Limit => "limited",
+        Action::Approve => "need approval",
+        Action::Deny => "denied",
+        Action::Hide => "hidden",
+    }
+}
+
+struct View<'a> {
+    work: &'a Work,
+    shown: &'a ShownRow,
+    key: String,
+    /// The tool's name in labels.
+    name: String,
+    arguments: Vec<Argument>,
+}
+
+pub(super) fn show(work: &Work, shown: &ShownRow) -> Markup {
+    let view = View {
+        key: key(&shown.tool),
+        name: ui::text(&shown.tool).into_owned(),
+        arguments: work.arguments(&shown.tool),
+        work,
+        shown,
+    };
+    let (row, key, tool) = (&shown.row, &view.key, work.tool(&shown.tool));
+    let is_default = work.form.is_ok() && shown.standing.line.is_none() && !shown.was.is_pending;
+    html! {
+        div.tool.by-default[is_default] id=(key) role="group" aria-label=(view.name) {
+            div {
+                h3 { (view.name) }
+                (view.about(tool))
+            }
+            div.segments role="radiogroup" aria-label={ "Action for " (view.name) } {
+                @for action in Action::ALL {
+                    label.(class(action)) { input type="radio" name=(key) value=(action.name()) checked[action == row.action]; (action.name()) }
+                }
+            }
+            (hidden(&format!("{key}.was"), &shown.was.value(&shown.tool)))
+            div.parts {
+                @for (at, limit) in row.limits.iter().enumerate() { (view.limit(at, limit)) }
+                @for (at, rule) in row.rules.iter().enumerate() { (view.rule(at, rule)) }
+                @for note in &shown.standing.notes { p.hint { (Icon::Info) " " (ui::text(note)) } }
+                @if let Some(why) = view.refusal(Field::Row) { (problem(&format!("{key}-problem"), why)) }
+            }
+            (view.foot(tool, is_default))
+        }
+    }
+}
+
+impl View<'_> {
+    fn refusal(&self, field: Field) -> Option<&str> {
+        let refusal = self.shown.refusal.as_ref()?;
+        (refusal.field == field).then_some(&*refusal.message)
+    }
+
+    fn button(&self, value: &str, label: &str, content: Markup) -> Markup {
+        html! { button.link name={ (self.key) ".do" } value=(value) aria-label={ (label) " " (self.name) } { (content) } }
+    }
+
+    fn about(&self, tool: Option<&Tool>) -> Markup {
+        html! {
+            @if let Some(tool) = tool {
+                @if !tool.description.trim().is_empty() { p.muted { (brief(&tool.description, 200)) } }
+            } @else if self.shown.tool.contains('*') {
+                p.muted { "A pattern: it covers the tools that match and have no rule of their own." }
+            } @else if self.work.tools.is_some() {
+                p { (ui::badge(Tone::Warn, "not on this server")) " " span.muted { "A misspelt name protects nothing." } }
+            }
+        }
+    }
+
+    /// The risk, and the buttons of the row.
+    fn foot(&self, tool: Option<&Tool>, is_default: bool) -> Markup {
+        let (row, is_pending) = (&self.shown.row, self.shown.was.is_pending);
+        let is_open = !matches!(row.action, Action::Deny | Action::Hide);
+        let conditions: usize = row.rules.iter().map(|rule| rule.conditions.len()).sum();
+        html! {
+            div.foot {
+                @if let Some(tool) = tool {
+                    @let tone = match tool.risk { Risk::Low => Tone::Good, Risk::Medium => Tone::Warn, Risk::High | Risk::Critical => Tone::Bad };
+                    p.risk {
+                        span.badge.(tone.class()) { (tool.risk.as_str()) " risk" }
+                        span { b { (brief(&tool.class, 20)) } " · " (brief(&tool.reason, 120)) }
+                    }
+                }
+                div.buttons {
+                    @if is_default { span.muted { "by default" } }
+                    @if is_pending { (self.button("undo", "Undo the change of", html! { "Undo" })) }
+                    @if self.refusal(Field::Row).is_some() { (self.button("apply", "Apply the row of", html! { "Apply" })) }
+                    @if is_open && tool.is_none() {
+                        input name={ (self.key) ".argument" } placeholder="Argument" data-manual autocomplete="off"
+                            aria-label={ "Argument for a condition of " (self.name) };
+                        (self.button("apply", "Add condition to", html! { "Add condition" }))
+                    } @else if is_open {
+                        (self.picker(&format!("{}-{conditions}", self.key), "add", "Add condition"))
+                    }
+                    @if matches!(row.action, Action::Limit | Action::Approve) { (self.button("limit", "Add limit to", html! { "Add limit" })) }
+                    @if tool.is_none() && self.shown.standing.named { (self.button("forget", "Remove", html! { "Remove" })) }
+                    (self.button("try", "Try", html! { "Try" }))
+                }
+            }
+        }
+    }
+
+    /// The arguments as buttons. Another id closes it.
+    fn picker(&self, id: &str, verb: &str, label: &str) -> Markup {
+        html! {
+            @if !self.arguments.is_empty() {
+                details.picker id=(id) name="picker" {
+                    summary.link { (label) }
+                    div {
+                        @for argument in &self.arguments {
+                            button name={ (self.key) ".do" } value={ (verb) " " (argument.path) } {
+                                (ui::text(short(&argument.path))) " " i { (kind_name(argument.kind)) }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn limit(&self, at: usize, limit: &Limit) -> Markup {
+        let (name, why) = (
+            format!("{}.l{at}", self.key),
+            self.refusal(Field::Limit(at)),
+        );
+        let form = self.work.form.as_ref().ok();
+        let counted = form.and_then(|form| form.counted(&self.shown.tool, limit));
+        let note = format!("{name}-problem");
+        html! {
+            div.part id=(name) {
+                div.line {
+                    (hidden(&name, &index(limit.index)))
+                    span.lead { "At most" }
+                    input.max name={ (name) ".max" } value=(limit.max) inputmode="decimal" autocomplete="off"
+                        aria-label={ "Most calls of " (self.name) } aria-invalid=[why.map(|_| "true")] aria-describedby=[why.map(|_| &note)];
+                    span { @if let Some(path) = counted { "of " code { (ui::text(short(path))) } } @else { "calls" } }
+                    (select(&format!("{name}.window"), "Window", &WINDOWS, &limit.window))
+                    (select(&format!("{name}.scope"), "Counted", &SCOPES, &limit.scope))
+                    (self.button(&format!("unlimit {at}"), "Remove this limit of", html! { (Icon::Close) }))
+                }
+                @if let Some(why) = why { (problem(&note, why)) }
+            }
+        }
+    }
+
+    fn rule(&self, at: usize, rule: &Rule) -> Markup {
+        let name = format!("{}.r{at}", self.key);
+        let effect = format!("{name}.effect");
+        let reader = if rule.effect == Effect::Approve {
+            "Message for the approver"
+        } else {
+            "Message for the agent"
+        };
+        html! {
+            div.part id=(name) {
+                (hidden(&name, &source(rule)))
+                @for (index, condition) in rule.conditions.iter().enumerate() {
+                    @let lead = html! {
+                        @if index == 0 { (select(&effect, "Effect", &EFFECTS, rule.effect.key())) } @else { span.lead { "and" } }
+                    };
+                    (self.condition((at, index), lead, rule.effect, condition))
+                }
+                div.line.more id={ (name) "-more" } {
+                    @if rule.conditions.is_empty() {
+                        (hidden(&effect, rule.effect.key()))
+                        span { (match rule.effect {
+                            Effect::Require => "Requires nothing.",
+                            Effect::Deny => "Every call is denied.",
+                            Effect::Approve => "Every call waits for a yes.",
+                        }) }
+                    } @else {
+                        (self.picker(&format!("{name}-{}", rule.conditions.len()), &format!("and {at}"), "and…"))
+                    }
+                    input.message name={ (name) ".message" } value=(rule.message) placeholder=(reader) aria-label=(reader) autocomplete="off";
+                }
+            }
+        }
+    }
+
+    fn condition(
+        &self,
+        (rule, at): (usize, usize),
+        lead: Markup,
+        effect: Effect,
+        condition: &Condition,
+    ) -> Markup {
+        let (name, path) = (format!("{}.r{rule}.{at}", self.key), short(&condition.path));
+        let (value, note, list) = (
+            format!("{name}.value"),
+            format!("{name}-problem"),
+            format!("{name}-choices"),
+        );
+        let argument = self.arguments.iter().find(|one| one.path == condition.path);
+        let (kind, choices) =
+            argument.map_or((Kind::Unknown, &[][..]), |one| (one.kind, &one.choices[..]));
+        let mut operators = OPERATORS.to_vec();
+        operators.retain(|(op, _)| *op == condition.op || kind.operators(effect).contains(op));
+        let why = self.refusal(Field::Condition(rule, at));
+        // A field that is still empty is unfinished, not wrong.
+        let is_empty = condition.value.trim().is_empty();
+        let label = format!("Value for {path}");
+        html! {
+            div.line.condition id=(name) {
+                (hidden(&name, &index(condition.index)))
+                (hidden(&format!("{name}.path"), &condition.path))
+                (lead)
+                code title=(ui::text(&condition.path)) { (ui::text(path)) }
+                (select(&format!("{name}.op"), &format!("Test of {path}"), &operators, &condition.op))
+                @if condition.op == "exists" { (select(&value, &label, &[("true", "yes"), ("false", "no")], &condition.value)) }
+                @else if kind == Kind::Boolean { (select(&value, &label, &[("true", "true"), ("false", "false")], &condition.value)) }
+                @else {
+                    input.value name=(value) value=(condition.value) placeholder=(example(&condition.op)) aria-label=(ui::text(&label))
+                        autocomplete="off" spellcheck="false" list=[choices.first().map(|_| &list)] data-focus[why.is_some()]
+                        aria-invalid=[why.filter(|_| !is_empty).map(|_| "true")] aria-describedby=[why.map(|_| &note)];
+                    @if !choices.is_empty() { datalist id=(list) { @for choice in choices { option value=(choice) {} } } }
+                }
+                (self.button(&format!("drop {rule} {at}"), "Remove this condition of", html! { (Icon::Close) }))
+            }
+            @match why {
+                Some(_) if is_empty => { p.hint id=(note) { "Enter a value to add this condition to the policy." } }
+                Some(why) => { (problem(&note, why)) }
+                None => {}
+            }
+        }
+    }
+}
+
+/// A choice that also has the document's own value, whatever that is.
+fn select(name: &str, label: &str, options: &[(&str, &str)], chosen: &str) -> Markup {
+    html! {
+        select name=(name) aria-label=(ui::text(label)) {
+            @if options.iter().all(|(value, _)| *value != chosen) { option value=(chosen) selected { (ui::text(chosen)) } }
+            @for (value, label) in options { option value=(value) selected[*value == chosen] { (label) } }
+        }
+    }
+}
+
+fn index(index: Option<usize>) -> String {
+    index.map(|at| at.to_string()).unwrap_or_default()
+}
+
+fn short(path: &str) -> &str {
+    path.strip_prefix("args.").unwrap_or(path)
+}
+
+fn kind_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Text => "text",
+        Kind::File => "path",
+        Kind::Number => "number",
+        Kind::Boolean => "boolean",
+        Kind::List => "list",
+        Kind::Object => "object",
+        Kind::Unknown => "any",
+    }
+}
+
+fn example(op: &str) -> &'static str {
+    match op {
+        "in" | "not_in" => "one, another",
+        "lt" | "lte" | "gt" | "gte" => "a number",
+        "regex" => "^a pattern$",
+        "within" => "/a/directory",
+        _ => "a value",
+    }
+}
