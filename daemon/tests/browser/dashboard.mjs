@@ -1,0 +1,270 @@
+// The dashboard in Chromium. `run` starts this; the steps build on each other, so the first failure ends it.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { connect, demo, emptyGateway, referenceServer, require, serve } from "./world.mjs";
+
+const PATIENCE_MS = 30_000;
+const WIDE = { width: 1280, height: 800 };
+const PHONE = { width: 390, height: 844 };
+
+const browser = await require("playwright-core").chromium.launch({ executablePath: process.env.CHROMIUM });
+const context = await browser.newContext({ viewport: WIDE, permissions: ["clipboard-read", "clipboard-write"] });
+context.setDefaultTimeout(PATIENCE_MS);
+await context.addInitScript(require("axe-core").source);
+const page = await context.newPage();
+
+/** Errors of the script, and what the content security policy has blocked. */
+const complaints = [];
+page.on("pageerror", (error) => complaints.push(String(error)));
+page.on("console", (message) => {
+  // Chromium also logs the status of a refused form.
+  if (message.type() === "error" && !message.text().includes("status of 422")) complaints.push(message.text());
+});
+
+const link = (name) => page.getByRole("link", { name, exact: true }).first();
+const button = (name) => page.getByRole("button", { name, exact: true }).first();
+const field = (name) => page.getByLabel(name, { exact: true });
+const shown = (text) => page.getByText(text).filter({ visible: true }).first().waitFor();
+const screen = (name) => page.getByRole("navigation", { name: "Screens" }).getByRole("link", { name }).click();
+const heading = (name) => page.getByRole("heading", { level: 1, name }).waitFor();
+const refreshed = () => page.waitForResponse((response) => response.request().headers()["tollgate-live"] === "1");
+
+async function step(name, act) {
+  const began = Date.now();
+  await act();
+  assert.deepEqual(complaints, []);
+  console.log(`ok: ${name} (${((Date.now() - began) / 1000).toFixed(1)} s)`);
+}
+
+/** axe-core finds nothing in either colour scheme, wide or on a phone, and nothing scrolls sideways. */
+async function inspect() {
+  for (const [size, colorScheme] of [[PHONE, "dark"], [WIDE, "dark"], [WIDE, "light"]]) {
+    await page.setViewportSize(size);
+    await page.emulateMedia({ colorScheme });
+    const findings = await page.evaluate(async (onlyColours) => {
+      const options = { resultTypes: ["violations"], preload: false, ...(onlyColours && { runOnly: ["color-contrast"] }) };
+      const { violations } = await window.axe.run(options);
+      const { scrollWidth, clientWidth } = document.documentElement;
+      const found = violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}\n${node.failureSummary}`));
+      return scrollWidth > clientWidth ? [...found, `it is ${scrollWidth} pixels wide`] : found;
+    }, size === WIDE && colorScheme === "dark");
+    assert.deepEqual(findings, [], `${await page.title()}, ${size.width} pixels, ${colorScheme}`);
+  }
+}
+
+/** Runs what must change the page without a reload. */
+async function inPlace(act) {
+  await page.evaluate(() => (window.isSameDocument = true));
+  await act();
+  assert.ok(await page.evaluate(() => window.isSameDocument), "the page was loaded again");
+}
+
+async function choose(tool, action) {
+  const answered = page.waitForResponse((response) => response.request().method() === "POST");
+  await page.getByRole("radiogroup", { name: `Action for ${tool}`, exact: true }).getByRole("radio", { name: action }).check();
+  await answered;
+  await page.locator("html:not(.busy)").waitFor();
+}
+
+async function savePolicy() {
+  await button("Review and save").click();
+  await heading("Review careful");
+  await inspect();
+  await button("Save policy").click();
+  await link("History").waitFor();
+}
+
+async function fromAnEmptyGateway() {
+  const [gateway, serverUrl] = await Promise.all([emptyGateway(), referenceServer()]);
+  let client;
+  const call = (name, values) => client.callTool({ name, arguments: values });
+  const denial = async (name, values) => (await call(name, values))._meta?.["dev.tollgate/denial"]?.code;
+
+  await step("the screens of an empty gateway", async () => {
+    await page.goto(gateway.link());
+    for (const name of ["Servers", "Policies", "Grants", "Approvals"]) {
+      await screen(name);
+      await heading(name);
+      await inspect();
+    }
+    await page.keyboard.type("go");
+    await heading("Welcome to Tollgate");
+    await inspect();
+  });
+
+  await step("a real server is added, after a wrong entry that loses nothing", async () => {
+    await link("Add a server").click();
+    await field("Name").fill("everything");
+    await page.getByRole("textbox", { name: "URL" }).fill("localhost");
+    await inPlace(async () => {
+      await page.keyboard.press("Enter");
+      await shown("Give the whole URL");
+    });
+    assert.equal(await field("Name").inputValue(), "everything");
+    assert.equal(await page.evaluate(() => document.activeElement.name), "url");
+    await inspect();
+    await page.getByRole("textbox", { name: "URL" }).fill(serverUrl);
+    await button("Test the connection").click();
+    await shown(/It answered in \d+ ms, with \d+ tools/);
+    await button("Add server").click();
+    await shown("get-sum");
+    await inspect();
+  });
+
+  await step("one tool is limited and another needs approval, without typing a policy", async () => {
+    await link("New policy").click();
+    await field("Name").fill("careful");
+    await choose("echo", "Limit");
+    await page.getByRole("group", { name: "echo", exact: true }).getByLabel("Window").selectOption("day");
+    await field("Most calls of echo").fill("2");
+    await page.waitForFunction(() => /max"?: 2\b/.test(document.getElementById("text").value));
+    await choose("get-sum", "Approve");
+    await inspect();
+    await savePolicy();
+  });
+
+  await step("a grant is created, and the official SDK calls with the block that was copied", async () => {
+    await link("Create a grant").click();
+    await field("Id").fill("agent");
+    await inspect();
+    await button("Create grant").click();
+    await heading("The token of agent");
+    await inspect();
+    await page.getByRole("figure", { name: ".mcp.json" }).getByRole("button", { name: "Copy" }).click();
+    await shown("Copied");
+    client = await connect(JSON.parse(await page.evaluate(() => navigator.clipboard.readText())).mcpServers.everything);
+    assert.equal((await call("echo", { message: "one" })).content[0].text, "Echo: one");
+  });
+
+  await step("the denial appears without a reload, and an open row and the focus stay", async () => {
+    await screen("Activity");
+    const allowed = page.locator("details", { hasText: "echo" }).first();
+    await allowed.locator("summary").click();
+    await field("Person").focus();
+    await inPlace(async () => {
+      assert.equal(await denial("echo", { message: "two" }), undefined);
+      assert.equal(await denial("echo", { message: "three" }), "limit");
+      await page.locator("summary", { hasText: "denied" }).waitFor();
+    });
+    assert.equal(await page.locator("details[open]").count(), 1);
+    assert.equal(await page.evaluate(() => document.activeElement.name), "person");
+    await field("Show").selectOption("denied");
+    await page.waitForURL(/activity\?show=denied$/);
+    await page.locator("summary", { hasText: "denied" }).click();
+    await inspect();
+    await page.locator("details[open]").getByRole("link", { name: /careful/ }).click();
+    await field("Most calls of echo").waitFor();
+  });
+
+  await step("the approval is given in the page, and the waiting call completes", async () => {
+    await screen("Approvals");
+    await shown("Nothing is waiting");
+    const waiting = call("get-sum", { a: 20, b: 22 });
+    await field("Note").fill("looks right");
+    await page.keyboard.press("Enter");
+    await refreshed();
+    await refreshed();
+    assert.equal(await field("Note").inputValue(), "looks right");
+    assert.deepEqual(JSON.parse(await page.locator("article pre").textContent()), { a: 20, b: 22 });
+    await button("Approve").click();
+    assert.match((await waiting).content[0].text, /42/);
+    await link("Answered").click();
+    await inspect();
+    await link("get-sum").click();
+    await shown("looks right");
+  });
+
+  await step("the grant is stopped, and resumed from the banner of another screen", async () => {
+    await screen("Grants");
+    await link("agent").click();
+    await link("Stop").click();
+    await field("Reason").fill("It runs wild");
+    await inspect();
+    await button("Stop").click();
+    await shown("The grant agent is stopped");
+    assert.equal(await denial("get-sum", { a: 1, b: 1 }), "stopped");
+    await inspect();
+    await screen("Cluster");
+    await button("Resume").click();
+    await shown("Resumed on 1 node");
+    assert.equal(await denial("echo", { message: "four" }), "limit");
+  });
+
+  await step("the policy is changed, and rolled back", async () => {
+    await screen("Policies");
+    await link("careful").click();
+    await choose("echo", "Allow");
+    await savePolicy();
+    assert.equal(await denial("echo", { message: "five" }), undefined);
+    await link("History").click();
+    await inspect();
+    await button("Roll back").click();
+    await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
+    await shown("is rolled back");
+    assert.equal(await denial("echo", { message: "six" }), "limit");
+  });
+
+  await step("a page of another port can neither frame the dashboard nor submit its forms", async () => {
+    await screen("Overview");
+    const [base, token] = [page.url(), await page.locator("[name=form_token]").first().inputValue()];
+    const fields = Object.entries({ form_token: token, what: "all", reason: "foreign" }).map(([name, value]) => `<input name=${name} value=${value}>`);
+    const markup = `<iframe src="${base}"></iframe><form method=post action="${base}stop">${fields.join("")}<button>Go</button></form>`;
+    const foreign = await context.newPage();
+    await foreign.goto(await serve((_, response) => response.setHeader("Content-Type", "text/html").end(markup)));
+    assert.equal(await foreign.frames()[1].getByText("Overview").count(), 0);
+    await foreign.getByRole("button").click();
+    await foreign.getByText("answers only its own pages").waitFor();
+    await foreign.close();
+    await page.reload();
+    assert.equal(await page.getByText("is stopped").count(), 0);
+  });
+
+  await step("a hidden tab asks for nothing, and a page says when the gateway is gone", async () => {
+    await screen("Approvals");
+    const hide = (value) => page.evaluate((value) => Object.defineProperty(document, "hidden", { value, configurable: true }), value);
+    await hide(true);
+    await assert.rejects(page.waitForRequest("**", { timeout: 2_500 }));
+    await hide(false);
+    await client.close();
+    await gateway.stop();
+    await shown("The gateway does not answer");
+    await page.goto("about:blank");
+    assert.ok(complaints.splice(0).every((complaint) => complaint.includes("net::ERR_")));
+  });
+}
+
+async function inTheDemo() {
+  const running = await demo();
+  await step("the demo is alive as soon as it is opened", async () => {
+    await page.goto(running.link);
+    await inPlace(async () => {
+      await shown("Charge over $200");
+      await page.getByRole("img", { name: "100% used" }).first().waitFor();
+    });
+  });
+  await step("every screen with a fleet in it", async () => {
+    for (const name of ["Overview", "Servers", "Policies", "Grants", "Approvals", "Cluster"]) {
+      await screen(name);
+      await heading(name);
+      await inspect();
+    }
+    await button("Sign out").click();
+    await heading("Sign in");
+    await inspect();
+    await page.goto(running.link);
+    await heading("Overview");
+  });
+  await page.goto("about:blank");
+  await running.stop();
+}
+
+try {
+  await fromAnEmptyGateway();
+  await inTheDemo();
+} catch (error) {
+  console.error(error);
+  await page.screenshot({ path: join(process.env.PACKAGES, "failed.png"), fullPage: true });
+  process.exitCode = 1;
+}
+await browser.close();
+process.exit();

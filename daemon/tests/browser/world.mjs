@@ -1,0 +1,82 @@
+// What the browser test runs against: the gateway, the protocol's reference server, and the official client.
+import { execFileSync, spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { pathToFileURL } from "node:url";
+
+export const require = createRequire(join(process.env.PACKAGES, "package.json"));
+
+/** Starts `tollgate`, and resolves with the first match of a pattern in what it prints. */
+async function start(args, pattern) {
+  const child = spawn(process.env.TOLLGATE, args, { stdio: ["ignore", "pipe", "pipe"] });
+  process.on("exit", () => child.kill());
+  const ended = once(child, "exit");
+  const said = [];
+  const found = await new Promise((resolve, reject) => {
+    for (const input of [child.stdout, child.stderr]) {
+      createInterface({ input }).on("line", (line) => (pattern.test(line) ? resolve(line.match(pattern)[0]) : said.push(line)));
+    }
+    ended.then(() => reject(new Error(`tollgate ${args[0]} has ended:\n${said.join("\n")}`)));
+  });
+  return { found, stop: () => (child.kill("SIGINT"), ended) };
+}
+
+/** A gateway without servers, policies and grants. */
+export async function emptyGateway() {
+  const dir = mkdtempSync(join(tmpdir(), "tollgate-browser-"));
+  process.on("exit", () => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
+  const config = join(dir, "tollgate.json");
+  const settings = {
+    listeners: [{ address: "127.0.0.1:0" }],
+    audit: { sink: { file: { path: "audit.jsonl" } } },
+    admin: { socket: "admin.sock" },
+    cluster: { data_dir: "node" },
+  };
+  writeFileSync(config, JSON.stringify(settings), { mode: 0o600 });
+  const { stop } = await start(["serve", "--config", config], /listening on/);
+  return { stop, link: () => execFileSync(process.env.TOLLGATE, ["dashboard", "--config", config], { encoding: "utf8", stdio: "pipe" }).trim() };
+}
+
+export async function demo() {
+  const { found, stop } = await start(["demo", "--port", "0"], /http:\S+\/enter\S+/);
+  return { link: found, stop };
+}
+
+/** Listens on loopback until the test ends, and returns the origin. */
+export async function serve(handler) {
+  const server = createServer(handler).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return `http://127.0.0.1:${server.address().port}`;
+}
+
+/** The URL of `server-everything`. Its own command would listen on every interface. */
+export async function referenceServer() {
+  const path = join(process.env.PACKAGES, "node_modules/@modelcontextprotocol/server-everything/dist/server/index.js");
+  const everything = await import(pathToFileURL(path));
+  const { StreamableHTTPServerTransport } = require("@modelcontextprotocol/sdk/server/streamableHttp.js");
+  const sessions = new Map();
+  const origin = await serve(async (request, response) => {
+    let transport = sessions.get(request.headers["mcp-session-id"]);
+    if (!transport) {
+      transport = new StreamableHTTPServerTransport({ sessionIdGenerator: randomUUID, onsessioninitialized: (id) => sessions.set(id, transport) });
+      await everything.createServer().server.connect(transport);
+    }
+    await transport.handleRequest(request, response);
+  });
+  return `${origin}/mcp`;
+}
+
+/** The official client, set up with an entry of an `.mcp.json`. */
+export async function connect({ url, headers }) {
+  const { Client } = require("@modelcontextprotocol/sdk/client/index.js");
+  const { StreamableHTTPClientTransport } = require("@modelcontextprotocol/sdk/client/streamableHttp.js");
+  const client = new Client({ name: "browser-test", version: "1" });
+  await client.connect(new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } }));
+  return client;
+}
