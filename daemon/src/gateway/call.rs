@@ -142,7 +142,10 @@ pub async fn begin(
     recorder.dialect(dialect.era, dialect.session.as_ref());
     let route = match route::direct(worker, context, envelope, &dialect) {
         direct if envelope.request_state || envelope.method.is_empty() => {
-            Box::pin(hold::route(worker, context, envelope, &dialect, direct)).await?
+            Box::pin(hold::route(
+                worker, context, envelope, &dialect, direct, recorder,
+            ))
+            .await?
         }
         Some(route) => route,
         None => {

@@ -8,6 +8,7 @@ use super::{
     step_up,
 };
 use crate::{
+    clock,
     permit::Permit,
     sessions::{Claims, Session},
     view::{Binding, View},
@@ -16,8 +17,9 @@ use futures_util::future::join_all;
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
     held::HeldCall,
+    limit::Outcome,
     mcp::{self, Era},
-    policy::{Code, Denial, Hold, Verdict},
+    policy::{Code, Denial, Hold, Policy, Verdict},
     scan::Envelope,
 };
 use smallvec::SmallVec;
@@ -103,7 +105,7 @@ impl Checks<'_> {
                 return Err(other.unwrap_or_else(|| denied(denial, recorder)));
             }
             Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
-            Verdict::Hold(hold) => match self.is_cleared(hold) {
+            Verdict::Hold(hold) => match Box::pin(self.is_cleared(hold, &subject)).await {
                 Ok(true) => (&mut hold.charges, None),
                 Ok(false) => return Err(LocalReply::held("(gateway)")),
                 Err(denial) => return Err(denied(&denial, recorder)),
@@ -173,10 +175,13 @@ impl Checks<'_> {
     }
 
     /// Whether a call that the policy holds has every yes that it needs. If not, the context keeps it for `call::hold`.
-    #[cold]
-    fn is_cleared(&self, hold: &Hold<'_>) -> Result<bool, Denial<'static>> {
+    async fn is_cleared<'h>(
+        &'h self,
+        hold: &Hold<'h>,
+        subject: &Subject<'_>,
+    ) -> Result<bool, Box<Denial<'h>>> {
         let Some(policy) = &self.binding.policy else {
-            return Err(Denial::no_policy());
+            return Err(Denial::no_policy().into());
         };
         // The call that it continues is running, so it was approved.
         if self.is_resumed {
@@ -184,7 +189,46 @@ impl Checks<'_> {
         }
         let origin = self.context.caller.origin();
         let call = HeldCall::new(hold, self.message, policy, &origin, &self.shared.sealer)?;
-        Ok(self.context.clearance().borrow_mut().lets_pass(call))
+        let clearance = self.context.clearance();
+        if clearance.borrow_mut().lets_pass(call) {
+            return Ok(true);
+        }
+        // An answer may be paid for already.
+        if !subject.is_answer()
+            && let Some(denial) = self.used_up(hold, policy).await
+        {
+            clearance.take();
+            return Err(denial.into());
+        }
+        Ok(false)
+    }
+
+    /// The denial by a limit that has no room for a held call. A node learns that only by being refused, so the quota is taken
+    /// and given back at once. Limits with a `key` are left out: taking one would use up a place among its values.
+    async fn used_up<'h>(&self, hold: &Hold<'h>, policy: &'h Policy) -> Option<Denial<'h>> {
+        let charges: Vec<_> = (hold.charges.iter())
+            .filter(|charge| {
+                !counts_in_flight(charge) && !charge.limit.counts_only && !charge.limit.has_key
+            })
+            .cloned()
+            .collect();
+        match self
+            .shared
+            .limiter
+            .reserve(&charges, self.context.now)
+            .await
+        {
+            Ok(reservation) => {
+                reservation.settle(Outcome::Unsent, clock::now);
+                None
+            }
+            Err(refused) => {
+                let charge = charges
+                    .get(refused.index)
+                    .filter(|_| refused.code == Code::Limit)?;
+                Some(policy.limit_denial(charge.limit, refused.remaining, refused.retry_after_ms))
+            }
+        }
     }
 
     fn claims(&self) -> Claims {

@@ -308,7 +308,7 @@
 - case: Intercept, what is read and still wrong
   document: |
     version: "1"
-    approvals: {}
+    idempotency: {}
     tools:
       a:
         rules:
@@ -329,6 +329,7 @@
         - {name: n, conditions: [{path: state.a.m, op: regex, value: x}], state: {counter: m, window: day}}
         - {name: n, conditions: [{path: state.a.m, op: lte, value: 1}], state: {counter: m, window: hour}}
   told:
+    - 'Error 2:1 /idempotency `idempotency` is not supported yet'
     - 'Error 6:7 /tools/a/rules/0 at least one condition is needed (or `action: deny`, or `rate_limit`)'
     - 'Error 7:44 /tools/a/rules/1/conditions `action: deny` has no conditions'
     - 'Error 9:25 /tools/a/rules/3/action `action: allow` is the catalogue''s form, which has no `version`; here it is `evaluate`, `deny` or `require_approval`'

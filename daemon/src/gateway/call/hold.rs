@@ -14,6 +14,7 @@ use crate::{
         route::{self, Dialect, Route, Target},
         scan,
         state::{EventSender, SharedState, Worker},
+        stopped,
         stream::KEEP_ALIVE,
     },
     http_io::Response,
@@ -44,6 +45,7 @@ pub async fn route(
     message: &Envelope<'_>,
     dialect: &Dialect,
     direct: Option<Route>,
+    recorder: &Recorder,
 ) -> Result<Route, LocalReply> {
     let shared = &worker.shared;
     if context.clearance.get().is_none() && Progress::is_in(message) {
@@ -61,7 +63,11 @@ pub async fn route(
     }
     match direct {
         Some(route) => Ok(route),
-        None => route::route(worker, context, message, dialect).await,
+        None => {
+            let call = (message, dialect.era);
+            stopped::check(shared, &context.view, &context.caller, call, recorder)?;
+            route::route(worker, context, message, dialect).await
+        }
     }
 }
 

@@ -102,6 +102,16 @@ impl Speller<'_> {
         if PROSE.contains(&key) && !matches!(node.value, Value::Map(_)) {
             return;
         }
+        // An empty list would ask nobody, although empty `conditions` mean every call.
+        if self.dialect == Some(Dialect::Native)
+            && matches!(key, "approve" | "confirm")
+            && !matches!(&node.value, Value::List(rules) if !rules.is_empty())
+        {
+            let message = format!(
+                "`{key}` is a list of rules: write `{key}: [{{}}]` to ask about every call, or remove the key"
+            );
+            return self.diagnostics.error(node.at, pointer, message);
+        }
         if node.value == Value::Null {
             return self.nothing(entry, pointer);
         }
