@@ -128,6 +128,40 @@ fn verdicts() -> Vec<Case> {
     ]
 }
 
+/// No call waits here.
+fn approvals() -> Vec<Case> {
+    use Fate::{Charged, Denied};
+    let large = json!([{ "conditions": [{ "path": "args.amount", "op": "gt", "value": 5 }], "message": "Large" }]);
+    let asks = json!({ "tools": { "create_charge": { "approve": large } } });
+    let charge =
+        |arguments, fate, says| call("create_charge", arguments, fate, says).under(asks.clone());
+    vec![
+        charge(json!({ "amount": 5 }), Charged, "charged 5"),
+        charge(
+            json!({ "amount": 6 }),
+            Denied("approval"),
+            "[APPROVAL REQUIRED] Large",
+        ),
+        charge(
+            json!({ "amount": "6" }),
+            Denied("rule"),
+            "[POLICY DENIED] Large. args.amount is a string",
+        ),
+        charge(
+            json!({ "amount": 6, "notes": vec!["x".repeat(2_000); 9] }),
+            Denied("approval"),
+            "too large to be shown",
+        ),
+        call(
+            "create_charge",
+            json!({ "amount": 6 }),
+            Denied("approval"),
+            "does not offer elicitation",
+        )
+        .under(json!({ "tools": { "create_charge": { "confirm": large } } })),
+    ]
+}
+
 fn replies() -> Vec<Case> {
     use Fate::{Charged, Refunded};
     vec![
@@ -242,6 +276,11 @@ fn holds_on_every_way(cases: &[Case]) {
 #[test]
 fn a_message_gets_the_same_verdict_on_every_way_in() {
     holds_on_every_way(&verdicts());
+}
+
+#[test]
+fn a_rule_that_asks_a_person_gives_the_same_verdict_on_every_way_in() {
+    holds_on_every_way(&approvals());
 }
 
 #[test]

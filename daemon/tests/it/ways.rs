@@ -1,6 +1,7 @@
 //! Every way by which a client's message reaches a server, behind one interface.
 
 use crate::{
+    approver::Approver,
     bridge::{Open, command, only},
     harness::*,
     piped::Piped,
@@ -64,10 +65,16 @@ pub struct World {
     servers: [(&'static str, Running); 3],
     policies: Vec<Value>,
     tokens: Vec<Token>,
+    hold: String,
 }
 
 impl World {
     pub fn start(policies: Vec<Value>) -> Self {
+        Self::holding(policies, "0s")
+    }
+
+    /// With this time for which a call waits for a person.
+    pub fn holding(policies: Vec<Value>, hold: &str) -> Self {
         let servers = [
             ("both", only(Eras::Both)),
             ("legacy", only(Eras::Legacy)),
@@ -75,6 +82,7 @@ impl World {
         ];
         let mut config = json!({
             "servers": { "command": command() },
+            "approvals": { "hold": hold },
             "endpoints": { "found": { "search": true } },
         });
         config["servers"]["command"]["processes_max"] = 64.into();
@@ -101,6 +109,7 @@ impl World {
             servers,
             policies,
             tokens,
+            hold: hold.to_owned(),
         }
     }
 
@@ -119,6 +128,7 @@ impl World {
         let (way, grant) = (WAYS[index], policy * WAYS.len() + index);
         let client = |endpoint: &str| self.gate.client(endpoint, &self.tokens[grant]);
         let mut tollgate = Command::new(TOLLGATE);
+        let mut approver = Approver::at(&self.gate);
         let link = match way.entry {
             Entry::OwnPath => Link::Http(client(way.server)),
             Entry::Merged => Link::Http(client("")),
@@ -140,8 +150,9 @@ impl World {
                 let file = self.gate.path(&format!("policy-{grant}.json"));
                 std::fs::write(&file, self.policies[policy].to_string()).unwrap();
                 tollgate
-                    .args(["wrap", "--state"])
+                    .args(["wrap", "--hold", &self.hold, "--state"])
                     .arg(file.with_extension("state"));
+                approver = Approver::Directory(file.with_extension("state"));
                 tollgate.arg("--policy").arg(file);
                 match self.server(way) {
                     Some(server) => tollgate.args(["--upstream", &server.url()]),
@@ -150,7 +161,11 @@ impl World {
                 Link::Lines(Piped::start(&mut tollgate))
             }
         };
-        let mut agent = Agent { way, link };
+        let mut agent = Agent {
+            way,
+            approver,
+            link,
+        };
         if !way.is_modern {
             let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
             let reply = agent.request("initialize", hello);
@@ -168,6 +183,8 @@ enum Link {
 
 pub struct Agent {
     pub way: Way,
+    /// Who answers its held calls.
+    pub approver: Approver,
     link: Link,
 }
 

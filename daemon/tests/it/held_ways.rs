@@ -1,0 +1,306 @@
+//! A call waits for a person in the same way on every way in (docs/src/approvals.md).
+
+use crate::{
+    approver::Approver,
+    bridge::{Open, askable, command, config, only, text},
+    harness::*,
+    held_calls::state,
+    peers,
+    piped::Piped,
+    ways::{Agent, Entry, World},
+};
+use serde_json::{Value, json};
+use std::{process::Command, thread::scope};
+use test_server::Eras;
+
+const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
+
+fn policy(tools: &Value) -> Value {
+    json!({ "version": "1", "default": "allow", "tools": tools })
+}
+
+/// Runs `test` on each way side by side, with a text that only its calls contain.
+fn on_every_way(tools: &Value, hold: &str, test: impl Fn(&World, Agent, &str) + Sync) {
+    let world = World::holding(vec![policy(tools)], hold);
+    scope(|scope| {
+        for (at, agent) in world.agents(0).enumerate() {
+            let (world, test) = (&world, &test);
+            let named = std::thread::Builder::new().name(format!("{:?}", agent.way));
+            let run = move || test(world, agent, &format!("way-{at}-"));
+            named.spawn_scoped(scope, run).unwrap();
+        }
+    });
+}
+
+/// A call by a client that can be asked, or the same again after this response, with `action` for each question in it.
+fn params(tool: &str, mark: &str, earlier: Option<&Value>, action: &str) -> Value {
+    let mut params = json!({ "name": tool, "arguments": { "message": mark }, "_meta": { CAPABILITIES: { "elicitation": {} } } });
+    let result = earlier.map_or(&Value::Null, |earlier| &earlier["result"]);
+    if result["requestState"].is_string() {
+        params["requestState"] = result["requestState"].clone();
+    }
+    for key in result["inputRequests"]
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.keys())
+    {
+        params["inputResponses"][key] = json!({ "action": action });
+    }
+    params
+}
+
+fn echo(agent: &mut Agent, mark: &str, earlier: Option<&Value>) -> Value {
+    let mut params = params("echo", mark, earlier, "accept");
+    if !agent.way.is_modern {
+        params.as_object_mut().unwrap().remove("_meta");
+    }
+    agent.request("tools/call", params)
+}
+
+/// What a server at a URL has received of this way's calls.
+fn received(world: &World, agent: &Agent, mark: &str) -> Option<Vec<String>> {
+    let requests = world.server(agent.way)?.recorder().requests().into_iter();
+    let bodies = requests.map(|request| request.body);
+    Some(bodies.filter(|body| body.contains(mark)).collect())
+}
+
+#[test]
+fn a_yes_is_one_execution_on_every_way_in() {
+    let tools = json!({ "echo": { "approve": [{ "message": "Echo" }] } });
+    on_every_way(&tools, "100ms", |world, mut agent, mark| {
+        let waiting = echo(&mut agent, mark, None);
+        let id = agent.approver.approve(mark);
+        if agent.way.is_modern {
+            let keys: Vec<_> = waiting["result"].as_object().unwrap().keys().collect();
+            assert_eq!(keys, ["resultType", "requestState"], "{waiting}");
+        } else {
+            assert!(
+                text(&waiting).starts_with("[APPROVAL REQUIRED] Echo"),
+                "{waiting}"
+            );
+            let is_named = waiting.to_string().contains(&id);
+            assert_eq!(is_named, agent.way.entry != Entry::Wrap, "{waiting}");
+        }
+        let done = echo(&mut agent, mark, Some(&waiting));
+        assert!(text(&done).contains(mark), "{done}");
+        let again = echo(&mut agent, mark, Some(&waiting));
+        let wanted = if agent.way.is_modern { "used" } else { "open" };
+        assert_eq!(state(&again), wanted, "{again}");
+        if let Some(bodies) = received(world, &agent, mark) {
+            let is_one = matches!(&bodies[..], [body] if !body.contains("requestState"));
+            // A server's era is learnt from a first call that it rejects.
+            assert!(is_one || agent.way.server == "legacy", "{bodies:?}");
+        }
+    });
+}
+
+#[test]
+fn a_held_call_wakes_at_its_answer_on_every_way_in() {
+    let tools = json!({ "echo": { "approve": [{}] } });
+    on_every_way(&tools, "1m", |_, mut agent, mark| {
+        let approver = agent.approver.clone();
+        for yes in [true, false] {
+            let reply = scope(|scope| {
+                scope.spawn(|| {
+                    approver
+                        .answer(&approver.asked(mark).id, yes, "wrong customer")
+                        .unwrap()
+                });
+                echo(&mut agent, mark, None)
+            });
+            let is_refused = text(&reply).starts_with("[REFUSED] by ")
+                && text(&reply).ends_with(": wrong customer. Do not try again.");
+            assert_eq!(
+                (text(&reply).contains(mark), is_refused),
+                (yes, !yes),
+                "{reply}"
+            );
+        }
+        assert_eq!(state(&echo(&mut agent, mark, None)), "refused");
+    });
+}
+
+#[test]
+fn the_servers_own_question_is_answered_once_without_a_second_yes() {
+    let tools = json!({ "ask": { "approve": [{}] } });
+    on_every_way(&tools, "1m", |world, mut agent, mark| {
+        if !agent.way.is_modern {
+            return;
+        }
+        let approver = agent.approver.clone();
+        let mut call = |earlier: Option<&Value>| {
+            let mut params = params("ask", mark, earlier, "accept");
+            // The server's state contains it.
+            params["arguments"]["question"] = "long ".repeat(300).into();
+            agent.request("tools/call", params)
+        };
+        let question = scope(|scope| {
+            scope.spawn(|| approver.approve(mark));
+            call(None)
+        });
+        let done = call(Some(&question));
+        assert!(text(&done).starts_with("answered"), "{question}\n{done}");
+        let again = call(Some(&question));
+        assert_eq!(again["error"]["code"], -32602, "{again}");
+        if agent.way.server == "both" {
+            let bodies = received(world, &agent, mark).unwrap();
+            assert!(
+                matches!(&bodies[..], [_, answer] if answer.contains(r#""requestState":"state of long "#))
+            );
+        }
+    });
+}
+
+#[test]
+fn a_client_of_2026_confirms_or_declines_on_every_way_in() {
+    let tools = json!({ "echo": { "confirm": [{ "message": "Sure?" }] } });
+    on_every_way(&tools, "1m", |world, mut agent, mark| {
+        if !agent.way.is_modern {
+            return;
+        }
+        let question = echo(&mut agent, mark, None);
+        let asked = question["result"]["inputRequests"].to_string();
+        assert!(
+            asked.contains("Sure?") && asked.contains(mark),
+            "{question}"
+        );
+        let declined = params("echo", mark, Some(&question), "decline");
+        assert_eq!(state(&agent.request("tools/call", declined)), "refused");
+        assert!(received(world, &agent, mark).is_none_or(|bodies| bodies.is_empty()));
+        let done = echo(&mut agent, mark, Some(&question));
+        assert!(text(&done).contains(mark), "{done}");
+        let bodies = received(world, &agent, mark).unwrap_or_default();
+        assert!(!bodies.concat().contains("inputResponses"), "{bodies:?}");
+    });
+}
+
+#[test]
+fn the_user_of_a_session_confirms_or_declines_on_the_calls_own_stream() {
+    let (legacy, modern, token) = (only(Eras::Legacy), only(Eras::Modern), new_token());
+    let servers = json!({ "legacy": { "url": legacy.url() }, "modern": { "url": modern.url() }, "command": command() });
+    let gate = Gate::start(&config(
+        &servers,
+        &json!({ "echo": { "confirm": [{}] } }),
+        &[&token],
+    ));
+    for (endpoint, tool) in [
+        ("legacy", "echo"),
+        ("modern", "echo"),
+        ("command", "echo"),
+        ("", "legacy_echo"),
+    ] {
+        let client = askable(gate.client(endpoint, &token));
+        for (action, says) in [("decline", "[REFUSED] by the user"), ("accept", "hello")] {
+            let mut call = Open::call(&client, tool, json!({ "message": "hello" }));
+            assert_eq!(call.answer(&client, action)["method"], "elicitation/create");
+            assert!(text(&call.next()).contains(says), "{endpoint} {action}");
+        }
+    }
+    let counts = [&legacy, &modern].map(|server| server.recorder().count("echo"));
+    assert_eq!(counts, [2, 1]);
+}
+
+#[test]
+fn wrap_goes_on_while_a_call_is_held_and_tells_only_its_user_how_to_approve() {
+    let (dir, tollgate) = (tempfile::tempdir().unwrap(), env!("CARGO_BIN_EXE_tollgate"));
+    let tools = json!({ "create_charge": { "approve": [{}], "confirm": [{}] } });
+    std::fs::write(dir.path().join("p.json"), policy(&tools).to_string()).unwrap();
+    let mut wrap = Piped::start(
+        Command::new(tollgate)
+            .current_dir(&dir)
+            .args(["wrap", "--policy", "p.json", "--state", "state", "--"])
+            .args([tollgate, "demo", "server", "--stdio"]),
+    );
+    let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": { "elicitation": {} }, "clientInfo": { "name": "t", "version": "1" } });
+    wrap.request("initialize", &hello);
+    for amount in [11, 22, 33] {
+        let params = json!({ "name": "create_charge", "arguments": { "amount": amount } });
+        wrap.send(
+            json!({ "jsonrpc": "2.0", "id": amount, "method": "tools/call", "params": params }),
+        );
+        let question = wrap.receive();
+        wrap.send(
+            json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept" } }),
+        );
+    }
+    let approver = Approver::Directory(dir.path().join("state"));
+    let last = approver.asked("33").id;
+    wrap.send(json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 11 } }));
+    assert!(text(&wrap.echo()).contains("hello"));
+    approver.approve("11");
+    approver.approve("22");
+    assert!(text(&wrap.receive()).contains("charged 22"));
+
+    drop(wrap.child.stdin.take());
+    let unanswered = wrap.receive();
+    assert_eq!(
+        (&unanswered["id"], state(&unanswered)),
+        (&json!(33), "open")
+    );
+    assert!(!unanswered.to_string().contains("tollgate approvals"));
+    let (_, log) = wrap.finish();
+    assert!(
+        log.contains(&format!("tollgate approvals approve {last} --state '/")),
+        "{log}"
+    );
+}
+
+/// With a hold of `hold`, the yes comes once the gateway has answered `rounds` requests of the call.
+fn waits_through_an_approval(client: peers::Client, hold: &str, rounds: usize) {
+    let (server, token) = (upstream(), new_token());
+    let tools = json!({ "echo": { "approve": [{}] } });
+    let files = config(&json!({ "s": { "url": server.url() } }), &tools, &[&token]);
+    let gate = Gate::start(&format!("{files}approvals: {{ hold: {hold} }}\n"));
+    let (url, approver) = (
+        format!("http://{}/mcp/s", gate.address),
+        Approver::at(&gate),
+    );
+    let steps = json!([{ "call": "echo", "arguments": { "message": "first" } }, { "call": "echo", "arguments": { "message": "second" } }]);
+    let answers = scope(|scope| {
+        let running = scope.spawn(|| client.run(&url, &token.text, &steps));
+        // The client may have to be installed first.
+        while approver.open().is_empty() && !running.is_finished() {
+            std::thread::sleep(std::time::Duration::from_millis(100));
+        }
+        if !running.is_finished() {
+            gate.audit(rounds, |line| line["code"] == "approval");
+            approver.approve("first");
+            approver
+                .answer(&approver.asked("second").id, false, "")
+                .unwrap();
+        }
+        running.join().unwrap()
+    });
+    let Some(answers) = answers else { return };
+    assert!(text(&answers[0]).contains("first"), "{answers:?}");
+    assert_eq!(state(&answers[1]), "refused", "{answers:?}");
+    assert_eq!(server.recorder().count("echo"), 1);
+}
+
+#[test]
+fn the_official_clients_of_sessions_wait_through_an_approval() {
+    for client in peers::Client::LEGACY {
+        waits_through_an_approval(client, "30s", 0);
+    }
+}
+
+#[test]
+fn the_official_clients_of_2026_call_again_by_themselves_until_the_yes() {
+    for client in [peers::Client::TypeScriptModern, peers::Client::PythonModern] {
+        waits_through_an_approval(client, "700ms", 2);
+    }
+}
+
+#[test]
+fn the_official_clients_of_2026_get_a_tool_result_when_their_rounds_end() {
+    let (server, token) = (upstream(), new_token());
+    let tools = json!({ "echo": { "approve": [{}] } });
+    let files = config(&json!({ "s": { "url": server.url() } }), &tools, &[&token]);
+    let gate = Gate::start(&format!("{files}approvals: {{ hold: 1ms }}\n"));
+    let url = format!("http://{}/mcp/s", gate.address);
+    for client in [peers::Client::TypeScriptModern, peers::Client::PythonModern] {
+        if let Some(answers) = client.run(&url, &token.text, &json!([{ "call": "echo" }])) {
+            assert_eq!(state(&answers[0]), "open", "{answers:?}");
+        }
+    }
+}
