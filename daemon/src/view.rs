@@ -121,6 +121,8 @@ pub struct AccessSummary {
     pub name: String,
     pub origin: DefinedIn,
     pub text: String,
+    /// Its patterns and exceptions that match no server.
+    pub unmatched: Vec<String>,
 }
 
 /// A policy on a server.

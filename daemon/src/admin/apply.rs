@@ -71,7 +71,13 @@ pub(super) async fn apply(
     remarks.extend(checked.map(|remark| with_files(remark, &documents, &changes)));
 
     let to_make = if request.dry_run { &[] } else { &changes[..] };
-    for (made, (action, change)) in to_make.iter().enumerate() {
+    let mut versions = std::collections::HashMap::new();
+    for (made, (action, planned)) in to_make.iter().enumerate() {
+        let key = (planned.kind, &planned.name);
+        let change = &Change {
+            expect: versions.get(&key).copied().or(planned.expect),
+            ..planned.clone()
+        };
         let outcome = match made == 0 || Instant::now() < until {
             true => commit(state, caller, &writer, *action, change).await,
             false => Err((
@@ -86,6 +92,7 @@ pub(super) async fn apply(
             );
             (status, why)
         })?;
+        versions.insert(key, version);
     }
     Ok(Applied {
         changes: changes.iter().map(shown).collect(),

@@ -14,7 +14,7 @@ use proto::{
         approvals::{AnswerApproval, Approval, Approvals, GetApproval, GetApprovals},
         people::AdminRole,
     },
-    approval::Refusal,
+    approval::{ApprovalId, Refusal},
 };
 
 pub(super) async fn list(
@@ -47,7 +47,12 @@ pub(super) async fn answer(
         let answered = state
             .desk
             .answer(id, &caller.name, request.yes, &request.note);
-        let approval = answered.await.map_err(|error| failed(&request.id, error))?;
+        let approval = match answered.await {
+            Err(DeskError::Refused(Refusal::NotNamed)) => {
+                return Err(not_named(state, caller, id).await);
+            }
+            answered => answered.map_err(|error| failed(&request.id, error))?,
+        };
         let question = &approval.question;
         let call = format!(
             "{}/{} for {}",
@@ -69,6 +74,16 @@ pub(super) async fn answer(
     audited(state, caller, action, Some(&id.to_string()), change).await
 }
 
+async fn not_named(state: &AdminState, caller: &Caller, id: ApprovalId) -> ChangeError {
+    let named = state.desk.get(id).await;
+    let named = named.map_or("other people".into(), |known| known.question.by.join(", "));
+    let why = format!(
+        "{id}: the rule names {named}, and you are {}: one of them answers, with their token of `admin.people`",
+        caller.name
+    );
+    ChangeError::refused((StatusCode::FORBIDDEN, why))
+}
+
 fn sees_arguments(caller: &Caller) -> bool {
     caller.role >= AdminRole::Approver
 }
@@ -77,7 +92,6 @@ fn failed(id: &str, error: DeskError) -> ChangeError {
     let status = match error {
         DeskError::Cluster(error) => return error.into(),
         DeskError::Refused(Refusal::Unknown) => StatusCode::NOT_FOUND,
-        DeskError::Refused(Refusal::NotNamed) => StatusCode::FORBIDDEN,
         DeskError::Refused(Refusal::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
         DeskError::Refused(_) => StatusCode::CONFLICT,
         DeskError::Directory(_) => StatusCode::INTERNAL_SERVER_ERROR,

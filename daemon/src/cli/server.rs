@@ -119,7 +119,7 @@ fn list(gateway: &Gateway) -> anyhow::Result<ExitCode> {
 fn add_health(servers: &mut [Resource], known: &HealthList) {
     for server in servers.iter_mut().filter(|server| server.why.is_empty()) {
         if let Some(own) = known.servers.iter().find(|own| own.server == server.name) {
-            server.state = format!("{}, {}", server.state, health::brief(own));
+            server.summary = format!("{}; {}", server.summary, health::brief(own));
         }
     }
 }

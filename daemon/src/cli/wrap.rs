@@ -78,9 +78,9 @@ pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
     let hold = args
         .hold
         .map_or(ApprovalSettings::default().hold, |hold| hold.0);
-    let server = format!("{:?} {:?}", args.upstream, args.command);
+    let (server, label) = server_identity(&args);
     let (filter, trail) = filter(&args.policy, args.state, &args.command, args.audit)?;
-    let filter = filter.holding(&server, hold);
+    let filter = filter.holding(&server, label, hold);
     let ended = match &args.upstream {
         Some(url) => {
             let (server, browser) = args
@@ -92,6 +92,36 @@ pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
     };
     trail.close();
     ended
+}
+
+/// All that can choose the server or its account, and the server in a few words.
+fn server_identity(args: &WrapArgs) -> (String, String) {
+    let is_of_the_shell = |name: &OsString| name == "_" || name == "SHLVL" || name == "OLDPWD";
+    let variables: std::collections::BTreeSet<_> = env::vars_os()
+        .filter(|(name, _)| !is_of_the_shell(name))
+        .collect();
+    let dir = env::current_dir().ok();
+    let all = (
+        &args.upstream,
+        &args.command,
+        &args.headers,
+        &args.remote,
+        &dir,
+        variables,
+    );
+    let command = args
+        .command
+        .join(" ".as_ref())
+        .to_string_lossy()
+        .into_owned();
+    let label = args
+        .upstream
+        .as_deref()
+        .map_or(command, crate::config::without_secrets);
+    (
+        format!("{all:?}"),
+        format!("{label:.300} in {}", dir.unwrap_or_default().display()),
+    )
 }
 
 /// Records call the server by the name of its policy's file.
@@ -152,6 +182,11 @@ fn filter(
         sessions_per_grant: Bounds::default().sessions_grant.try_into()?,
     };
     let policy = policy::compile(&loaded.policy, site).map_err(unusable)?;
+    if policy.approvers().next().is_some() {
+        remark!(
+            "tollgate: warning: only you answer here, by your user's name: leave `by` and `needs` out of the policy"
+        );
+    }
     let state = state.or_else(|| Some(default_states()?.join(fingerprint(&file))));
     let state = state
         .context("there is no home directory to count limits in: name a directory with --state")?;

@@ -236,7 +236,7 @@ impl ViewBuilder {
         // Where both have a name, the files' server is used.
         let mut servers = resources.usable_servers();
         servers.extend(files.view.servers.clone());
-        View {
+        let mut view = View {
             revision,
             policies: View::used_policies(grants.values(), origin),
             policy_texts: files.view.policy_texts.clone(),
@@ -255,7 +255,9 @@ impl ViewBuilder {
             bounds: files.view.bounds.clone(),
             hosts: files.view.hosts.clone(),
             origins: files.view.origins.clone(),
-        }
+        };
+        view.warnings.extend(view.unknown_approvers());
+        view
     }
 
     /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
@@ -370,6 +372,10 @@ fn summaries(resources: &Resources, files: &Loaded) -> Arc<[AccessSummary]> {
             false => DefinedIn::Cluster,
         },
         text: set.to_string(),
+        unmatched: set
+            .unmatched(resources)
+            .map(|pattern| pattern.value.clone())
+            .collect(),
     };
     usable.map(summary).collect()
 }

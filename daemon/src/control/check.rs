@@ -106,7 +106,19 @@ pub(super) fn check_changes(
     let remarks = changes
         .iter()
         .flat_map(|c| builder.remarks(c.kind, &c.name));
-    Ok(remarks.collect())
+    let sets = after
+        .access
+        .iter()
+        .filter(|set| changed.contains(&(Kind::Access, &set.name)));
+    let unmatched = sets.flat_map(|set| {
+        let place = resource::place(Kind::Access, &set.name);
+        let warning = move |pattern| format!("{place}: warning: `{pattern}` matches no server");
+        set.unmatched.iter().map(warning)
+    });
+    let approvers =
+        &after.unknown_approvers() - &active.map(View::unknown_approvers).unwrap_or_default();
+    let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
+    Ok(remarks.chain(unmatched).chain(approvers).collect())
 }
 
 /// Checks one change by itself. `pattern_bytes` is the memory of the other policies' patterns, and grows by its own.

@@ -9,6 +9,7 @@ use proto::{
     control::{Change, Control, Kind, Resource},
     doc::{self, Node, Pos, Problem},
     grant::{TokenHash, is_token_shaped},
+    policy::Glob,
 };
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ pub enum Action {
 
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// Each is made only if its resource still has the version that it was planned with.
+    /// Each is made only if its resource still has the version that it was planned with, or that an earlier one gave it.
     pub changes: Vec<(Action, Change)>,
     pub unchanged: usize,
     /// What stays different from the folder.
@@ -92,7 +93,7 @@ pub fn plan(
         } else if documents.iter().all(|document| document.kind != kind) {
             problems.push(format!(
                 "the folder has no {word}, so pruning would delete every one, such as `{first}`: if that is meant, use \
-                 `tollgate {word} delete`"
+                 `tollgate {} delete`", proto::admin::control::kind_command(kind)
             ));
         } else {
             plan.changes.extend(extra.iter().map(|stored| {
@@ -113,7 +114,53 @@ pub fn plan(
     }
     plan.changes
         .sort_by_key(|(action, change)| rank(*action, change.kind));
+    let guards: Vec<_> = plan
+        .changes
+        .iter()
+        .filter_map(|(_, change)| guard(change, control, &plan.changes))
+        .collect();
+    let first_put = plan
+        .changes
+        .partition_point(|(action, change)| rank(*action, change.kind) == 0);
+    plan.changes.splice(first_put..first_put, guards);
     Ok(plan)
+}
+
+/// New servers are put before the sets that name them. Until a set's own change is made, its old patterns would cover them, so
+/// it first gets them as exceptions.
+fn guard(change: &Change, control: &Control, all: &[(Action, Change)]) -> Option<(Action, Change)> {
+    let stored = control
+        .get(change.kind, &change.name)
+        .filter(|_| change.kind == Kind::Access)?;
+    let mut set = stored_object(stored)?;
+    let patterns: Vec<_> = set
+        .get("servers")?
+        .as_object()?
+        .keys()
+        .map(|pattern| Glob::new(pattern))
+        .collect();
+    let new = all
+        .iter()
+        .filter(|(action, new)| (*action, new.kind) == (Action::Create, Kind::Server));
+    let covered = new
+        .map(|(_, new)| new.name.as_str())
+        .filter(|name| patterns.iter().any(|glob| glob.matches(name)));
+    let covered: Vec<Value> = covered.map(Value::from).collect();
+    if covered.is_empty() {
+        return None;
+    }
+    set.entry("except")
+        .or_insert(Value::Array(Vec::new()))
+        .as_array_mut()?
+        .extend(covered);
+    let body = Some(Value::Object(set).to_string().into_bytes().into());
+    Some((
+        Action::Update,
+        Change {
+            body,
+            ..change.clone()
+        },
+    ))
 }
 
 /// Access is taken away first. After that, nothing is put before what it needs, nor deleted before what needs it.
@@ -191,7 +238,11 @@ fn change_of(
             }
         }
     }
-    let is_same = present.as_ref() == Some(&wanted);
+    // In a set the order of patterns decides.
+    let order = |set: &Object| set.get("servers").map(Value::to_string);
+    let is_same = present.is_some_and(|present| {
+        present == wanted && (*kind != Kind::Access || order(&present) == order(&wanted))
+    });
     Ok((!is_same).then(|| (action, Value::Object(wanted).to_string())))
 }
 

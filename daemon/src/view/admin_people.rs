@@ -1,7 +1,7 @@
 //! The people who may use the admin API.
 
 use proto::{admin::people::AdminRole, grant::TokenHash, identity::Who};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// An entry of `admin.people`. Each of its proofs is enough by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,4 +13,22 @@ pub struct AdminPerson {
     pub certificate: Option<TokenHash>,
     /// The accounts that sign in to the dashboard as this person.
     pub who: Option<Who>,
+}
+
+impl super::View {
+    /// A sentence for each name under `by` in a policy that nobody can answer as.
+    pub fn unknown_approvers(&self) -> BTreeSet<String> {
+        let can_answer = |name: &str| {
+            let is_it =
+                |person: &AdminPerson| *person.name == *name && person.role >= AdminRole::Approver;
+            name.contains(':') || name == "token" || self.admin_people.iter().any(is_it)
+        };
+        let policies = self.policies.values().map(|used| &used.policy);
+        let unknown = policies.flat_map(|policy| {
+            policy.approvers().filter(|name| !can_answer(name)).map(|name| {
+                format!("policy {}: `by` names {name}, who is no approver in `admin.people` and cannot answer", policy.name)
+            })
+        });
+        unknown.collect()
+    }
 }

@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-pub(super) const ORIGIN: Origin<'static> = Origin {
+const ORIGIN: Origin<'static> = Origin {
     server: "wrap",
     grant: "wrap",
     label: None,
@@ -33,6 +33,8 @@ pub(super) struct Approvals {
     /// How long a call is held before its client gets an answer.
     pub hold: Duration,
     pub sealer: Sealer,
+    /// The server, as its user knows it.
+    label: String,
     /// Of the server's questions about approved calls, newest first.
     claims: Mutex<VecDeque<u128>>,
 }
@@ -53,8 +55,9 @@ pub(super) struct ApprovedCall {
 }
 
 impl Approvals {
-    /// `server` is its command or URL: a yes is for one server, although all servers under a policy share the directory.
-    pub(super) fn new(directory: PathBuf, server: &str, hold: Duration) -> Self {
+    /// `server` is all that decides where a call goes: a yes is for one server and account, although all servers under a
+    /// policy share the directory.
+    pub(super) fn new(directory: PathBuf, (server, label): (&str, String), hold: Duration) -> Self {
         // The key is no secret. Fingerprints stay in the user's own directory, and a forged state gains nothing: it names an
         // approval or a claim, which are looked up, or says that the user has confirmed, which is the client's to say anyway.
         let mut key = HashKey([0; 16]);
@@ -64,7 +67,15 @@ impl Approvals {
             directory,
             hold,
             sealer: Sealer::new(&key),
+            label,
             claims: Mutex::default(),
+        }
+    }
+
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin {
+            label: Some(&self.label),
+            ..ORIGIN
         }
     }
 

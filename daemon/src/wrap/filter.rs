@@ -6,7 +6,7 @@
 
 use super::{
     INTERNAL_ERROR, REQUESTS_MAX,
-    approvals::{Approvals, ApprovedCall, ORIGIN, Passage},
+    approvals::{Approvals, ApprovedCall, Passage},
     counters::{CounterFile, Counters, Receipt},
     log,
     trail::{Recorder, Trail},
@@ -107,8 +107,8 @@ impl Filter {
     }
 
     /// Lets calls to this server, a command or a URL, wait for a person for so long at a time.
-    pub fn holding(mut self, server: &str, hold: Duration) -> Self {
-        let approvals = || Approvals::new(self.state.clone(), server, hold).into();
+    pub fn holding(mut self, server: &str, label: String, hold: Duration) -> Self {
+        let approvals = || Approvals::new(self.state.clone(), (server, label), hold).into();
         self.approvals = self.policy.asks_people().then(approvals);
         self
     }
@@ -232,8 +232,14 @@ impl Filter {
                 "This call needs a person's yes",
             )
         };
-        let sealer = &self.approvals.as_ref().ok_or_else(held)?.sealer;
-        let call = HeldCall::new(hold, call, &self.policy, &ORIGIN, sealer)?;
+        let approvals = self.approvals.as_ref().ok_or_else(held)?;
+        let call = HeldCall::new(
+            hold,
+            call,
+            &self.policy,
+            &approvals.origin(),
+            &approvals.sealer,
+        )?;
         passage
             .clearance
             .lets_pass(call)

@@ -2,7 +2,7 @@
 
 use super::{
     INTERNAL_ERROR, INVALID_PARAMS,
-    approvals::{Approvals, ApprovedCall, ORIGIN, Passage},
+    approvals::{Approvals, ApprovedCall, Passage},
     filter::{Filter, Rejected},
     log,
 };
@@ -102,7 +102,7 @@ impl<'a> Holds<'a> {
         }
         let id = message.request_id().unwrap_or_default();
         let (seal, unix_ms) = (self.approvals.seal(), clock::now().unix_ms);
-        let digest = || ORIGIN.digest(message, seal.sealer);
+        let digest = || self.approvals.origin().digest(message, seal.sealer);
         let resumed = (message.request_state && !id.is_empty() && Progress::is_in(message))
             .then(|| Progress::resume(message, &seal, digest, unix_ms));
         let (progress, inner) = match resumed.flatten() {

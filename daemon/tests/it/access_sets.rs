@@ -142,6 +142,56 @@ fn grants_follow_a_set_of_the_cluster_and_the_servers_that_it_matches() {
 }
 
 #[test]
+fn apply_opens_no_server_on_its_way_and_sees_a_new_order_of_patterns() {
+    let upstream = upstream();
+    let gate = Gate::start(&(servers(&upstream.url(), &["docs-a"]) + POLICIES));
+    let apply = |files: &[(&str, &str)]| {
+        for (name, text) in files {
+            let path = gate.path("folder").join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        ask(&gate, &["apply", gate.path("folder").to_str().unwrap()])
+    };
+    done(apply(&[(
+        "access/staff.yaml",
+        "servers: { 'docs-*': open, '*ocs-a': shut }",
+    )]));
+    let token = done(ask(
+        &gate,
+        &["grant", "create", "--id", "g", "--access", "staff"],
+    ));
+    assert_eq!(outcome(&gate, "docs-a", &token), "ok");
+    done(apply(&[(
+        "access/staff.yaml",
+        "servers: { '*ocs-a': shut, 'docs-*': open }",
+    )]));
+    assert_eq!(outcome(&gate, "docs-a", &token), "default");
+
+    let applied = apply(&[
+        ("servers/docs-hr.yaml", &format!("url: {}", upstream.url())),
+        (
+            "access/staff.yaml",
+            "{ servers: { 'docs-*': open }, except: [docs-hr, docs_x] }",
+        ),
+    ]);
+    assert!(
+        String::from_utf8_lossy(&applied.stderr).contains("`docs_x` matches no server"),
+        "{applied:?}"
+    );
+    done(applied);
+    let puts = gate.audit(5, |line| {
+        line["action"] == "access.put" || line["action"] == "server.put"
+    });
+    let last: Vec<_> = puts[2..]
+        .iter()
+        .map(|line| line["target"].clone())
+        .collect();
+    assert_eq!(last, ["staff", "docs-hr", "staff"]);
+    assert_eq!(outcome(&gate, "docs-hr", &token), "403");
+}
+
+#[test]
 fn three_hundred_agents_on_forty_servers_take_under_sixty_lines() {
     let upstream = upstream();
     let names: Vec<_> = (0..40).map(|n| format!("s{n}")).collect();
@@ -226,6 +276,7 @@ fn a_table_is_read_as_spreadsheets_save_it_or_the_cause_is_named() {
         (b"id,servers\na,s=p,t=q\n", "column 3 has no name"),
         (b"id,servers\n1.2E+11,s=p\n", "an id is 1 to 64"),
         (b"id\na\n", "neither `access` nor `servers`"),
+        ("label,servers\nZoë,s=p\n".as_bytes(), "it needs an `id`"),
         (b"", "it has no grant"),
     ] {
         let output = run(saved);

@@ -52,7 +52,7 @@ fn a_dead_server_is_shown_as_failing_and_as_healthy_once_it_is_back() {
     let client = gate.client("s", &token);
     // A denial does not reach the server.
     assert!(client.call("delete_account", json!({})).status < 500);
-    says(&gate, &["server", "list"], 0, &["active, not used yet"]);
+    says(&gate, &["server", "list"], 0, &["; not used yet"]);
 
     assert_eq!(client.call("echo", json!({})).status, 502);
     let why = "it cannot be reached: ";

@@ -2,7 +2,10 @@
 
 use crate::{
     approval::ARGUMENTS_BYTES_MAX,
-    policy::path::{Path, Segment},
+    policy::{
+        fold,
+        path::{Path, Segment},
+    },
     printable,
     scan::{Value, value::Type},
 };
@@ -126,7 +129,7 @@ impl Writer {
 fn below<'p>(paths: &[&'p [Segment]], key: &str, is_element: bool) -> Vec<&'p [Segment]> {
     let firsts = paths.iter().filter_map(|path| path.split_first());
     let leading = firsts.filter(|(first, _)| match first {
-        Segment::Key(own) => own == key,
+        Segment::Key(own) => fold(own.as_bytes()) == fold(key.as_bytes()),
         Segment::Each => is_element,
     });
     leading.map(|(_, rest)| rest).collect()

@@ -47,7 +47,7 @@ pub struct HeldCall {
     pub digest: Fingerprint,
     confirmation: Option<Inquiry>,
     pub approvals: Vec<Inquiry>,
-    /// It would bring its server a `requestState`.
+    /// It would bring its server a `requestState`, or answers to questions.
     has_state: bool,
     /// `denial_detail: code`
     pub hides_rule: bool,
@@ -102,7 +102,7 @@ impl HeldCall {
             digest: origin.digest(call, hashes),
             confirmation: None,
             approvals: Vec::new(),
-            has_state: call.request_state,
+            has_state: call.request_state || call.input_responses.is_some(),
             hides_rule: policy.hides_detail(),
         };
         let bounded = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();

@@ -50,7 +50,7 @@ struct Child {
 }
 
 /// A key without what spellings differ in.
-type Folded = SmallVec<[u8; 24]>;
+pub(crate) type Folded = SmallVec<[u8; 24]>;
 
 /// What a path leads to: a value, nothing (null counts as nothing), or something that no rule can be evaluated with.
 /// Boxed, because every call moves these and few are refused.
@@ -410,7 +410,7 @@ fn ascii_letters(key: &[u8]) -> impl Iterator<Item = u8> {
 
 /// Two keys are equal to some server if they are equal when folded: Go and .NET ignore case, protobuf and many
 /// frameworks read `projectId` as `project_id`.
-fn fold(key: &[u8]) -> Folded {
+pub(crate) fn fold(key: &[u8]) -> Folded {
     if key.is_ascii() {
         return ascii_letters(key).collect();
     }

@@ -52,6 +52,7 @@ pub struct Policy {
     pub(super) terse: bool,
     pub(super) reads_arguments: bool,
     pub(super) asks_people: bool,
+    pub(super) approvers: std::collections::BTreeSet<String>,
     /// See [`Policy::list_revision`].
     pub(super) list_revision: u64,
 }
@@ -168,6 +169,9 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
             && policy
                 .steps()
                 .any(|(_, step)| step.what.approval().is_some()),
+        approvers: (policy.steps().filter_map(|(_, step)| step.what.approval()))
+            .flat_map(|approval| approval.by.clone())
+            .collect(),
         list_revision: list_revision(policy),
         limits: compiler.limits,
     })

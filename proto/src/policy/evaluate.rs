@@ -91,17 +91,19 @@ impl Policy {
         if let Some(plan) = self.tools.find(call.tool).or(self.unlisted.as_ref()) {
             let arguments = &mut Arguments::new(call.arguments, call.types, &plan.paths);
             for step in &plan.steps {
-                if let Check::Approve(rule) = &step.what
-                    && all_hold(step, &rule.conditions, arguments, usage, call.unix_ms)?
-                {
-                    let approval = &rule.approval;
+                let Check::Approve(rule) = &step.what else {
+                    continue;
+                };
+                let approval = &rule.approval;
+                // What one rule hides is a secret whichever rule asks.
+                hold.hide.extend(&approval.hide);
+                if all_hold(step, &rule.conditions, arguments, usage, call.unix_ms)? {
                     hold.add(Question::new(
                         &step.rule,
                         &step.message,
                         approval,
                         &rule.meaning,
                     ));
-                    hold.hide.extend(&approval.hide);
                 }
             }
         }
@@ -150,6 +152,11 @@ impl Policy {
     /// Whether any call can be held for a person.
     pub fn asks_people(&self) -> bool {
         self.asks_people
+    }
+
+    /// The people whom its rules name under `by`.
+    pub fn approvers(&self) -> impl Iterator<Item = &str> {
+        self.approvers.iter().map(String::as_str)
     }
 
     /// Whether it says anything about single tools.

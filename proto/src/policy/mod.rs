@@ -38,6 +38,7 @@ mod text;
 mod validate;
 mod value;
 
+pub(crate) use arguments::fold;
 pub use call::{ToolCall, Usage};
 pub use compile::{Policy, compile};
 pub use decision::{Code, Denial, Verdict};

@@ -117,6 +117,8 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
     let existing: HashMap<_, _> = grants(gateway)?
         .map(|grant| (grant.name.clone(), grant))
         .collect();
+    check(&minted, &existing, gateway)
+        .with_context(|| format!("{}: no grant was made", path.display()))?;
     minted.retain(|grant| {
         let found = existing.get(&grant.id);
         if let Some(Resource { name, state, .. }) = found {
@@ -138,7 +140,7 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
         let stopped = || {
             let (row, id) = (grant.row, &grant.id);
             format!(
-                "row {row}, grant {id}: stopped after {done} of {all} grants. Keep the tokens that were printed; the same command makes the rest"
+                "row {row}, grant {id}: stopped after {done} of {all} grants. Keep the tokens that were printed. Once this is mended, the same command makes the rest"
             )
         };
         if written.as_ref().err().is_none_or(may_be_done) {
@@ -157,6 +159,46 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
     }
     remark!("grants created: {all}");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Finds the mistakes that are common in tables and that only the gateway's names show.
+fn check(
+    minted: &[Minted],
+    existing: &HashMap<String, Resource>,
+    gateway: &Gateway,
+) -> anyhow::Result<()> {
+    let names_sets = minted.iter().any(|grant| grant.stanza["access"].is_array());
+    let kind = Kind::Access;
+    let sets = names_sets
+        .then(|| gateway.call(&List { kind }))
+        .transpose()?;
+    let sets: Vec<_> = sets
+        .into_iter()
+        .flat_map(|all| all.resources)
+        .map(|set| set.name)
+        .collect();
+    for Minted {
+        row, id, stanza, ..
+    } in minted
+    {
+        let has_other_label = |other: &Resource| other.label.as_deref() != stanza["label"].as_str();
+        ensure!(
+            !existing.get(id).is_some_and(has_other_label),
+            "row {row}: a grant {id} exists, with another label: give this one another id"
+        );
+        for set in stanza["access"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+        {
+            ensure!(
+                sets.iter().any(|known| known == set),
+                "row {row}: there is no access set `{set}`: `tollgate access list` shows them"
+            );
+        }
+    }
+    Ok(())
 }
 
 fn may_be_done(error: &anyhow::Error) -> bool {

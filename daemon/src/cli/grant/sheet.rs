@@ -155,9 +155,16 @@ fn row(columns: &[Column], cells: &[&str], defaults: &New) -> anyhow::Result<New
         }
     }
     // No random part, so that the same table makes the same ids again.
-    let from_label = grant.label.as_deref().map(super::id_words);
+    let from_label = grant
+        .label
+        .as_deref()
+        .filter(|label| label.is_ascii())
+        .map(super::id_words);
     grant.id = grant.id.or(from_label.filter(|words| !words.is_empty()));
-    ensure!(grant.id.is_some(), "it needs an `id`");
+    ensure!(
+        grant.id.is_some(),
+        "it needs an `id`, or a label in ASCII to make one from"
+    );
     let has_access = !grant.access.is_empty() || !grant.servers.is_empty();
     ensure!(
         has_access,

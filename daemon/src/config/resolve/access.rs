@@ -45,6 +45,19 @@ impl AccessSet {
             .filter_map(|name| Some((name.as_str(), self.policies.find(name)?.as_deref())))
     }
 
+    /// Its patterns and exceptions that match no server.
+    pub(crate) fn unmatched<'a>(
+        &'a self,
+        resources: &'a Resources,
+    ) -> impl Iterator<Item = &'a Spanned<String>> {
+        let patterns = self.typed.servers.iter().map(|(server, _)| server);
+        let patterns = patterns.filter(|server| Glob::is_glob(server));
+        patterns.chain(&self.typed.except).filter(|pattern| {
+            let glob = Glob::new(pattern);
+            !resources.servers.keys().any(|server| glob.matches(server))
+        })
+    }
+
     /// The servers and policies that it names and that cannot be used.
     pub(crate) fn errors(&self, resources: &Resources) -> Vec<BindError> {
         let entries = self.typed.servers.iter().flat_map(|(server, policy)| {
@@ -113,14 +126,9 @@ impl Resolver<'_> {
         for (name, raw) in config.access.iter() {
             self.name(name, "set");
             let set = self.access_set(name.at, raw);
-            let patterns = raw.servers.iter().map(|(server, _)| server);
-            let patterns = patterns.filter(|server| Glob::is_glob(server));
-            for pattern in patterns.chain(&raw.except) {
-                let glob = Glob::new(pattern);
-                if !resources.servers.keys().any(|server| glob.matches(server)) {
-                    let message = format!("`{}` matches no server of the files", pattern.value);
-                    self.warning(pattern.at, message);
-                }
+            for pattern in set.unmatched(resources) {
+                let message = format!("`{}` matches no server of the files", pattern.value);
+                self.warning(pattern.at, message);
             }
             let errors = set.errors(resources);
             if errors.is_empty() {

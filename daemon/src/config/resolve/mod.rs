@@ -210,6 +210,12 @@ impl Resolver<'_> {
             hosts,
             origins,
         };
+        for warning in view.unknown_approvers() {
+            self.warning(
+                node.entry("policies").map_or(node.at, |entry| entry.key_at),
+                warning,
+            );
+        }
         Ok(Loaded {
             settings,
             view: Arc::new(view),

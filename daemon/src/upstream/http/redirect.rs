@@ -55,11 +55,11 @@ pub(super) fn hop(
                 && (only_slash && request.method != Method::GET
                     || status == StatusCode::PERMANENT_REDIRECT),
         }),
-        // Without the query, which may be a secret.
+        // Viewers see this, and hosted servers have keys in their paths.
         None => Err(format!(
             "the server answered {status}: if it is at {}://{:.200}, make that its `url`",
             to.scheme(),
-            &to[Position::BeforeHost..Position::AfterPath]
+            crate::config::without_secrets(&to[Position::BeforeHost..Position::AfterPath])
         )),
     }
 }
