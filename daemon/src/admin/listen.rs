@@ -38,9 +38,10 @@ use tokio::{
 const CONNECTIONS: usize = 32;
 /// Backlog of the sockets.
 const BACKLOG: i32 = 64;
-/// Largest request head, bytes (hyper's minimum), and most fields in it.
-const HEAD_BYTES: usize = 8 << 10;
-const HEADERS: usize = 32;
+/// Largest request head, bytes, and most fields in it. An audit query has a cursor for each node, and a browser behind a proxy
+/// sends many fields.
+const HEAD_BYTES: usize = 64 << 10;
+const HEADERS: usize = 64;
 /// How long the TLS handshake and a request's head may take.
 const HEAD_WAIT: Duration = Duration::from_secs(5);
 /// How long a connection may last: each carries one request.

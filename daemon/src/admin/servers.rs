@@ -55,6 +55,12 @@ impl Servers {
             others: Remembered::default(),
         }
     }
+
+    /// The names in the last list of a server. It asks nobody.
+    pub(super) fn known_tools(&self, server: &str) -> Option<std::collections::BTreeSet<String>> {
+        let tools = self.tools.known(&ServerName::new(server))?;
+        Some(tools.iter().map(|tool| tool.name.clone()).collect())
+    }
 }
 
 pub(super) async fn health(

@@ -183,10 +183,16 @@ fn target(scope: StopScope, name: &str) -> Result<StopTarget, AdminError> {
     let fits = |rest: &str| {
         (1..=TOOLS_BYTES_MAX).contains(&rest.len()) && !rest.contains(char::is_control)
     };
+    let is_key =
+        |key: &str| key.len() == 32 && key.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     let is_well_formed = is_name(owner) && rest.is_none_or(fits);
     match (scope, rest) {
         (StopScope::All, _) if name.is_empty() => Ok(StopTarget::All),
         (StopScope::All, _) => Err(bad("a stop of all calls has no target")),
+        (StopScope::Grant, Some(key)) if !is_key(key) => Err(bad(
+            "nothing was stopped: a grant's id alone covers all its people. One person's copy is named as in the audit trail, \
+             and `tollgate grant revoke --who` ends all of a person's access",
+        )),
         (StopScope::Grant, _) if is_well_formed => Ok(StopTarget::Grant(name.to_owned())),
         (StopScope::Server, None) if is_well_formed => Ok(StopTarget::Server(name.to_owned())),
         (StopScope::Tool, Some(tools)) if is_well_formed => {
@@ -245,9 +251,10 @@ async fn must_exist(state: &AdminState, kind: Kind, name: &str) -> Result<(), Ad
 
 /// A server may have tools that it did not list, so only a name that is near a listed one is refused.
 fn check_tools(state: &AdminState, server: &str, tools: &str) -> Result<Vec<String>, AdminError> {
-    let Some(listed) = state.catalog.names().remove(server) else {
+    let listed = state.catalog.names().remove(server);
+    let Some(listed) = listed.or_else(|| state.servers.known_tools(server)) else {
         return Ok(vec![format!(
-            "this node has not seen the tools of `{server}`, so `{tools}` was not checked: `tollgate tools` lists them"
+            "this node has not seen the tools of `{server}`, so `{tools}` was not checked: `tollgate server test {server}` reads them"
         )]);
     };
     let glob = Glob::new(tools);

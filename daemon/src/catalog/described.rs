@@ -68,6 +68,11 @@ impl Descriptions {
         Some(lock(&self.0).get(server)?.list.as_ref()?.tools.len())
     }
 
+    /// The tools that a server had when it was last asked.
+    pub fn known(&self, server: &ServerName) -> Option<Arc<[Tool]>> {
+        Some(lock(&self.0).get(server)?.list.as_ref()?.tools.clone())
+    }
+
     /// Forgets servers that are gone.
     pub fn retain(&self, is_there: impl Fn(&ServerName) -> bool) {
         lock(&self.0).retain(|server, _| is_there(server));

@@ -295,8 +295,11 @@ fn a_mistake_stops_nothing_and_says_what_may_be_meant() {
     let gate = Gate::start(&files(&server, &[&token]).replace("g0", "support"));
     assert!(stop(&gate, &["tool", "t/ehco"]).contains("was not checked"));
     done(&gate, &["resume", "tool", "t/ehco"]);
+    done(&gate, &["server", "test", "t"]);
     gate.client("s", &token).modern("tools/list", json!({}));
     for (what, why) in [
+        (&["tool", "t/ehco"][..], "did you mean `echo`"),
+        (&["grant", "support/*"][..], "covers all its people"),
         (&["grant", "suport"][..], "did you mean `support`"),
         (&["grant", "sup*"], "by its id"),
         (&["server", "s*"], "only tools"),
