@@ -191,7 +191,7 @@ fn nodes_text(nodes: &Confirmed) -> String {
     lines.extend(unheard.map(|one| format!("NOT CONFIRMED by {}: {}", one.node, one.why)));
     if !nodes.unheard.is_empty() {
         lines.push(
-            "The change is stored, and a node of this release follows it once it hears the leader. Run the command again to see who has."
+            "The change is stored, and a node of this release follows it once it hears the leader: `tollgate stop list` there shows it."
                 .to_owned(),
         );
     }

@@ -79,8 +79,10 @@ pub fn check_stream(
 }
 
 fn subject<'a>(caller: &'a Caller, tool: Option<&'a str>) -> StopSubject<'a> {
+    // A person may have another grant at each server of an endpoint, and each is compared when its server is asked.
+    let has_one_grant = !caller.is_merged() || caller.person.is_none();
     StopSubject {
-        grant: Some(&*caller.grant.id),
+        grant: has_one_grant.then_some(&*caller.grant.id),
         server: (!caller.is_merged()).then_some(&*caller.server),
         tool,
     }
