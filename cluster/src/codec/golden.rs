@@ -378,7 +378,7 @@ fn store() -> vault::Change {
 }
 
 fn commands_of_rules_5() -> Vec<Command> {
-    let kinds = [Kind::Access, Kind::Stop, Kind::Revocation];
+    let kinds = [Kind::Access, Kind::Stop];
     let resources = kinds.map(|kind| Command::Control(Change { kind, ..change() }));
     let approvals = approval_changes().map(Command::Approval).into_iter();
     approvals

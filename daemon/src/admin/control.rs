@@ -154,7 +154,6 @@ pub(super) fn put_action(kind: Kind) -> &'static str {
         Kind::Server => "server.put",
         Kind::Access => "access.put",
         Kind::Stop => "stop.put",
-        Kind::Revocation => "revocation.put",
     }
 }
 
@@ -166,7 +165,6 @@ pub(super) fn delete_action(kind: Kind) -> &'static str {
         Kind::Server => "server.delete",
         Kind::Access => "access.delete",
         Kind::Stop => "stop.delete",
-        Kind::Revocation => "revocation.delete",
     }
 }
 

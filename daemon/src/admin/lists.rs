@@ -149,7 +149,7 @@ impl Row<'_> {
 /// What the view has of a kind, by origin and name.
 fn active(view: &View, kind: Kind) -> HashMap<(DefinedIn, &str), Active<'_>> {
     match kind {
-        Kind::Stop | Kind::Revocation => HashMap::new(),
+        Kind::Stop => HashMap::new(),
         Kind::Access => (view.access.iter())
             .map(|set| ((set.origin, &*set.name), Active::Access(&set.text)))
             .collect(),

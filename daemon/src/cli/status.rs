@@ -316,7 +316,8 @@ fn view_text(view: &View) -> String {
             let policy = binding.policy.as_deref().unwrap_or("(no policy)");
             format!("{}: {policy}", binding.server)
         };
-        let servers: Vec<String> = grant.servers.iter().map(bound).collect();
+        let people = grant.who.iter().map(|who| format!("for {who}"));
+        let servers: Vec<String> = grant.servers.iter().map(bound).chain(people).collect();
         vec![
             grant.id.clone(),
             grant.origin.clone(),

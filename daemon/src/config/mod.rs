@@ -67,7 +67,7 @@ impl Loaded {
             Kind::Policy => self.resources.policies.contains_key(name),
             Kind::Grant => self.grant_places.contains_key(name),
             Kind::Access => self.resources.access.contains_key(name),
-            Kind::Stop | Kind::Revocation => false,
+            Kind::Stop => false,
         }
     }
 }

@@ -149,7 +149,7 @@ impl ViewBuilder {
             Kind::Policy => self.policies.get(name).map(|cached| &cached.remarks),
             Kind::Grant => self.grants.get(name).map(|cached| &cached.remarks),
             Kind::Access => self.access.get(name).map(|cached| &cached.remarks),
-            Kind::Stop | Kind::Revocation => None,
+            Kind::Stop => None,
         };
         lines(remarks.into_iter().flatten())
     }
@@ -329,6 +329,8 @@ impl ViewBuilder {
             Some(bound) if bound.epoch == self.epoch => bound,
             former => {
                 let grant = &resources.with_sets(grant);
+                // Its people must not pass on to a later grant because one of its access sets is missing.
+                let barred = barred || grant.who.is_some() && !grant.access.is_empty();
                 let (servers, errors) = resources.bind(grant);
                 // Whoever compares views finds the very same grant where nothing that it needs has changed.
                 let same = former.filter(|bound| {

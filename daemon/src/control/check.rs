@@ -175,7 +175,7 @@ fn check_document(
                 reading.problems
             }
             Kind::Access => resource::access(name, body, with).problems,
-            Kind::Grant | Kind::Stop | Kind::Revocation => Vec::new(),
+            Kind::Grant | Kind::Stop => Vec::new(),
         };
         let errors = problems.iter().filter(|found| found.is_error());
         let errors: Vec<_> = errors.take(WHY_MAX).map(FileProblem::to_string).collect();

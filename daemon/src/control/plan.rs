@@ -172,7 +172,7 @@ fn rank(action: Action, kind: Kind) -> u8 {
         (_, Kind::Server) => 1,
         (_, Kind::Policy) => 2,
         (_, Kind::Access) => 3,
-        (_, Kind::Grant | Kind::Stop | Kind::Revocation) => 4,
+        (_, Kind::Grant | Kind::Stop) => 4,
     }
 }
 

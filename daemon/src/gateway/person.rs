@@ -116,11 +116,17 @@ pub fn log_denial(
     endpoint: &str,
     row: Rejection,
 ) {
+    let reason = match row.label {
+        "no_grant" => "no grant's `who` matches it there",
+        "person_revoked" => "a revoked grant matches it",
+        "insufficient_scope" => "it lacks a scope",
+        "grant_unresolved" => "its grant cannot be used on this node",
+        _ => "there is no such server",
+    };
     let why = format!(
-        "it is good, and that of {}, who is answered at {}: {}. `tollgate auth explain` says more",
+        "the token of {} is good, but opens nothing at {}: {reason}; `tollgate auth explain` says more",
         quoted(&person.subject),
-        quoted(&endpoint_path(endpoint)),
-        row.message
+        quoted(&endpoint_path(endpoint))
     );
     shared
         .identities

@@ -144,8 +144,8 @@ impl Identities {
         };
         let identity = Arc::new(identity);
         // A reload meanwhile may have changed what the token means.
-        if self.provider(issuer).issuer == *issuer {
-            self.tokens.insert(hash, identity.clone());
+        if self.provider(issuer).issuer == *issuer && self.tokens.insert(hash, identity.clone()) {
+            self.people.sweep(at_ms);
         }
         Ok(identity)
     }
@@ -203,8 +203,9 @@ impl Identities {
             gone.withdraw();
             self.tokens.forget(&gone.issuer.name);
         }
-        self.tokens.sweep(at_ms);
-        self.people.sweep(at_ms);
+        if self.tokens.sweep(at_ms) {
+            self.people.sweep(at_ms);
+        }
     }
 
     pub fn status(&self, auth: &Auth) -> Vec<IssuerStatus> {
@@ -275,7 +276,7 @@ fn identity(
 }
 
 /// [`Identity::key`]. Counters and credentials are stored under it, so it never changes.
-pub fn person_key(issuer: &str, subject: &str) -> String {
+fn person_key(issuer: &str, subject: &str) -> String {
     let hash = sha256(format!("{}:{issuer}{subject}", issuer.len()).as_bytes());
     hash[..16]
         .iter()

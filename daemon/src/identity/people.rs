@@ -4,31 +4,24 @@ use crate::view::{Identity, View};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use proto::{admin::people::Person, id::GrantId, printable, time::rfc3339};
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::{Arc, Weak};
 
 /// Most people who are remembered. Beyond it, the tenth that has been away longest is forgotten.
 const PEOPLE_MAX: usize = 100_000;
 /// For how long somebody who is away is remembered.
 const REMEMBERED_MS: u64 = 7 * 86_400_000;
-const SWEEP_MS: u64 = 3_600_000;
 /// Claims that say what a person is called, the best first.
 const NAMES: [&str; 4] = ["name", "preferred_username", "email", "upn"];
 const NAME_CHARS_MAX: usize = 64;
 
-/// By [`Identity::key`].
+/// By [`Identity::key`], as a number.
 #[derive(Default)]
-pub struct People {
-    by_key: DashMap<Arc<str>, Seen, RandomState>,
-    swept_ms: AtomicU64,
-}
+pub struct People(DashMap<u128, Seen, RandomState>);
 
 struct Seen {
     issuer: Arc<str>,
-    subject: Arc<str>,
-    name: Option<Box<str>>,
+    /// The name, a line break, and the subject: one allocation for both.
+    texts: Box<str>,
     /// The grant of the last request; `None`: none covered it.
     grant: Option<GrantId>,
     seen_ms: u64,
@@ -36,10 +29,15 @@ struct Seen {
     identity: Weak<Identity>,
 }
 
+fn number(key: &str) -> u128 {
+    u128::from_str_radix(key, 16).unwrap_or_default()
+}
+
 impl People {
     /// Called when a connection shows a token, not for each request.
     pub fn note(&self, identity: &Arc<Identity>, grant: Option<&GrantId>, unix_ms: u64) {
-        if let Some(mut seen) = self.by_key.get_mut(&identity.key)
+        let key = number(&identity.key);
+        if let Some(mut seen) = self.0.get_mut(&key)
             && std::ptr::eq(seen.identity.as_ptr(), Arc::as_ptr(identity))
         {
             seen.seen_ms = unix_ms;
@@ -50,86 +48,75 @@ impl People {
         }
         let claims = identity.claims();
         let name = NAMES.iter().find_map(|claim| claims.text(claim));
+        let name: String = name
+            .unwrap_or_default()
+            .chars()
+            .take(NAME_CHARS_MAX)
+            .collect();
         let seen = Seen {
             issuer: identity.issuer.clone(),
-            subject: identity.subject.clone(),
-            name: name.map(|name| name.chars().take(NAME_CHARS_MAX).collect()),
+            texts: [&*printable::line(&name), "\n", &*identity.subject]
+                .concat()
+                .into(),
             grant: grant.cloned(),
             seen_ms: unix_ms,
             identity: Arc::downgrade(identity),
         };
-        if self.by_key.insert(identity.key.clone(), seen).is_none()
-            && self.by_key.len() > PEOPLE_MAX
-        {
-            let mut times: Vec<_> = self.by_key.iter().map(|seen| seen.seen_ms).collect();
+        if self.0.insert(key, seen).is_none() && self.0.len() > PEOPLE_MAX {
+            let mut times: Vec<_> = self.0.iter().map(|seen| seen.seen_ms).collect();
             if times.len() > PEOPLE_MAX {
                 let oldest_ms = *times.select_nth_unstable(PEOPLE_MAX / 10).1;
-                self.by_key.retain(|_, seen| seen.seen_ms > oldest_ms);
+                self.0.retain(|_, seen| seen.seen_ms > oldest_ms);
             }
         }
     }
 
     /// Whether what is kept for the person with this key may still be needed.
     pub fn may_return(&self, key: &str, view: &View) -> bool {
-        let identity = self.by_key.get(key).map(|seen| seen.identity.upgrade());
+        let identity = self.0.get(&number(key)).map(|seen| seen.identity.upgrade());
         identity.is_some_and(|last| last.is_none_or(|last| !view.is_revoked(&last)))
     }
 
     /// At most `most` whose subject, name or key contains `filter`, the latest first, and how many there are.
     pub fn list(&self, view: &View, filter: &str, most: usize) -> (Vec<Person>, usize) {
         let filter = filter.to_lowercase();
-        let fitting = self.by_key.iter().filter(|seen| {
-            let texts = [
-                &*seen.subject,
-                seen.name.as_deref().unwrap_or_default(),
-                &**seen.key(),
-            ];
+        let fitting = self.0.iter().filter(|seen| {
             filter.is_empty()
-                || texts
-                    .iter()
-                    .any(|text| text.to_lowercase().contains(&filter))
+                || format!("{}\n{:032x}", seen.texts.to_lowercase(), seen.key()).contains(&filter)
         });
-        let mut found: Vec<_> = fitting
-            .map(|seen| (seen.seen_ms, seen.key().clone()))
-            .collect();
+        let mut found: Vec<_> = fitting.map(|seen| (seen.seen_ms, *seen.key())).collect();
         found.sort_unstable_by(|a, b| b.cmp(a));
         let rows = found.iter().take(most).filter_map(|(_, key)| {
-            let seen = self.by_key.get(key)?;
+            let seen = self.0.get(key)?;
+            let (name, subject) = seen.texts.split_once('\n')?;
+            // Of a token that is forgotten, issuer and subject are left to be compared.
+            let mut claims = seen
+                .identity
+                .upgrade()
+                .map(|last| last.claims())
+                .unwrap_or_default();
+            claims.set("iss", &seen.issuer);
+            claims.set("sub", subject);
             Some(Person {
-                key: key.to_string(),
+                key: format!("{key:032x}"),
                 issuer: seen.issuer.to_string(),
-                subject: seen.subject.to_string(),
-                name: seen
-                    .name
-                    .as_deref()
-                    .map(|name| printable::line(name).into()),
+                subject: subject.into(),
+                name: (!name.is_empty()).then(|| name.into()),
                 grant: seen.grant.as_ref().map(ToString::to_string),
                 last_seen: rfc3339(seen.seen_ms),
-                revoked_by: seen.revoked_by(view),
+                revoked_by: view.revocation(&claims).map(|grant| grant.id.to_string()),
             })
         });
         (rows.collect(), found.len())
     }
 
+    /// Also lets go of tokens that are forgotten, whose place in memory a weak pointer would keep.
     pub(super) fn sweep(&self, at_ms: u64) {
-        if self.swept_ms.load(Relaxed).abs_diff(at_ms) >= SWEEP_MS {
-            self.swept_ms.store(at_ms, Relaxed);
-            self.by_key
-                .retain(|_, seen| at_ms < seen.seen_ms + REMEMBERED_MS);
-        }
-    }
-}
-
-impl Seen {
-    /// Of a token that is forgotten, issuer and subject are left to be compared.
-    fn revoked_by(&self, view: &View) -> Option<String> {
-        let mut claims = self
-            .identity
-            .upgrade()
-            .map(|last| last.claims())
-            .unwrap_or_default();
-        claims.set("iss", &self.issuer);
-        claims.set("sub", &self.subject);
-        view.revocation(&claims).map(|grant| grant.id.to_string())
+        self.0.retain(|_, seen| {
+            if seen.identity.strong_count() == 0 {
+                seen.identity = Weak::new();
+            }
+            at_ms < seen.seen_ms + REMEMBERED_MS
+        });
     }
 }

@@ -174,8 +174,8 @@ impl Provider {
             Signature::Good(is_withdrawn) => Ok(is_withdrawn),
             Signature::Bad => {
                 let why = format!(
-                    "the token's signature ({}) is not one of the key {} of {issuer}: it was changed, or is meant for \
-                     another service of the provider",
+                    "the token's signature ({}) was not made with the key {} of {issuer}: the token was cut or changed, or \
+                     is meant for another service of the provider",
                     jwt.algorithm,
                     key()
                 );

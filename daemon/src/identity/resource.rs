@@ -71,7 +71,11 @@ pub(super) fn is_endpoint(path: &str) -> bool {
 
 /// The value of `WWW-Authenticate` for a request to this path.
 pub fn challenge(base: &str, path: &str, error: Option<&str>, scopes: &[String]) -> String {
-    let path = if is_endpoint(path) { path } else { "" };
+    let path = match path.strip_prefix("/mcp/") {
+        Some(ALL_SERVERS) => "/mcp",
+        _ if is_endpoint(path) => path,
+        _ => "",
+    };
     let error = error.map(|error| format!("error=\"{error}\", "));
     let scope = (!scopes.is_empty()).then(|| format!(", scope=\"{}\"", scopes.join(" ")));
     format!(

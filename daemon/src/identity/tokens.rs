@@ -10,7 +10,7 @@ use std::sync::{
 };
 
 /// Memory for all of them, bytes.
-const BYTES_MAX: usize = 48 << 20;
+const BYTES_MAX: usize = 24 << 20;
 /// What an entry takes beside its texts, bytes.
 const ENTRY_BYTES: usize = 420;
 /// How often those that have expired are looked for.
@@ -43,25 +43,31 @@ impl Tokens {
         holds(&identity, at_ms).then(|| identity.clone())
     }
 
-    pub(super) fn insert(&self, hash: TokenHash, identity: Arc<Identity>) {
-        if self.bytes.fetch_add(bytes(&identity), Relaxed) > BYTES_MAX {
+    /// Returns whether others were forgotten for it.
+    pub(super) fn insert(&self, hash: TokenHash, identity: Arc<Identity>) -> bool {
+        let is_full = self.bytes.fetch_add(bytes(&identity), Relaxed) > BYTES_MAX;
+        if is_full {
             let turn = self.turn.fetch_add(1, Relaxed) % 8;
             self.retain(|hash, _| hash.0[0] % 8 != turn);
         }
         if let Some(replaced) = self.by_hash.insert(hash, identity) {
             self.bytes.fetch_sub(bytes(&replaced), Relaxed);
         }
+        is_full
     }
 
     pub(super) fn forget(&self, issuer: &str) {
         self.retain(|_, identity| *identity.issuer != *issuer);
     }
 
-    pub(super) fn sweep(&self, at_ms: u64) {
-        if self.swept_ms.load(Relaxed).abs_diff(at_ms) >= SWEEP_MS {
+    /// Returns whether it was time to look.
+    pub(super) fn sweep(&self, at_ms: u64) -> bool {
+        let is_due = self.swept_ms.load(Relaxed).abs_diff(at_ms) >= SWEEP_MS;
+        if is_due {
             self.swept_ms.store(at_ms, Relaxed);
             self.retain(|_, identity| holds(identity, at_ms));
         }
+        is_due
     }
 
     fn retain(&self, keeps: impl Fn(&TokenHash, &Identity) -> bool) {

@@ -314,9 +314,11 @@ impl View {
 }
 
 impl Grant {
+    /// Of one that cannot be used on this node it is not known which servers it would have.
     fn names(&self, server: Option<&str>) -> bool {
         server.is_none_or(|server| {
-            self.servers.contains_key(server)
+            self.barred
+                || self.servers.contains_key(server)
                 || self.unresolved.iter().any(|name| **name == *server)
         })
     }

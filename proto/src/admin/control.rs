@@ -124,7 +124,6 @@ pub fn kind_word(kind: Kind) -> &'static str {
         Kind::Server => "server",
         Kind::Access => "access set",
         Kind::Stop => "stop",
-        Kind::Revocation => "revocation",
     }
 }
 

@@ -59,8 +59,6 @@ pub enum Kind {
     Access,
     /// An operator's stop of calls.
     Stop,
-    /// Refuses the people whose claims match.
-    Revocation,
 }
 
 impl Kind {
@@ -68,7 +66,7 @@ impl Kind {
     pub fn rules_min(self) -> u32 {
         match self {
             Self::Grant | Self::Policy | Self::Server => 1,
-            Self::Access | Self::Stop | Self::Revocation => 5,
+            Self::Access | Self::Stop => 5,
         }
     }
 }

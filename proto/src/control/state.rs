@@ -366,7 +366,6 @@ impl Resource {
                 Kind::Server => 2,
                 Kind::Access => 3,
                 Kind::Stop => 4,
-                Kind::Revocation => 5,
             })
             .bytes(self.name.as_bytes())
             .word(self.version)

@@ -24,7 +24,7 @@ use std::process::ExitCode;
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ClusterGrantCommand {
     /// Create a grant in the cluster; its token goes to standard output, once
-    #[command(alias = "add")]
+    #[command(visible_alias = "add")]
     Create(Create),
     /// Change a grant of the cluster: its servers, label and end; its token stays
     Set(Set),

@@ -5,7 +5,11 @@ use crate::{
     hash::fingerprint,
 };
 use anyhow::anyhow;
-use proto::{control::Kind, identity::Who};
+use proto::{
+    admin::people::{GetPeople, PEOPLE_MAX},
+    control::Kind,
+    identity::Who,
+};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
@@ -45,7 +49,28 @@ pub(super) fn revoke(pairs: &[String], gateway: &Gateway) -> anyhow::Result<Exit
     )?;
     let code = resources::report(gateway, &format!("{who}: revoked"), &written)?;
     if !gateway.json() {
+        for subject in who
+            .values("sub")
+            .iter()
+            .filter(|subject| !has_called(subject, gateway))
+        {
+            eprintln!(
+                "warning: nobody with the subject `{subject}` has called lately: `tollgate auth people NAME` shows a person's subject"
+            );
+        }
         eprintln!("To let them in again: tollgate grant delete {id}");
     }
     Ok(code)
+}
+
+/// A name or an e-mail address in the place of the subject revokes nobody. Where the gateway cannot say, there is no doubt.
+fn has_called(subject: &str, gateway: &Gateway) -> bool {
+    let found = gateway.call(&GetPeople {
+        filter: Some(subject.into()),
+        limit: Some(PEOPLE_MAX),
+        local: false,
+    });
+    found
+        .ok()
+        .is_none_or(|found| found.people.iter().any(|person| person.subject == subject))
 }

@@ -359,6 +359,45 @@ fn grants_for_people_are_made_in_the_cluster_and_mistakes_are_explained() {
     }
     done(&gate, &["grant", "delete", "a"]);
     assert_eq!(calls("x"), 6);
+    let doubt = "nobody with the subject `Alice` has called";
+    assert!(done(&gate, &["grant", "revoke", "--who", "sub=Alice"]).contains(doubt));
+    assert_eq!(calls("x"), 6);
+    assert!(!done(&gate, &["grant", "revoke", "--who", "sub=alice"]).contains("nobody"));
+    assert_eq!(calls("x"), 0);
+}
+
+#[test]
+fn people_whose_grant_cannot_be_used_do_not_pass_on_to_a_later_one() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let without_set = config(&server, &issuer.auth(), &json!([]));
+    let gate = start(&format!(
+        "{without_set}access: {{ little: {{ servers: {{ s: quiet }} }} }}\n"
+    ));
+    done(
+        &gate,
+        &[
+            "grant",
+            "add",
+            "--id",
+            "a",
+            "--who",
+            "groups=guests",
+            "--access",
+            "little",
+        ],
+    );
+    done(
+        &gate,
+        &[
+            "grant", "add", "--id", "b", "--who", "everyone", "--server", "s=open",
+        ],
+    );
+    let guest = issuer.token(json!({ "groups": "guests" }));
+    assert!(echo(&gate, &guest).denial().is_some());
+    gate.rewrite(&without_set);
+    eventually("the guest must wait", || echo(&gate, &guest).status == 503);
+    assert_eq!(server.recorder().count("echo"), 0);
+    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 200);
 }
 
 #[test]
