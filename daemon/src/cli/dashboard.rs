@@ -4,7 +4,7 @@ use super::status::Gateway;
 use proto::admin::dashboard::NewLink;
 use std::process::ExitCode;
 
-pub const EXAMPLES: &str = "The link works once, within a minute, and signs you in as an admin for 12 hours. The gateway listens on
+pub const EXAMPLES: &str = "The link works once, within a minute, and signs you in as an admin for 12 hours. The gateway listens on \
 127.0.0.1 for it, until nobody has used the dashboard for 30 minutes.
 
 Examples:

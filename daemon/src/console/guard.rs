@@ -100,11 +100,15 @@ pub(super) async fn serve(
 async fn route(
     console: Arc<Console>,
     api: Api,
-    listener: Listener,
+    mut listener: Listener,
     request: Request<Body>,
 ) -> Result<Response, Failure> {
     let (mut head, body) = request.into_parts();
     let host = known_host(&console, &api, &listener, &head.headers)?;
+    // Without TLS `admin.tcp` is on loopback, so only a proxy brings another name there, and that must speak TLS.
+    if let Listener::Tcp(browser) = &mut listener {
+        browser.is_tls |= !is_loopback(&name_of(&host));
+    }
     check_origin(&head, &host, listener.is_tls())?;
     match (&head.method, head.uri.path()) {
         (&Method::GET, "/enter") => return entrance::enter(&console, &listener, &head),
@@ -220,10 +224,8 @@ fn known_host(
 ) -> Result<Authority, Failure> {
     let host = value(headers, "host").and_then(|host| host.parse::<Authority>().ok());
     let is_known = |host: &Authority| {
-        let name = host.host().trim_matches(['[', ']']).to_ascii_lowercase();
-        let is_loopback =
-            name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        is_loopback
+        let name = name_of(host);
+        is_loopback(&name)
             || listener.browser().is_some() && api.serves_host(&name)
             || listener.is_tls() && is_certified(console, &name)
     };
@@ -237,6 +239,14 @@ fn known_host(
             }
         })
     })
+}
+
+fn name_of(host: &Authority) -> String {
+    host.host().trim_matches(['[', ']']).to_ascii_lowercase()
+}
+
+fn is_loopback(name: &str) -> bool {
+    name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn is_certified(console: &Console, name: &str) -> bool {
@@ -267,7 +277,8 @@ fn check_origin(head: &Parts, host: &Authority, is_tls: bool) -> Result<(), Fail
     match origin_fits && !is_framed && (is_link || !is_from_elsewhere(&head.headers)) {
         true => Ok(()),
         false => Err(Failure::forbidden(
-            "The dashboard answers only its own pages: open it in a tab of its own.",
+            "The dashboard answers only its own pages: open it in a tab of its own, and with https unless its address is \
+             on loopback. A proxy must pass `Host` on unchanged.",
         )),
     }
 }

@@ -245,7 +245,10 @@ fn toasts(notice: Option<(Tone, String)>) -> Markup {
         div.toasts role="status" {
             div #said {
                 @if let Some((tone, sentence)) = notice {
-                    div.toast.brief[tone == Tone::Good].bad[tone != Tone::Good] { (tone.icon()) p { (ui::message(&sentence)) } }
+                    div.toast.brief[tone == Tone::Good].bad[tone != Tone::Good] {
+                        (tone.icon()) p { (ui::message(&sentence)) }
+                        @if tone != Tone::Good { button.button.small.quiet.needs-script type="button" aria-label="Dismiss" data-dismiss { (Icon::Close) } }
+                    }
                 }
             }
             div.toast.bad #gone hidden {

@@ -216,6 +216,7 @@ async fn stop(visit: Visit) -> Reply {
             Err(failure) => {
                 let field = match failure.status {
                     StatusCode::BAD_REQUEST if failure.message.contains("reason") => "reason",
+                    StatusCode::BAD_REQUEST if failure.message.contains("lasts from") => "time",
                     StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND if !target.is_empty() => {
                         "target"
                     }
@@ -253,15 +254,20 @@ fn report(visit: &Visit, back: &str, done: &str, confirmed: &Confirmed) -> Reply
         visit.url(own_page(back)),
         words::counted(confirmed.confirmed.len(), "node"),
     );
-    match confirmed.unheard.is_empty() {
-        true => visit.done(&url, format!("{done} on {nodes}.")),
-        false => visit.redirect(
-            &url,
-            Tone::Bad,
-            format!(
-                "{done} on {nodes}. Not heard: {}.",
-                ui::names(&confirmed.unheard)
-            ),
-        ),
+    let mut sentences = vec![format!("{done} on {nodes}.")];
+    if !confirmed.unheard.is_empty() {
+        sentences.push(format!("Not heard: {}.", ui::names(&confirmed.unheard)));
     }
+    sentences.extend(
+        confirmed
+            .remarks
+            .iter()
+            .map(|remark| words::capital(remark)),
+    );
+    let tone = if sentences.len() == 1 {
+        Tone::Good
+    } else {
+        Tone::Warn
+    };
+    visit.redirect(&url, tone, sentences.join(" "))
 }

@@ -5,6 +5,7 @@
 //   form[data-auto="ID"]   is also submitted when a field changes, by the button of this id if one is named
 //   form[data-steady]      ignores a click that comes just after it has moved, which was meant for another form
 //   [data-copy="ID"]       copies the text of that element
+//   [data-dismiss]         removes the notice that it is in
 //   [data-key="K"]         is a link that `g` and then K follows
 //   time[data-clock]       is shown in the reader's time zone
 
@@ -235,6 +236,10 @@ document.addEventListener("click", async (event) => {
     label.textContent = "Selected";
   }
   setTimeout(() => (label.textContent = "Copy"), 1500);
+});
+
+document.addEventListener("click", (event) => {
+  if (event.target instanceof Element) event.target.closest("[data-dismiss]")?.parentElement?.remove();
 });
 
 let lastKey = "";

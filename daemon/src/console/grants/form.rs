@@ -1,9 +1,12 @@
 //! Creating a grant, and changing its label, its end and its servers.
 
-use super::{token, url};
+use super::{
+    terms::{Bindings, Terms},
+    token, url,
+};
 use crate::{
     clock,
-    config::{self, units::HumanDuration},
+    config::units::HumanDuration,
     console::{
         Failure, Page, Reply, Section, Visit,
         resources::{self, Named},
@@ -18,7 +21,7 @@ use http::StatusCode;
 use maud::{Markup, html};
 use proto::{
     admin::{
-        GetGrant, GetStatus,
+        GetStatus,
         control::{Amend, Put, Search},
     },
     control::Kind,
@@ -26,8 +29,7 @@ use proto::{
     time::{parse_rfc3339, rfc3339},
 };
 use serde::Deserialize;
-use serde_json::{Value, json};
-use std::{collections::BTreeMap, slice};
+use serde_json::json;
 
 /// Names of each kind that are offered.
 const NAMES_MAX: usize = 500;
@@ -36,17 +38,6 @@ const OPTIONS_MAX: usize = 1_000;
 /// Rows of servers in one form.
 const BINDINGS_MAX: usize = 2 * ROWS;
 const LABEL_BYTES: usize = 128;
-
-type Bindings = BTreeMap<String, Option<String>>;
-
-/// What the form needs of a grant's document.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    servers: Bindings,
-    /// A name, or a list of names.
-    access: Value,
-}
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -62,10 +53,8 @@ struct Form {
     access: Option<String>,
     /// `cluster`, `file`, or empty for a new grant.
     origin: String,
-    /// The servers that the form began with. A grant with many has them on several pages.
-    had: Vec<String>,
-    /// The end that the form began with.
-    had_expires: String,
+    /// The [`Terms`] that the form began with, as JSON. A grant with many servers has them on several pages.
+    opened: String,
     /// Whether only another row is asked for.
     more: bool,
 }
@@ -210,8 +199,7 @@ async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -
             // Enter presses a form's first button.
             button hidden {}
             div.stack.pad {
-                (visit.token()) (hidden("origin", &form.origin)) (hidden("had_expires", &form.had_expires))
-                @for server in &form.had { (hidden("had", server)) }
+                (visit.token()) (hidden("origin", &form.origin)) (hidden("opened", &form.opened))
                 (problems.general())
                 @if is_file { (resources::file_notice(Kind::Grant)) }
                 @if is_new {
@@ -273,53 +261,25 @@ pub(super) async fn new(visit: Visit) -> Reply {
 pub(super) async fn change(visit: Visit) -> Reply {
     visit.require::<Amend>()?;
     let (name, listing) = (visit.query::<Named>()?.name, visit.query::<Listing>()?);
-    let (grant, document) = resources::one(&visit, Kind::Grant, &name).await?;
-    let document = document.filter(|_| grant.origin != "file");
-    // The active grant also has the servers of its access sets, which must not become its own.
-    let (bindings, access): (Vec<_>, _) =
-        match document.and_then(|text| serde_json::from_str::<Stored>(&text).ok()) {
-            Some(Stored { servers, access }) => {
-                let sets = access
-                    .as_array()
-                    .map_or(slice::from_ref(&access), Vec::as_slice)
-                    .iter();
-                let sets: Vec<_> = sets.filter_map(Value::as_str).collect();
-                (servers.into_iter().collect(), sets.join(", "))
-            }
-            None => {
-                let active = visit
-                    .call(GetGrant { id: name.clone() })
-                    .await?
-                    .servers
-                    .into_iter();
-                (
-                    active
-                        .map(|binding| (binding.server, binding.policy))
-                        .collect(),
-                    String::new(),
-                )
-            }
-        };
-    let shown = listing.rows(&bindings);
-    let server: Vec<_> = shown.iter().map(|(server, _)| server.clone()).collect();
-    let expires = grant.expires.unwrap_or_default();
+    let (origin, mut terms) = Terms::present(&visit, &name).await?;
+    let all: Vec<_> = std::mem::take(&mut terms.servers).into_iter().collect();
+    terms.servers = listing.rows(&all).iter().cloned().collect();
     let form = Form {
         name,
-        label: grant.label.unwrap_or_default(),
-        who: String::new(),
-        had_expires: expires.clone(),
-        expires,
-        policy: shown
-            .iter()
-            .map(|(_, policy)| policy.clone().unwrap_or_default())
+        origin,
+        opened: json!(terms).to_string(),
+        server: terms.servers.keys().cloned().collect(),
+        policy: terms
+            .servers
+            .into_values()
+            .map(Option::unwrap_or_default)
             .collect(),
-        had: server.clone(),
-        server,
-        access: Some(access).filter(|sets| !sets.is_empty()),
-        origin: grant.origin,
-        more: false,
+        access: Some(terms.access.join(", ")).filter(|sets| !sets.is_empty()),
+        label: terms.label,
+        expires: terms.expires.unwrap_or_default(),
+        ..Form::default()
     };
-    let pager = listing.pager(&visit, bindings.len());
+    let pager = listing.pager(&visit, all.len());
     page(&visit, &form, &Problems::default(), pager).await
 }
 
@@ -342,12 +302,10 @@ pub(super) async fn save(visit: Visit) -> Reply {
             format!("A label has at most {LABEL_BYTES} bytes, on one line."),
         );
     }
-    let keeps_end = form.expires.trim() == form.had_expires;
-    let expires = match keeps_end {
-        true => Some(form.had_expires.clone()).filter(|end| !end.is_empty()),
-        false => problems
-            .check("expires", read_end(form.expires.trim()))
-            .flatten(),
+    let opened: Terms = serde_json::from_str(&form.opened).unwrap_or_default();
+    let expires = match form.expires.trim() {
+        same if opened.expires.as_deref() == Some(same) => opened.expires.clone(),
+        typed => problems.check("expires", read_end(typed)).flatten(),
     };
     let servers = form.bindings(&mut problems);
     let pairs: Vec<_> = form
@@ -360,34 +318,28 @@ pub(super) async fn save(visit: Visit) -> Reply {
     if !problems.is_empty() {
         return page(&visit, &form, &problems, html! {}).await;
     }
-    let mut document = json!({ "servers": servers });
-    for (key, value) in [
-        ("label", Some(label).filter(|label| !label.is_empty())),
-        ("expires", expires.as_deref()),
-    ] {
-        if let Some(value) = value {
-            document[key] = value.into();
-        }
-    }
     let sets = form.access.iter().flat_map(|sets| sets.split([',', ' ']));
-    let sets: Vec<_> = sets
-        .filter(|set| !set.is_empty())
-        .map(str::to_owned)
-        .collect();
-    if !sets.is_empty() {
-        document["access"] = json!(sets);
-    }
+    let terms = Terms {
+        label: label.to_owned(),
+        expires,
+        servers,
+        access: sets
+            .filter(|set| !set.is_empty())
+            .map(str::to_owned)
+            .collect(),
+    };
     let failure = match form.origin.as_str() {
         "file" => {
+            let text = terms.file_text(&opened);
             let text = ui::code(
                 "text",
-                "For the grant's entry; `revoked: true` there ends it",
-                &config::yaml(&document),
+                "Change this in the grant's entry; `revoked: true` there ends it",
+                &text,
             );
             return page(&visit, &form, &problems, text).await;
         }
         "" => {
-            let (token, hash) = token::mint();
+            let (mut document, (token, hash)) = (terms.document(), token::mint());
             match &who {
                 Some(who) => document["who"] = who.to_value(),
                 None => document["token_sha256"] = hash.into(),
@@ -397,7 +349,7 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 name: name.clone(),
                 if_version: Some(0),
             };
-            let servers: Vec<_> = servers.keys().map(String::as_str).collect();
+            let servers: Vec<_> = terms.servers.keys().map(String::as_str).collect();
             match (visit.call_with(put, document.to_string()).await, who) {
                 (Ok(written), Some(_)) => {
                     return resources::report(
@@ -417,19 +369,8 @@ pub(super) async fn save(visit: Visit) -> Reply {
             }
         }
         _ => {
-            let amend = Amend {
-                name: name.clone(),
-                without: form
-                    .had
-                    .iter()
-                    .filter(|had| !servers.contains_key(*had))
-                    .cloned()
-                    .collect(),
-                servers,
-                label: Some(label.to_owned()),
-                expires: (!keeps_end).then(|| expires.unwrap_or_else(|| "never".to_owned())),
-                access: form.access.is_some().then_some(sets),
-            };
+            let (_, present) = Terms::present(&visit, &name).await?;
+            let amend = terms.amend(&name, &opened, &present);
             match visit.call(amend).await {
                 Ok(written) => {
                     return resources::report(

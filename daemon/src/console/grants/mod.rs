@@ -2,6 +2,7 @@
 
 mod clients;
 mod form;
+mod terms;
 mod token;
 
 use super::{

@@ -15,7 +15,10 @@ use crate::{
 use http::StatusCode;
 use maud::{Markup, html};
 use proto::{
-    admin::{control::Put, servers::TestServer},
+    admin::{
+        control::{Put, Resource},
+        servers::TestServer,
+    },
     control::Kind,
     doc,
 };
@@ -176,7 +179,10 @@ fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -> Page
         form.card.narrow #server method="post" action=(visit.url("servers/save")) data-in-place {
             div.stack.pad {
                 (visit.token()) (hidden("version", &form.version)) (problems.general())
-                @if is_file { (resources::file_notice(Kind::Server)) }
+                @if is_file {
+                    (resources::file_notice(Kind::Server))
+                    p.muted { "The query of a URL and the arguments of a command may hold keys, and are not shown. Add them again to what you change." }
+                }
                 @if is_new {
                     (field("name", "Name", &form.name).placeholder("crm").hint("Clients reach it at `/mcp/NAME`."))
                 } @else { (hidden("name", &form.name)) }
@@ -251,6 +257,25 @@ pub(super) async fn change(visit: Visit) -> Reply {
     Ok(page(&visit, &form, &Problems::default(), html! {}).into())
 }
 
+/// Only the keys that change: the form has never seen the query of the URL or the arguments of the command.
+fn file_text(present: &Resource, mut server: Value) -> Markup {
+    if let Some(keys) = server.as_object_mut() {
+        keys.retain(|key, value| match key.as_str() {
+            "url" | "command" => *value != target(present),
+            _ => *value != json!([]),
+        });
+    }
+    if server == json!({}) {
+        return ui::notice(Tone::Plain, html! { "Nothing is changed." });
+    }
+    let text = config::yaml(&json!({ "servers": { present.name.as_str(): server } }));
+    ui::code(
+        "text",
+        "Set these keys in the file, and keep all others",
+        &text,
+    )
+}
+
 pub(super) async fn save(visit: Visit) -> Reply {
     visit.require::<Put>()?;
     let form: Form = visit.form()?;
@@ -270,12 +295,8 @@ pub(super) async fn save(visit: Visit) -> Reply {
         return Ok(page(&visit, &form, &problems, html! {}).into());
     };
     if form.version == "file" {
-        let text = config::yaml(&json!({ "servers": { name: server } }));
-        let text = ui::code(
-            "text",
-            "For the configuration; keep the server's other keys",
-            &text,
-        );
+        let (present, _) = resources::one(&visit, Kind::Server, &name).await?;
+        let text = file_text(&present, server);
         return Ok(page(&visit, &form, &problems, text).into());
     }
     let failure = if form.test {

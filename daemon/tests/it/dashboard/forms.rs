@@ -106,7 +106,7 @@ fn a_server_and_a_grant_are_made_changed_stopped_and_removed() {
         ("name", "bot"),
         ("origin", "cluster"),
         ("label", "The bot"),
-        ("had", "crm"),
+        ("opened", r#"{"servers":{"crm":"open"}}"#),
         ("server", "crm"),
         ("policy", ""),
     ];
@@ -262,4 +262,95 @@ fn long_lists_are_paged_and_searched() {
     assert!(tab.page("grants?q=g0&page=2").contains("51–100 of 100"));
     assert_eq!(tab.get("grants?page=minus", &[]).status, 400);
     assert_eq!(tab.get("grants/show?name=nobody", &[]).status, 404);
+}
+
+#[test]
+fn a_grants_form_undoes_no_change_that_somebody_else_has_made_meanwhile() {
+    let servers =
+        "servers: { a: { url: 'http://127.0.0.1:1/' }, b: { url: 'http://127.0.0.1:1/' } }";
+    let gate = Gate::start(&format!("{servers}\n{}", open_policy()));
+    let tab = Tab::open(&gate);
+    let (name, a, b) = (
+        ("name", "bot"),
+        [("server", "a"), ("policy", "open")],
+        [("server", "b"), ("policy", "open")],
+    );
+    tab.submit("grants/save", &[&[name][..], &a, &b].concat());
+    let page = tab.page("grants/change?name=bot");
+    let opened = between(&page, r#"name="opened" value=""#, "\"").replace("&quot;", "\"");
+    let form = [name, ("origin", "cluster"), ("opened", &opened)];
+    tab.submit(
+        "grants/save",
+        &[&form[..], &a, &[("expires", "30d")]].concat(),
+    );
+    let page = tab.submit(
+        "grants/save",
+        &[&form[..], &a, &b, &[("label", "Renamed")]].concat(),
+    );
+    assert!(
+        page.contains("Renamed")
+            && page.contains("servers/show?name=a")
+            && page.contains("in 29 days"),
+        "{page}"
+    );
+    assert!(!page.contains("servers/show?name=b"));
+}
+
+#[test]
+fn the_text_for_a_server_of_a_file_has_no_key_that_the_form_has_not_seen_whole() {
+    let gate = Gate::start(
+        "servers: { web: { url: 'http://127.0.0.1:1/mcp?team=a' }, local: { command: cat, args: ['-u'], same_user: true } }\n",
+    );
+    let tab = Tab::open(&gate);
+    let secret = [
+        ("version", "file"),
+        ("secret", "env"),
+        ("source", "KEY"),
+        ("variable", "TOKEN"),
+    ];
+    for (name, kind) in [("web", "url"), ("local", "command")] {
+        let page = tab.page(&format!("servers/change?name={name}"));
+        let shown = between(&page, &format!(r#"name="{kind}" value=""#), "\"");
+        let page = tab.submit(
+            "servers/save",
+            &[
+                &secret[..],
+                &[("name", name), ("kind", kind), (kind, shown)],
+            ]
+            .concat(),
+        );
+        let text = between(&page, r#"<pre id="text">"#, "<");
+        assert!(
+            text.contains("env: KEY") && !text.contains(kind) && !text.contains("args"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_stop_that_covers_no_tool_says_so_and_a_wrong_time_is_marked() {
+    let server = upstream();
+    let gate = Gate::start(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n",
+        server.url()
+    ));
+    let tab = Tab::open(&gate);
+    eventually("its tools", || {
+        tab.page("servers/show?name=s").contains(">echo<")
+    });
+    let stop = [
+        ("what", "tool"),
+        ("target", "s/zzz_*"),
+        ("reason", "a drill"),
+    ];
+    assert_refused(
+        &tab,
+        "stop",
+        &[&stop[..], &[("time", "400d")]].concat(),
+        "time",
+        "366 days",
+    );
+    let page = tab.submit("stop", &stop);
+    let said = between(&page, r#"id="said""#, r#"id="gone""#);
+    assert!(said.contains("zzz_*") && !said.contains("brief"), "{said}");
 }

@@ -116,7 +116,7 @@ fn a_foreign_page_a_frame_and_a_foreign_host_are_refused() {
             assert_eq!(reply.status, 403, "{headers:?}");
             assert!(!reply.text().contains(&tab.form_token));
         }
-        let named = tab.get("grants", &[("Host", "gate.example.com")]).status;
+        let named = request(tab.address, "GET /", &[("Host", "gate.example.com")], "").status;
         assert_eq!(
             named,
             if tab.address == office.address {
@@ -311,4 +311,46 @@ fn a_viewer_is_offered_no_change_and_cannot_make_one() {
     ] {
         assert_eq!(viewer.post(path, &fields).status, 403, "{path}");
     }
+}
+
+#[test]
+fn behind_a_proxy_that_ends_tls_forms_work_and_the_cookie_is_secure() {
+    let office = Office::start("admin", "hosts: [gate.example.com]");
+    let (host, origin) = (
+        ("Host", "gate.example.com"),
+        ("Origin", "https://gate.example.com"),
+    );
+    let sign_in = |origin| {
+        request(
+            office.address,
+            "POST /sign-in",
+            &[host, origin],
+            &encoded(&[("token", &office.token.text)]),
+        )
+    };
+    assert!(
+        sign_in(("Origin", "http://gate.example.com"))
+            .text()
+            .contains("with https")
+    );
+    let admitted = sign_in(origin);
+    assert_eq!(admitted.header("location"), Some("/"));
+    let (cookie, attributes) = admitted
+        .header("set-cookie")
+        .unwrap()
+        .split_once("; ")
+        .unwrap();
+    assert!(cookie.starts_with("__Host-tollgate="));
+    assert_eq!(
+        attributes,
+        "Path=/; Max-Age=43200; HttpOnly; SameSite=Strict; Secure"
+    );
+    let headers = [host, origin, ("Cookie", cookie)];
+    let page = request(office.address, "GET /stop", &headers, "").text();
+    let token = super::between(&page, r#"name="form_token" value=""#, "\"");
+    let form = encoded(&[("form_token", token), STOP[0], STOP[1]]);
+    assert_eq!(
+        request(office.address, "POST /stop", &headers, &form).status,
+        303
+    );
 }

@@ -1,0 +1,140 @@
+//! What the form of a grant can change. Only the difference from what the form began with is sent, so that it undoes no
+//! change that somebody else has made meanwhile.
+
+use crate::{
+    config,
+    console::{Failure, Visit, resources},
+};
+use proto::{
+    admin::{GetGrant, control::Amend},
+    control::Kind,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, slice};
+
+/// Servers, each with its policy.
+pub(super) type Bindings = BTreeMap<String, Option<String>>;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Terms {
+    pub label: String,
+    /// RFC 3339.
+    pub expires: Option<String>,
+    pub servers: Bindings,
+    /// The names of access sets.
+    pub access: Vec<String>,
+}
+
+impl Terms {
+    /// The origin and the terms of a grant.
+    pub async fn present(visit: &Visit, name: &str) -> Result<(String, Self), Failure> {
+        let (grant, document) = resources::one(visit, Kind::Grant, name).await?;
+        let document = document.filter(|_| grant.origin != "file");
+        let document: Value =
+            serde_json::from_str(&document.unwrap_or_default()).unwrap_or_default();
+        // The active grant also has the servers of its access sets, which are not its own.
+        let servers = match document.is_object() {
+            true => Bindings::deserialize(&document["servers"]).unwrap_or_default(),
+            false => {
+                let active = visit
+                    .call(GetGrant {
+                        id: name.to_owned(),
+                    })
+                    .await?;
+                let bindings = active.servers.into_iter();
+                bindings
+                    .map(|binding| (binding.server, binding.policy))
+                    .collect()
+            }
+        };
+        let sets = &document["access"];
+        let sets = sets.as_array().map_or(slice::from_ref(sets), Vec::as_slice);
+        let terms = Self {
+            label: grant.label.unwrap_or_default(),
+            expires: grant.expires,
+            servers,
+            access: sets
+                .iter()
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect(),
+        };
+        Ok((grant.origin, terms))
+    }
+
+    /// A new grant's document, without its token.
+    pub fn document(&self) -> Value {
+        let mut document = json!(self);
+        if let Some(keys) = document.as_object_mut() {
+            keys.retain(|_, value| !value.is_null() && *value != "" && *value != json!([]));
+        }
+        document
+    }
+
+    /// What turns `opened` into these terms, for a grant that has `present` by now.
+    pub fn amend(&self, name: &str, opened: &Self, present: &Self) -> Amend {
+        let changed = self
+            .servers
+            .iter()
+            .filter(|(server, policy)| opened.servers.get(*server) != Some(*policy));
+        let is_taken = |server: &&String| {
+            !self.servers.contains_key(*server) && present.servers.contains_key(*server)
+        };
+        let is_kept = |set: &&String| present.access.contains(set) || !opened.access.contains(set);
+        let is_theirs = |set: &&String| !opened.access.contains(set) && !self.access.contains(set);
+        let sets = self
+            .access
+            .iter()
+            .filter(is_kept)
+            .chain(present.access.iter().filter(is_theirs));
+        let end = || self.expires.clone().unwrap_or_else(|| "never".to_owned());
+        Amend {
+            name: name.to_owned(),
+            servers: changed
+                .map(|(server, policy)| (server.clone(), policy.clone()))
+                .collect(),
+            without: opened.servers.keys().filter(is_taken).cloned().collect(),
+            label: (self.label != opened.label).then(|| self.label.clone()),
+            expires: (self.expires != opened.expires).then(end),
+            access: (self.access != opened.access).then(|| sets.cloned().collect()),
+        }
+    }
+
+    /// The same difference for a person who edits a file.
+    pub fn file_text(&self, opened: &Self) -> String {
+        let amend = self.amend("", opened, opened);
+        let mut removed: Vec<_> = amend
+            .without
+            .iter()
+            .map(|server| format!("servers.{server}"))
+            .collect();
+        removed.extend(
+            (amend.expires.is_some() && self.expires.is_none()).then(|| "expires".to_owned()),
+        );
+        removed
+            .extend((amend.label.is_some() && self.label.is_empty()).then(|| "label".to_owned()));
+        let changed = Self {
+            label: amend.label.unwrap_or_default(),
+            expires: amend.expires.and(self.expires.clone()),
+            servers: amend.servers,
+            access: amend.access.unwrap_or_default(),
+        };
+        let mut keys = changed.document();
+        if let Some(keys) = keys.as_object_mut() {
+            keys.retain(|_, value| *value != json!({}));
+        }
+        let set = (keys != json!({})).then(|| {
+            format!(
+                "# Set these, and keep all other keys and servers:\n{}",
+                config::yaml(&keys)
+            )
+        });
+        let remove = (!removed.is_empty()).then(|| format!("# Remove: {}\n", removed.join(", ")));
+        match (set, remove) {
+            (None, None) => "# Nothing is changed.".to_owned(),
+            (set, remove) => set.into_iter().chain(remove).collect(),
+        }
+    }
+}
