@@ -213,6 +213,7 @@ fn a_policy_is_built_from_rows_tried_saved_and_enforced() {
         .says("refuses these arguments");
     tab.press("review")
         .says("+  create_charge:")
+        .says("a call without args.amount")
         .press("save")
         .says("is saved");
     let expected = "tools:
@@ -235,6 +236,9 @@ fn a_policy_is_built_from_rows_tried_saved_and_enforced() {
     let client = gate.client("s", &Token { text, sha256 });
     assert_eq!(client.call("echo", json!({})).denial(), None);
     assert!(client.call("echo", json!({})).denial().is_some());
+    tab.open(&format!("{EDIT}&rule=/tools/echo/limits/calls"));
+    assert!(tab.field("q") == "echo" && tab.html.contains("data-reveal=\"12\""));
+    tab.use_form("delete").press("").says("Not deleted");
     tab.open(EDIT).choose("echo", "", "Hide").press("review");
     tab.says("→ hidden")
         .says("1 grant affected: g")
@@ -457,7 +461,9 @@ fn rules_are_changed_while_the_server_lists_nothing() {
     let gate = before(&server.entry());
     put(&gate, &format!("{EMPTY}tools:\n  old: {{}}\n"));
     let mut tab = Screen::of(&gate);
-    tab.open(EDIT).says("are unknown").press_in("old", "forget");
+    tab.open(EDIT)
+        .says("did not list its tools")
+        .press_in("old", "forget");
     tab.set("q", "pay")
         .press("update")
         .choose("pay", "", "Allow")

@@ -3,7 +3,7 @@
 use super::{
     aside,
     fields::{Sent, State},
-    history, page, review,
+    history, page, review, tool_of,
     work::Work,
 };
 use crate::{
@@ -122,7 +122,7 @@ pub(super) async fn open(visit: Visit) -> Reply {
     let state = State {
         text: text.ok_or_else(|| Failure::missing("That version is no longer kept."))?,
         version: version.unwrap_or(0),
-        search: q,
+        search: tool_of(&rule).filter(|tool| tool != "*").unwrap_or(q),
         name,
         server,
         ..State::default()

@@ -42,6 +42,12 @@ async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> 
     tokio::task::spawn_blocking(work).await.map_err(failed)
 }
 
+/// The tool or pattern that a rule's JSON Pointer leads through.
+fn tool_of(rule: &str) -> Option<String> {
+    let token = rule.strip_prefix("/tools/")?.split('/').next()?;
+    Some(token.replace("~1", "/").replace("~0", "~"))
+}
+
 /// The beginning of a stranger's text, on one line.
 fn brief(text: &str, chars: usize) -> String {
     let words = text

@@ -139,6 +139,9 @@ fn bar(visit: &Visit, work: &Work, around: &Surroundings, is_unsaved: bool) -> M
             (Field::new("server", "Tools of", &state.server).select(&servers))
             div.row.push #saving {
                 span role="status" { @if is_unsaved { (ui::state(Tone::Warn, "Not saved")) } }
+                @if is_unsaved && !state.is_new {
+                    a.button.quiet #discard href=(visit.url_with("policies/edit", &[("name", &state.name), ("server", &state.server)])) { "Discard" }
+                }
                 button.button.no-script name="do" value="update" { (Icon::Refresh) "Apply" }
                 button.button.primary #to-review name="do" value="review" {
                     @if can_save { "Review and save" } @else { "Review changes" }
@@ -173,7 +176,7 @@ fn notices(visit: &Visit, work: &Work, around: &Surroundings) -> Markup {
             @if !saved.why.is_empty() { (ui::notice(Tone::Bad, ui::message(&format!("Not active: {}", saved.why.join("\n"))))) }
         }
         @if !state.unreached.is_empty() {
-            @let why = format!("The tools of `{}` are unknown: {}", state.server, brief(&state.unreached, 400));
+            @let why = format!("Only the policy's own names are shown: {}", brief(&state.unreached, 400));
             (ui::notice(Tone::Warn, with_button(ui::message(&why), "retry", "Ask again")))
         }
         @if let Some(form) = form {

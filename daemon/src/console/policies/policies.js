@@ -26,6 +26,8 @@
 
   document.addEventListener("click", (event) => {
     const [target, text] = [event.target, document.getElementById("text")];
+    // The button that saves appears where the one that reviews has been.
+    if (event.detail > 1 && target instanceof Element && target.closest("#review [value=save]")) event.preventDefault();
     if (!(target instanceof Element && text instanceof HTMLTextAreaElement)) return;
     for (const picker of document.querySelectorAll(".picker[open]")) {
       if (!picker.contains(target)) picker.removeAttribute("open");

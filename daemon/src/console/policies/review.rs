@@ -4,7 +4,7 @@ use super::{
     aside, diff,
     editor::{self, Surroundings},
     fields::State,
-    history, list, page,
+    history, list, page, tool_of,
 };
 use crate::{
     console::{
@@ -22,8 +22,9 @@ use proto::{
     control::{Kind, NAME_BYTES_MAX},
 };
 
-/// Most differences in meaning that are listed.
+/// Most differences in meaning, and most warnings, that are listed.
 const DIFFERENCES_MAX: usize = 200;
+const WARNINGS_MAX: usize = 5;
 
 /// Why a new policy cannot have this name.
 pub(super) async fn name_problem(visit: &Visit, name: &str) -> Option<String> {
@@ -99,6 +100,8 @@ pub(super) async fn answer(
     let (old, new) = (around.saved_text().to_owned(), state.text.clone());
     let is_same = old == new;
     let difference = aside(move || diff::show(&old, &new)).await?;
+    let remarks = compared.iter().flat_map(|compared| &compared.remarks);
+    let warnings = remarks.filter(|remark| remark.contains(": warning: "));
     let body = html! {
         form.stack #review method="post" action=(page::action(visit, &state)) data-in-place data-unsaved[!is_same] {
             (page::carried(visit, &state))
@@ -127,6 +130,7 @@ pub(super) async fn answer(
                     Err(failure) => { (failure.part()) }
                 }
             }
+            @for warning in warnings.take(WARNINGS_MAX) { (ui::notice(Tone::Warn, ui::message(warning))) }
             @if !is_same { (ui::card("In the text", html! {}, difference)) }
             @let is_copied = around.is_from_file() || !visit.may::<Put>();
             textarea #changed-text name="text" rows="16" readonly hidden[!is_copied] aria-label="The changed text" { "\n" (state.text) }
@@ -183,7 +187,11 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
                 @for difference in differences.iter().take(DIFFERENCES_MAX) {
                     li { @match difference.split_once(": ") {
                         Some((subject, what)) => {
-                            code { (ui::text(subject.strip_prefix("tool ").unwrap_or(subject))) } " " span { (ui::message(what)) }
+                            @if let Some(tool) = subject.strip_prefix("limit ").and_then(tool_of) {
+                                code { (ui::text(&tool)) } " " span { span.badge.accent { "limit" } " " (ui::message(what)) }
+                            } @else {
+                                code { (ui::text(subject.strip_prefix("tool ").unwrap_or(subject))) } " " span { (ui::message(what)) }
+                            }
                         }
                         None => { span { (ui::message(difference)) } }
                     } }

@@ -63,7 +63,7 @@ pub(super) fn participle(action: Action) -> &'static str {
     match action {
         Action::Allow => "allowed",
         Action::Limit => "limited",
-        Action::Approve => "need approval",
+        Action::Approve => "with approval",
         Action::Deny => "denied",
         Action::Hide => "hidden",
     }
