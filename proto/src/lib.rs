@@ -20,6 +20,7 @@
 //! - `limit`: is there quota?
 //! - `mcp`: does this request follow its protocol version?
 //! - `scan`: what is this message?
+//! - `trace`: which span does a request belong to?
 //! - `http1`: where does this HTTP/1.1 message end, and what does its head say?
 //! - `mcp_names`: which versions and methods does MCP have?
 //! - `doc`: what does this YAML or JSON document contain, and where?

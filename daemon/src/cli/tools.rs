@@ -57,10 +57,10 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
         let (assessed, arguments) = (Assessment::of(&tool), arguments(&tool));
         let (class, risk) = (assessed.class_word(), assessed.risk.as_str());
         let reason = assessed.reason.into();
-        [tool.name, class.into(), risk.into(), reason, arguments]
+        [tool.name, class.into(), arguments, risk.into(), reason]
     };
     let rows = args.list()?.into_iter().map(row);
-    let heading = ["TOOL", "CLASS", "RISK", "BECAUSE", "ARGUMENTS (* REQUIRED)"];
+    let heading = ["TOOL", "CLASS", "ARGUMENTS (* REQUIRED)", "RISK", "BECAUSE"];
     print!("{}", table(&heading, &[], rows));
     Ok(ExitCode::SUCCESS)
 }

@@ -129,6 +129,39 @@ fn the_person_sees_what_will_be_sent_but_not_what_the_rule_hides() {
 }
 
 #[test]
+fn what_one_rule_hides_is_hidden_whichever_rule_asks_and_however_it_is_spelt() {
+    let large = json!([{ "path": "args.amount", "op": "gt", "value": 100 }]);
+    let rules = json!([{ "conditions": large, "hide": ["args.card_number"] }, { "by": ["ana"] }]);
+    let setup = Setup::start(&json!({ "approve": rules }), "0s");
+    setup
+        .client
+        .call("echo", json!({ "amount": 5, "cardNumber": 4242 }));
+    let asked = setup.approver.asked("amount");
+    assert_eq!(
+        asked.arguments.unwrap(),
+        r#"{"amount":5,"cardNumber":"(hidden)"}"#
+    );
+
+    let refused = setup.approver.answer(&asked.id, true, "").unwrap_err();
+    assert!(refused.contains("names ana, and you are uid:"), "{refused}");
+    let status = String::from_utf8(ask(&setup.gate, &["status"]).stdout).unwrap();
+    assert!(status.contains("names ana, who is no approver"), "{status}");
+}
+
+#[test]
+fn answers_that_the_person_has_not_seen_do_not_travel_with_a_yes() {
+    let setup = Setup::start(&always(), "0s");
+    setup.echo("plain");
+    setup.approver.approve("plain");
+    let params = json!({ "name": "echo", "arguments": { "message": "plain" }, "inputResponses": { "sure": { "action": "accept" } } });
+    let reply = setup.client.modern("tools/call", params).message();
+    assert_eq!(
+        (&reply["error"]["code"], setup.executions()),
+        (&json!(-32602), 0)
+    );
+}
+
+#[test]
 fn after_the_yes_another_argument_grant_or_rule_is_asked_anew() {
     let setup = Setup::start(&json!({ "approve": [{ "hide": ["args.card"] }] }), "0s");
     let call = |client: &Client, arguments| client.call("echo", arguments).message();

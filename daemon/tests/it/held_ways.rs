@@ -246,6 +246,47 @@ fn wrap_goes_on_while_a_call_is_held_and_tells_only_its_user_how_to_approve() {
 }
 
 /// With a hold of `hold`, the yes comes once the gateway has answered `rounds` requests of the call.
+#[test]
+fn a_yes_for_wrap_covers_one_account_and_needs_a_terminal() {
+    let (dir, tollgate) = (tempfile::tempdir().unwrap(), env!("CARGO_BIN_EXE_tollgate"));
+    let tools = json!({ "create_charge": { "approve": [{}] } });
+    std::fs::write(dir.path().join("p.json"), policy(&tools).to_string()).unwrap();
+    let charge = |account: &str| {
+        let mut wrap = Piped::start(
+            Command::new(tollgate)
+                .current_dir(&dir)
+                .env("ACCOUNT", account)
+                .args([
+                    "wrap", "--policy", "p.json", "--state", "state", "--hold", "0s", "--",
+                ])
+                .args([tollgate, "demo", "server", "--stdio"]),
+        );
+        let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
+        wrap.request("initialize", &hello);
+        wrap.request(
+            "tools/call",
+            &json!({ "name": "create_charge", "arguments": { "amount": 11 } }),
+        )
+    };
+    assert_eq!(state(&charge("test")), "open");
+    let directory = dir.path().join("state");
+    let approver = Approver::Directory(directory.clone());
+    let asked = approver.asked("11");
+    assert!(asked.label.unwrap().contains("demo server --stdio"));
+    let command = [
+        "approvals",
+        "approve",
+        &asked.id,
+        "--state",
+        directory.to_str().unwrap(),
+    ];
+    let refused = String::from_utf8(crate::commands::tollgate(&command).stderr).unwrap();
+    assert!(refused.contains("run this in a terminal"), "{refused}");
+    approver.approve("11");
+    assert_eq!(state(&charge("production")), "open");
+    assert!(text(&charge("test")).contains("charged 11"));
+}
+
 fn waits_through_an_approval(client: peers::Client, hold: &str, rounds: usize) {
     let (server, token) = (upstream(), new_token());
     let tools = json!({ "echo": { "approve": [{}] } });

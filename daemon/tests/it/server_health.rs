@@ -192,8 +192,11 @@ fn tools_drafts_and_the_live_check_see_a_server_of_the_cluster() {
         0,
         &[],
     );
-    let row = "create_charge financial critical it can move money";
-    says(&gate, &["tools", "t"], 0, &[row]);
+    let row = [
+        "create_charge financial amount",
+        "critical it can move money",
+    ];
+    says(&gate, &["tools", "t"], 0, &row);
 
     let file = gate.path("tollgate.yaml");
     let file = file.to_str().unwrap();

@@ -138,6 +138,7 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             "control",
             "limiter",
             "peers",
+            "approvals",
             "admin",
             "hash",
             "cli/cluster",

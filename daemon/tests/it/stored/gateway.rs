@@ -158,3 +158,23 @@ fn a_stored_session_goes_on_and_the_same_calls_are_recorded_as_before() {
         }
     });
 }
+
+#[test]
+fn the_approvals_of_wrap_are_read_with_their_answers() {
+    let state = format!("{FIXTURES}/approvals-1");
+    let output = crate::commands::tollgate(&["approvals", "--closed", "--json", "--state", &state]);
+    let listed: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let row = |one: &Value| json!([one["state"], one["arguments"], one["answers"][0]["note"]]);
+    let rows: Vec<_> = listed["approvals"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(row)
+        .collect();
+    let wanted = [
+        json!(["expired", r#"{"amount":33}"#, null]),
+        json!(["refused", r#"{"amount":22}"#, "too much"]),
+        json!(["used", r#"{"amount":11}"#, ""]),
+    ];
+    assert_eq!(rows, wanted);
+}
