@@ -25,10 +25,11 @@ use proto::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-const SECRETS: [(&str, &str); 3] = [
+const SECRETS: [(&str, &str); 4] = [
     ("none", "None"),
     ("env", "From a variable"),
     ("file", "From a file"),
+    ("oauth", "OAuth"),
 ];
 
 #[derive(Deserialize)]
@@ -40,7 +41,7 @@ struct Form {
     url: String,
     command: String,
     document: String,
-    /// `none`, `env` or `file`.
+    /// `none`, `env`, `file` or `oauth`.
     secret: String,
     source: String,
     header: String,
@@ -89,6 +90,10 @@ impl Form {
             _ => problems.check(field, read_url(self.url.trim())),
         };
         if self.secret == "none" {
+            return server;
+        }
+        if self.secret == "oauth" {
+            server.as_mut()?["oauth"] = "shared".into();
             return server;
         }
         let (source, is_url) = (self.source.trim(), field == "url");

@@ -1,5 +1,6 @@
 //! Servers: their health and their tools.
 
+mod connections;
 mod form;
 
 use super::{
@@ -45,6 +46,8 @@ pub(super) fn router() -> Router {
         .route("/servers/change", get(form::change))
         .route("/servers/save", post(form::save))
         .route("/servers/test", post(test))
+        .route("/servers/connect", post(connections::connect))
+        .route("/servers/disconnect", post(connections::disconnect))
         .route("/servers/delete", post(delete))
         .route("/servers/end-session", post(end_session))
 }
@@ -151,7 +154,7 @@ async fn show(visit: Visit) -> Reply {
     };
     // First the tools: asking for them is what tells the health of a server that nobody has used.
     let tools = timeout(TOOLS_WAIT, visit.call(tools)).await.ok();
-    let (health, sessions, stops, recent) = tokio::join!(
+    let (health, sessions, stops, recent, connections) = tokio::join!(
         visit.call(GetHealth {
             server: Some(name.clone()),
             ..GetHealth::default()
@@ -159,6 +162,7 @@ async fn show(visit: Visit) -> Reply {
         visit.call(GetSessions {}),
         visit.call(GetStops {}),
         activity::recent(&visit, "server", &name),
+        connections::card(&visit, &name),
     );
     let health = health
         .ok()
@@ -174,6 +178,7 @@ async fn show(visit: Visit) -> Reply {
             (ui::notice(Tone::Bad, html! { b { "Last error" @if let Some(time) = &health.last_failure { ", " (words::relative_text(time)) } ": " } (ui::message(why)) }))
         }
         (figures(&server, &health, is_stopped))
+        (connections)
         (tool_card(&visit, &name, &listing, tools))
         (recent)
         @if !sessions.is_empty() { (session_card(&visit, &sessions)) }

@@ -79,6 +79,30 @@ fn client_credentials_are_fetched_once_replaced_after_a_401_and_widened_after_a_
 }
 
 #[test]
+fn the_dashboard_connects_and_disconnects_the_account_for_all() {
+    let (Some(site), token) = (Site::accounts(), new_token()) else {
+        return;
+    };
+    let gate = Gate::start(&config(&shared(&site), &[&token], &vault()));
+    let (tab, name) = (crate::dashboard::Tab::open(&gate), ("name", "s"));
+    assert!(
+        tab.page("servers/show?name=s")
+            .contains("No account is connected")
+    );
+    let page = tab.post("servers/connect", &[name]).text();
+    let link = crate::dashboard::between(&page, "href=\"http", "\"");
+    Browser::of("team").connect(&format!("http{}", link.replace("&amp;", "&")));
+    assert_eq!(whoami(&gate.client("s", &token))["account"], "team");
+    let page = tab.page("servers/show?name=s");
+    assert!(page.contains("all callers"), "{page}");
+    site.assert_no_token_in(&page);
+    tab.post("servers/disconnect", &[name, ("holder", "shared")]);
+    eventually("it has no token", || {
+        gate.client("s", &token).call("whoami", json!({})).status == 502
+    });
+}
+
+#[test]
 fn a_shared_connection_outlasts_a_renewal_a_restart_and_a_new_key_and_then_ends() {
     let (Some(site), token) = (Site::accounts(), new_token()) else {
         return;
