@@ -1,10 +1,8 @@
-//! Where the dashboard joins the admin plane: the call that makes a link, and browsers on `admin.tcp`.
+//! Where the dashboard joins the admin plane: browsers on `admin.tcp`.
 
 use super::{
     AdminState, Api,
-    error::{AdminError, bad},
     guard::Caller,
-    operate::{ChangeError, ChangeResult, audited},
     people::{self, Peer},
     routes,
     tls::ClientCertificate,
@@ -12,7 +10,7 @@ use super::{
 use crate::hash::hash_token;
 use axum::{body::Body, response::Response};
 use futures_util::future::BoxFuture;
-use http::{Request, StatusCode, header};
+use http::{Request, header};
 use hyper::body::Incoming;
 use proto::admin::{
     METRICS,
@@ -104,24 +102,4 @@ pub(super) async fn reply(
         }
         None => routes::reply(request, state, peer).await.map(Body::new),
     }
-}
-
-pub(super) async fn link(
-    state: &AdminState,
-    caller: &Caller,
-    request: NewLink,
-) -> Result<Link, AdminError> {
-    let made = async {
-        let pages = state
-            .pages
-            .clone()
-            .filter(|_| caller.name.starts_with("uid:"));
-        let why = "a link is for the gateway's own machine: ask on its Unix socket, or open this address in a browser";
-        let pages =
-            pages.ok_or_else(|| ChangeError::refused((StatusCode::FORBIDDEN, why.to_owned())))?;
-        let link = pages.link(&caller.name, &request);
-        link.map(ChangeResult::plain)
-            .map_err(|why| ChangeError::refused(bad(why)))
-    };
-    audited(state, caller, "dashboard.link", None, made).await
 }

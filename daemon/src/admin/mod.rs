@@ -23,6 +23,7 @@ mod fleet;
 mod guard;
 mod history;
 mod limits;
+mod link;
 mod listen;
 mod lists;
 mod names;
