@@ -61,7 +61,7 @@ pub(super) struct Connections {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "People enter theirs at <url>/connect/<server>. Example:
   tollgate grant secret nightly search < search.key")]
-pub(super) struct Secret {
+pub(super) struct SecretArgs {
     /// The id of a grant with a token
     grant: String,
     /// A server with `personal` in its `headers`
@@ -139,8 +139,8 @@ pub(super) fn list(args: Connections) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) fn secret(args: Secret) -> anyhow::Result<ExitCode> {
-    let Secret {
+pub(super) fn secret(args: SecretArgs) -> anyhow::Result<ExitCode> {
+    let SecretArgs {
         grant,
         server,
         header,

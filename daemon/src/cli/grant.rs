@@ -38,7 +38,7 @@ enum Command {
     /// Make a grant: its token goes to standard output, once; the stanza for the configuration to standard error
     New(New),
     /// Store a grant's personal key for a server, from standard input
-    Secret(super::connections::Secret),
+    Secret(super::connections::SecretArgs),
     #[command(flatten)]
     Cluster(self::cluster::ClusterGrantCommand),
 }
