@@ -276,7 +276,7 @@ fn identity(
 }
 
 /// [`Identity::key`]. Counters and credentials are stored under it, so it never changes.
-fn person_key(issuer: &str, subject: &str) -> String {
+pub fn person_key(issuer: &str, subject: &str) -> String {
     let hash = sha256(format!("{}:{issuer}{subject}", issuer.len()).as_bytes());
     hash[..16]
         .iter()

@@ -5,6 +5,10 @@ use std::borrow::Cow;
 
 /// The content of a body. Only MCP 2025-03-26 has batches; the caller refuses them in other versions.
 #[derive(Debug, PartialEq, Eq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly every body is one message, which a box would cost an allocation"
+)]
 pub enum Body<'a> {
     One(Envelope<'a>),
     /// A batch with at least one element, in order.

@@ -22,7 +22,10 @@ fn asked(by: &[&str], needs: u8) -> (Approvals, ApprovalId) {
         needs,
         ..Question::default()
     };
-    let id = table.apply(&ask(1, CALL, question), 0).unwrap().id;
+    let id = table
+        .apply(&ask(1, CALL, question), 0)
+        .expect("there is room")
+        .id;
     (table, id)
 }
 
