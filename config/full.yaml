@@ -38,6 +38,23 @@ servers:
     headers:
       X-Team: support
       #Authorization: { env: TICKETS_TOKEN, prefix: "Bearer " }
+      # A claim of the caller's token, and a key that each caller enters.
+      #X-User: { claim: sub }
+      #X-Api-Key: { personal: "Your API key" }
+    # Headers of the client that are passed on to `url`, at most 32. Default: none.
+    #forward_headers: [X-Tenant]
+    # Whose OAuth token `url` gets: `client`, `shared`, `person`, `exchange` or `on_behalf_of`. Default: none.
+    #oauth: shared
+    # The gateway's client at the authorization server, with its secret or its private key. Default: it registers one.
+    #client_id: tollgate
+    #client_secret: { env: TICKETS_CLIENT_SECRET }
+    #client_key_file: tls/client.key
+    # The scopes that are asked for. Default: those that the server names.
+    #scopes: [read]
+    # The only authorization server that is accepted. Default: the one that the server names.
+    #issuer: https://login.example.com
+    # The `audience` that tokens are asked for, at authorization servers that want one. Default: none.
+    #audience: tickets
     # PEM file with the authorities to trust for `url` instead of the system's. Default: the system's.
     #ca_file: tls/tickets-ca.pem
     # PEM file with the client certificate that `url` is shown, and its chain. Default: none.
@@ -142,6 +159,8 @@ policies:
   #introspect: false
   # The gateway's URL as clients know it. Default: from the request's `Host`.
   #url: https://gate.example.com
+  # The key that seals connections and personal keys for servers; of a list, the first seals and all open. Default: none.
+  #vault_key: { file: vault.key }
   # The URL or the file of its key set, for an issuer that is no OAuth server. Default: from its metadata.
   #jwks: keys.json
   # PEM file with the certificates to trust for it. Default: the system's.

@@ -100,7 +100,7 @@ impl Record {
 
     /// Those that a sign-in asks for. `offline_access` alone would take the place of the default ones.
     pub fn scopes_at(&self, provider: &Provider) -> Vec<String> {
-        let scopes = union(&provider.scopes, &self.scopes());
+        let scopes = union(&self.scopes(), &provider.scopes);
         let is_offered = !scopes.is_empty() && lists(&provider.metadata.scopes_supported, OFFLINE);
         union(scopes, is_offered.then(|| OFFLINE.to_owned()))
     }

@@ -14,6 +14,7 @@ mod html;
 mod node;
 pub mod page;
 mod record;
+mod rejected;
 mod renew;
 pub mod stand_in;
 mod store;
@@ -22,18 +23,16 @@ pub mod user;
 
 pub use challenge::Challenge;
 pub use node::{CALLBACK, Holder, checked_key, grant_holder, person_holder};
+pub use rejected::Rejection;
 pub use store::{SHARED, open_stored};
 
 use crate::{
     lock,
     peers::Peers,
-    view::{ActiveView, Hidden, HttpTarget, Issuer, OAuth, OAuthMode, ServerAuth},
+    view::{ActiveView, Hidden, HttpTarget, Issuer, OAuthMode, ServerAuth},
 };
-use challenge::union;
 use dashmap::DashMap;
-use fetch::{Fetcher, in_background};
-use http::StatusCode;
-use record::Record;
+use fetch::in_background;
 use std::{
     path::PathBuf,
     sync::{Arc, Mutex, OnceLock},
@@ -89,14 +88,6 @@ impl Presented {
     pub fn token(&self) -> Option<&Hidden> {
         self.tokens.as_ref().map(|tokens| &tokens.access)
     }
-}
-
-/// A server's 401 or 403.
-pub struct Rejection {
-    pub status: StatusCode,
-    pub challenge: Option<Challenge>,
-    /// The request was a repeat already.
-    pub is_repeat: bool,
 }
 
 /// What a process knows of one holder at one server.
@@ -264,119 +255,6 @@ impl Credentials {
         .await
     }
 
-    /// What to repeat a rejected request with. `None`: no other credential would do better, and the reply stands.
-    pub async fn rejected(
-        self: &Arc<Self>,
-        target: &HttpTarget,
-        used: Arc<Presented>,
-        rejection: Rejection,
-    ) -> Result<Option<Arc<Presented>>, Problem> {
-        let auth = target.auth.clone().unwrap_or_default();
-        let lacks_scopes = rejection.challenge.iter().any(|said| said.lacks_scopes);
-        let is_unauthorized = rejection.status == StatusCode::UNAUTHORIZED;
-        let Some(oauth) = auth.oauth.clone() else {
-            let why = "it has refused the key that was entered";
-            return match is_unauthorized && auth.is_personal() {
-                true => Err(Problem::NotConnected(why.into())),
-                false => Ok(None),
-            };
-        };
-        if !is_unauthorized && !lacks_scopes {
-            return Ok(None);
-        }
-        let entry = self.entry(target);
-        self.run(target, async move |this, target| {
-            let _turn = entry.turn.lock().await;
-            if rejection.challenge.is_some() {
-                lock(&entry.state)
-                    .challenge
-                    .clone_from(&rejection.challenge);
-            }
-            match rejection.challenge {
-                Some(challenge) if lacks_scopes && used.token().is_some() => {
-                    this.widen(&target, &entry, &used, challenge.scopes).await
-                }
-                _ => {
-                    this.replace(&target, &entry, &oauth, &used, rejection.is_repeat)
-                        .await
-                }
-            }
-        })
-        .await
-    }
-
-    /// After a 401.
-    async fn replace(
-        &self,
-        target: &HttpTarget,
-        entry: &Entry,
-        oauth: &OAuth,
-        used: &Presented,
-        is_repeat: bool,
-    ) -> Result<Option<Arc<Presented>>, Problem> {
-        if is_repeat {
-            lock(&entry.state).futile = Some(Instant::now());
-        }
-        let is_futile = is_recent(lock(&entry.state).futile, PAUSE);
-        let next = match entry.known(false) {
-            _ if is_repeat => None,
-            Some(Ok(known)) if known.token() != used.token() => Some(known),
-            _ if is_futile && used.token().is_some() => None,
-            _ => Some(self.fetch(target, entry, used.token()).await?),
-        };
-        match next {
-            Some(next) if next.token().is_some() && next.token() != used.token() => Ok(Some(next)),
-            None if !is_stored(oauth.mode) => {
-                let why = "it refuses the tokens of its authorization server: check its `scopes` and `audience`";
-                Err(why.to_owned().into())
-            }
-            None => Err(self.unconnected(target, Some("it refuses the token, even a new one"))),
-            Some(_) if oauth.mode != OAuthMode::User => Ok(None),
-            // A server may want a key, which its own reply says best.
-            Some(_) => {
-                let challenge = lock(&entry.state).challenge.clone().unwrap_or_default();
-                let fetcher = Fetcher::new(target, oauth.issuer.as_deref()).await?;
-                let is_named = challenge.metadata.is_some();
-                if is_named
-                    || matches!(
-                        discovery::discover(&fetcher, oauth, Some(challenge)).await,
-                        Ok(Some(_))
-                    )
-                {
-                    return Err(self.unconnected(target, None));
-                }
-                Ok(None)
-            }
-        }
-    }
-
-    /// After a 403 that names scopes.
-    async fn widen(
-        &self,
-        target: &HttpTarget,
-        entry: &Entry,
-        used: &Presented,
-        asked: Vec<String>,
-    ) -> Result<Option<Arc<Presented>>, Problem> {
-        let (wanted, named) = (union(&used.scopes, &asked), asked.join(" "));
-        if wanted == used.scopes {
-            let why =
-                format!("it wants the scopes `{named:.300}`, which were asked for and not granted");
-            return Err(why.into());
-        }
-        let mode = entry.auth.as_ref().and_then(|auth| auth.mode());
-        if !mode.is_some_and(is_stored) {
-            lock(&entry.state).wanted = wanted;
-            return self.fetch(target, entry, used.token()).await.map(Some);
-        }
-        let want = |record: &mut Record| record.wanted = union(&record.wanted, &wanted);
-        self.place(target, connection_holder(target))
-            .update(want)
-            .await?;
-        let why = format!("it wants further scopes, `{named:.300}`");
-        Err(self.unconnected(target, Some(&why)))
-    }
-
     /// Says who must connect, and how.
     fn unconnected(&self, target: &HttpTarget, why: Option<&str>) -> Problem {
         let why = proto::printable::line(why.unwrap_or("it wants an OAuth sign-in"));
@@ -454,6 +332,8 @@ impl Credentials {
                 current,
             )
         };
+        let is_unasked =
+            challenge.is_none() && current.iter().all(|(known, _)| known.tokens.is_none());
         // Only the keys were due.
         let kept = current.filter(|(known, _)| {
             !auth.exchanges()
@@ -475,12 +355,13 @@ impl Credentials {
                 let at = at.ok_or_else(|| "the caller's issuer is not in `auth`".to_owned())?;
                 renew::exchanged(target, oauth, &at, &token, &wanted).await?
             }
-            (OAuthMode::User, _) if matches!(self.store, Store::Directory(None)) => {
-                return Ok(presented);
-            }
             (OAuthMode::Shared | OAuthMode::Person | OAuthMode::User, _) => {
                 let place = self.place(target, connection_holder(target));
-                let record = renew::current(&place, oauth, refused).await?;
+                let record = match renew::current(&place, oauth, refused).await {
+                    // A server that has not asked for OAuth works without a state directory.
+                    Err(_) if oauth.mode == OAuthMode::User && is_unasked => return Ok(presented),
+                    record => record?,
+                };
                 presented.since_ms = record.since_ms;
                 match record.connection {
                     Some(connection) => (connection.tokens, connection.terms.scopes),
@@ -528,14 +409,6 @@ impl Entry {
         let may_serve = is_out && !tokens.is_some_and(Tokens::has_expired);
         (is_fresh || may_serve).then(|| Ok(known.clone()))
     }
-}
-
-/// Whether the tokens come from a sign-in, and so cannot be had again without one.
-fn is_stored(mode: OAuthMode) -> bool {
-    matches!(
-        mode,
-        OAuthMode::Shared | OAuthMode::Person | OAuthMode::User
-    )
 }
 
 fn holder(target: &HttpTarget) -> Option<&str> {

@@ -12,7 +12,7 @@ import { join } from "node:path";
 
 const require = createRequire(join(process.env.PEERS_NODE ?? "", "package.json"));
 const express = require("express");
-const sdk = (/** @type {string} */ path) => require(`@modelcontextprotocol/sdk/server/${path}.js`);
+const sdk = (path) => require(`@modelcontextprotocol/sdk/server/${path}.js`);
 const { InvalidGrantError, InvalidTokenError } = sdk("auth/errors");
 const { seconds = 600, metadata = {} } = JSON.parse(process.argv[2] ?? "{}");
 
@@ -22,10 +22,8 @@ await once(listener, "listening");
 const origin = `http://127.0.0.1:${listener.address().port}`;
 const resource = `${origin}/mcp`;
 const [clients, codes, access, refresh, people, sessions] = Array.from({ length: 6 }, () => new Map());
-/** @type {Record<string, any[]>} */
 const seen = { issued: [], grants: [], headers: [], registered: [], revoked: [], reused: [], executed: [], bodies: [] };
 
-/** @param {{account: string, scopes: string[]}} grant */
 function issue(grant) {
   const tokens = { access_token: `at-${randomUUID()}`, refresh_token: `rt-${randomUUID()}` };
   access.set(tokens.access_token, { ...grant, expiresAt: Date.now() / 1000 + seconds });
@@ -34,7 +32,6 @@ function issue(grant) {
   return { ...tokens, token_type: "bearer", expires_in: seconds };
 }
 
-/** @type {Record<string, (...args: any[]) => any>} */
 const methods = {
   async authorize(_, params, response) {
     const [code, back] = [randomUUID(), new URL(params.redirectUri)];
@@ -69,24 +66,20 @@ const methods = {
   revokeToken: async (_, { token }) => seen.revoked.push(token),
 };
 const clientsStore = {
-  getClient: (/** @type {string} */ id) => clients.get(id),
-  registerClient(/** @type {any} */ client) {
-    seen.registered.push(client);
-    return clients.set(client.client_id, client).get(client.client_id);
-  },
+  getClient: (id) => clients.get(id),
+  registerClient: (client) => clients.set(client.client_id, client).get(client.client_id),
 };
 const provider = { ...methods, clientsStore };
 const { privateKey, publicKey } = generateKeyPairSync("ed25519");
 
-/** @type {Record<string, (request: any, response: any, next: () => void) => unknown>} */
 const routes = {
   "/seen": (_, response) => response.json(seen),
   "/expire": (_, response) => response.json([access.clear()]),
   "/end": (_, response) => response.json([access.clear(), refresh.clear()]),
-  "/jwks": (_, response) => response.json({ keys: [publicKey.export({ format: "jwk" })] }),
+  "/jwks": (_, response) => response.json({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1" }] }),
   "/person": ({ query }, response) => {
     const claims = { iss: `${origin}/`, exp: Math.floor(Date.now() / 1000) + 600, groups: ["a,b", "ü"], ...query };
-    const signed = [{ alg: "EdDSA" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    const signed = [{ alg: "EdDSA", kid: "1" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
     const token = `${signed}.${sign(null, Buffer.from(signed), privateKey).toString("base64url")}`;
     people.set(token, query.sub);
     response.json(token);
@@ -99,6 +92,7 @@ const routes = {
     const account = body.grant_type === "client_credentials" ? body.client_id : people.get(body.subject_token ?? body.assertion);
     return response.json(issue({ account, scopes: (body.scope ?? "").split(" ") }));
   },
+  "/register": ({ body }, _, next) => (seen.registered.push(body), next()),
   "/mcp": ({ headers }, _, next) => (seen.headers.push(headers), next()),
   "/open": ({ headers }, response, next) => (seen.headers.push(headers), headers["x-api-key"] === "wrong" ? response.sendStatus(401) : next()),
 };
@@ -116,14 +110,14 @@ const options = {
   tokenOptions: unlimited,
   clientRegistrationOptions: unlimited,
 };
-app.get("/.well-known/oauth-authorization-server", (/** @type {any} */ _, /** @type {any} */ response) =>
+app.get("/.well-known/oauth-authorization-server", (_, response) =>
   response.json({ ...createOAuthMetadata(options), authorization_response_iss_parameter_supported: true, ...metadata }),
 );
 app.use(mcpAuthRouter(options));
 const resourceMetadataUrl = `${origin}/.well-known/oauth-protected-resource/mcp`;
 app.use("/mcp", sdk("auth/middleware/bearerAuth").requireBearerAuth({ verifier: provider, resourceMetadataUrl }));
 
-app.all(["/mcp", "/open"], async (/** @type {any} */ request, /** @type {any} */ response) => {
+app.all(["/mcp", "/open"], async (request, response) => {
   seen.bodies.push(request.body);
   if (request.body?.params?.name === "write" && !request.auth.scopes.includes("write")) {
     return response.set("www-authenticate", 'Bearer error="insufficient_scope", scope="write"').sendStatus(403);
@@ -132,11 +126,11 @@ app.all(["/mcp", "/open"], async (/** @type {any} */ request, /** @type {any} */
   if (!transport) {
     transport = new (sdk("streamableHttp").StreamableHTTPServerTransport)({
       sessionIdGenerator: randomUUID,
-      onsessioninitialized: (/** @type {string} */ id) => sessions.set(id, transport),
+      onsessioninitialized: (id) => sessions.set(id, transport),
     });
     const server = new (sdk("mcp").McpServer)({ name: "accounts", version: "1" });
     for (const tool of ["whoami", "write"]) {
-      server.registerTool(tool, {}, (/** @type {any} */ { authInfo, sessionId, requestInfo }) => {
+      server.registerTool(tool, {}, ({ authInfo, sessionId, requestInfo }) => {
         const text = JSON.stringify({ account: authInfo?.clientId, session: sessionId, headers: { ...requestInfo.headers, authorization: undefined } });
         seen.executed.push(tool);
         return { content: [{ type: "text", text }] };

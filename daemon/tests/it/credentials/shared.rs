@@ -140,7 +140,9 @@ fn a_shared_connection_outlasts_a_renewal_a_restart_and_a_new_key_and_then_ends(
         gate.rewrite(&with(json!({ "vault_key": keys })));
         gate = gate.restart(Signal::TERM);
         site.get("/expire");
-        assert_eq!(whoami(&gate.client("s", &token))["account"], "team");
+        let client = gate.client("s", &token);
+        assert_eq!(client.modern("tools/list", json!({})).status, 200);
+        assert_eq!(whoami(&client)["account"], "team");
     }
     assert_eq!(
         (site.count("refresh_token"), site.seen("reused").len()),
@@ -331,7 +333,7 @@ fn twenty_calls_on_three_nodes_at_expiry_cause_one_renewal() {
     fs::write(world.path("all.yaml"), "version: '1'\ndefault: allow\n").unwrap();
     on_a("server put s s.json");
     on_a("policy put all all.yaml");
-    let token = on_a("grant create agent --server s=all");
+    let token = on_a("grant create --id agent --server s=all");
     let clients = [7411, 7412, 7413].map(|port| Client {
         address: world.address(port),
         path: "/mcp/s".into(),

@@ -1,0 +1,170 @@
+//! The era of a request, its session, and whose connection it takes.
+
+use crate::{
+    gateway::{
+        context::RequestContext,
+        error::{self, LocalReply},
+        headers,
+        state::SharedState,
+        unconnected,
+    },
+    hash::sha256,
+    sessions::{Owner, Session, Ticket},
+};
+use proto::{
+    http1::FieldName,
+    mcp::{self, Capabilities, Era},
+    scan::{Envelope, Value},
+};
+
+/// What a request's headers and `_meta` say about its client.
+pub struct Dialect {
+    pub era: Era,
+    pub session: Option<Session>,
+    /// The session whose connection is to answer, where an endpoint for several servers asks one for a list or its changes.
+    pub on_behalf: Option<Box<Session>>,
+}
+
+/// The session that the request names; `Err`: it is none of this grant at this endpoint.
+pub fn session(
+    shared: &SharedState,
+    context: &RequestContext,
+    id: Option<&[u8]>,
+) -> Result<Option<Session>, LocalReply> {
+    let Some(sealed) = context.headers.get(FieldName::McpSessionId) else {
+        return Ok(None);
+    };
+    let session = Session::open(sealed, shared.holder(&context.caller, context.now));
+    session
+        .map(Some)
+        .ok_or_else(|| error::SESSION_UNKNOWN.reply(id))
+}
+
+/// Determines the era of a message and opens its session.
+pub fn dialect(
+    shared: &SharedState,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+) -> Result<Dialect, LocalReply> {
+    let id = message.request_id();
+    let stands_alone = message.meta_version.is_some() || message.method == "initialize";
+    if stands_alone && context.batch_index.is_some() {
+        return Err(error::BATCH_MESSAGE.reply(id));
+    }
+    let named = if stands_alone {
+        Ok(None)
+    } else {
+        session(shared, context, id)
+    };
+    let version = named.iter().flatten().next().map(|session| session.version);
+    let era = mcp::check_message(message, &headers::for_rules(&context.headers), version)
+        .map_err(|violation| LocalReply::violation(&violation, id))?;
+    let session = if era == Era::Legacy { named? } else { None };
+    let is_own_request = context.caller.is_member && era == Era::Modern && is_listing(message);
+    let on_behalf = is_own_request.then(|| self::session(shared, context, id).ok()?.map(Box::new));
+    Ok(Dialect {
+        era,
+        session,
+        on_behalf: on_behalf.flatten(),
+    })
+}
+
+/// Whether an endpoint for several servers puts its reply together from those of all.
+pub(super) fn is_listing(message: &Envelope<'_>) -> bool {
+    message.method.ends_with("/list") || message.method == "subscriptions/listen"
+}
+
+/// The session of a GET or DELETE.
+pub fn stream_session(
+    shared: &SharedState,
+    context: &RequestContext,
+) -> Result<Session, LocalReply> {
+    headers::check(&context.headers)?;
+    let version = headers::for_rules(&context.headers).protocol_version;
+    if version.is_some_and(|version| mcp::MODERN.contains(&version)) {
+        return Err(error::NO_STREAM.reply(None));
+    }
+    let session = session(shared, context, None)?.ok_or_else(|| error::NO_SESSION.reply(None))?;
+    match version {
+        Some(version) if !mcp::LEGACY.contains(&version) && version != session.version => {
+            Err(error::VERSION.reply(None))
+        }
+        _ => Ok(session),
+    }
+}
+
+impl Dialect {
+    /// That of a GET or DELETE.
+    pub fn of_stream(session: Session) -> Self {
+        Self {
+            era: Era::Legacy,
+            session: Some(session),
+            on_behalf: None,
+        }
+    }
+
+    pub fn capabilities(&self, message: Option<&Envelope<'_>>) -> Capabilities {
+        match (&self.session, message) {
+            (Some(session), _) => session.capabilities.clone(),
+            (None, Some(message)) if self.era == Era::Modern => Capabilities::of(message),
+            (None, _) => Capabilities::default(),
+        }
+    }
+
+    /// The session, if it has a connection of its own.
+    pub(super) fn own_session(&self) -> Option<&Session> {
+        self.session
+            .as_ref()
+            .filter(|session| session.location.is_some())
+    }
+
+    pub fn owner<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        capabilities: &'a Capabilities,
+    ) -> Owner<'a> {
+        let token = || headers::bearer(&context.headers).unwrap_or_default();
+        match self.session.as_ref().or(self.on_behalf.as_deref()) {
+            Some(session) if session.location.is_some() => Owner::Session(session),
+            // A session that began before its server was connected gets its connection later, too.
+            Some(session)
+                if context.caller.is_member || unconnected::is_personal(&context.caller) =>
+            {
+                Owner::Member(session, token())
+            }
+            Some(_) | None => Owner::Grant(token(), capabilities),
+        }
+    }
+
+    /// What an answer must have in common with the request that led to the question.
+    pub fn purpose(&self, message: &Envelope<'_>) -> Vec<u8> {
+        if let Some(session) = &self.session {
+            return session.key.to_le_bytes().into();
+        }
+        let name = mcp::mirrored_name(message).unwrap_or_default();
+        let parts = [
+            message.method.as_bytes(),
+            name.as_bytes(),
+            message.arguments.unwrap_or_default(),
+        ];
+        parts.map(sha256).concat()
+    }
+
+    /// The call that a response or a repeated request is for.
+    pub fn ticket(
+        &self,
+        shared: &SharedState,
+        context: &RequestContext,
+        message: &Envelope<'_>,
+    ) -> Option<Ticket> {
+        let sealed = match self.era {
+            Era::Legacy => Value::new(message.id.filter(|_| message.method.is_empty())?),
+            Era::Modern => message.param("requestState")?,
+        };
+        Ticket::open(
+            &sealed.as_str()?,
+            shared.holder(&context.caller, context.now),
+            &self.purpose(message),
+        )
+    }
+}
