@@ -56,7 +56,9 @@ pub(super) async fn discover(
         .collect();
     places.push(format!("{well_known}{}", url.path().trim_end_matches('/')));
     places.push(well_known);
-    let published = first(fetcher, places, "resource").await?;
+    // The server names these places, so a private `issuer` opens no private address to them.
+    let own = Fetcher::new(fetcher.target, None).await?;
+    let published = first(&own, places, "resource").await?;
     let (issuer, resource, supported) = match &published {
         Some(document) => {
             let resource = document["resource"].as_str().unwrap_or_default();

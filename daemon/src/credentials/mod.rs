@@ -82,6 +82,8 @@ pub struct Presented {
     scopes: Vec<String>,
     /// When its holder connected, milliseconds since 1970.
     pub since_ms: u64,
+    /// Why its token, which is still good, could not be renewed early.
+    setback: Option<Problem>,
 }
 
 impl Presented {
@@ -164,7 +166,13 @@ impl Credentials {
     }
 
     fn entry(&self, target: &HttpTarget) -> Arc<Entry> {
-        let key = Self::key(target, holder(target).unwrap_or(SHARED));
+        let mut key = Self::key(target, holder(target).unwrap_or(SHARED));
+        key.extend(
+            target
+                .account
+                .as_ref()
+                .map(|account| &*account.token_scopes),
+        );
         let known = self.entries.get(&key).map(|entry| entry.clone());
         known
             .filter(|entry| entry.auth == target.auth)
@@ -280,14 +288,25 @@ impl Credentials {
         state.used = Some(now);
         match &fetched {
             Ok(presented) => {
-                (state.current, state.failure) = (Some((presented.clone(), now)), None)
+                state.current = Some((presented.clone(), now));
+                state.failure = presented.setback.clone().map(|problem| (problem, now));
             }
             Err(Problem::NotConnected(_)) => (state.current, state.failure) = (None, None),
             Err(problem @ Problem::Failed(_)) => {
                 state.failure = Some((problem.clone(), now));
+                // What the server has asked for may be what the authorization server refuses.
+                if matches!(self.store, Store::Vault(..)) {
+                    (state.challenge, state.wanted) = (None, Vec::new());
+                }
+                // An exchanged token holds only while the issuer vouches for its caller.
+                let exchanges = entry.auth.iter().any(|auth| auth.exchanges());
                 state.current.take_if(|(known, _)| {
                     let has_expired = known.tokens.as_ref().is_some_and(Tokens::has_expired);
-                    has_expired || refused.is_some() && known.token() == refused
+                    let is_empty = known.tokens.is_none() && known.keys.is_empty();
+                    is_empty
+                        || exchanges
+                        || has_expired
+                        || refused.is_some() && known.token() == refused
                 });
                 // An outage of the cluster or of the authorization server ends no token.
                 if let Some((known, _)) = &state.current {
@@ -357,12 +376,12 @@ impl Credentials {
             }
             (OAuthMode::Shared | OAuthMode::Person | OAuthMode::User, _) => {
                 let place = self.place(target, connection_holder(target));
-                let record = match renew::current(&place, oauth, refused).await {
+                let (record, setback) = match renew::current(&place, oauth, refused).await {
                     // A server that has not asked for OAuth works without a state directory.
                     Err(_) if oauth.mode == OAuthMode::User && is_unasked => return Ok(presented),
                     record => record?,
                 };
-                presented.since_ms = record.since_ms;
+                (presented.since_ms, presented.setback) = (record.since_ms, setback);
                 match record.connection {
                     Some(connection) => (connection.tokens, connection.terms.scopes),
                     None if oauth.mode == OAuthMode::User => return Ok(presented),

@@ -109,6 +109,10 @@ struct Visitor {
     /// Forms repeat it, and a sign-in at the server ends only in the browser that has it.
     nonce: String,
     until_ms: u64,
+    /// No form extends it beyond this time.
+    latest_ms: u64,
+    /// [`Pages::revocations`] when the person signed in.
+    revocations: String,
 }
 
 struct Pages<'a> {
@@ -192,6 +196,8 @@ impl Pages<'_> {
             shown,
             nonce: random_text(),
             until_ms: 0,
+            latest_ms: clock::now().unix_ms + 2 * LINK_LIFE.as_millis() as u64,
+            revocations: self.revocations(),
         };
         let cookies = [&*arrival.set_cookie, &self.cookie(&mut visitor)?];
         Ok(redirect(&self.url(&format!("{CONNECT}{server}")), &cookies))
@@ -331,13 +337,24 @@ impl Pages<'_> {
         }
     }
 
+    /// Stands for who is revoked. A cookie has no room for claims, so after any revocation its person signs in again.
+    fn revocations(&self) -> String {
+        let revoked = self.view.grants_of_people().filter(|grant| grant.revoked);
+        let mut all: Vec<_> = revoked
+            .filter_map(|grant| Some(grant.who.as_ref()?.to_string()))
+            .collect();
+        all.sort();
+        crate::hash::fingerprint(&all.join("\n"))
+    }
+
     fn visitors(&self) -> impl Iterator<Item = Visitor> {
         let (cookies, name) = (self.visit.cookies(), format!("{}{COOKIE}", self.guards().0));
         let visitors = cookies.split(';').filter_map(|cookie| {
             let (_, sealed) = cookie.trim().strip_prefix(&name)?.split_once('=')?;
             let visitor: Visitor =
                 serde_json::from_str(&self.credentials.unseal(COOKIE, sealed)?).ok()?;
-            (visitor.until_ms > clock::now().unix_ms).then_some(visitor)
+            let holds = visitor.until_ms.min(visitor.latest_ms) > clock::now().unix_ms;
+            (holds && visitor.revocations == self.revocations()).then_some(visitor)
         });
         visitors.collect::<Vec<_>>().into_iter()
     }

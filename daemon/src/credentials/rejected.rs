@@ -47,7 +47,8 @@ impl Credentials {
         let entry = self.entry(target);
         self.run(target, async move |this, target| {
             let _turn = entry.turn.lock().await;
-            if rejection.challenge.is_some() {
+            // The scopes of one call must not become those of every token. A user's next sign-in needs them.
+            if rejection.challenge.is_some() && (!lacks_scopes || oauth.mode == OAuthMode::User) {
                 lock(&entry.state)
                     .challenge
                     .clone_from(&rejection.challenge);
@@ -126,8 +127,15 @@ impl Credentials {
         }
         let mode = entry.auth.as_ref().and_then(|auth| auth.mode());
         if !mode.is_some_and(is_stored) {
-            lock(&entry.state).wanted = wanted;
-            return self.fetch(target, entry, used.token()).await.map(Some);
+            // If the wider token is refused, only this call fails: the present one is still good.
+            let before = std::mem::replace(&mut lock(&entry.state).wanted, wanted);
+            let wider = self.obtain(target, entry, used.token()).await.map(Arc::new);
+            let mut state = lock(&entry.state);
+            match &wider {
+                Ok(wider) => state.current = Some((wider.clone(), Instant::now())),
+                Err(_) => state.wanted = before,
+            }
+            return wider.map(Some);
         }
         let want = |record: &mut Record| record.wanted = union(&record.wanted, &wanted);
         self.place(target, connection_holder(target))

@@ -36,17 +36,18 @@ impl Terms {
     }
 }
 
-/// The record at a place, renewed if its access token is due or is the one that the server has refused.
+/// The record at a place, renewed if its access token is due or is the one that the server has refused. With it comes why a
+/// token that is still good was not renewed.
 pub(super) async fn current(
     place: &Place<'_>,
     oauth: &OAuth,
     refused: Option<&Hidden>,
-) -> Result<Record, Problem> {
+) -> Result<(Record, Option<Problem>), Problem> {
     let began = Instant::now();
     loop {
         let (mut record, version) = place.read().await?;
         let Some(connection) = &mut record.connection else {
-            return Ok(record);
+            return Ok((record, None));
         };
         let is_refused = refused == Some(&connection.tokens.access);
         let is_usable = !is_refused && !connection.tokens.has_expired();
@@ -54,11 +55,11 @@ pub(super) async fn current(
         let is_claimed = connection.claimed_ms > now_ms;
         let refresh = connection.tokens.refresh.clone();
         if is_usable && (is_claimed || refresh.is_none() || !connection.tokens.is_due()) {
-            return Ok(record);
+            return Ok((record, None));
         }
         let Some(refresh) = refresh else {
             record.end("its token has ended, and there is no refresh token".into());
-            return Ok(record);
+            return Ok((record, None));
         };
         if !is_claimed {
             let fetcher = Fetcher::new(place.target, oauth.issuer.as_deref()).await?;
@@ -66,8 +67,8 @@ pub(super) async fn current(
             let connection = connection.clone();
             if place.write(version, &record).await? {
                 return match spend(place, &fetcher, oauth, &connection, &refresh).await {
-                    Err(_) if is_usable => Ok(record),
-                    renewed => renewed,
+                    Err(problem) if is_usable => Ok((record, Some(problem))),
+                    renewed => Ok((renewed?, None)),
                 };
             }
         }

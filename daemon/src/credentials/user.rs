@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     lock,
-    view::{HttpTarget, OAuth, OAuthMode, Server, ServerAuth, Transport},
+    view::{HttpTarget, OAuth, OAuthMode, Server, ServerAuth},
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::header::AUTHORIZATION;
@@ -53,10 +53,7 @@ pub fn as_user(server: &Arc<Server>, oauth: OAuth) -> Arc<Server> {
         auth: Some(auth.into()),
         ..target.clone()
     };
-    Arc::new(Server {
-        transport: Transport::Http(target.into()),
-        ..(**server).clone()
-    })
+    server.with_target(target)
 }
 
 /// How the browser is involved.

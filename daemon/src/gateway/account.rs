@@ -5,14 +5,14 @@ use super::{access::Caller, context::RequestContext};
 use crate::{
     credentials::{grant_holder, person_holder},
     hash::sha256,
-    view::{Account, CallerHeader, Hidden, HttpTarget, Person, Server, ServerAuth, Transport},
+    view::{Account, CallerHeader, Hidden, HttpTarget, Person, Server, ServerAuth},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::HeaderName;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use proto::http1::{Field, Fields};
 use serde_json::Value;
-use std::{borrow::Cow, rc::Rc, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
 
 /// What is escaped in a claim, beside all that is not ASCII. A comma separates the elements of a list.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b',');
@@ -39,12 +39,8 @@ fn bind_copy(context: &mut RequestContext) {
         account: Some(account.into()),
         ..target.clone()
     };
-    let copy = Server {
-        transport: Transport::Http(target.into()),
-        ..(**server).clone()
-    };
     context.caller = Rc::new(Caller {
-        upstream: Some((Arc::new(copy), profile.clone())),
+        upstream: Some((server.with_target(target), profile.clone())),
         ..(*context.caller).clone()
     });
 }
@@ -79,6 +75,9 @@ fn account(context: &RequestContext, server: &Server) -> Option<Account> {
     if auth.exchanges() {
         account.subject =
             person.map(|person| (person.issuer.to_string(), Hidden(person.token.to_string())));
+        let claims = person.map(|person| person.claims()).unwrap_or_default();
+        let scopes = BTreeSet::from_iter(claims.scopes());
+        account.token_scopes = scopes.into_iter().flat_map(|scope| [" ", scope]).collect();
         if person.is_none() {
             account.fault = Some(NEEDS_PERSON.into());
         }
@@ -91,6 +90,7 @@ fn account(context: &RequestContext, server: &Server) -> Option<Account> {
         account.holder = Some(holder.into());
     }
     let mut identity = account.holder.as_deref().unwrap_or_default().to_owned();
+    identity += &account.token_scopes;
     for (name, value) in &headers {
         identity.extend(["\n", name.as_str(), ":", value]);
     }

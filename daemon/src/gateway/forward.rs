@@ -88,7 +88,10 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             exchange.recorder.explain(error.kind.label(), &error.detail);
             (
                 error.outcome(),
-                Forwarded::Local(LocalReply::upstream(&error, id.as_deref())),
+                Forwarded::Local(unconnected::blame(
+                    &exchange.terms.caller,
+                    LocalReply::upstream(&error, id.as_deref()),
+                )),
             )
         }
     };

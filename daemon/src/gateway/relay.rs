@@ -4,7 +4,7 @@ use super::{
     body::{JsonBody, ResponseBody, respond},
     error::{self, Rejection},
     exchange::{Exchange, ExchangeKind, Terms, unless_abandoned},
-    headers, inspect, stream,
+    headers, inspect, stream, unconnected,
 };
 use crate::{
     bounds::Bounds,
@@ -203,6 +203,7 @@ async fn collect(
 
 fn reject(exchange: Exchange, row: Rejection) -> Response<ResponseBody> {
     let reply = row.reply(exchange.terms.id.as_deref());
+    let reply = unconnected::blame(&exchange.terms.caller, reply);
     respond(exchange.reject(reply))
 }
 

@@ -49,6 +49,15 @@ pub fn is_personal(caller: &Caller) -> bool {
     personal(caller).is_some()
 }
 
+/// Makes a reply about credentials one that counts against no server, if they are the caller's own.
+pub fn blame(caller: &Caller, mut reply: LocalReply) -> LocalReply {
+    let is_own = bound(caller).is_some_and(|(_, account)| account.holder.is_some());
+    if is_own && [error::CREDENTIALS.label, error::NOT_CONNECTED.label].contains(&reply.label) {
+        reply.side = "downstream";
+    }
+    reply
+}
+
 /// Notes that the server has refused this request's credential. `false`: its caller can do nothing about that.
 pub fn must_connect(caller: &Caller) -> bool {
     personal(caller).is_some_and(|(_, account)| !account.must_connect.swap(true, Relaxed))
@@ -150,6 +159,21 @@ fn invitation(shared: &SharedState, caller: &Caller, target: &HttpTarget) -> Inv
     let signs_in = target
         .oauth()
         .is_some_and(|oauth| oauth.mode == OAuthMode::Person);
+    let view = shared.views.load();
+    let issuer = view.as_ref().and_then(|view| view.auth.for_browsers());
+    if let Some(person) = &caller.person
+        && issuer.is_none_or(|issuer| issuer.name != person.issuer)
+    {
+        let message = format!(
+            "`{server}` needs the user's own account, but people of {} cannot sign in at the gateway's page: its operator \
+             must make that the first issuer in `auth` with a `client_id`.",
+            person.issuer
+        );
+        return Invitation {
+            message,
+            link: None,
+        };
+    }
     let link = (caller.person.as_ref())
         .map(|person| shared.credentials.link(&person.base, server, &person.key));
     let message = match (&link, signs_in) {

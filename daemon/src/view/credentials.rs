@@ -136,6 +136,8 @@ pub struct Account {
     pub headers: Vec<(HeaderName, String)>,
     /// The issuer of the caller's token, and that token, if it is to be exchanged.
     pub subject: Option<(String, Hidden)>,
+    /// The scopes of that token, sorted. A narrow token must not get what was exchanged for a broad one.
+    pub token_scopes: String,
     /// Why this caller cannot use the server.
     pub fault: Option<String>,
     /// The server has refused this request until the caller connects again.
@@ -165,6 +167,14 @@ impl Server {
     #[inline]
     pub fn account(&self) -> Option<&Account> {
         self.http()?.account.as_deref()
+    }
+
+    /// The same server, reached through another target.
+    pub fn with_target(&self, target: HttpTarget) -> Arc<Self> {
+        Arc::new(Self {
+            transport: Transport::Http(target.into()),
+            ..self.clone()
+        })
     }
 
     /// Whether only a running gateway has its token.

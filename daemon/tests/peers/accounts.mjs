@@ -2,8 +2,10 @@
 // which prints its origin and runs until standard input ends.
 // OPTIONS is JSON: {"seconds": the life of access tokens, "metadata": entries that replace the authorization server's own}
 // Whoever the cookie `person` names is signed in. Refresh tokens rotate, and one that is used twice ends its connection.
-// The tool `whoami` names the account and the session; `write` needs the scope `write`. /open is the same server without OAuth.
-// GET /seen answers what has happened. GET /expire ends all access tokens, GET /end all refresh tokens too.
+// The tool `whoami` names the account and the session; `write` needs the scope `write`, and `admin` one that nobody gets.
+// /open is the same server without OAuth.
+// GET /seen answers what has happened. GET /expire ends all access tokens, GET /end all refresh tokens and exchanges
+// too. After GET /down the token endpoint answers 503.
 // GET /person?sub=…&aud=… issues a JWT as a company's provider would, which /token exchanges.
 import { generateKeyPairSync, randomUUID, sign } from "node:crypto";
 import { once } from "node:events";
@@ -69,13 +71,15 @@ const clientsStore = {
   getClient: (id) => clients.get(id),
   registerClient: (client) => clients.set(client.client_id, client).get(client.client_id),
 };
+let isDown = false;
 const provider = { ...methods, clientsStore };
 const { privateKey, publicKey } = generateKeyPairSync("ed25519");
 
 const routes = {
   "/seen": (_, response) => response.json(seen),
   "/expire": (_, response) => response.json([access.clear()]),
-  "/end": (_, response) => response.json([access.clear(), refresh.clear()]),
+  "/end": (_, response) => response.json([access.clear(), refresh.clear(), people.clear()]),
+  "/down": (_, response) => response.json((isDown = true)),
   "/jwks": (_, response) => response.json({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1" }] }),
   "/person": ({ query }, response) => {
     const claims = { iss: `${origin}/`, exp: Math.floor(Date.now() / 1000) + 600, groups: ["a,b", "ü"], ...query };
@@ -87,9 +91,12 @@ const routes = {
   // The grants that the SDK lacks.
   "/token": ({ body }, response, next) => {
     seen.grants.push(body);
+    if (isDown) return response.sendStatus(503);
+    if (body.scope?.includes("admin")) return response.status(400).json({ error: "invalid_scope" });
     if (["authorization_code", "refresh_token"].includes(body.grant_type)) return next();
     if (body.client_secret !== "the secret") return response.status(401).json({ error: "invalid_client" });
     const account = body.grant_type === "client_credentials" ? body.client_id : people.get(body.subject_token ?? body.assertion);
+    if (!account) return response.status(400).json({ error: "invalid_grant" });
     return response.json(issue({ account, scopes: (body.scope ?? "").split(" ") }));
   },
   "/register": ({ body }, _, next) => (seen.registered.push(body), next()),
@@ -111,7 +118,7 @@ const options = {
   clientRegistrationOptions: unlimited,
 };
 app.get("/.well-known/oauth-authorization-server", (_, response) =>
-  response.json({ ...createOAuthMetadata(options), authorization_response_iss_parameter_supported: true, ...metadata }),
+  response.json({ ...createOAuthMetadata(options), jwks_uri: `${origin}/jwks`, authorization_response_iss_parameter_supported: true, ...metadata }),
 );
 app.use(mcpAuthRouter(options));
 const resourceMetadataUrl = `${origin}/.well-known/oauth-protected-resource/mcp`;
@@ -119,8 +126,9 @@ app.use("/mcp", sdk("auth/middleware/bearerAuth").requireBearerAuth({ verifier: 
 
 app.all(["/mcp", "/open"], async (request, response) => {
   seen.bodies.push(request.body);
-  if (request.body?.params?.name === "write" && !request.auth.scopes.includes("write")) {
-    return response.set("www-authenticate", 'Bearer error="insufficient_scope", scope="write"').sendStatus(403);
+  const scope = request.body?.params?.name;
+  if (["write", "admin"].includes(scope) && !request.auth.scopes.includes(scope)) {
+    return response.set("www-authenticate", `Bearer error="insufficient_scope", scope="${scope}"`).sendStatus(403);
   }
   let transport = sessions.get(request.headers["mcp-session-id"]);
   if (!transport) {

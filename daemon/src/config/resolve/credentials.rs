@@ -220,6 +220,16 @@ impl Resolver<'_> {
                 if is_stored && written.is_empty() {
                     self.error(at, NO_VAULT_KEY);
                 }
+                let is_shared = server
+                    .oauth
+                    .iter()
+                    .any(|mode| mode.at == at && mode.value == OAuthMode::Shared);
+                if is_stored && !is_shared && auth.is_configured() && auth.for_browsers().is_none()
+                {
+                    let message = "people connect at a page that signs them in: set `auth.client_id`, to a client with the \
+                                   redirect URI <url>/oauth/sign-in";
+                    self.warning(at, message);
+                }
                 if needs_token && !auth.is_configured() {
                     self.error(
                         at,

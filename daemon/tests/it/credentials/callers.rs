@@ -12,7 +12,7 @@ fn open(site: &Site, mut server: Value) -> Value {
 /// The server's own authorization server stands for the company's provider.
 fn company(site: &Site) -> Value {
     json!({
-        "issuer": format!("{}/", site.origin), "jwks": format!("{}/jwks", site.origin), "audience": "gate",
+        "issuer": format!("{}/", site.origin), "audience": "gate",
         "client_id": "gate", "client_secret": "the secret",
     })
 }
@@ -140,6 +140,17 @@ fn a_callers_token_is_exchanged_at_its_issuer_and_never_reaches_the_server() {
                 .contains("as each person")
         );
         operate(&gate, "check --live", "").unwrap();
+
+        let before = site.count(grant_type);
+        assert_eq!(
+            whoami(&person(&site, &gate, "bob&scope=narrow"))["account"],
+            "bob"
+        );
+        assert_eq!(site.count(grant_type), before + 1);
+        site.get("/end");
+        assert_eq!(people[0].1.call("whoami", json!({})).status, 502);
+        let health = operate(&gate, "server list", "").unwrap();
+        assert!(health.contains("healthy"), "{health}");
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     whoami,
 };
 use crate::{
-    harness::{Client, Gate, Reply, open, read_chunk, read_head},
+    harness::{Client, Gate, Reply, eventually, open, read_chunk, read_head},
     peers,
     ports::free_port,
 };
@@ -365,6 +365,11 @@ fn a_person_enters_a_key_at_the_page_and_takes_it_back() {
         200
     );
     assert!(link_of(&alice, "whoami").starts_with(&page));
+    let form = format!("csrf={}&key-x-api-key=late", csrf(&browser.go(&page)));
+    operate(&company.gate, "grant revoke --who sub=alice", "").unwrap();
+    eventually("the page refuses her", || browser.go(&page).status == 403);
+    assert_eq!(browser.request(&page, Some(&form), "").status, 403);
+    let mut browser = Browser::of("bob");
     assert_eq!(
         browser
             .go(&format!("{}/connect/other", company.base))

@@ -156,6 +156,17 @@ fn mistakes_in_the_configuration_say_what_to_do() {
             "{keys}: {problems:?}"
         );
     }
+    let remarks = load(
+        "oauth: person",
+        &key.replace("{ ", "{ issuer: 'https://a.example', "),
+    )
+    .unwrap()
+    .remarks;
+    assert!(
+        remarks
+            .iter()
+            .any(|remark| remark.to_string().contains("`auth.client_id`"))
+    );
     let loaded = load("oauth: shared, client_id: a, client_secret: hush", key).unwrap();
     let shown = format!("{}{:?}", config::print_config(&loaded), loaded.view);
     assert!(

@@ -1,10 +1,7 @@
 //! One account for all callers: `oauth: client` and `oauth: shared`.
 
 use super::{Browser, Site, VAULT_KEY, caller, config, operate, vault, whoami};
-use crate::{
-    cluster::World,
-    harness::{Client, Gate, eventually, new_token},
-};
+use crate::harness::{Client, Gate, eventually, new_token};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{fs, thread, time::Duration};
@@ -19,7 +16,7 @@ fn link(gate: &Gate) -> String {
 
 fn state(gate: &Gate) -> Value {
     let listed = operate(gate, "server connections s --json", "").unwrap();
-    serde_json::from_str::<Value>(&listed).unwrap()["connections"][0].take()
+    serde_json::from_str::<Value>(&listed).unwrap()["connections"][0].clone()
 }
 
 #[track_caller]
@@ -62,6 +59,10 @@ fn client_credentials_are_fetched_once_replaced_after_a_401_and_widened_after_a_
         site.seen("executed"),
         ["whoami", "whoami", "whoami", "write"]
     );
+    assert_eq!(client.legacy_call("admin", json!({})).status, 502);
+    assert_eq!(in_session("whoami")["account"], "robot");
+    site.get("/expire");
+    assert_eq!(in_session("write")["account"], "robot");
     assert!(operate(&gate, "tools s", "").unwrap().contains("whoami"));
 
     gate.rewrite(&config(&server("another"), &[&token], &json!(null)));
@@ -210,6 +211,26 @@ fn connecting_again_asks_for_the_union_of_scopes_and_mends_a_connection_that_has
 }
 
 #[test]
+fn a_token_that_cannot_be_renewed_early_goes_on_and_its_renewal_pauses() {
+    let (Some(site), token) = (
+        Site::start("accounts.mjs", &json!({ "seconds": 12 })),
+        new_token(),
+    ) else {
+        return;
+    };
+    let gate = Gate::start(&config(&shared(&site), &[&token], &vault()));
+    Browser::of("team").connect(&link(&gate));
+    site.get("/down");
+    thread::sleep(Duration::from_secs(6));
+    let (client, began) = (gate.client("s", &token), std::time::Instant::now());
+    for _ in 0..6 {
+        assert_eq!(whoami(&client)["account"], "team");
+    }
+    let most = 1 + began.elapsed().as_secs() as usize / 2;
+    assert!((1..=most).contains(&site.count("refresh_token")));
+}
+
+#[test]
 fn a_connection_does_not_follow_its_server_to_another_url() {
     let (Some(site), token) = (Site::accounts(), new_token()) else {
         return;
@@ -313,7 +334,7 @@ fn twenty_calls_on_three_nodes_at_expiry_cause_one_renewal() {
     let Some(site) = Site::start("accounts.mjs", &json!({ "seconds": SECONDS })) else {
         return;
     };
-    let mut world = World::new();
+    let mut world = crate::cluster::World::new();
     for node in ["a", "b", "c"] {
         let path = world.path(&format!("config/cluster/{node}.yaml"));
         let text = fs::read_to_string(&path).unwrap();
@@ -333,7 +354,7 @@ fn twenty_calls_on_three_nodes_at_expiry_cause_one_renewal() {
     fs::write(world.path("all.yaml"), "version: '1'\ndefault: allow\n").unwrap();
     on_a("server put s s.json");
     on_a("policy put all all.yaml");
-    let token = on_a("grant create --id agent --server s=all");
+    let token = on_a("grant create --id robot --server s=all");
     let clients = [7411, 7412, 7413].map(|port| Client {
         address: world.address(port),
         path: "/mcp/s".into(),

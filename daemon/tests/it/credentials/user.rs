@@ -191,3 +191,11 @@ fn the_first_format_of_a_users_file_opens_and_others_are_named() {
         assert_eq!(fs::read_to_string(&file).unwrap(), content);
     }
 }
+
+#[test]
+fn a_server_without_oauth_needs_no_state_directory() {
+    let (server, user) = (crate::harness::upstream(), User::new());
+    let mut tools = user.command(&format!("tools {}", server.url()));
+    let output = tools.env("XDG_STATE_HOME", "/dev/null").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
