@@ -136,11 +136,10 @@ impl Server {
             let (metrics, catalog) = (shared.metrics.clone(), shared.catalog.clone());
             shared.spans = Some(Spans::start(telemetry, handle.name(), metrics, catalog)?);
         }
-        shared.identities = Identities::new(
-            Some(settings.cluster.data_dir.as_path()),
-            &settings.secret.key,
-        )
-        .into();
+        let data_dir = Some(settings.cluster.data_dir.as_path());
+        let mut identities = Identities::new(data_dir, &settings.secret.key);
+        identities.ports = addresses.iter().map(SocketAddr::port).collect();
+        shared.identities = identities.into();
         let shared = Arc::new(shared);
         if let Some(url) = sockets::local_url(&settings.listeners, &addresses) {
             let _ = shared.credentials.listener.set(url);

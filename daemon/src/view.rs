@@ -13,7 +13,7 @@ pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
 pub use auth::{Auth, Issuer, KeySource, OAuthClient};
 pub use credentials::{Account, CallerHeader, Hidden, NO_VAULT_KEY, OAuth, OAuthMode, ServerAuth};
-pub use people::{Identity, Person, PersonalGrant, Standing, copy_id, split_grant_id};
+pub use people::{Identity, Person, PersonalGrant, Standing, split_grant_id};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
 pub use zone::Zone;

@@ -190,7 +190,7 @@ fn target(scope: StopScope, name: &str) -> Result<StopTarget, AdminError> {
         (StopScope::All, _) if name.is_empty() => Ok(StopTarget::All),
         (StopScope::All, _) => Err(bad("a stop of all calls has no target")),
         (StopScope::Grant, Some(key)) if !is_key(key) => Err(bad(
-            "nothing was stopped: a grant's id alone covers all its people. One person's copy is named as in `tollgate limits`, \
+            "nothing was stopped: a grant's id alone covers all its people. One person's copy is the grant's id, a slash and the key in `tollgate auth people`, \
              and `tollgate grant revoke --who` ends all of a person's access",
         )),
         (StopScope::Grant, _) if is_well_formed => Ok(StopTarget::Grant(name.to_owned())),

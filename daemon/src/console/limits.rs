@@ -39,7 +39,7 @@ pub(super) fn is_of_grant(counter: &Counter) -> bool {
     matches!(counter.scope.as_str(), "grant" | "session")
 }
 
-/// A person's counter is named by their grant, a slash, and their key.
+/// A person's counter is named `person`, a slash, and their key.
 pub(super) fn grant_of(counter: &Counter) -> &str {
     counter.scope_value.split('/').next().unwrap_or_default()
 }
@@ -54,6 +54,7 @@ pub(super) fn item(visit: &Visit, counter: &Counter, more: Markup) -> Markup {
                 span.clip title=(ui::text(&counter.limit)) { (ui::text(&name)) }
                 span.clip.muted.small {
                     @match counter.scope.as_str() {
+                        "grant" if counter.scope_value.contains('/') => { (who) }
                         "grant" if !who.is_empty() => a.plain href=(super::grants::url(visit, grant_of(counter))) { (who) },
                         "all" | "server" => "all grants",
                         "session" if !who.is_empty() => { (who) " (per session)" }

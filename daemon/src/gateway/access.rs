@@ -71,7 +71,7 @@ impl Caller {
         }
     }
 
-    /// Whose sessions and links these are. A person stays the owner with a new token, and whichever grant a server comes from.
+    /// Whose counters, sessions and links these are. A person stays the owner with a new token, and whichever grant a server comes from.
     #[inline]
     pub fn owner(&self) -> &GrantId {
         self.person

@@ -84,7 +84,7 @@ impl Checks<'_> {
         let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session = session.map(|session| session.name.to_string());
         let caller = Caller {
-            grant: &self.context.caller.grant.id,
+            grant: self.context.caller.owner(),
             keys: Some(&binding.keys),
             session: session.as_deref(),
             types: tools

@@ -8,6 +8,7 @@ use super::{
     state::SharedState,
 };
 use crate::{
+    attempts::source,
     clock,
     http_io::Response,
     identity::{Base, Identity, Person, TokenError, challenge, endpoint_path},
@@ -42,7 +43,13 @@ pub fn base(view: &View, connection: ConnectionInfo, uri: &Uri, headers: &Fields
         .unwrap_or_default();
     let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     let is_local = is_loopback(connection.peer) && is_loopback(connection.local);
-    Base::of(view, host, connection.is_tls, is_local)
+    Base::of(
+        view,
+        host,
+        connection.is_tls,
+        is_local,
+        &[connection.local.port()],
+    )
 }
 
 /// Checks a token that this node does not know.
@@ -64,12 +71,25 @@ pub async fn verify(
         );
         return Err(error::TOKEN_INVALID);
     }
-    let at_ms = shared.freshness.expiry_ms(clock::now());
-    let verified = shared.identities.verify(&view.auth, token, at_ms).await;
+    let (now, source) = (clock::now(), source(connection.peer.ip()));
+    let at_ms = shared.freshness.expiry_ms(now);
+    // Only these tokens count as failed: a JWT costs the issuer nothing, and an expired token must get its 401 to be renewed.
+    let is_strange = shared.identities.is_strange(&view.auth, token);
+    let max = view.bounds.failed_tokens_minute;
+    let is_suspect = is_strange && shared.failed_tokens.blocked(&source, max, now).is_some();
+    let verified = shared
+        .identities
+        .verify_from(&view.auth, token, at_ms, is_suspect)
+        .await;
     verified.map_err(|error| match error {
+        TokenError::Throttled => error::FAILED_TOKENS,
         TokenError::Refused(refusal) => {
             log(refusal.rule, &refusal.why);
+            if is_strange {
+                shared.failed_tokens.count(&source, now);
+            }
             match refusal.rule {
+                _ if is_suspect => error::FAILED_TOKENS,
                 "expired" => error::TOKEN_ENDED,
                 _ => error::TOKEN_INVALID,
             }

@@ -4,7 +4,7 @@ use super::{
     context::RequestContext,
     error::{self, LocalReply},
 };
-use crate::view::{View, copy_id};
+use crate::view::View;
 use proto::{
     admit::{Caller, Subject, admit},
     policy::{Usage, Verdict},
@@ -31,9 +31,7 @@ pub fn instead_of_denial(
             .servers
             .get(server)
             .and_then(|binding| binding.policy.as_deref());
-        let own = copy_id(&grant.id, person);
         let caller = Caller {
-            grant: &own,
             keys: None,
             ..*caller
         };

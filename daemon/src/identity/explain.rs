@@ -54,11 +54,11 @@ impl Identities {
             steps.add("token", false, why)
         } else {
             match self.verify(&view.auth, token, at_ms).await {
-                Ok(identity) => person(view, &identity, url, at_ms, &mut steps),
+                Ok(identity) => person(view, &identity, (url, &self.ports), at_ms, &mut steps),
                 Err(TokenError::Refused(refusal)) => {
                     steps.add(refusal.rule, false, refusal.why + " (401)")
                 }
-                Err(TokenError::Unavailable(why)) => steps.add("provider", false, why + " (503)"),
+                Err(error) => steps.add("provider", false, format!("{error} (503)")),
             }
         };
         Explanation {
@@ -91,7 +91,7 @@ fn grant_token(view: &View, token: &str, at_ms: u64, steps: &mut Steps) -> bool 
 fn person(
     view: &View,
     identity: &Identity,
-    url: Option<&str>,
+    asked: (Option<&str>, &[u16]),
     at_ms: u64,
     steps: &mut Steps,
 ) -> bool {
@@ -111,7 +111,7 @@ fn person(
         format!("{}, counted as {}", quoted(&identity.subject), identity.key),
     );
     let configured = issuer.map_or(&[][..], |issuer| &issuer.audiences);
-    let Some(endpoint) = audience(view, identity, configured, url, steps) else {
+    let Some(endpoint) = audience(view, identity, configured, asked, steps) else {
         return false;
     };
     if let Some(grant) = view.revocation(&claims) {
@@ -192,12 +192,12 @@ fn audience(
     view: &View,
     identity: &Identity,
     configured: &[String],
-    url: Option<&str>,
+    (url, ports): (Option<&str>, &[u16]),
     steps: &mut Steps,
 ) -> Option<String> {
     let asked = match url {
         Some(url) => {
-            let asked = located(view, url);
+            let asked = located(view, url, ports);
             if asked.is_none() {
                 let base = view
                     .auth
@@ -217,7 +217,7 @@ fn audience(
             let mut named = identity
                 .audiences
                 .iter()
-                .filter_map(|audience| located(view, audience));
+                .filter_map(|audience| located(view, audience, ports));
             named.find(|(base, _)| base.is_trusted)
         }
     };
@@ -238,10 +238,10 @@ fn audience(
 }
 
 /// What a request to this URL would be taken for.
-fn located(view: &View, text: &str) -> Option<(Base, String)> {
+fn located(view: &View, text: &str, ports: &[u16]) -> Option<(Base, String)> {
     let url = Url::parse(text).ok()?;
     let host = &url[Position::BeforeHost..Position::AfterPort];
-    let base = Base::of(view, host, url.scheme() == "https", true);
+    let base = Base::of(view, host, url.scheme() == "https", true, ports);
     let path = match &view.auth.url {
         Some(own) => text.strip_prefix(&**own)?,
         None => url.path(),

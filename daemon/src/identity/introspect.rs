@@ -4,6 +4,7 @@ use super::{TokenError, provider::Provider};
 use crate::{
     hash::hash_token,
     lock,
+    permit::Permits,
     view::{Identity, Issuer},
 };
 use http::StatusCode;
@@ -12,7 +13,7 @@ use proto::{
     identity::{Claims, Refusal, quoted},
 };
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -23,6 +24,14 @@ use zeroize::Zeroizing;
 const REMEMBERED: Duration = Duration::from_secs(60);
 /// Most questions at once.
 const OPEN_MAX: usize = 64;
+/// A token that was never active is asked about only while fewer are open, so that strangers cannot shut out the others.
+const OPEN_STRANGE_MAX: usize = 48;
+/// Most questions at once for sources that have sent too many wrong tokens, and how long a wrong one keeps its place. Good tokens
+/// from such an address, which may be a load balancer's, still get through.
+const OPEN_SUSPECT_MAX: usize = 4;
+const SUSPECT_PAUSE: Duration = Duration::from_millis(500);
+/// Most tokens of which it is remembered that they were active.
+const ACTIVE_MAX: usize = 50_000;
 /// Most tokens of which it is remembered that they are refused.
 const REFUSED_MAX: usize = 10_000;
 
@@ -32,18 +41,29 @@ type Answer = Result<Claims, TokenError>;
 pub(super) struct Questions {
     open: Mutex<HashMap<TokenHash, watch::Receiver<Option<Answer>>>>,
     refused: Mutex<HashMap<TokenHash, (Instant, Refusal)>>,
+    active: Mutex<HashSet<TokenHash>>,
+    suspects: Permits,
 }
 
 impl Questions {
+    pub(super) fn was_active(&self, hash: &TokenHash) -> bool {
+        lock(&self.active).contains(hash)
+    }
+
     /// All who come with one token wait for one question.
-    pub(super) async fn ask(self: &Arc<Self>, provider: Arc<Provider>, token: &str) -> Answer {
+    pub(super) async fn ask(
+        self: &Arc<Self>,
+        provider: Arc<Provider>,
+        token: &str,
+        is_suspect: bool,
+    ) -> Answer {
         let hash = hash_token(token.as_bytes());
         if let Some((at, refusal)) = lock(&self.refused).get(&hash)
             && at.elapsed() < REMEMBERED
         {
             return Err(refusal.clone().into());
         }
-        let mut answers = self.join(provider, hash, token)?;
+        let mut answers = self.join(provider, hash, token, is_suspect)?;
         let answer = answers.wait_for(Option::is_some).await.ok();
         let answer = answer.and_then(|answer| answer.clone());
         answer.unwrap_or_else(|| Err(TokenError::Unavailable("the gateway is stopping".into())))
@@ -54,14 +74,26 @@ impl Questions {
         provider: Arc<Provider>,
         hash: TokenHash,
         token: &str,
+        is_suspect: bool,
     ) -> Result<watch::Receiver<Option<Answer>>, TokenError> {
         let mut open = lock(&self.open);
         if let Some(answers) = open.get(&hash) {
             return Ok(answers.clone());
         }
-        if open.len() >= OPEN_MAX {
+        let place = is_suspect.then(|| {
+            self.suspects
+                .try_take(OPEN_SUSPECT_MAX)
+                .ok_or(TokenError::Throttled)
+        });
+        let place = place.transpose()?;
+        let most = if self.was_active(&hash) {
+            OPEN_MAX
+        } else {
+            OPEN_STRANGE_MAX
+        };
+        if open.len() >= most {
             let why = format!(
-                "{OPEN_MAX} introspections are waiting for {} already",
+                "{most} introspections are waiting for {} already",
                 provider.issuer.name
             );
             return Err(TokenError::Unavailable(why));
@@ -78,8 +110,19 @@ impl Questions {
                 }
                 refused.insert(hash, (Instant::now(), refusal.clone()));
             }
+            let is_active = answer.is_ok();
+            if is_active {
+                let mut active = lock(&questions.active);
+                if active.len() >= ACTIVE_MAX {
+                    active.retain(|kept| kept.0[0] % 4 != hash.0[0] % 4);
+                }
+                active.insert(hash);
+            }
             answered.send_replace(Some(answer));
             lock(&questions.open).remove(&hash);
+            if place.is_some() && !is_active {
+                tokio::time::sleep(SUSPECT_PAUSE).await;
+            }
         });
         Ok(answers)
     }

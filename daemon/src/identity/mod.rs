@@ -61,6 +61,9 @@ pub enum TokenError {
     /// It cannot be checked now, and may be good: a sentence for the operator.
     #[error("{0}")]
     Unavailable(String),
+    /// Its source has sent too many wrong tokens, and has to wait for a question to the issuer.
+    #[error("its address has sent more than `bounds.failed_tokens_minute` wrong tokens")]
+    Throttled,
 }
 
 /// What a node knows of issuers, tokens and people. All its futures are `Send`.
@@ -76,6 +79,8 @@ pub struct Identities {
     finished: sign_in::Finished,
     logged: Attempts<&'static str>,
     pub people: people::People,
+    /// The ports of the listeners, for explanations.
+    pub ports: Vec<u16>,
 }
 
 impl std::fmt::Debug for Identities {
@@ -105,6 +110,7 @@ impl Identities {
             finished: sign_in::Finished::default(),
             logged: Attempts::default(),
             people: people::People::default(),
+            ports: Vec::new(),
         }
     }
 
@@ -119,6 +125,24 @@ impl Identities {
         auth: &Auth,
         token: &str,
         at_ms: u64,
+    ) -> Result<Arc<Identity>, TokenError> {
+        self.verify_from(auth, token, at_ms, false).await
+    }
+
+    /// Whether checking this token costs a question to an issuer that has never called it active.
+    pub fn is_strange(&self, auth: &Auth, token: &str) -> bool {
+        let is_asked =
+            !Jwt::is_shaped(token) && auth.issuers.iter().any(|issuer| issuer.introspects);
+        is_asked && !self.questions.was_active(&hash_token(token.as_bytes()))
+    }
+
+    /// `is_suspect`: the token is strange, and its source has sent too many wrong ones.
+    pub async fn verify_from(
+        &self,
+        auth: &Auth,
+        token: &str,
+        at_ms: u64,
+        is_suspect: bool,
     ) -> Result<Arc<Identity>, TokenError> {
         let hash = hash_token(token.as_bytes());
         if let Some(identity) = self.tokens.get(&hash, at_ms) {
@@ -139,7 +163,10 @@ impl Identities {
             let why = "the token is neither a grant's nor a JWT: have the provider issue JWTs for this audience, or set \
                        `auth.introspect`";
             let issuer = issuer.ok_or_else(|| Refusal::new("form", why))?;
-            let claims = self.questions.ask(self.provider(issuer), token).await?;
+            let claims = self
+                .questions
+                .ask(self.provider(issuer), token, is_suspect)
+                .await?;
             (issuer, introspect::identity(issuer, claims, at_ms)?)
         };
         let identity = Arc::new(identity);

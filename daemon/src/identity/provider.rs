@@ -167,6 +167,12 @@ impl Provider {
             if is_current {
                 signature = check();
             }
+            // A token without `kid` announces no new key, so keys that are in order suffice to refuse it.
+            let state = self.state.borrow();
+            is_current |= jwt.key_id.is_none()
+                && state.published.is_some()
+                && state.problem.is_none()
+                && !state.is_fetching;
         }
         let key = || quoted(jwt.key_id.as_deref().unwrap_or("without a kid"));
         let issuer = &self.issuer.name;

@@ -23,8 +23,8 @@ pub struct Base {
 }
 
 impl Base {
-    /// `host` is a `Host` that is served; `is_local`: the connection comes from loopback and goes there.
-    pub fn of(view: &View, host: &str, is_tls: bool, is_local: bool) -> Self {
+    /// `host` is a `Host` that is served; `is_local`: the connection comes from loopback and goes there; `ports` are the gateway's own.
+    pub fn of(view: &View, host: &str, is_tls: bool, is_local: bool, ports: &[u16]) -> Self {
         if let Some(url) = &view.auth.url {
             return Self {
                 url: url.clone(),
@@ -41,15 +41,17 @@ impl Base {
             false => ("https", 443),
         };
         let port = authority.as_ref().and_then(Authority::port_u16);
-        let port = port
-            .filter(|port| *port != usual)
-            .map(|port| format!(":{port}"));
+        let port = port.filter(|port| *port != usual);
+        // Another port of the same host may be another service's.
+        let is_own_port = port.is_none_or(|port| ports.contains(&port));
+        let port = port.map(|port| format!(":{port}"));
         Self {
             url: format!("{scheme}://{host}{}", port.unwrap_or_default()).into(),
-            is_trusted: match is_loopback {
-                true => is_local,
-                false => view.hosts.iter().any(|known| known == bare),
-            },
+            is_trusted: is_own_port
+                && match is_loopback {
+                    true => is_local,
+                    false => view.hosts.iter().any(|known| known == bare),
+                },
         }
     }
 }

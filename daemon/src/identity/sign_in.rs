@@ -89,7 +89,7 @@ impl From<TokenError> for SignInError {
     fn from(error: TokenError) -> Self {
         match error {
             TokenError::Refused(refusal) => refusal.into(),
-            TokenError::Unavailable(why) => Self::Unavailable(why),
+            other => Self::Unavailable(other.to_string()),
         }
     }
 }

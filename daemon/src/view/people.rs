@@ -1,7 +1,7 @@
 //! People who come with a token of an issuer, and the grants that are for them.
 //!
 //! A grant with `who` is in [`View::grants`] like any other, under a key that is the hash of no token. A caller gets a copy of
-//! it with the id `<grant>/<key of the person>`, so that whatever is counted or bounded by grant is so by person.
+//! it with the id `<grant>/<key of the person>`, so that whatever is bounded or kept by grant is so by person.
 
 use super::{AccessDenied, Binding, Grant, View};
 use crate::lock;
@@ -68,14 +68,14 @@ pub struct Person {
     pub token: Zeroizing<String>,
     /// The gateway's URL as this person's client knows it, without a slash at its end.
     pub base: Arc<str>,
-    /// Stands for the grant in what must stay the same when the person's grant is another at each server.
+    /// `person/<key>`. It stands for the grant in limits and sessions, which are the same whichever grant a token fits.
     pub owner: GrantId,
 }
 
 impl Person {
     pub fn new(identity: Arc<Identity>, token: &str, base: Arc<str>) -> Self {
         Self {
-            owner: copy_id("*", &identity),
+            owner: copy_id("person", &identity),
             token: Zeroizing::new(token.to_owned()),
             identity,
             base,
@@ -131,7 +131,7 @@ impl PersonalGrant {
 }
 
 /// The id of a person's copy of a grant.
-pub fn copy_id(grant: &str, identity: &Identity) -> GrantId {
+fn copy_id(grant: &str, identity: &Identity) -> GrantId {
     GrantId::new(&[grant, "/", &identity.key].concat())
 }
 

@@ -216,8 +216,8 @@ impl Resource<'_> {
                 quoted(&format!("{base}{}", self.path)),
             ),
             (_, None) => format!(
-                "the token is for {}, and was not sent to a name in `hosts`: add the gateway's name there, or set \
-                 `auth.url` or `auth.audience`",
+                "the token is for {}, and was not sent to a name in `hosts` at the usual port or the listener's: add the \
+                 gateway's name there, or set `auth.url` or `auth.audience`",
                 named.join(" and "),
             ),
         };

@@ -123,24 +123,38 @@ async fn show(visit: Visit) -> Reply {
         limit: Some(ITEMS_MAX as u32),
         ..GetUsage::default()
     };
-    let (active, counters, stops, people, recent) = tokio::join!(
-        visit.call(GetGrant { id: name.clone() }),
+    let active = visit.call(GetGrant { id: name.clone() }).await;
+    let active = active.map(|active| (active.tokens, active.servers, active.who));
+    let (tokens, bindings, who) = active.unwrap_or_default();
+    // A person's counters are those of a policy on a server, whichever grant leads there.
+    let owner = if who.is_some() {
+        "person"
+    } else {
+        name.as_str()
+    };
+    let is_own = |counter: &Counter| {
+        let mut parts = counter.limit.split('/');
+        let (server, policy) = (parts.next(), parts.next());
+        let is_bound = |binding: &Binding| {
+            server == Some(binding.server.as_str()) && policy == binding.policy.as_deref()
+        };
+        limits::grant_of(counter) == owner && (who.is_none() || bindings.iter().any(is_bound))
+    };
+    let (counters, stops, people, recent) = tokio::join!(
         visit.call(GetLimits {
-            filter: Some(name.clone()),
+            filter: Some(owner.to_owned()),
             top: None
         }),
         visit.call(GetStops {}),
         visit.call(people),
         activity::recent(&visit, "grant", &name),
     );
-    let active = active.map(|active| (active.tokens, active.servers, active.who));
-    let (tokens, bindings, who) = active.unwrap_or_default();
     let is_stopped = stops::covers(&stops.unwrap_or_default().stops, StopScope::Grant, &name);
     let mut people = people.unwrap_or_default().rows;
     people.retain(|row| row.key.iter().any(|person| !person.is_empty()));
     let counters = counters.map(|found| {
         let mut own = found.counters;
-        own.retain(|counter| limits::is_of_grant(counter) && limits::grant_of(counter) == name);
+        own.retain(|counter| limits::is_of_grant(counter) && is_own(counter));
         own.sort_by_key(|counter| std::cmp::Reverse(counter.used_permille));
         own
     });

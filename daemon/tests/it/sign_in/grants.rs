@@ -105,6 +105,25 @@ fn the_first_grant_that_matches_and_names_the_server_holds_and_counts_each_perso
 }
 
 #[test]
+fn a_person_has_one_counter_under_a_policy_whichever_grant_their_token_fits() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let grants = json!([
+        { "id": "writers", "who": { "scope": "write" }, "servers": { "s": "few" } },
+        { "id": "staff", "who": "everyone", "servers": { "s": "few" } },
+    ]);
+    let gate = start(&config(&server, &issuer.auth(), &grants));
+    let calls = |scope: &str| {
+        allowed(
+            &client(&gate, "/mcp/s", &issuer.token(json!({ "scope": scope }))),
+            "echo",
+            3,
+        )
+    };
+    assert_eq!([calls("read"), calls("write"), calls("read")], [3, 2, 0]);
+    assert!(done(&gate, &["limits", "show"]).contains("person/"));
+}
+
+#[test]
 fn a_missing_scope_is_named_with_all_others() {
     let (server, issuer) = (upstream(), Issuer::start());
     let grants = json!([

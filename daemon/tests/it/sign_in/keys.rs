@@ -116,6 +116,8 @@ fn an_unknown_key_gets_401_after_a_fetch_and_503_while_none_may_follow() {
         )
     };
     assert_eq!(by("a").status, 401);
+    let forged = Key::new("ES256", "").sign(&json!({ "kid": null }), &issuer.claims(&json!({})));
+    assert_eq!(echo(&gate, &forged).status, 401, "it announces no new key");
     let second = by("b");
     assert_eq!(
         (second.status, second.header("retry-after")),
@@ -318,4 +320,38 @@ fn an_opaque_token_is_asked_about_once_and_a_silent_provider_means_503() {
         [echo(&gate, "new").status, echo(&gate, "good").status],
         [503, 200]
     );
+}
+
+#[test]
+fn an_address_that_sends_junk_gets_429_and_few_questions_while_good_tokens_pass() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let auth = changed(
+        issuer.auth(),
+        &json!({ "introspect": true, "client_id": "gate", "client_secret": "s" }),
+    );
+    let gate =
+        start(&(config(&server, &auth, &staff("open")) + "bounds: { failed_tokens_minute: 3 }\n"));
+    // An answer that ends now is asked for again with each request.
+    let active = issuer.claims(&json!({ "active": true, "exp": issuer::now_s() }));
+    issuer.change(|state| state.answer = active.clone());
+    assert_eq!(echo(&gate, "known").status, 200);
+
+    issuer.change(|state| (state.answer, state.asked) = (json!({ "active": false }), Vec::new()));
+    let began = Instant::now();
+    let statuses: Vec<_> = (0..100)
+        .map(|n| echo(&gate, &format!("junk-{n}")).status)
+        .collect();
+    let throttled = statuses.iter().filter(|status| **status == 429).count();
+    assert!(
+        statuses[0] == 401 && throttled >= 94,
+        "a minute may have ended, and no more: {statuses:?}"
+    );
+    let most = 2 * 3 + 4 * (1 + began.elapsed().as_millis() as usize / 500);
+    assert!(issuer.asked("/introspect") <= most);
+
+    issuer.change(|state| state.answer = active);
+    assert_eq!(echo(&gate, "known").status, 200);
+    eventually("a new token gets its turn", || {
+        echo(&gate, "new").status == 200
+    });
 }

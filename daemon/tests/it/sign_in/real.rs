@@ -1,7 +1,7 @@
 //! The official clients and a real provider, npm's `oidc-provider`.
 
 use super::{
-    web::{balancer, browse, field, form, get, json_of, post_form},
+    web::{balance, browse, field, form, get, json_of, post_form},
     *,
 };
 use crate::{
@@ -83,12 +83,17 @@ fn the_official_clients_sign_in_and_call_through_three_nodes_and_ten_clients_of_
         { "id": "support", "who": { "groups": "support" }, "servers": { "s": "open" } },
         { "id": "sales", "who": { "groups": "sales" }, "servers": { "s": "few" } },
     ]);
+    let front = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = front.local_addr().unwrap();
     let nodes = patient(&config(
         &server,
-        &json!({ "issuer": issuer, "scopes": "mcp" }),
+        &json!({ "issuer": issuer, "scopes": "mcp", "url": format!("http://{address}") }),
         &grants,
     ));
-    let address = balancer(nodes.iter().map(|node| node.gate().address).collect());
+    balance(
+        front,
+        nodes.iter().map(|node| node.gate().address).collect(),
+    );
     let url = format!("http://{address}/mcp/s");
     let (authorize, token) = (format!("{issuer}/auth"), format!("{issuer}/token"));
     let signed_in = |n: usize, person: &str| Client {

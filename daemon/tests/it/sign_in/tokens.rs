@@ -341,13 +341,22 @@ fn only_a_name_that_the_operator_wrote_counts_as_audience() {
         ),
         401
     );
-    assert_eq!(
-        status("127.0.0.1", "localhost:3000", "http://localhost:3000/mcp/s"),
-        405
-    );
-    assert_eq!(
-        status("192.0.2.1", "localhost:3000", "http://localhost:3000/mcp/s"),
-        401
+    let own = gate.address.port();
+    for (source, origin, wanted) in [
+        ("127.0.0.1", format!("http://localhost:{own}"), 405),
+        ("192.0.2.1", format!("http://localhost:{own}"), 401),
+        ("127.0.0.1", "http://localhost:3000".into(), 401),
+        ("192.0.2.1", format!("https://gate.example.com:{own}"), 405),
+        ("192.0.2.1", "https://gate.example.com:8443".into(), 401),
+    ] {
+        let host = origin.split_once("//").unwrap().1;
+        assert_eq!(status(source, host, &origin), wanted, "{source} {origin}");
+    }
+    let of_neighbour = issuer.token(json!({ "aud": "https://gate.example.com:8443" }));
+    assert!(
+        explain(&gate, &of_neighbour, &[])
+            .0
+            .contains("NO  audience")
     );
 
     let auth = json!({ "issuer": issuer.url, "url": "https://example.com/gate/" });

@@ -90,9 +90,7 @@ pub fn browse(start: &str, person: &str, until: &str) -> Result<String, Reply> {
 }
 
 /// Hands each request to the next of these nodes, with its `Host`.
-pub fn balancer(nodes: Vec<SocketAddr>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
+pub fn balance(listener: TcpListener, nodes: Vec<SocketAddr>) {
     std::thread::spawn(move || {
         for (client, node) in listener
             .incoming()
@@ -102,7 +100,6 @@ pub fn balancer(nodes: Vec<SocketAddr>) -> SocketAddr {
             std::thread::spawn(move || relay(client, node));
         }
     });
-    address
 }
 
 fn relay(mut client: TcpStream, node: SocketAddr) -> io::Result<()> {
