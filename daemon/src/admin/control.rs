@@ -195,7 +195,7 @@ async fn written(
             detail: None,
         })
     });
-    audited(state, caller, action, Some(name), change).await
+    Box::pin(audited(state, caller, action, Some(name), change)).await
 }
 
 pub(super) fn failed(kind: Kind, name: &str, error: WriteError) -> ChangeError {

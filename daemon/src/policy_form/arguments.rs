@@ -96,7 +96,7 @@ pub fn arguments(schema: &Value) -> Vec<Argument> {
     let mut found = Vec::new();
     let mut level = vec![("args".to_owned(), schema)];
     for depth in 0..DEPTH_MAX {
-        let inner = level.iter().flat_map(|(path, outer)| inside(path, *outer));
+        let inner = level.iter().flat_map(|(path, outer)| inside(path, outer));
         let inner = inner.filter(|(path, ..)| path.len() <= PATH_BYTES_MAX);
         let mut next = Vec::new();
         for (path, own, required) in inner.take(ARGUMENTS_MAX - found.len()) {

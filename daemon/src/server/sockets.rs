@@ -41,6 +41,24 @@ pub(super) fn bind(address: SocketAddr, runtimes: usize) -> anyhow::Result<Vec<T
         .collect()
 }
 
+/// The URL at which a browser on this machine reaches the endpoints without TLS, if there is one.
+pub(super) fn local_url(
+    listeners: &[crate::settings::Listener],
+    bound: &[SocketAddr],
+) -> Option<String> {
+    let mut all = listeners.iter().zip(bound);
+    all.find_map(|(listener, address)| {
+        let is_plain = listener.serve.mcp && listener.tls.is_none() && listener.proxies.is_empty();
+        match address.ip() {
+            ip if is_plain && ip.is_loopback() => Some(format!("http://{address}")),
+            ip if is_plain && ip.is_unspecified() => {
+                Some(format!("http://localhost:{}", address.port()))
+            }
+            _ => None,
+        }
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,22 +105,4 @@ mod tests {
             });
         }
     }
-}
-
-/// The URL at which a browser on this machine reaches the endpoints without TLS, if there is one.
-pub(super) fn local_url(
-    listeners: &[crate::settings::Listener],
-    bound: &[SocketAddr],
-) -> Option<String> {
-    let mut all = listeners.iter().zip(bound);
-    all.find_map(|(listener, address)| {
-        let is_plain = listener.serve.mcp && listener.tls.is_none() && listener.proxies.is_empty();
-        match address.ip() {
-            ip if is_plain && ip.is_loopback() => Some(format!("http://{address}")),
-            ip if is_plain && ip.is_unspecified() => {
-                Some(format!("http://localhost:{}", address.port()))
-            }
-            _ => None,
-        }
-    })
 }
