@@ -12,6 +12,7 @@ mod leader;
 mod logger;
 mod patience;
 mod proposals;
+mod reads;
 mod recalls;
 mod store;
 mod succession;

@@ -1,0 +1,140 @@
+//! How a leader answers reads: once a quorum has confirmed that it still leads.
+
+use super::{
+    Replica,
+    proposals::{PendingRead, ReadKind},
+};
+use crate::wire::{MemberAddress, MemberStatus, PAGE_BYTES, Response, Status};
+use proto::{
+    command::{NodeId, Role},
+    time::Now,
+};
+
+/// A lease client that was silent for this long counts as unreachable.
+const CLIENT_SILENT_NS: u64 = 3_000_000_000;
+
+impl Replica {
+    /// Confirms with a quorum that this node still leads, for all reads that wait.
+    pub(super) fn confirm_leadership(&mut self) {
+        if self.proposals.reads.is_empty() || self.proposals.reading.is_some() {
+            return;
+        }
+        self.read_number += 1;
+        let reads = std::mem::take(&mut self.proposals.reads);
+        self.proposals.reading = Some((self.read_number, reads));
+        // If these heartbeats are lost, the next regular heartbeat repeats the request.
+        self.raft
+            .read_index(self.read_number.to_le_bytes().to_vec());
+    }
+
+    /// A quorum confirmed this leader: the state at `index` is recent enough for the reads with this number.
+    pub(super) fn read_confirmed(&mut self, number: &[u8], index: u64) {
+        let is_awaited =
+            |(awaited, _): &mut (u64, Vec<PendingRead>)| awaited.to_le_bytes() == *number;
+        if let Some((_, reads)) = self.proposals.reading.take_if(is_awaited) {
+            self.proposals.readable.push_back((index, reads));
+        }
+    }
+
+    pub(super) fn respond_to_reads(&mut self, now: Now) {
+        for read in self.proposals.take_readable(self.machine.index()) {
+            let response = match read.kind {
+                ReadKind::Fresh(have) => Response::Fresh {
+                    at: self.at(),
+                    page: self.machine.page_for(read.requester.node, have, PAGE_BYTES),
+                    members_version: self.machine.members_version(),
+                },
+                ReadKind::Counters(counters) => {
+                    let (rows, total) = self.machine.ledger().rows(&counters);
+                    let at = self.at();
+                    Response::Counters { rows, total, at }
+                }
+                ReadKind::Status => Response::Status(Box::new(self.status(now))),
+                ReadKind::UsedUp => Response::UsedUp(self.machine.ledger().used_up()),
+                ReadKind::Location(key) => {
+                    Response::Location(self.machine.locations().get(key, self.machine.now_ms()))
+                }
+                ReadKind::Approvals(query) => {
+                    Response::Approvals(self.machine.approvals().read(query, self.machine.now_ms()))
+                }
+                ReadKind::Vault(query) => Response::Vault(self.machine.vault().read(&query)),
+                ReadKind::History { name, before } => {
+                    Response::History(self.machine.history().page(&name, before, PAGE_BYTES))
+                }
+            };
+            self.respond(read.requester, response);
+        }
+    }
+
+    /// The members, as applied here.
+    pub(super) fn members(&self) -> Response {
+        let members = self.machine.members().map(|(node, entry)| MemberAddress {
+            node,
+            role: entry.role,
+            address: entry.address.clone(),
+        });
+        Response::Members {
+            members: members.collect(),
+            members_version: self.machine.members_version(),
+            leader: self.leader(),
+        }
+    }
+
+    fn status(&self, now: Now) -> Status {
+        let raft = &self.raft.raft;
+        let ledger = self.machine.ledger();
+        let configuration = self.machine.configuration();
+        let members = self.machine.members().map(|(node, entry)| MemberStatus {
+            node,
+            name: entry.name.clone(),
+            address: entry.address.clone(),
+            role: entry.role,
+            learner: entry.role == Role::Voter && !configuration.is_lasting_voter(node),
+            reachable: self.is_reachable(node, now),
+            matched: raft
+                .prs()
+                .get(node.0)
+                .map_or(0, |progress| progress.matched),
+            clock_offset_ms: match node == self.settings.node {
+                true => Some(0),
+                false => self.clock.offset_ms(node, now),
+            },
+            rules_max: self.machine.rules_max_of(node),
+            leaving: entry.leaving,
+        });
+        Status {
+            cluster: self.machine.cluster(),
+            leader: self.settings.node,
+            term: raft.term,
+            committed: raft.raft_log.committed,
+            applied: self.machine.index(),
+            now_ms: self.machine.now_ms(),
+            rules_version: self.machine.rules_version(),
+            members: members.collect(),
+            counters: ledger.counters() as u64,
+            limits: ledger.limits() as u64,
+            conflicts: ledger.conflicts(),
+            control_version: self.machine.control().version(),
+            clock_problem: self.clock.problem().map(|problem| problem.to_string()),
+        }
+    }
+
+    /// Whether the node was heard from recently: a voter within an election timeout; a lease client, which sends about
+    /// one request per second, within [`CLIENT_SILENT_NS`].
+    pub(super) fn is_reachable(&self, node: NodeId, now: Now) -> bool {
+        let ticks = self.settings.election_ticks as u64;
+        let election_ns = ticks
+            .saturating_mul(self.settings.tick_ms)
+            .saturating_mul(1_000_000);
+        let within_ns = match self.machine.member(node).map(|entry| entry.role) {
+            Some(Role::Client) => CLIENT_SILENT_NS,
+            _ => election_ns,
+        };
+        let since = |at: &u64| now.boot_ns.saturating_sub(*at);
+        node == self.settings.node
+            || self
+                .last_contact_ns
+                .get(&node)
+                .is_some_and(|at| since(at) <= within_ns)
+    }
+}
