@@ -58,6 +58,12 @@ impl Baseline {
         });
     }
 
+    /// How much more one case costs than another.
+    pub fn percent_more(&self, case: &str, other: &str) -> Option<f64> {
+        let count = |name| Some(self.rows.iter().find(|row| row.name == name)?.instructions as f64);
+        Some(100.0 * (count(case)? / count(other)? - 1.0))
+    }
+
     fn path() -> PathBuf {
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("instructions/baseline.txt")
     }

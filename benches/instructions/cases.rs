@@ -96,7 +96,7 @@ pub fn all() -> Vec<Case> {
         });
     }
     cases.push(Case {
-        name: "request with spans on, unsampled".into(),
+        name: "request with dashboard and spans".into(),
         make: Box::new(|| request(Gateway::start_unsampled(), Ends::connect)),
         within: Some(TASKS),
     });

@@ -13,6 +13,17 @@ mod inside;
 use baseline::{Baseline, Compared};
 use std::process::ExitCode;
 
+/// Cases that may cost only so many percent more than another of the same run.
+const ALMOST_FREE: [(&str, &str, f64); 3] = [
+    (
+        "request with dashboard and spans",
+        "request through the gateway",
+        1.0,
+    ),
+    ("request of a person", "request through the gateway", 2.0),
+    ("request of a person at /mcp", "request at /mcp", 2.0),
+];
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     // Cargo adds `--bench`.
@@ -71,6 +82,13 @@ fn measure() -> Result<Baseline, String> {
 }
 
 fn compare(found: &Baseline) -> Result<(), String> {
+    for (case, plain, most) in ALMOST_FREE {
+        let percent = found.percent_more(case, plain).ok_or("a case is missing")?;
+        println!("{case}: {percent:+.1} % against {plain}");
+        if percent > most {
+            return Err(format!("{case} may cost {most} % more than {plain}"));
+        }
+    }
     let compared = Baseline::read()?.compare(found);
     match compared {
         Compared::Elsewhere(why) if std::env::var_os("CI").is_some() => Err(format!(

@@ -35,7 +35,7 @@ pub enum ClientError {
     )]
     NoGateway { path: PathBuf, cause: io::Error },
     #[error(
-        "no gateway answers at {url}: {cause} (is this its `admin.tcp`? --admin-ca-file names a certificate to trust)"
+        "no gateway answers at {url}: {cause} (is this its `admin.tcp`, with https only if that has `tls`? --admin-ca-file names a certificate to trust)"
     )]
     NotConnected { url: String, cause: io::Error },
     /// Something listens there that is no gateway, or hangs.
@@ -192,7 +192,10 @@ async fn send_to(
     let failure: Option<Failure> = serde_json::from_slice(&body).ok();
     Err(ClientError::Rejected {
         status,
-        error: failure.map_or_else(|| "no reason given".into(), |failure| failure.error),
+        error: failure.map_or_else(
+            || "no reason given; is this the admin API?".into(),
+            |failure| failure.error,
+        ),
     })
 }
 

@@ -158,7 +158,8 @@ pub(super) async fn try_call(request: TryCall, document: Bytes) -> Result<Tried,
     .await
 }
 
-/// Revocations run on this thread, and a document can be long.
+/// Revocations run on this thread, and a document can be long. Work that has begun keeps its turn although its
+/// caller leaves.
 async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, AdminError> + Send + 'static,
 ) -> Result<T, AdminError> {
@@ -168,5 +169,8 @@ async fn aside<T: Send + 'static>(
             "the call failed".to_owned(),
         )
     };
-    tokio::task::spawn_blocking(work).await.map_err(failed)?
+    static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
+    let turn = TURNS.acquire().await;
+    let in_turn = move || (work(), turn).0;
+    tokio::task::spawn_blocking(in_turn).await.map_err(failed)?
 }

@@ -229,7 +229,7 @@ async fn what_was_counted_is_on_the_metrics_page() {
 #[tokio::test]
 async fn unknown_paths_and_unfit_requests_are_rejected() {
     let running = Running::start(None);
-    let long = "x".repeat(80 << 10);
+    let long = "x".repeat(160 << 10);
     let many: String = (0..64).map(|i| format!("x{i}: 1\r\n")).collect();
     for (request, status) in [
         (get("/v1/nothing", ""), "404"),

@@ -284,8 +284,9 @@ fn problems_of_servers_are_reported_with_their_places() {
                 "7:7 the gateway sets `Host` itself",
                 "8:7 the gateway sets `Mcp-Method` itself",
                 "9:12 the value holds characters",
+                "10:7 `x-a` is set twice",
                 "11:13 unknown key `evn`",
-                "12:12 expected text in quotes, `{file: …}` or `{env: …}`, found 5",
+                "12:12 expected text in quotes, `{file: …}`, `{env: …}`, `{claim: …}`",
                 "13:12 the value holds characters",
             ],
         ),
@@ -489,7 +490,7 @@ fn problems_in_other_files_name_those_files() {
         [
             "tollgate.yaml:2:1: error: unknown key `server`; did you mean `servers`?",
             "more.yaml:1:7: error: the grant `a` has no token: give it `token_sha256`, or `who` for people who sign in",
-            "more.yaml:2:3: error: unknown key `tokens`; known here: id, label, token_sha256, who, former_tokens, expires, revoked, servers",
+            "more.yaml:2:3: error: unknown key `tokens`; known here: id, label, token_sha256, who, former_tokens, expires, revoked, access, servers",
             "more.yaml:3:7: error: the grant `b` has no token: give it `token_sha256`, or `who` for people who sign in",
         ]
     );
@@ -649,7 +650,7 @@ fn with_commented_keys(text: &str) -> String {
     let uncommented = lines.map(|line| {
         let bare = line.trim_start();
         match bare.strip_prefix('#') {
-            Some(rest) if rest.starts_with(|c: char| c.is_ascii_alphabetic()) => {
+            Some(rest) if rest.starts_with(|c: char| c.is_ascii_alphabetic() || c == '-') => {
                 line.replacen('#', "", 1)
             }
             _ => line.to_owned(),

@@ -245,8 +245,28 @@ async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
 }
 
 async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
-    let found = visit.call(filter.usage()).await?;
+    let request = filter.usage();
+    let (since, most) = (request.since.clone().unwrap_or_default(), request.limit);
+    let found = visit.call(request).await?;
     let names: Vec<&str> = filter.by.split(',').collect();
+    // A row leads to the lines that it has counted.
+    let mut kept = vec![
+        (
+            "show",
+            if filter.show == "denied" {
+                "denied"
+            } else {
+                "calls"
+            },
+        ),
+        ("grant", &filter.grant),
+        ("person", &filter.person),
+        ("server", &filter.server),
+        ("tool", &filter.tool),
+        ("since", &since),
+        ("until", &filter.until),
+    ];
+    kept.retain(|(name, _)| !names.contains(name));
     let headings: Vec<String> = names.iter().map(|name| words::capital(name)).collect();
     let columns = headings.iter().map(|heading| (heading.as_str(), ""));
     let columns: Vec<_> = columns
@@ -254,7 +274,7 @@ async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
         .collect();
     let rows = html! {
         @for row in &found.rows {
-            @let query: Vec<_> = names.iter().copied().zip(row.key.iter().map(String::as_str)).chain([("since", filter.since.as_str()), ("until", filter.until.as_str())]).collect();
+            @let query: Vec<_> = names.iter().copied().zip(row.key.iter().map(String::as_str)).chain(kept.iter().copied()).collect();
             tr {
                 @for (index, key) in row.key.iter().enumerate() {
                     td {
@@ -270,7 +290,10 @@ async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
     };
     Ok(html! {
         (ui::gaps(&found.unheard, &found.remarks))
-        div.card #usage { @if found.rows.is_empty() { (ui::nothing("No call matches.")) } @else { (table(&columns, rows)) } }
+        div.card #usage {
+            @if found.rows.is_empty() { (ui::nothing("No call matches.")) } @else { (table(&columns, rows)) }
+            @if most == Some(found.rows.len() as u32) { footer.muted.small { (ui::message("These have the most calls. `tollgate audit --by` lists more.")) } }
+        }
     })
 }
 

@@ -1,13 +1,49 @@
-//! Joins two changes of one text, line by line.
+//! Joins two changes of one policy, line by line.
 
+use super::PolicyForm;
 use similar::{DiffTag, TextDiff};
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// After this time a comparison settles for a coarser answer.
 const COMPARE_WAIT: Duration = Duration::from_millis(250);
 
-/// The text with both changes; none if they touch the same lines. Of lines added in one place, theirs come first.
+/// The policy with both changes; none if they touch the same lines or the same tool. Lines alone do not tell: one that is added
+/// behind the other's new tool becomes a rule of that tool.
 pub fn merge(base: &str, theirs: &str, ours: &str) -> Option<String> {
+    let merged = merge_lines(base, theirs, ours)?;
+    let [base, theirs, ours, both] = [base, theirs, ours, &merged].map(meaning);
+    let (base, theirs, ours, both) = (base?, theirs?, ours?, both?);
+    let mut parts = [&theirs, &ours, &both].into_iter().flat_map(BTreeMap::keys);
+    let is_as_meant = parts.all(|part| {
+        let [base, theirs, ours, both] = [&base, &theirs, &ours, &both].map(|all| all.get(part));
+        ours == base && both == theirs || (theirs == base || theirs == ours) && both == ours
+    });
+    is_as_meant.then_some(merged)
+}
+
+/// What a policy says about each name, and under the empty one about everything else.
+fn meaning(text: &str) -> Option<BTreeMap<String, String>> {
+    let mut policy = PolicyForm::read(text).ok()?.loaded.policy;
+    let mut parts = BTreeMap::new();
+    for tool in std::mem::take(&mut policy.tools) {
+        parts.insert(
+            format!("tool {}", tool.name),
+            serde_json::to_string(&tool).ok()?,
+        );
+    }
+    for hidden in std::mem::take(&mut policy.hide) {
+        parts
+            .entry(format!("tool {}", hidden.name))
+            .or_default()
+            .push_str(" hidden");
+    }
+    policy.all_first &= !policy.all.is_empty();
+    parts.insert(String::new(), serde_json::to_string(&policy).ok()?);
+    Some(parts)
+}
+
+/// Of lines added in one place, theirs come first.
+fn merge_lines(base: &str, theirs: &str, ours: &str) -> Option<String> {
     let [base, theirs, ours] = [base, theirs, ours].map(|text| text.lines().collect::<Vec<_>>());
     let mut all = changes(&base, &theirs);
     all.extend(changes(&base, &ours));

@@ -288,11 +288,14 @@ fn literal(typed: &str, is_text: bool) -> Result<Node, String> {
 
 /// The items between the commas that are not in quotes.
 fn split(typed: &str) -> Vec<&str> {
-    let (mut in_quotes, mut escaped) = (false, false);
+    let (mut in_quotes, mut escaped, mut begins) = (false, false, true);
     let separates = |c: char| {
-        in_quotes ^= c == '"' && !escaped;
+        // Inside an item a quote is a character, as in 5" disk.
+        in_quotes ^= c == '"' && !escaped && (begins || in_quotes);
         escaped = c == '\\' && !escaped;
-        c == ',' && !in_quotes
+        let ends = c == ',' && !in_quotes;
+        begins = ends || begins && c.is_whitespace();
+        ends
     };
     let items = typed.split(separates).map(str::trim);
     items.filter(|item| !item.is_empty()).collect()

@@ -14,6 +14,9 @@ use proto::{
 const TOOLS: Step<'static> = Step::Field("tools");
 const HIDE: Step<'static> = Step::Field("hide");
 
+/// Most limits, rules and conditions in a row that is changed. Each change reads the whole document again.
+const PARTS_MAX: usize = 48;
+
 /// Why a change was not made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -60,6 +63,17 @@ impl PolicyForm {
             return Err(Refusal::new(Field::Row, why));
         }
         let entry = self.entry(tool);
+        let conditions = row.rules.iter().map(|rule| 1 + rule.conditions.len());
+        if row.limits.len() + conditions.sum::<usize>() > PARTS_MAX {
+            let why = format!(
+                "A row has at most {PARTS_MAX} limits, rules and conditions: change this tool in the text."
+            );
+            return Err(Refusal::new(Field::Row, why));
+        }
+        if row.rules.iter().any(|rule| would_lose_keys(rule, entry)) {
+            let why = "This rule has keys that only the text shows, and another effect would lose them: change it in the text.";
+            return Err(Refusal::new(Field::Row, why));
+        }
         let mut wanted = row.clone();
         let switches = row.action != now.action;
         if switches {
@@ -179,6 +193,15 @@ impl PolicyForm {
     }
 }
 
+/// A rule with another effect is written anew from its fields.
+fn would_lose_keys(rule: &Rule, entry: Option<(&str, &Node)>) -> bool {
+    let moved = rule.source.filter(|(list, _)| *list != rule.effect);
+    let node = moved.and_then(|(list, at)| items(entry?.1.field(list.key())).get(at));
+    let has_field =
+        |key: &str| ["conditions", "reason", "on_deny", "message"].contains(&&*key.to_lowercase());
+    node.is_some_and(|node| node.entries().iter().any(|entry| !has_field(&entry.key)))
+}
+
 /// Gives a row what its new action needs, and takes away what contradicts it. Of what only becomes idle, the plain parts
 /// go too: a person who steps through the actions leaves nothing behind, and loses nothing that took thought.
 fn switch(row: &mut Row, entry: Option<&Node>) {
@@ -191,7 +214,11 @@ fn switch(row: &mut Row, entry: Option<&Node>) {
     let is_alone = row.limits.len() == 1;
     row.limits.retain(|limit| {
         let keys = ["counter", "window", "max", "scope"];
-        let is_plain = is_alone && has_only("limits", limit.index, &keys);
+        let is_as_offered = Limit {
+            index: limit.index,
+            ..Limit::new(30, "minute")
+        } == *limit;
+        let is_plain = is_alone && is_as_offered && has_only("limits", limit.index, &keys);
         action == Action::Limit || (action != Action::Allow && !is_plain)
     });
     row.rules.retain(|rule| {

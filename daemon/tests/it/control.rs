@@ -357,7 +357,13 @@ fn a_secret_that_a_server_of_the_cluster_refers_to_is_read_on_the_node_and_follo
     let client = gate.client("s", &token(&done(&gate, &create)));
     assert_eq!(client.call("echo", json!({})).status, 200);
     let shown = told(&done(&gate, &["server", "show", "s"]));
-    assert!(shown.contains("key") && !shown.contains("one\n"), "{shown}");
+    assert!(
+        shown.contains("key")
+            && !shown
+                .split(|c: char| !c.is_alphabetic())
+                .any(|word| word == "one"),
+        "{shown}"
+    );
     // Gone: the grant that needs it is refused, not served without.
     std::fs::remove_file(&secret).unwrap();
     eventually("it is refused", || {

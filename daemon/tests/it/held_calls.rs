@@ -331,7 +331,7 @@ fn a_call_needs_the_yes_of_each_rule_that_names_other_people() {
             .approver
             .answer(&named.id, true, "")
             .unwrap_err()
-            .contains("other people")
+            .contains("the rule names")
     );
 }
 

@@ -273,6 +273,62 @@ fn stepping_through_the_actions_leaves_nothing_behind_and_keeps_conditions() {
 }
 
 #[test]
+fn no_choice_loses_a_chosen_limit_or_a_key_without_a_field() {
+    let limited = yaml("tools:\n  a: { limits: [{ counter: c, window: day, max: 5 }] }\n");
+    let approved = edit(&limited, "a", |row| row.action = Action::Approve).unwrap();
+    assert_eq!(
+        edit(&approved, "a", |row| row.action = Action::Limit).unwrap(),
+        limited
+    );
+
+    let named = yaml(
+        "tools:\n  a:\n    approve: [{ conditions: [{ path: args.n, op: gt, value: 5 }], needs: 2 }]\n",
+    );
+    let refused = edit(&named, "a", |row| row.rules[0].effect = Effect::Deny).unwrap_err();
+    assert!(
+        refused.message.contains("only the text shows"),
+        "{refused:?}"
+    );
+    let many = |row: &mut Row| row.limits = vec![Limit::new(1, "day"); 49];
+    assert!(
+        edit(&named, "a", many)
+            .unwrap_err()
+            .message
+            .contains("at most 48")
+    );
+}
+
+#[test]
+fn a_quote_inside_an_item_swallows_no_other() {
+    let rule = when(Effect::Deny, "args.x", "in", r#"5" disk, "a, b", prod"#);
+    let text = edit(&yaml("tools:\n  a: {}\n"), "a", |row| {
+        row.rules = vec![rule.clone()]
+    })
+    .unwrap();
+    let document: serde_json::Value =
+        proto::doc::from_node(&proto::doc::parse(&text).unwrap()).unwrap();
+    let items = &document["tools"]["a"]["deny_if"][0]["conditions"][0]["value"];
+    assert_eq!(*items, json!(["5\" disk", "a, b", "prod"]));
+}
+
+#[test]
+fn two_changes_are_joined_only_if_each_keeps_its_tool() {
+    let base = "version: '1'\ndefault: allow\ntools:\n  a:\n    require:\n      - conditions: [{ path: args.n, op: lt, value: 5 }]\n";
+    let with = |tool, action| edit(base, tool, |row| row.action = action).unwrap();
+    let theirs = with("b", Action::Limit);
+    assert_eq!(
+        daemon::policy_form::merge(base, &theirs, &with("a", Action::Deny)),
+        None
+    );
+    let joined =
+        read(&daemon::policy_form::merge(base, &theirs, &with("c", Action::Deny)).unwrap());
+    assert_eq!(
+        ["a", "b", "c"].map(|tool| joined.row(tool).action),
+        [Action::Allow, Action::Limit, Action::Deny]
+    );
+}
+
+#[test]
 fn a_schema_gives_arguments_with_their_kinds() {
     let found = arguments(&json!({
         "required": ["id"],

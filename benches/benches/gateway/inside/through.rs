@@ -17,7 +17,7 @@ pub struct Gateway {
     pub upstream: SocketAddr,
     stop: watch::Sender<bool>,
     serving: Option<JoinHandle<()>>,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl Gateway {
@@ -25,10 +25,53 @@ impl Gateway {
         Self::start_with(false)
     }
 
-    /// With spans switched on, and no request sampled.
+    /// With spans switched on, no request sampled, and a browser signed in to the dashboard.
     #[allow(dead_code, reason = "only the count of instructions uses it")]
     pub fn start_unsampled() -> Self {
-        Self::start_with(true)
+        let gateway = Self::start_with(true);
+        gateway.open_dashboard();
+        gateway
+    }
+
+    /// Follows a link to the overview. Its refreshes are left out: they are work of the admin plane for each second, whatever
+    /// the number of calls.
+    fn open_dashboard(&self) {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let (socket, request) = (
+            self.folder.path().join("admin.sock"),
+            proto::admin::dashboard::NewLink::default(),
+        );
+        let link = runtime
+            .expect("a runtime")
+            .block_on(daemon::admin::call(&socket, &request));
+        let link = link.expect("a link").url;
+        let (host, path) = link["http://".len()..].split_once('/').expect("a path");
+        let get = |path: &str, cookie: &str| {
+            let (mut stream, mut reply) =
+                (TcpStream::connect(host).expect("it listens"), String::new());
+            let head = format!(
+                "GET {path} HTTP/1.1\r\nHost: {host}\r\nCookie: {cookie}\r\nConnection: close\r\n\r\n"
+            );
+            stream.write_all(head.as_bytes()).expect("it reads");
+            stream.read_to_string(&mut reply).expect("it answers");
+            reply
+        };
+        let admitted = get(&format!("/{path}"), "");
+        let field = |name| {
+            admitted
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.split(';').next())
+        };
+        let page = get(
+            field("location: ").expect("a redirect"),
+            field("set-cookie: ").expect("a cookie"),
+        );
+        assert!(
+            page.starts_with("HTTP/1.1 200") && page.contains("Overview"),
+            "{page}"
+        );
     }
 
     fn start_with(has_spans: bool) -> Self {
@@ -55,7 +98,7 @@ impl Gateway {
             upstream,
             stop,
             serving: Some(serving),
-            _folder: folder,
+            folder,
         }
     }
 }

@@ -140,7 +140,7 @@ impl<'de> Deserialize<'de> for Header {
             type Value = Header;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(
-                    "text in quotes, `{file: …}` or `{env: …}`, or `{claim: …}` or `{personal: …}`",
+                    "text in quotes, `{file: …}`, `{env: …}`, `{claim: …}` or `{personal: …}`",
                 )
             }
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Header, E> {

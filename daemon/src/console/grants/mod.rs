@@ -286,7 +286,8 @@ fn actions(visit: &Visit, grant: &Resource, is_stopped: bool, is_for_people: boo
         }
         @if !is_stopped && !is_revoked { (stops::button(visit, StopScope::Grant, name, "Stop")) }
         @if visit.may::<Revoke>() && !is_file {
-            @if is_revoked { (confirm("Delete", "Its id is free again afterwards. The audit trail keeps its lines.", "grants/delete")) }
+            @if is_revoked && is_for_people { (confirm("Lift", "This revocation is deleted, and the people whom it matches can call again.", "grants/delete")) }
+            @else if is_revoked { (confirm("Delete", "Its id is free again afterwards. The audit trail keeps its lines.", "grants/delete")) }
             @else if is_for_people { (confirm("Delete", "Its people lose this grant, and keep their others.", "grants/delete")) }
             @else { (confirm("Revoke", "Its token is refused on every node, for good. To pause it, stop it instead.", "grants/revoke")) }
         }

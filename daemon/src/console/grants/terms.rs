@@ -131,7 +131,7 @@ impl Terms {
                 config::yaml(&keys)
             )
         });
-        let remove = (!removed.is_empty()).then(|| format!("# Remove: {}\n", removed.join(", ")));
+        let remove = (!removed.is_empty()).then(|| format!("# Remove: {}\n# A server that comes from an access set needs `except` there, or `null` under `servers` here.\n", removed.join(", ")));
         match (set, remove) {
             (None, None) => "# Nothing is changed.".to_owned(),
             (set, remove) => set.into_iter().chain(remove).collect(),

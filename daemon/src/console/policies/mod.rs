@@ -31,7 +31,8 @@ pub(super) fn router() -> Router {
         .route("/policies/delete", post(list::delete))
 }
 
-/// Reads or compares documents on another thread: they can be long, and revocations run on this one.
+/// Reads or compares documents on another thread: they can be long, and revocations run on this one. Work that
+/// has begun keeps its turn although its browser leaves.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
     let failed = |_| {
         Failure::new(
@@ -39,7 +40,10 @@ async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> 
             "The policy could not be read.",
         )
     };
-    tokio::task::spawn_blocking(work).await.map_err(failed)
+    static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
+    let turn = TURNS.acquire().await;
+    let in_turn = move || (work(), turn).0;
+    tokio::task::spawn_blocking(in_turn).await.map_err(failed)
 }
 
 /// The tool or pattern that a rule's JSON Pointer leads through.

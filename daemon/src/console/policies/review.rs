@@ -11,7 +11,7 @@ use crate::{
         Page, Reply, Section, Visit,
         ui::{self, Icon, Tone, field::hidden, words},
     },
-    policy_form::{PolicyForm, merge},
+    policy_form::merge,
 };
 use maud::{Markup, html};
 use proto::{
@@ -154,8 +154,7 @@ async fn catch_up(visit: &Visit, state: &mut State, around: &Surroundings) -> Ma
     };
     let base = history::text(visit, &state.name, state.version).await;
     let (theirs, ours) = (saved.document.clone(), state.text.clone());
-    let merged =
-        aside(move || merge(&base?, &theirs, &ours).filter(|text| PolicyForm::read(text).is_ok()));
+    let merged = aside(move || merge(&base?, &theirs, &ours));
     let outcome = match merged.await.ok().flatten() {
         Some(merged) => {
             state.text = merged;
