@@ -557,7 +557,9 @@ fn a_span_arrives_at_a_real_receiver_as_the_child_of_the_clients() {
     });
     assert!(has_come, "{printed}\n{said}");
     let matched = printed.split_once("Received a match:").unwrap().1;
-    let span: Value = serde_json::from_str(matched).unwrap();
+    // The receiver may print more before it ends.
+    let mut values = serde_json::Deserializer::from_str(matched).into_iter();
+    let span: Value = values.next().unwrap().unwrap();
     let id = |key: &str| hex(&STANDARD.decode(span[key].as_str().unwrap()).unwrap());
     assert_eq!([id("traceId"), id("parentSpanId")], [TRACE, PARENT]);
     assert!(span["name"] == "tools/call echo" && span["kind"] == "SPAN_KIND_SERVER");
