@@ -221,10 +221,19 @@ async function fromAnEmptyGateway() {
 
   await step("a hidden tab asks for nothing, and a page says when the gateway is gone", async () => {
     await screen("Approvals");
-    const hide = (value) => page.evaluate((value) => Object.defineProperty(document, "hidden", { value, configurable: true }), value);
-    await hide(true);
-    await assert.rejects(page.waitForRequest("**", { timeout: 2_500 }));
-    await hide(false);
+    await heading("Approvals");
+    await refreshed();
+    // Counted in the page: a request that began before the tab was hidden may be reported here after it.
+    const asked = await page.evaluate(async () => {
+      const real = window.fetch;
+      let count = 0;
+      window.fetch = (...given) => ((count += 1), real(...given));
+      Object.defineProperty(document, "hidden", { value: true, configurable: true });
+      await new Promise((resume) => setTimeout(resume, 2_500));
+      Object.defineProperty(document, "hidden", { value: false, configurable: true });
+      return count;
+    });
+    assert.equal(asked, 0);
     await client.close();
     await gateway.stop();
     await shown("The gateway does not answer");
