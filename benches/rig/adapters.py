@@ -8,13 +8,13 @@ import time
 import tomllib
 from pathlib import Path
 
+from . import calls
 from .install import ROOT, search_path
 from .process import Failed, say
-from .setups import Setup
 
 FOLDER = Path(__file__).parent / "adapters"
 NEEDED = {"name", "what", "program", "start", "url"}
-KNOWN = NEEDED | {"pip", "npm", "version", "files", "env", "ready", "token", "protocol", "tool", "limited", "counted"}
+KNOWN = NEEDED | {"pip", "npm", "version", "files", "env", "ready", "tool"}
 START_SECONDS_MAX = 60
 INSTALL_SECONDS_MAX = 900
 
@@ -50,13 +50,9 @@ def installed(adapter):
     return shutil.which(adapter["program"].replace("{home}", str(_home(adapter))), path=_paths(adapter))
 
 
-def how(adapter):
-    """How a person gets it."""
-    if "pip" in adapter:
-        return f"pip install {adapter['pip']}"
-    if "npm" in adapter:
-        return f"npm install --global {adapter['npm']}"
-    return f"{adapter['program']} must be in PATH"
+def starts_command(adapter):
+    """Whether it starts its server itself, instead of standing before a URL."""
+    return any("{loadtest}" in text for text in [*adapter["start"], *adapter.get("files", {}).values()])
 
 
 def install(adapter):
@@ -68,7 +64,7 @@ def install(adapter):
     elif "npm" in adapter:
         steps = [["npm", "install", "--no-audit", "--no-fund", "--prefix", home, adapter["npm"]]]
     else:
-        raise Failed(f"{adapter['name']} can only be installed by hand: {how(adapter)}")
+        raise Failed(f"{adapter['name']} can only be installed by hand: {adapter['program']} must be in PATH")
     say(f"installing {adapter['name']} into {home}")
     home.mkdir(parents=True, exist_ok=True)
     for step in steps:
@@ -105,9 +101,9 @@ def version(adapter):
 
 
 def start(adapter, rig, on, upstream_url, loadtest):
-    """Starts it and returns where it listens."""
+    """Starts it; returns its server, its URL and its name for the tool."""
     port, program = rig.port(), installed(adapter)
-    folder = rig.dir / "files"
+    folder = rig.dir / adapter["name"]
     folder.mkdir()
     filled = _Filled({"program": program, "bin": Path(program).parent, "home": _home(adapter), "port": port,
                       "upstream": upstream_url, "dir": folder, "loadtest": loadtest})
@@ -119,11 +115,7 @@ def start(adapter, rig, on, upstream_url, loadtest):
                        seconds_max=START_SECONDS_MAX)
     if "ready" in adapter:
         _ready(filled.all(adapter["ready"]), {**os.environ, **env}, server)
-    token = adapter.get("token")
-    return Setup(
-        adapter["name"], adapter["what"], [filled(adapter["url"])], [server],
-        limited=filled.all(adapter.get("limited", [])), callers=[("bench", token)] if token else [],
-        protocol=adapter.get("protocol", "auto"), tool=adapter.get("tool", Setup.tool), counted=adapter.get("counted", True))
+    return server, filled(adapter["url"]), adapter.get("tool", calls.TOOL)
 
 
 def _ready(command, env, server):

@@ -1,6 +1,6 @@
 """The calls that are sent, and the replies that an upstream of fixed bytes gives.
 
-Every call is a `tools/call` with the id 1, so that one fixed reply answers it: of version 2026-07-28, or in a session.
+A `call` is for that upstream, of version 2026-07-28 or in a session. A `real_call` is for the load tester's server.
 """
 
 import hashlib
@@ -10,7 +10,7 @@ import ssl
 
 from .process import Failed
 
-SERVER, TOOL, PATH = "images", "img2img", "/mcp/images"
+SERVER, TOOL = "images", "img2img"
 TOKEN = "tg_" + "b" * 43
 
 
@@ -37,27 +37,37 @@ HEADERS = {
 }
 SMALL_BYTES, LARGE_BYTES = 500, 65_536
 EVENTS = 10
+# The id of a call. Under load, calls take turns with so many from there on, since a client never has two of one id in flight.
+ID, IDS = 100, 256
 ERAS, SESSION_VERSION = ("modern", "session"), "2025-11-25"
 # What both sides say in `initialize`.
 GREETING = {"protocolVersion": SESSION_VERSION, "capabilities": {}}
+DISCOVERY = {"resultType": "complete", "supportedVersions": [VERSION, SESSION_VERSION], "capabilities": {"tools": {}}}
+TOOLS = {"resultType": "complete", "tools": [{"name": TOOL, "inputSchema": {"type": "object"}}]}
 META = {"io.modelcontextprotocol/protocolVersion": VERSION, "io.modelcontextprotocol/clientCapabilities": {}}
+INITIALIZED = '{"jsonrpc":"2.0","method":"notifications/initialized"}'
+# Accepts the rig's own certificate.
+TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+TRUST.check_hostname, TRUST.verify_mode, TRUST.minimum_version = False, ssl.CERT_NONE, ssl.TLSVersion.TLSv1_3
 
 
-def ask(url, body, headers=None):
-    """Sends one call by itself; the reply's status and body."""
-    reply, data = exchange(url, body, {**HEADERS, **(headers or {})})
-    return reply.status, data
+def initialize(version=SESSION_VERSION):
+    params = {**GREETING, "protocolVersion": version, "clientInfo": {"name": "bench", "version": "1"}}
+    return _compact({"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": params})
 
 
-def dialect(url, era):
+def dialect(url, era, headers=HEADERS, version=SESSION_VERSION):
     """The headers of calls to this URL. For the era `session`, one is opened."""
     if era == "modern":
-        return HEADERS
-    headers = {name: HEADERS[name] for name in ("Authorization", "Content-Type", "Accept")}
-    reply, data = exchange(url, _compact({"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": GREETING}), headers)
-    if not reply.headers["Mcp-Session-Id"]:
+        return headers
+    headers = {name: headers[name] for name in ("Authorization", "Content-Type", "Accept")}
+    reply, data = exchange(url, initialize(version), headers)
+    if reply.status != 200:
         raise Failed(f"{url} opened no session: {reply.status} {data[:300]!r}")
-    return {**headers, "MCP-Protocol-Version": SESSION_VERSION, "Mcp-Session-Id": reply.headers["Mcp-Session-Id"]}
+    session = reply.headers["Mcp-Session-Id"]
+    if not session:
+        raise Failed(f"{url} answered `initialize` without a session: {data[:300]!r}")
+    return {**headers, "MCP-Protocol-Version": version, "Mcp-Session-Id": session}
 
 
 def exchange(url, body, headers):
@@ -65,9 +75,7 @@ def exchange(url, body, headers):
     scheme, rest = url.split("://")
     authority, path = rest.split("/", 1)
     if scheme == "https":
-        trust = ssl.create_default_context()
-        trust.check_hostname, trust.verify_mode = False, ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(authority, timeout=10, context=trust)
+        connection = http.client.HTTPSConnection(authority, timeout=10, context=TRUST)
     else:
         connection = http.client.HTTPConnection(authority, timeout=10)
     try:
@@ -84,13 +92,13 @@ def _compact(value):
     return json.dumps(value, separators=(",", ":"))
 
 
-def call(size, width=768, era="modern"):
+def call(size, width=768, era="modern", tool=TOOL):
     """A call of exactly `size` bytes: what is left over goes into the argument `image`, as base64 would."""
     def body(image):
         return _compact({
-            "jsonrpc": "2.0", "id": 1, "method": "tools/call",
+            "jsonrpc": "2.0", "id": ID, "method": "tools/call",
             "params": {
-                "name": TOOL,
+                "name": tool,
                 "arguments": {"prompt": "a lighthouse in fog", "width": width, "height": 512, "image": image},
                 "_meta": {**(META if era == "modern" else {}), "progressToken": 1},
             },
@@ -104,7 +112,7 @@ def call(size, width=768, era="modern"):
 def reply():
     """The two ends of a result; the upstream puts a text of any length between them."""
     whole = _compact({
-        "jsonrpc": "2.0", "id": 1,
+        "jsonrpc": "2.0", "id": ID,
         "result": {"resultType": "complete", "content": [{"type": "text", "text": "@"}], "isError": False},
     })
     return tuple(whole.split("@"))
@@ -147,25 +155,8 @@ POLICY = {
         "generate_image": {}, "inpaint": {}, "list_images": {},
     },
 }
-ALLOW_ALL = {"version": "1", "default": "allow"}
-
-
-def policy(rules=True, limits=True):
-    """The policy with its rules, its limits, both or neither."""
-    tool = dict(POLICY["tools"][TOOL])
-    if not rules:
-        tool.pop("deny_if"), tool.pop("require")
-    if not limits:
-        tool.pop("limits")
-    if not rules and not limits:
-        return ALLOW_ALL
-    document = {**POLICY, "tools": {**POLICY["tools"], TOOL: tool}}
-    if not limits:
-        document.pop("all_tools")
-    if not rules:
-        document = {**document, "default": "allow", "hide": []}
-    return document
-
+# The same without its limits.
+CONDITIONS = {**POLICY, "all_tools": {}, "tools": {**POLICY["tools"], TOOL: {**POLICY["tools"][TOOL], "limits": []}}}
 
 # The exactness test: a limit that a second of calls reaches, in windows that a person waits for.
 EXACT_MAX, EXACT_SECONDS = 200, 4
@@ -175,3 +166,17 @@ EXACT = {
     "tools": {TOOL: {"limits": [{"counter": "exact", "window": EXACT_WINDOW, "max": EXACT_MAX, "scope": "grant"}]}},
 }
 ARGUMENTS = {"prompt": "a lighthouse in fog", "image_url": "https://images.example/a.png", "width": 768, "height": 512}
+# What the load tester's server makes of them.
+REAL_TEXT = "img2img: https://images.example/64d6d6db59f9efeb.png"
+
+
+def real_call(number, tool=TOOL):
+    return _compact({"jsonrpc": "2.0", "id": number, "method": "tools/call", "params": {"name": tool, "arguments": ARGUMENTS}})
+
+
+def is_real_reply(data, number):
+    try:
+        message = json.loads(data)
+        return (message["id"], message["result"]["content"][0]["text"]) == (number, REAL_TEXT)
+    except (ValueError, LookupError, TypeError):
+        return False

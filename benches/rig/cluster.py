@@ -1,10 +1,10 @@
-"""Three voters on one machine, and gateways that lease from them."""
+"""Three voters on one machine."""
 
 import json
 import subprocess
 import time
 
-from . import calls, configs
+from . import configs
 from .process import Failed
 
 FORM_SECONDS_MAX = 30
@@ -13,9 +13,8 @@ FORM_SECONDS_MAX = 30
 class Voters:
     """Three voters: they keep the ledger, let other nodes in, and answer calls as every node does."""
 
-    def __init__(self, rig, on, upstream_port, binary, documents=None, routes=None, grants=1):
+    def __init__(self, rig, on, upstream_port, binary, documents, routes, grants):
         self.rig, self.binary, self.targets = rig, binary, []
-        documents = documents or policies()
         peers = [rig.port() for _ in range(3)]
         self.peers = [f"127.0.0.1:{port}" for port in peers]
         upstream = f"http://127.0.0.1:{upstream_port}"
@@ -30,7 +29,7 @@ class Voters:
                 self.first = path
                 self._do(["cluster", "init", "-c", path])
             server = rig.start(name, [binary, "serve", "--config", path], on, (http,))
-            self.targets.append(configs.Target(name, [server], http))
+            self.targets.append(configs.Target(name, [server], http, trail=path.with_name("audit.jsonl")))
             _wait(name, (path.parent / "a.sock").exists)
         _wait("three voters", self._three)
 
@@ -39,15 +38,6 @@ class Voters:
         path = self.rig.dir / f"{name}.token"
         self._do(["cluster", "token", "--role", role, "-c", self.first, "-o", path])
         return path
-
-    def gateway(self, name, on, upstream_port, audit=True):
-        """A gateway that neither votes nor stores: a lease client."""
-        port = self.rig.port()
-        cluster = {"role": "client", "join": {"peers": self.peers, "token": {"file": str(self.token("client", name))}}}
-        path = configs.tollgate_config(self.rig, name, f"http://127.0.0.1:{upstream_port}",
-                                       [{"address": f"127.0.0.1:{port}"}], policies(), audit, cluster=cluster)
-        server = self.rig.start(name, [self.binary, "serve", "--config", path], on, (port,))
-        return configs.Target(name, [server], port)
 
     def _three(self):
         shown = json.loads(self._do(["cluster", "status", "--json", "-c", self.first]))
@@ -67,7 +57,3 @@ def _wait(what, is_so):
         if time.monotonic() > until:
             raise Failed(f"{what}: not ready after {FORM_SECONDS_MAX} s")
         time.sleep(0.1)
-
-
-def policies():
-    return {server: calls.POLICY for server in configs.ROUTES}

@@ -6,9 +6,9 @@ import json
 import re
 import subprocess
 
-from . import calls
+from . import calls, person
 from .install import ECHO_MODULE, find
-from .process import START_SECONDS_MAX, Failed
+from .process import Failed
 
 # More than a run can use: no connection is closed for its number of requests.
 MANY = 1_000_000_000
@@ -60,34 +60,39 @@ http {{
 
 
 class Upstream:
-    """nginx that answers with fixed bytes and counts: /mcp JSON, /large 64 KiB of it, /stream server-sent events.
+    """nginx that answers calls with fixed bytes and counts: /mcp JSON, /large 64 KiB of it, /stream server-sent events.
 
-    /idle is a stream that stays silent. A request without a version is taken for `initialize`.
+    It serves both eras, and repeats the id of each request. /idle is a stream that stays silent.
     """
 
     def __init__(self, rig, on, connections=4096):
         self.port, self._status = rig.port(), rig.port()
+        with_id = lambda text: text.replace(f'"id":{calls.ID}', '"id":$id')
+        result = lambda value: f"""return 200 '{{"jsonrpc":"2.0","id":$id,"result":{json.dumps(value)}}}';"""
         head, tail = calls.reply()
         large = calls.LARGE_BYTES - len(head) - len(tail)
         events = "\n".join(
-            f"            echo_flush;\n            echo 'data: {event}'; echo '';" if at else
+            f"            echo_flush;\n            echo 'data: {with_id(event)}'; echo '';" if at else
             f"            echo 'data: {event}'; echo '';" for at, event in enumerate(calls.events()))
         self.server = _nginx(rig, "upstream", on, f"""
+    map $request_body $id {{ '~"id":("[^"]*"|[0-9]+)' $1; }}
+    map $request_body $reply {{
+        '~"method":"tools/call"' /call$uri;
+        '~"method":"(initialize|server/discover|tools/list)"' /$1;
+        default /notification;
+    }}
     server {{
         listen 127.0.0.1:{self.port} backlog=4096;
-        if ($http_mcp_protocol_version = "") {{ rewrite ^ /initialize last; }}
-        location /initialize {{
-            default_type application/json;
-            add_header Mcp-Session-Id $request_id;
-            return 200 '{json.dumps({"jsonrpc": "2.0", "id": 1, "result": calls.GREETING})}';
-        }}
+        default_type application/json;
+        location / {{ echo_read_request_body; echo_exec $reply; }}
+        location /initialize {{ add_header Mcp-Session-Id $request_id; {result(calls.GREETING)} }}
+        location /server/discover {{ {result(calls.DISCOVERY)} }}
+        location /tools/list {{ {result(calls.TOOLS)} }}
+        location /notification {{ return 202; }}
         location /idle {{ default_type text/event-stream; echo ': open'; echo ''; echo_flush; echo_sleep 7200; }}
-        location /mcp {{ default_type application/json; return 200 '{calls.reply_of(calls.SMALL_BYTES)}'; }}
-        location /large {{
-            default_type application/json;
-            echo -n '{head}'; echo_duplicate {large} 'A'; echo -n '{tail}';
-        }}
-        location /stream {{
+        location /call/mcp {{ return 200 '{with_id(calls.reply_of(calls.SMALL_BYTES))}'; }}
+        location /call/large {{ echo -n '{with_id(head)}'; echo_duplicate {large} 'A'; echo -n '{tail}'; }}
+        location /call/stream {{
             default_type text/event-stream;
             add_header Cache-Control no-store;
 {events}
@@ -96,7 +101,7 @@ class Upstream:
     server {{
         listen 127.0.0.1:{self._status};
         location / {{ stub_status; }}
-    }}""", (self.port, self._status), f"load_module {ECHO_MODULE};", connections)
+    }}""", (self.port, self._status), f"load_module {ECHO_MODULE}; pcre_jit on;", connections)
         self._connection = http.client.HTTPConnection("127.0.0.1", self._status, timeout=5)
 
     def requests(self):
@@ -114,14 +119,15 @@ LIMITED = "limited"
 
 
 class Target:
-    """A proxy before the upstream: what runs, and where it answers without and with TLS."""
+    """A proxy before the upstream: what runs, and where it answers without and with TLS. A Tollgate has an audit `trail`."""
 
-    def __init__(self, name, servers, plain, tls=None):
-        self.name, self.servers, self.plain, self.tls = name, servers, plain, tls
+    def __init__(self, name, servers, plain, tls=None, trail=None):
+        self.name, self.servers, self.plain, self.tls, self.trail = name, servers, plain, tls, trail
 
     def url(self, route, tls=False):
+        """Without a route, the endpoint of all servers; nginx and haproxy forward it as it is."""
         scheme, port = ("https", self.tls) if tls else ("http", self.plain)
-        return f"{scheme}://127.0.0.1:{port}/mcp/{route}"
+        return f"{scheme}://127.0.0.1:{port}/mcp" + (f"/{route}" if route else "")
 
     def cpu_seconds(self):
         return sum(server.cpu_seconds() for server in self.servers)
@@ -142,7 +148,7 @@ def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limi
     plain, tls = rig.port(), rig.port()
     routes = routes or ROUTES
     locations = "\n".join(f"""
-        location = /mcp/{route} {{
+        location = /mcp{f"/{route}" if route else ""} {{
             proxy_pass http://upstream{path};
             proxy_http_version 1.1;
             proxy_set_header Connection "";
@@ -152,7 +158,7 @@ def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limi
             proxy_busy_buffers_size 128k;
             proxy_buffering {"off" if route == "stream" else "on"};
             {access(route)}
-        }}""" for route, path in routes.items())
+        }}""" for route, path in {**routes, None: "/mcp"}.items())
     server = _nginx(rig, name, on, f"""
     # A bucket that holds a window's calls and is refilled evenly: nginx has no windows.
     limit_req_zone $http_authorization zone=exact:1m rate={calls.EXACT_MAX // calls.EXACT_SECONDS}r/s;
@@ -210,22 +216,17 @@ backend exact
     return Target("haproxy", [server], plain, tls)
 
 
-def forward(rig, on, upstream_port, binary, name="hyper", under=(), seconds_max=START_SECONDS_MAX):
-    """The floor: hyper that forwards and does nothing else (`benches/src/bin/forward.rs`), without TLS."""
-    plain = rig.port()
-    server = rig.start(name, [*under, binary, str(plain), str(upstream_port)], on, (plain,), seconds_max=seconds_max)
-    return Target(name, [server], plain)
-
-
 def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=None, cluster=None, grants=1, runtimes=1,
-                    bounds=None):
+                    bounds=None, has_people=False):
     """A configuration file of a gateway; `policies` maps a server's name to a policy document.
 
-    The first grant is the one that calls; the others only make the table longer.
+    The first grant is the one that calls; the others only make the table longer. A route leads to a path of the
+    upstream, or is a whole server.
     """
     folder = rig.dir / name
     folder.mkdir()
-    servers = {server: {"url": upstream_url + path} for server, path in (routes or ROUTES).items()}
+    servers = {server: {"url": upstream_url + route} if isinstance(route, str) else route
+               for server, route in (routes or ROUTES).items()}
     document = {
         "listeners": listeners,
         "servers": servers,
@@ -240,26 +241,23 @@ def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=
         "bounds": {"drain_delay": "0s", "drain_timeout": "1s", "calls_grant": 4096, "body_bytes": "16MiB", **(bounds or {})},
         "log": {"level": "warn"},
     }
+    if has_people:
+        document["auth"] = person.auth(folder)
+        document["grants"].append({"id": "people", "who": {"groups": person.GROUP}, "servers": {server: server for server in servers}})
     path = folder / "tollgate.yaml"
     # Every JSON document is YAML.
     path.write_text(json.dumps(document, indent=1))
     return path
 
 
-def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=None, audit=True, routes=None, grants=1,
-             under=(), seconds_max=START_SECONDS_MAX, **settings):
-    """One gateway; by default with one runtime and everything on: policy with conditions, limits, audit to a file, metrics.
-
-    `under` is a command that runs it, such as valgrind; it may take longer to start then.
-    """
+def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=None, routes=None, **settings):
+    """One gateway; by default with one runtime and everything on: policy with conditions, limits, audit to a file, metrics."""
     plain, tls = rig.port(), rig.port()
     listeners = [{"address": f"127.0.0.1:{plain}"}]
     if certs:
         listeners.append({"address": f"127.0.0.1:{tls}", "tls": {"cert": str(certs[0]), "key": str(certs[1])}})
     routes = routes or ROUTES
     policies = policies or {server: calls.POLICY for server in routes}
-    path = tollgate_config(rig, name, f"http://127.0.0.1:{upstream_port}", listeners, policies, audit, routes, grants=grants,
-                           **settings)
-    server = rig.start(name, [*under, binary, "serve", "--config", path], on, (plain, tls) if certs else (plain,), quiet=not audit,
-                       seconds_max=seconds_max)
-    return Target(name, [server], plain, tls)
+    path = tollgate_config(rig, name, f"http://127.0.0.1:{upstream_port}", listeners, policies, True, routes, **settings)
+    server = rig.start(name, [binary, "serve", "--config", path], on, (plain, tls) if certs else (plain,))
+    return Target(name, [server], plain, tls, path.with_name("audit.jsonl"))

@@ -17,14 +17,22 @@ GRACE_SECONDS = 60
 # A reply that comes later than this counts as a failure.
 TIMEOUT = "10s"
 
+# Grants whose limits are tested; each has its own counter.
+CALLERS = 2
+
+
+def command(program):
+    """The same server as a command, on standard input and output."""
+    return [str(program), "upstream", "--stdio", "--no-record"]
+
 
 class Upstream:
     """The recording server: a real one, that knows what it executed. `record` keeps every call, for the exactness test."""
 
     def __init__(self, rig, on, program, record=False):
         self.port = rig.port()
-        command = [program, "upstream", "--listen", f"127.0.0.1:{self.port}"]
-        self.server = rig.start("upstream", command + ([] if record else ["--no-record"]), on, (self.port,))
+        words = [program, "upstream", "--listen", f"127.0.0.1:{self.port}"]
+        self.server = rig.start("upstream", words + ([] if record else ["--no-record"]), on, (self.port,))
         self.url, self.record = f"http://127.0.0.1:{self.port}/mcp", f"http://127.0.0.1:{self.port}/record"
 
     def executed(self):
@@ -56,36 +64,30 @@ class Client:
         self.folder, self.on, self.program = rig.dir / "client", on, program
         self.folder.mkdir()
 
-    def run(self, setup, rate, seconds, warm_up=0):
+    def run(self, urls, rate, seconds, warm_up):
         """An open loop at a fixed rate; every reply is compared with the expected text.
 
         What is sent while it warms up (connections and sessions are opened then) is in no percentile.
         """
-        arguments = json.dumps(setup.arguments, separators=(",", ":"))
-        return self._do("run", setup, setup.urls, warm_up + seconds, [
-            "--call", f"{setup.tool} {arguments}", "--rate", rate, "--duration", f"{seconds}s", "--warm-up", f"{warm_up}s",
-            "--connections", CONNECTIONS_MAX, "--threads", 1, "--check", "on"], (0, 1))
+        return self._do("run", urls, 1, warm_up + seconds, [
+            "--call", f"{calls.TOOL} {json.dumps(calls.ARGUMENTS)}", "--rate", rate, "--duration", f"{seconds * 1000:.0f}ms",
+            "--warm-up", f"{warm_up}s", "--connections", CONNECTIONS_MAX, "--threads", 1, "--check", "on"], (0, 1))
 
-    def limits(self, setup, windows, record):
+    def limits(self, urls, windows, record, trails):
         """The exactness test; its document, whatever the verdict."""
-        arguments = json.dumps(setup.arguments, separators=(",", ":"))
-        options = ["--tool", setup.tool, "--args", arguments, "--max", calls.EXACT_MAX, "--window", calls.EXACT_WINDOW,
-                   "--windows", windows, "--record", record]
-        for path in setup.audit:
+        options = ["--tool", calls.TOOL, "--args", json.dumps(calls.ARGUMENTS), "--max", calls.EXACT_MAX,
+                   "--window", calls.EXACT_WINDOW, "--windows", windows, "--record", record]
+        for path in trails:
             options += ["--audit", path]
-        return self._do("limits", setup, setup.limited, (windows + 2) * calls.EXACT_SECONDS, options, (0, 1, 3, 4))
+        return self._do("limits", urls, CALLERS, (windows + 2) * calls.EXACT_SECONDS, options, (0, 1, 3, 4))
 
-    def _do(self, what, setup, urls, seconds, options, statuses):
-        out = self.folder / f"{what}.json"
+    def _do(self, what, urls, callers, seconds, options, statuses):
+        out, grants = self.folder / f"{what}.json", self.folder / "grants"
         out.unlink(missing_ok=True)
-        command = [self.program, what, *urls, "--protocol", setup.protocol, "--timeout", TIMEOUT, "--out", out, *options]
-        if setup.callers:
-            # Tokens stand in a file: every process of the machine can read a command line.
-            grants = self.folder / "grants"
-            callers = setup.callers if what == "limits" else setup.callers[:1]
-            grants.write_text("".join(f"{name} {token}\n" for name, token in callers))
-            command += ["--grants", grants]
-        status, text = ended([str(word) for word in command], self.on, seconds + GRACE_SECONDS)
+        # Tokens stand in a file: every process of the machine can read a command line.
+        grants.write_text("".join(f"{name} {token}\n" for name, token in calls.tokens(callers)))
+        words = [self.program, what, *urls, "--protocol", calls.VERSION, "--timeout", TIMEOUT, "--out", out, "--grants", grants, *options]
+        status, text = ended([str(word) for word in words], self.on, seconds + GRACE_SECONDS)
         if status not in statuses or not out.is_file():
             raise Failed(f"tollgate-loadtest {what} ended with {status}:\n{_last(text)}")
         try:

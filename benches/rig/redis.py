@@ -24,10 +24,10 @@ _ACCESS = """
 
 
 def nodes(rig, on, upstream_port, certs, routes):
-    """(targets, Redis): the store has no persistence, which is faster, and forgets everything when it ends."""
+    """The store has no persistence, which is faster, and forgets everything when it ends."""
     port = rig.port()
-    store = rig.start("redis", [find("redis-server"), "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"],
-                      on, (port,))
+    rig.start("redis", [find("redis-server"), "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"],
+              on, (port,))
 
     def access(route):
         most = calls.EXACT_MAX if route == configs.LIMITED else UNREACHED
@@ -35,4 +35,4 @@ def nodes(rig, on, upstream_port, certs, routes):
 
     modules = "\n".join(f"load_module {module};" for module in LUA_MODULES)
     return [configs.nginx(rig, on, upstream_port, certs, routes, f"nginx-redis-{at}", access, modules)
-            for at in range(NODES)], store
+            for at in range(NODES)]

@@ -1,25 +1,31 @@
-"""Load by wrk: kept connections that send one fixed call, in a closed loop or at a rate."""
+"""Load by wrk: kept connections that send one call under changing ids, in a closed loop or at a rate."""
 
 import json
 import os
+import signal
 import subprocess
-import time
 
 from . import calls
 from .install import find
-from .process import Failed, say
+from .process import Failed
 
 SCRIPT = """
 local file = assert(io.open("@BODY@", "rb"))
-wrk.method = "POST"
-wrk.body = file:read("*a")
+local body, requests, last = file:read("*a"), {}, 0
 file:close()
 @HEADERS@
+function init()
+  for at = 0, @IDS@ - 1 do
+    requests[at] = wrk.format("POST", nil, nil, (body:gsub('"id":@ID@', '"id":' .. (@ID@ + at), 1)))
+  end
+end
+function request()
+  last = (last + 1) % @IDS@
+  return requests[last]
+end
 function done(summary, latency, requests)
   local e = summary.errors
-  io.write(string.format(
-    '\\n{"requests":%d,"microseconds":%d,"p50_us":%d,"p99_us":%d,"p999_us":%d,"errors":%d}\\n',
-    summary.requests, summary.duration, latency:percentile(50), latency:percentile(99), latency:percentile(99.9),
+  io.write(string.format('\\n{"requests":%d,"bytes":%d,"errors":%d}\\n', summary.requests, summary.bytes,
     e.connect + e.read + e.write + e.status + e.timeout))
 end
 """
@@ -44,7 +50,8 @@ def script(rig, name, body, headers=calls.HEADERS, rate=0):
     headers = "\n".join(f'wrk.headers["{key}"] = "{value}"' for key, value in headers.items())
     path = rig.dir / f"{name}.lua"
     pace = PACE.replace("@RATE@", str(rate)) if rate else ""
-    path.write_text(SCRIPT.replace("@BODY@", str(data)).replace("@HEADERS@", headers) + pace)
+    text = SCRIPT.replace("@BODY@", str(data)).replace("@ID@", str(calls.ID)).replace("@IDS@", str(calls.IDS))
+    path.write_text(text.replace("@HEADERS@", headers) + pace)
     return path
 
 
@@ -66,6 +73,10 @@ class Load:
             self._popen.kill()
             self._popen.wait()
 
+    def stop(self):
+        """Ends the run early, with a result."""
+        self._popen.send_signal(signal.SIGINT)
+
     def result(self):
         """Waits; the figures of the whole run."""
         try:
@@ -78,61 +89,3 @@ class Load:
             if line.startswith('{"requests"'):
                 return json.loads(line)
         raise Failed(f"wrk gave no result:\n{text[-1500:]}")
-
-
-def once(url, body, headers=calls.HEADERS):
-    """Sends one call by itself; the reply's body, or a Failed that shows what came instead."""
-    reply, data = calls.exchange(url, body, headers)
-    if reply.status != 200:
-        raise Failed(f"{url} answered {reply.status}: {data[:300]!r}")
-    return data
-
-
-class Invalid(Failed):
-    """A run in which not every call was answered by the upstream: its figures mean nothing."""
-
-
-REPEATS_MAX = 3
-
-
-def repeated(*run):
-    """`measured`, again where a run was invalid (a starved machine can make any proxy refuse); how often is in the result."""
-    for repeats in range(REPEATS_MAX + 1):
-        try:
-            return {**measured(*run), "repeats": repeats}
-        except Invalid as problem:
-            if repeats == REPEATS_MAX:
-                raise
-            say(f"repeated: {problem}")
-            time.sleep(1)
-
-
-def measured(target, upstream, url, lua, connections, seconds, on):
-    """One run: CPU of the target and requests at the upstream, both read while connections stand and all is warm.
-
-    Opening connections and TLS handshakes fall before the first reading. The upstream's own count is what divides, so
-    a call that never reached it (a denial, a refusal) makes the run invalid instead of cheap.
-    """
-    before = upstream.requests()
-    load = Load(url, lua, connections, seconds, on)
-    try:
-        time.sleep(min(0.5, seconds * 0.25))
-        at, cpu, count = time.monotonic(), target.cpu_seconds(), upstream.requests()
-        time.sleep(max(0.05, seconds - min(0.5, seconds * 0.25) - 0.15))
-        cpu, count = target.cpu_seconds() - cpu, upstream.requests() - count
-        took = time.monotonic() - at
-    finally:
-        result = load.result()
-    reached = upstream.requests() - before
-    if result["errors"]:
-        raise Invalid(f"{url}: wrk counted {result['errors']} errors in {result['requests']} requests")
-    # wrk does not count what was in flight when it stopped: at most one for each connection.
-    if not result["requests"] <= reached <= result["requests"] + 2 * connections:
-        raise Invalid(f"{url}: {result['requests']} were answered, {reached} reached the upstream")
-    if count < 1:
-        raise Failed(f"{url}: nothing was answered while the run was measured")
-    return {
-        "cpu_us_request": cpu / count * 1e6, "requests_second": count / took, "core_used": cpu / took,
-        "p50_us": result["p50_us"], "p99_us": result["p99_us"], "requests": count,
-        "memory_bytes": target.memory_bytes(),
-    }

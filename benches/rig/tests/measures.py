@@ -1,47 +1,70 @@
-"""Runs benches/compare on one setup of each kind, and on a gateway that does not start.
+"""Runs every part of benches/run for one round. The argument is the folder of the binaries.
 
-That one must be reported, and the others measured all the same. The argument is the folder of the binaries.
+A gateway that does not start must be reported, and the others measured all the same. A Tollgate without its policy must
+not be measured at all.
 """
 
 import json
+import shlex
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
+BINARIES = Path(sys.argv[1]).resolve()
+TOLLGATE = BINARIES / "tollgate"
 BROKEN = """
 name = "broken"
 what = "ends at once"
 program = "sh"
-start = ["{program}", "-c", "echo these were my last words; exit 3"]
+start = ["{program}", "-c", "echo these were my last words; exit 3", "{loadtest}"]
 url = "http://127.0.0.1:{port}/mcp"
+"""
+# The third argument of both `serve` and `wrap` is the file with the policy.
+LAX = f"""#!/bin/sh
+[ -f "$3" ] && sed --in-place 's/"value": 2048/"value": 9999/g' "$3"
+exec {shlex.quote(str(TOLLGATE))} "$@"
 """
 
 
-def compare(report, *options):
-    binaries = Path(sys.argv[1])
-    command = [Path(__file__).parents[2] / "compare", "--tollgate", binaries / "tollgate",
-               "--loadtest", binaries / "tollgate-loadtest", "--busy", "--rounds", "1", "--seconds", "1",
-               "--rate", "500", "--windows", "1", "--json", report, *options]
-    return subprocess.run(["timeout", "300", *command], check=False).returncode
-
-
-with tempfile.TemporaryDirectory() as folder:
-    report = Path(folder, "compare.json")
-    Path(folder, "broken.toml").write_text(BROKEN)
-    assert compare(report, "--parts", "speed,limits", "--only", "nginx,audit") == 0
-    status = compare(report, "--parts", "gateways", "--only", "nginx,broken", "--adapters", folder, "--append")
-    assert status == 1, f"a gateway that does not start ended the comparison with {status}"
+def run(folder, *words):
+    """Returns the exit code, the samples of each part's first table, and the failures."""
+    report = folder / "report.json"
+    command = [Path(__file__).parents[2] / "run", "--loadtest", BINARIES / "tollgate-loadtest", "--rounds", "1", "--rate", "1500",
+               "--clients", "500", "--windows", "1", "--adapters", folder, "--json", report, *words]
+    status = subprocess.run(["timeout", "600", *command], check=False).returncode
     found = json.loads(report.read_text())
+    return status, {part: [table["samples"] for table in tables] for part, tables in found["tables"].items()}, found["failures"]
 
-results = {(one["part"], one["setup"]): one for one in found["results"]}
-assert sorted(results) == [("gateways", "nginx"), ("speed", "audit"), ("speed", "nginx")], results.keys()
-assert [results["speed", name]["requests"] for name in ("nginx", "audit")] == [500, 500], results
-for one in results.values():
-    assert one["cpu_us_request"]["median"] > 1 and one["p50_us"]["median"] > 1, one
-    assert one["memory_bytes"]["median"] > 2**20, one
-verdicts = {one["setup"]: one["verdict"] for one in found["limits"]}
-assert verdicts["audit"] == "exact", found["limits"]
-[failed] = found["failed"]
-assert failed["setup"] == "broken" and "these were my last words" in failed["why"], failed
-assert not found["interrupted"]
+
+with tempfile.TemporaryDirectory() as name:
+    folder = Path(name)
+    (folder / "broken.toml").write_text(BROKEN)
+    (folder / "lax").write_text(LAX)
+    (folder / "lax").chmod(0o700)
+
+    status, parts, failures = run(folder, "proxies", "handshakes", "wrap", "--rows", "mcp,mcp-session,person,tls-closed,stream",
+                                  "--tollgate", f"a={TOLLGATE}", "--tollgate", f"b={TOLLGATE}")
+    assert (status, failures) == (0, []), failures
+    for row, contenders in parts["proxies"][0].items():
+        assert list(contenders) == ["nginx", "haproxy", "a", "b"], row
+        assert all(sample["cpu_us"] > 1 for [sample] in contenders.values()), contenders
+    assert all(sample["handshake_us"] > 10 for [sample] in parts["handshakes"][0].values()), parts["handshakes"]
+    [wrapped] = parts["wrap"][0]["b, conditions and two limits"]
+    assert wrapped["mib"] > 1 and wrapped["call_us"] > 1 and wrapped["start_ms"] > 0.1, wrapped
+
+    status, parts, failures = run(folder, "command", "gateways", "idle", "latency", "limits", "threads", "--others", "broken",
+                                  "--tollgate", TOLLGATE)
+    [failure] = failures
+    assert status == 1 and "broken" in failure and "these were my last words" in failure, failure
+    for part in ("command", "gateways", "latency"):
+        [sample] = parts[part][0]["Tollgate"]
+        assert sample["cpu_us"] > 1 and sample["p50_ms"] > 0.01 and sample["mib"] > 1, (part, sample)
+    memory = parts["idle"][1]
+    assert all(memory["held"][kind]["Tollgate"] > before["Tollgate"] for kind, before in memory["before"].items()), memory
+    assert [parts["limits"][0][name]["verdict"] for name in ("Tollgate", "three nodes of Tollgate")] == ["exact", "exact"], parts["limits"]
+    assert list(parts["threads"][0]["Tollgate"]) == ["1", "2", "4"], parts["threads"]
+
+    status, parts, failures = run(folder, "proxies", "command", "wrap", "--others", "", "--tollgate", folder / "lax")
+    assert status == 1 and not any(parts.values()), parts
+    assert len(failures) == 3 and all("did not deny" in failure for failure in failures), failures
