@@ -57,17 +57,15 @@ def initialize(version=SESSION_VERSION):
 
 
 def dialect(url, era, headers=HEADERS, version=SESSION_VERSION):
-    """The headers of calls to this URL. For the era `session`, one is opened."""
+    """The headers of calls to this URL. For the era `session`, it is initialized first."""
     if era == "modern":
         return headers
-    headers = {name: headers[name] for name in ("Authorization", "Content-Type", "Accept")}
+    headers = {name: value for name, value in headers.items() if not name.lower().startswith("mcp-")}
     reply, data = exchange(url, initialize(version), headers)
     if reply.status != 200:
-        raise Failed(f"{url} opened no session: {reply.status} {data[:300]!r}")
+        raise Failed(f"{url} does not initialize: {reply.status} {data[:300]!r}")
     session = reply.headers["Mcp-Session-Id"]
-    if not session:
-        raise Failed(f"{url} answered `initialize` without a session: {data[:300]!r}")
-    return {**headers, "MCP-Protocol-Version": version, "Mcp-Session-Id": session}
+    return {**headers, "MCP-Protocol-Version": version, **({"Mcp-Session-Id": session} if session else {})}
 
 
 def exchange(url, body, headers):

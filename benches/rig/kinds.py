@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 from . import calls, configs, person
+from .process import Failed
 
 
 @dataclass(frozen=True)
@@ -40,4 +41,7 @@ def request(kind: Kind, target: configs.Target) -> Request:
     headers = calls.HEADERS | {"Mcp-Name": tool}
     if kind.is_person:
         headers |= {"Authorization": f"Bearer {person.token(1)}"}
-    return Request(url, calls.call(kind.size, kind.width, kind.era, tool), calls.dialect(url, kind.era, headers))
+    headers = calls.dialect(url, kind.era, headers)
+    if kind.era == "session" and "Mcp-Session-Id" not in headers:
+        raise Failed(f"{target.name} opened no session at {url}")
+    return Request(url, calls.call(kind.size, kind.width, kind.era, tool), headers)

@@ -18,14 +18,16 @@ VERSION = "2025-06-18"
 WARM_CALLS, WARM_SECONDS_MAX = 3_000, 8
 # Before each run: these open the connection and wake the processes.
 FIRST_CALLS = 5
+# The other gateways are set up for anybody.
+WITHOUT_TOKEN = {name: value for name, value in calls.HEADERS.items() if name != "Authorization"}
 
 
 class Session:
     """One client of a gateway, which waits for each reply and checks it."""
 
-    def __init__(self, server: Server, url: str, tool: str = calls.TOOL) -> None:
+    def __init__(self, server: Server, url: str, tool: str = calls.TOOL, headers: dict[str, str] = calls.HEADERS) -> None:
         self.server, self.url, self.tool, self.last_id = server, url, tool, 1
-        self.headers = calls.dialect(url, "session", version=VERSION)
+        self.headers = calls.dialect(url, "session", headers, VERSION)
         calls.exchange(url, calls.INITIALIZED, self.headers)
 
     def connect(self) -> closing[http.client.HTTPConnection]:
@@ -86,16 +88,16 @@ def command(bench: Bench) -> list[Table]:
     program, *args = loadtest.command(bench.options.loadtest)
     server = {"command": program, "args": args, "same_user": True}
     targets = bench.start_tollgates(0, routes={calls.SERVER: server})
-    return _compare(bench, "a command", targets, chosen(bench.options.others, starts_command=True), "")
+    return _compare(bench, "a command", targets, _chosen(bench.options.others, starts_command=True), "")
 
 
 def gateways(bench: Bench) -> list[Table]:
     upstream, routes = loadtest.Upstream(bench.rig, bench.load_cores, bench.options.loadtest), {calls.SERVER: "/mcp"}
     targets = bench.start_proxies(upstream.port, routes=routes)
-    return _compare(bench, "a server at a URL", targets, chosen(bench.options.others, starts_command=False), upstream.url)
+    return _compare(bench, "a server at a URL", targets, _chosen(bench.options.others, starts_command=False), upstream.url)
 
 
-def chosen(others: dict[str, dict], starts_command: bool) -> list[dict]:
+def _chosen(others: dict[str, dict], starts_command: bool) -> list[dict]:
     return [adapter for adapter in others.values() if adapters.starts_command(adapter) == starts_command]
 
 
@@ -109,7 +111,7 @@ def _compare(bench: Bench, what: str, targets: list[configs.Target], others: lis
     for adapter in others:
         say(f"  starting and warming {adapter['name']}")
         try:
-            session = Session(*adapters.start(adapter, bench.rig, bench.core, upstream_url, options.loadtest))
+            session = Session(*adapters.start(adapter, bench.rig, bench.core, upstream_url, options.loadtest), WITHOUT_TOKEN)
             session.warm_up(bench.load_cores, warm_calls)
         except Failed as problem:
             bench.failures.append(f"{adapter['name']} was not measured: {problem}")

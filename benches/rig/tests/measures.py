@@ -28,7 +28,7 @@ exec {shlex.quote(str(TOLLGATE))} "$@"
 
 
 def run(folder, *words):
-    """Returns the exit code, the samples of each part's first table, and the failures."""
+    """Returns the exit code, the samples of each part's tables, and the failures."""
     report = folder / "report.json"
     command = [Path(__file__).parents[2] / "run", "--loadtest", BINARIES / "tollgate-loadtest", "--rounds", "1", "--rate", "1500",
                "--clients", "500", "--windows", "1", "--adapters", folder, "--json", report, *words]
