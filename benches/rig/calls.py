@@ -49,6 +49,8 @@ INITIALIZED = '{"jsonrpc":"2.0","method":"notifications/initialized"}'
 # Accepts the rig's own certificate.
 TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TRUST.check_hostname, TRUST.verify_mode, TRUST.minimum_version = False, ssl.CERT_NONE, ssl.TLSVersion.TLSv1_3
+# The usual key exchange. A system may prefer P-384, which is far slower in OpenSSL and would flatter Tollgate.
+TRUST.set_ecdh_curve("X25519")
 
 
 def initialize(version=SESSION_VERSION):

@@ -12,6 +12,8 @@ from .process import Failed
 
 # More than a run can use: no connection is closed for its number of requests.
 MANY = 1_000_000_000
+# Whatever the system's OpenSSL prefers.
+CURVES = "X25519:prime256v1:secp384r1"
 
 
 def certificate(rig):
@@ -174,6 +176,7 @@ def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limi
         ssl_certificate {certs[0]};
         ssl_certificate_key {certs[1]};
         ssl_protocols TLSv1.2 TLSv1.3;
+        ssl_ecdh_curve {CURVES};
         {locations}
     }}""", (plain, tls), modules)
     return Target(name, [server], plain, tls)
@@ -191,6 +194,7 @@ global
     nbthread 1
     maxconn 4096
     ssl-default-bind-options ssl-min-ver TLSv1.2
+    ssl-default-bind-curves {CURVES}
 defaults
     mode http
     timeout connect 5s

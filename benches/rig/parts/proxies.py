@@ -22,7 +22,7 @@ from ..rounds import (
 )
 
 BASE = "nginx"
-# A run that is this far below its rate is not compared.
+# A run that is this far below its rate is marked: its calls come in larger batches, which makes them cheaper.
 RATE_MISSED = 0.95
 THREADS = (1, 2, 4)
 
@@ -31,7 +31,7 @@ THREADS = (1, 2, 4)
 class Row:
     label: str
     kind: Kind
-    # Its share of --rate, at which the server and the load keep up; 0 in a closed loop.
+    # Its share of --rate, at which all keep up; 0 in a closed loop.
     share: float = 1
 
 
@@ -39,7 +39,7 @@ AT_A_RATE = {
     "small": Row("500 B", Kind()),
     "session": Row("in a session", Kind(era="session")),
     "mcp": Row("at `/mcp`", Kind(is_merged=True)),
-    "mcp-session": Row("at `/mcp` in a session", Kind(is_merged=True, era="session")),
+    "mcp-session": Row("at `/mcp` in a session", Kind(is_merged=True, era="session"), 1 / 3),
     "person": Row("with a person's token", Kind(is_person=True)),
     "tls": Row("with TLS", Kind(is_tls=True)),
     "large": Row("64 KB call", Kind(size=calls.LARGE_BYTES), 1 / 4),
@@ -117,9 +117,9 @@ def proxies(bench: Bench) -> list[Table]:
 
 
 def _compared(found: Samples, pair: tuple[str, str], rate: int) -> str:
-    if any(stats.median(column(found[name], "calls_second")) < RATE_MISSED * rate for name in pair):
-        return "rate not reached"
-    return ratio(found[pair[0]], found[pair[1]], "cpu_us")
+    reached = min(stats.median(column(found[name], "calls_second")) for name in pair)
+    mark = f", fell behind to {reached:,.0f}" if reached < RATE_MISSED * rate else ""
+    return ratio(found[pair[0]], found[pair[1]], "cpu_us") + mark
 
 
 def handshakes(bench: Bench) -> list[Table]:
@@ -145,7 +145,7 @@ def handshakes(bench: Bench) -> list[Table]:
     found = alternate(bench.options.rounds, {"handshake µs": measures})["handshake µs"]
     return [Table(
         "Processor time for a new connection with one call, one after the other. The handshake is the difference: TLS 1.3 "
-        "with a P-256 certificate, not resumed.",
+        "with X25519 and a P-256 certificate, not resumed.",
         ["Proxy", "Without TLS, µs", "With TLS, µs", "Handshake, µs", f"Handshake ÷ {BASE}"],
         [[name, median(samples, "plain_us"), median(samples, "tls_us"), figure(samples, "handshake_us"),
           "" if name == BASE else ratio(samples, found[BASE], "handshake_us")] for name, samples in found.items()], found)]
