@@ -111,7 +111,8 @@ def _compare(bench: Bench, what: str, targets: list[configs.Target], others: lis
     for adapter in others:
         say(f"  starting and warming {adapter['name']}")
         try:
-            session = Session(*adapters.start(adapter, bench.rig, bench.core, upstream_url, options.loadtest), WITHOUT_TOKEN)
+            server, url, tool = adapters.start(adapter, bench.rig, bench.core, upstream_url, options.loadtest)
+            session = Session(server, url, tool, WITHOUT_TOKEN)
             session.warm_up(bench.load_cores, warm_calls)
         except Failed as problem:
             bench.failures.append(f"{adapter['name']} was not measured: {problem}")
