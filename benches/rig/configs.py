@@ -67,7 +67,7 @@ class Upstream:
     It serves both eras, and repeats the id of each request. /idle is a stream that stays silent.
     """
 
-    def __init__(self, rig, on, connections=4096):
+    def __init__(self, rig, on, connections=4096, name="upstream"):
         self.port, self._status = rig.port(), rig.port()
         with_id = lambda text: text.replace(f'"id":{calls.ID}', '"id":$id')
         result = lambda value: f"""return 200 '{{"jsonrpc":"2.0","id":$id,"result":{json.dumps(value)}}}';"""
@@ -76,7 +76,7 @@ class Upstream:
         events = "\n".join(
             f"            echo_flush;\n            echo 'data: {with_id(event)}'; echo '';" if at else
             f"            echo 'data: {event}'; echo '';" for at, event in enumerate(calls.events()))
-        self.server = _nginx(rig, "upstream", on, f"""
+        self.server = _nginx(rig, name, on, f"""
     map $request_body $id {{ '~"id":("[^"]*"|[0-9]+)' $1; }}
     map $request_body $reply {{
         '~"method":"tools/call"' /call$uri;

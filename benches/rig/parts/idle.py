@@ -32,12 +32,15 @@ def idle(bench: Bench) -> list[Table]:
     if files > files_max:
         raise Failed(f"this needs {files} open files, and `ulimit -Hn` is {files_max}: raise that, or give fewer --clients")
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    upstream = configs.Upstream(bench.rig, bench.load_cores, files)
     bounds = dict.fromkeys(("connections", "connections_source", "streams_grant"), files) | {"idle_timeout": "1h"}
-    # Each kind of client has new gateways, since memory that another has freed would be used first.
-    gateways = {label: {name: configs.tollgate(bench.rig, bench.core, upstream.port, bench.certs, binary, f"{name}-{number}",
-                                               routes={calls.SERVER: "/mcp", "idle": "/idle"}, bounds=bounds)
-                        for name, binary in bench.tollgates.items()} for number, label in enumerate(CLIENTS)}
+    # Each kind of client has new gateways, since memory that another has freed would be used first. It has its own
+    # server too, which does not notice that a silent stream has closed.
+    gateways = {}
+    for number, label in enumerate(CLIENTS):
+        upstream = configs.Upstream(bench.rig, bench.load_cores, files, f"upstream-{number}")
+        gateways[label] = {name: configs.tollgate(bench.rig, bench.core, upstream.port, bench.certs, binary, f"{name}-{number}",
+                                                  routes={calls.SERVER: "/mcp", "idle": "/idle"}, bounds=bounds)
+                           for name, binary in bench.tollgates.items()}
     return [_without_clients(gateways["connection"], 8 * bench.options.seconds), _with_clients(gateways, count)]
 
 
