@@ -19,6 +19,24 @@ macro_rules! field_names {
                 }
             }
 
+            /// What a line with this name begins with.
+            #[inline]
+            const fn before_value(self) -> &'static str {
+                match self {
+                    $(Self::$variant => concat!($text, ": "),)*
+                }
+            }
+
+            /// The name that is before the line's colon, in any case. It is put into lower case, and its length returned.
+            #[inline]
+            fn of_line(line: &mut [u8]) -> Option<(Self, usize)> {
+                let first = line.first()? | 0x20;
+                $(if first == $text.as_bytes()[0] && lower_name(line, $text.as_bytes()) {
+                    return Some((Self::$variant, $text.len()));
+                })*
+                None
+            }
+
             fn of(lower_case: &[u8]) -> Option<Self> {
                 $(if lower_case == $text.as_bytes() {
                     return Some(Self::$variant);
@@ -26,6 +44,9 @@ macro_rules! field_names {
                 None
             }
         }
+
+        #[cfg(test)]
+        pub(super) const ALL_NAMES: &[FieldName] = &[$(FieldName::$variant),*];
 
         const _: () = assert!([$($text),*].len() <= u32::BITS as usize, "each name has a bit");
     };
@@ -123,11 +144,13 @@ impl Fields {
             if fields.spans.len() >= fields_max {
                 return Err(Malformed::TooLarge);
             }
-            let name_bytes = lower_token(line);
-            let (name @ [_, ..], [b':', rest @ ..]) = line.split_at(name_bytes) else {
+            let (known, name_bytes) = match FieldName::of_line(line) {
+                Some((name, bytes)) => (Some(name), bytes),
+                None => (None, lower_token(line)),
+            };
+            let ([_, ..], [b':', rest @ ..]) = line.split_at(name_bytes) else {
                 return Err(Malformed::Line);
             };
-            let known = FieldName::of(name);
             let value_bytes = match known {
                 Some(FieldName::Authorization) => long_text_bytes(rest),
                 _ => text_bytes(rest),
@@ -211,8 +234,26 @@ impl Fields {
     pub fn insert(&mut self, name: FieldName, value: &str) {
         self.remove(name);
         if text_bytes(value.as_bytes()) == value.len() {
-            self.push(Some(name), name.as_str(), value);
+            let start = self.begin_line();
+            self.lines.push_str(name.before_value());
+            self.lines.push_str(value);
+            self.end_line(Some(name), start, name.as_str().len());
         }
+    }
+
+    /// Like [`Self::insert`], but without moving a line if the value is the end of the present one.
+    pub fn shorten(&mut self, name: FieldName, value: &str) {
+        const BLANKS: &str = "                                ";
+        let is_once = !self.is_repeated(name);
+        if let Some(span) = self.spans.iter_mut().find(|span| span.known == Some(name))
+            && let Some(gone) = self.lines[span.value.clone()].strip_suffix(value)
+            && let Some(blanks) = BLANKS.get(..gone.len()).filter(|_| is_once)
+        {
+            let start = span.value.start;
+            span.value.start += blanks.len();
+            return self.lines.replace_range(start..span.value.start, blanks);
+        }
+        self.insert(name, value);
     }
 
     /// The same for any name, in any case.
@@ -236,7 +277,18 @@ impl Fields {
 
     /// Adds a line of another message.
     pub fn append(&mut self, field: Field<'_>) {
-        self.push(field.known(), field.name(), field.value());
+        let Span {
+            known,
+            start,
+            colon,
+            ref value,
+        } = *field.span;
+        if value.start != colon + 2 || field.lines.as_bytes().get(colon + 1) != Some(&b' ') {
+            return self.push(known, field.name(), field.value());
+        }
+        let own_start = self.begin_line();
+        self.lines.push_str(&field.lines[start..value.end]);
+        self.end_line(known, own_start, colon - start);
     }
 
     #[inline]
@@ -252,21 +304,34 @@ impl Fields {
     }
 
     fn push(&mut self, known: Option<FieldName>, name: &str, value: &str) {
+        let start = self.begin_line();
+        self.lines.extend([name, ": ", value]);
+        self.end_line(known, start, name.len());
+    }
+
+    #[inline]
+    fn begin_line(&mut self) -> usize {
         if self.spans.capacity() == 0 {
-            (self.spans, self.lines) =
-                (Vec::with_capacity(USUAL.0), String::with_capacity(USUAL.1));
+            self.make_room();
         }
-        let start = self.lines.len();
-        let colon = start + name.len();
-        self.lines.push_str(name);
-        self.lines.push_str(": ");
-        self.lines.push_str(value);
+        self.lines.len()
+    }
+
+    #[inline(never)]
+    fn make_room(&mut self) {
+        (self.spans, self.lines) = (Vec::with_capacity(USUAL.0), String::with_capacity(USUAL.1));
+    }
+
+    /// After the name, a colon, one blank and the value were written from `start` on.
+    #[inline]
+    fn end_line(&mut self, known: Option<FieldName>, start: usize, name_bytes: usize) {
+        let (colon, end) = (start + name_bytes, self.lines.len());
         self.lines.push_str("\r\n");
         self.note(Span {
             known,
             start,
             colon,
-            value: colon + 2..colon + 2 + value.len(),
+            value: colon + 2..end,
         });
     }
 
@@ -316,6 +381,30 @@ pub(super) const fn is_token(byte: u8) -> bool {
 #[inline]
 pub(super) fn is_text(byte: u8) -> bool {
     !byte.is_ascii_control() || byte == b'\t'
+}
+
+/// Whether the line begins with this name and a colon; the name is then in lower case. `name` has four bytes or more, each a
+/// lower-case letter or a hyphen.
+#[inline(always)]
+fn lower_name(line: &mut [u8], name: &[u8]) -> bool {
+    let Some((own, [b':', ..])) = line.split_at_mut_checked(name.len()) else {
+        return false;
+    };
+    // Only letters have bit 6, and their cases differ in bit 5.
+    let is_same = |own: &[u8; 4], name: &[u8; 4]| {
+        let name = u32::from_ne_bytes(*name);
+        u32::from_ne_bytes(*own) | (name & 0x4040_4040) >> 1 == name
+    };
+    let words = own.as_chunks().0.iter().zip(name.as_chunks().0);
+    let last = own.last_chunk().zip(name.last_chunk());
+    let mut is_it = last.is_some_and(|(own, name)| is_same(own, name));
+    for (own, name) in words {
+        is_it &= is_same(own, name);
+    }
+    if is_it {
+        own.copy_from_slice(name);
+    }
+    is_it
 }
 
 /// Puts the token at the beginning into lower case, and returns its length.

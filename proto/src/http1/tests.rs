@@ -201,3 +201,39 @@ proptest! {
         prop_assert_eq!(written, format!("{:X}\r\n", bits >> shift).into_bytes());
     }
 }
+
+#[test]
+fn a_known_name_is_recognised_in_any_case_and_with_no_other_byte() {
+    for &name in fields::ALL_NAMES {
+        let text = name.as_str();
+        for (at, byte) in (0..text.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut line = format!("{text}: v\r\n").into_bytes();
+            line[at] = byte;
+            let is_it = line[..text.len()].eq_ignore_ascii_case(text.as_bytes());
+            let fields = Fields::parse(&line, 1).unwrap_or_default();
+            assert_eq!(fields.get(name), is_it.then_some("v"), "{line:?}");
+            assert!(!is_it || fields.as_str() == format!("{text}: v\r\n"));
+        }
+    }
+}
+
+#[test]
+fn a_shortened_value_is_passed_on_like_a_new_one() {
+    let long = format!("{}_t", "p".repeat(40));
+    for (lines, value) in [
+        ("mcp-name: é_tool\r\nhost:\th \r\n", "tool"),
+        ("mcp-name:s_tool\r\nhost: h\r\n", ""),
+        ("mcp-name: s_tool\r\nhost:h\r\n", "other"),
+        ("mcp-name: s_t\r\nmcp-name: s_t\r\nhost: h\r\n", "t"),
+        (&format!("mcp-name: {long}\r\nhost: h\r\n"), "t"),
+    ] {
+        let mut fields = Fields::parse(lines.as_bytes(), 3).unwrap();
+        fields.shorten(FieldName::McpName, value);
+        let again = Fields::parse(fields.as_str().as_bytes(), 3).unwrap();
+        assert!(again.all(FieldName::McpName).eq([value]), "{lines}");
+        let passed: Fields = fields.iter().collect();
+        let mut passed: Vec<_> = passed.as_str().split_inclusive('\n').collect();
+        passed.sort_unstable();
+        assert_eq!(passed, ["host: h\r\n", &format!("mcp-name: {value}\r\n")]);
+    }
+}
