@@ -2,7 +2,7 @@
 //! copied. The others are written by `serde_json`, and then lose what could drive a terminal or split a line.
 
 use crate::{printable, time::write_rfc3339};
-use std::{borrow::Cow, io::Write as _, net::IpAddr};
+use std::{borrow::Cow, cell::Cell, io::Write as _, net::IpAddr};
 
 pub trait Value {
     fn write(&self, out: &mut Vec<u8>);
@@ -10,24 +10,27 @@ pub trait Value {
 
 impl Value for str {
     fn write(&self, out: &mut Vec<u8>) {
-        // Most texts are too short for vector instructions.
-        static ESCAPED: [bool; 256] = {
-            let (mut table, mut byte) = ([false; 256], 0);
-            while byte < table.len() {
-                table[byte] = must_be_escaped(byte as u8) || byte >= 0x7f;
-                byte += 1;
-            }
-            table
-        };
-        let escape = self
-            .bytes()
-            .fold(false, |any, byte| any | ESCAPED[usize::from(byte)]);
-        if escape {
+        if !is_plain(self.as_bytes()) {
             let json = serde_json::Value::from(self).to_string();
             return out.extend_from_slice(printable::json(&json).as_bytes());
         }
         quoted(out, self.as_bytes());
     }
+}
+
+/// Whether the bytes are ASCII that JSON takes as it is.
+#[inline]
+pub fn is_plain(text: &[u8]) -> bool {
+    // Most texts are too short for vector instructions.
+    static ESCAPED: [bool; 256] = {
+        let (mut table, mut byte) = ([false; 256], 0);
+        while byte < table.len() {
+            table[byte] = must_be_escaped(byte as u8) || byte >= 0x7f;
+            byte += 1;
+        }
+        table
+    };
+    !(text.iter()).fold(false, |any, &byte| any | ESCAPED[usize::from(byte)])
 }
 
 impl Value for Cow<'_, str> {
@@ -41,6 +44,7 @@ impl Value for Cow<'_, str> {
 pub struct Word(pub &'static str);
 
 impl Value for Word {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         debug_assert!(!self.0.bytes().any(must_be_escaped), "{}", self.0);
         quoted(out, self.0.as_bytes());
@@ -66,14 +70,31 @@ impl Value for IpAddr {
     }
 }
 
+/// Seconds since 1970. Before it, every time has a text of its own and of the same length.
+const YEAR_9000: u64 = 221_845_392_000;
+
 /// Milliseconds since 1970, written as RFC 3339.
 #[derive(Clone, Copy, Debug)]
 pub struct Time(pub u64);
 
 impl Value for Time {
     fn write(&self, out: &mut Vec<u8>) {
+        thread_local! {
+            /// The second that was written last, and its text up to the point.
+            static LAST: Cell<Option<(u64, [u8; 20])>> = const { Cell::new(None) };
+        }
+        let (second, ms) = (self.0 / 1_000, self.0 % 1_000);
+        if let Some((_, text)) = LAST.get().filter(|(last, _)| *last == second) {
+            let [hundreds, tens, ones] = [100, 10, 1].map(|unit| b'0' + (ms / unit % 10) as u8);
+            out.push(b'"');
+            out.extend_from_slice(&text);
+            return out.extend_from_slice(&[hundreds, tens, ones, b'Z', b'"']);
+        }
         out.push(b'"');
+        let start = out.len();
         write_rfc3339(self.0, out);
+        let text = out[start..].first_chunk().filter(|_| second < YEAR_9000);
+        LAST.set(text.map(|text| (second, *text)));
         out.push(b'"');
     }
 }
@@ -84,17 +105,19 @@ pub struct Hex128(pub u128);
 
 impl Value for Hex128 {
     fn write(&self, out: &mut Vec<u8>) {
+        const ONES: u64 = u64::MAX / 255;
         let mut digits = [0; 32];
-        for (pair, byte) in digits
-            .as_chunks_mut()
-            .0
-            .iter_mut()
-            .zip(self.0.to_be_bytes())
-        {
-            *pair = [byte >> 4, byte & 15];
+        let bytes = self.0.to_be_bytes();
+        for (eight, four) in (digits.as_chunks_mut().0.iter_mut()).zip(bytes.as_chunks().0) {
+            // Each half of a byte moves into a byte of its own. Adding 6 carries where the digit is a letter.
+            let halves = u64::from(u32::from_be_bytes(*four));
+            let halves = (halves | halves << 16) & 0x0000_ffff_0000_ffff;
+            let halves = (halves | halves << 8) & 0x00ff_00ff_00ff_00ff;
+            let halves = (halves | halves << 4) & (ONES * 0x0f);
+            let letters = (halves + ONES * 6) >> 4 & ONES;
+            let text = halves + ONES * u64::from(b'0') + letters * u64::from(b'a' - b'9' - 1);
+            *eight = text.to_be_bytes();
         }
-        // Without a table the compiler uses vector instructions.
-        let digits = digits.map(|digit| digit + if digit < 10 { b'0' } else { b'a' - 10 });
         quoted(out, &digits);
     }
 }
@@ -111,7 +134,7 @@ pub fn list<T>(out: &mut Vec<u8>, items: &[T], write: impl Fn(&T, &mut Vec<u8>))
 }
 
 #[inline]
-fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
     out.reserve(bytes.len() + 2);
     out.push(b'"');
     out.extend_from_slice(bytes);
@@ -142,6 +165,15 @@ mod tests {
                 prop_assert_eq!(&ours, &printable::json(&theirs));
                 prop_assert!(!ours.contains(printable::is_active));
                 prop_assert_eq!(serde_json::from_str::<String>(&ours).unwrap(), text);
+            }
+        }
+
+        #[test]
+        fn a_time_is_written_the_same_after_any_other(first in 0..300_000_000_000_000_u64, step in 0..1_500_u64) {
+            for unix_ms in [first, first + step, first] {
+                let mut expected = Vec::new();
+                write_rfc3339(unix_ms, &mut expected);
+                prop_assert_eq!(written(&Time(unix_ms)).into_bytes(), [b"\"", &expected[..], b"\""].concat());
             }
         }
 

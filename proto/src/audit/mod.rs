@@ -174,12 +174,17 @@ impl ArgumentKeys {
     /// same mark as in [`bounded_tool`].
     pub fn of(arguments: &[u8]) -> Self {
         let mut list = Vec::new();
-        for (key, _) in Value::new(arguments).members().take(KEYS) {
+        for (key, _) in Value::new(arguments).entries().take(KEYS) {
             if list.is_empty() {
                 list.reserve(Self::BYTES);
             }
             list.push(if list.is_empty() { b'[' } else { b',' });
-            json::Value::write(&*bounded(&key, KEY_BYTES), &mut list);
+            if key.len() <= KEY_BYTES && json::is_plain(&key) {
+                json::quoted(&mut list, &key);
+            } else {
+                let key = String::from_utf8_lossy(&key);
+                json::Value::write(&*bounded(&key, KEY_BYTES), &mut list);
+            }
         }
         if !list.is_empty() {
             list.push(b']');

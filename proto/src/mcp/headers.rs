@@ -59,7 +59,7 @@ pub fn repeats(header: &str, argument: &Value<'_>) -> bool {
 /// Visible ASCII, without spaces or tabs at either end.
 fn is_plain(value: &str) -> bool {
     value.bytes().all(|b| matches!(b, b'\t' | b' '..=b'~'))
-        && value.trim_matches([' ', '\t']).len() == value.len()
+        && value.trim_ascii().len() == value.len()
 }
 
 fn is_sentinel(value: &str) -> bool {

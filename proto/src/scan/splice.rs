@@ -90,6 +90,7 @@ pub fn with_traceparent(
 /// Empties the lists of roots (directories that the client offers) in a client's answers to the server. `None`: there are
 /// none.
 pub fn without_roots(message: &Envelope<'_>, bounds: &Bounds) -> Option<Result<Vec<u8>, Refusal>> {
+    message.input_responses.or(message.result)?;
     let answers = message.input_responses.map(Value::new);
     let answers = answers.into_iter().flat_map(|answers| answers.members());
     // Some servers ignore the case of keys.
