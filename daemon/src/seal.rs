@@ -105,7 +105,8 @@ impl Sealer {
     }
 }
 
-fn month(unix_ms: u64) -> u8 {
+/// The month of a key, counted in 30 days.
+pub fn month(unix_ms: u64) -> u8 {
     (unix_ms / MONTH_MS) as u8
 }
 

@@ -6,6 +6,8 @@ use crate::{
     identity::Person,
     metrics::ServerMetrics,
     permit::Permits,
+    seal,
+    sessions::Session,
     upstream::Profile,
     view::{AccessDenied, Credential, Grant, Server, View},
 };
@@ -28,6 +30,9 @@ use zeroize::Zeroizing;
 
 /// Longest `Authorization` that is remembered, bytes.
 const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
+
+/// Most servers of an endpoint at which a connection remembers its caller.
+const MEMBERS_KEPT: usize = 4;
 
 /// Bytes that are compared at a time.
 const BLOCK: usize = 48;
@@ -53,6 +58,69 @@ pub struct Caller {
     /// The grant's share of the memory for bodies and events.
     pub bytes: ByteShare,
     pub metrics: Arc<ServerMetrics>,
+    pub recent: Recent,
+}
+
+/// What a caller's last requests have shown, and its next ones need not find out again. It lasts as long as the caller, which is
+/// one connection and one view at most.
+#[derive(Debug, Default)]
+pub struct Recent {
+    session: RefCell<Option<Box<OpenedSession>>>,
+    /// At an endpoint for several servers: the same caller at those that were chosen last.
+    members: RefCell<Vec<Rc<Caller>>>,
+}
+
+#[derive(Debug)]
+struct OpenedSession {
+    sealed: Box<str>,
+    /// Whether an id can still be opened depends on the month alone.
+    month: u8,
+    session: Session,
+}
+
+/// A copy of a caller is made for another account, whose sessions are others.
+impl Clone for Recent {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl Recent {
+    /// The session in an id, by `open` unless it is the last one.
+    pub fn session(
+        &self,
+        sealed: &str,
+        unix_ms: u64,
+        open: impl FnOnce() -> Option<Session>,
+    ) -> Option<Session> {
+        let (mut last, month) = (self.session.borrow_mut(), seal::month(unix_ms));
+        if let Some(last) = &*last
+            && last.month == month
+            && is_same(last.sealed.as_bytes(), sealed.as_bytes())
+        {
+            return Some(last.session.clone());
+        }
+        let session = open()?;
+        *last = Some(Box::new(OpenedSession {
+            sealed: sealed.into(),
+            month,
+            session: session.clone(),
+        }));
+        Some(session)
+    }
+
+    pub fn member(&self, server: &str, at_ms: u64) -> Option<Rc<Caller>> {
+        let members = self.members.borrow();
+        let found = members.iter().find(|member| *member.server == *server);
+        found.filter(|member| at_ms < member.until_ms()).cloned()
+    }
+
+    pub fn keep_member(&self, member: Rc<Caller>) {
+        let mut members = self.members.borrow_mut();
+        members.retain(|other| other.server != member.server);
+        members.truncate(MEMBERS_KEPT - 1);
+        members.insert(0, member);
+    }
 }
 
 impl Caller {
@@ -84,6 +152,13 @@ impl Caller {
         self.person
             .as_ref()
             .map_or(at_ms, |person| at_ms.min(person.expires_ms - 1))
+    }
+
+    /// When the grant or the token has to be checked again, milliseconds since 1970.
+    fn until_ms(&self) -> u64 {
+        (self.person.iter().map(|person| person.checked_until_ms))
+            .chain(self.grant.expires_ms)
+            .fold(u64::MAX, u64::min)
     }
 
     pub fn path(&self) -> String {
@@ -128,8 +203,6 @@ struct CachedCaller {
     /// As it was received; wiped when it is forgotten.
     authorization: Zeroizing<Vec<u8>>,
     host: String,
-    /// When the grant or the token has to be checked again, milliseconds since 1970.
-    until_ms: u64,
     caller: Rc<Caller>,
 }
 
@@ -160,7 +233,7 @@ impl CallerCache {
             && *cached.caller.endpoint == *endpoint
             && cached.host == host
             && is_same(&cached.authorization, authorization.as_bytes())
-            && at_ms < cached.until_ms
+            && at_ms < cached.caller.until_ms()
         {
             return Ok(cached.caller.clone());
         }
@@ -173,9 +246,6 @@ impl CallerCache {
                 view: view.revision,
                 authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
                 host: host.into(),
-                until_ms: (caller.person.iter().map(|person| person.checked_until_ms))
-                    .chain(caller.grant.expires_ms)
-                    .fold(u64::MAX, u64::min),
                 caller: caller.clone(),
             });
         }

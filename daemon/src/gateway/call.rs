@@ -140,6 +140,19 @@ pub async fn begin(
     identify::refresh(shared, context)?;
     let dialect = route::dialect(shared, context, envelope)?;
     recorder.dialect(dialect.era, dialect.session.as_ref());
+    decide(worker, context, envelope, body, dialect, recorder).await
+}
+
+/// The same for a message that the recorder has noted, with its dialect.
+pub async fn decide(
+    worker: &Worker,
+    context: &mut RequestContext,
+    envelope: &Envelope<'_>,
+    body: &Bytes,
+    dialect: Dialect,
+    recorder: &mut Recorder,
+) -> Result<Next, LocalReply> {
+    let shared = &worker.shared;
     let route = match route::direct(worker, context, envelope, &dialect) {
         direct if envelope.request_state || envelope.method.is_empty() => {
             Box::pin(hold::route(

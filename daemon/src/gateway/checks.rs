@@ -82,7 +82,7 @@ impl Checks<'_> {
                     .tools_for(&binding.server.name, &self.context.caller.grant.id)
             });
         let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
-        let session = session.map(|session| session.name.to_string());
+        let session = session.map(|session| session.name.text());
         let caller = Caller {
             grant: self.context.caller.owner(),
             keys: Some(&binding.keys),

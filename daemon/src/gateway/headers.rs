@@ -150,7 +150,7 @@ pub fn between_nodes(client: &Fields) -> Fields {
 /// Changes `Mcp-Name` with the body, if the request has that header.
 pub fn rename(headers: &mut Fields, name: Option<&str>) {
     if let Some(name) = name.filter(|_| headers.contains(FieldName::McpName)) {
-        headers.insert(FieldName::McpName, &encode_header(name));
+        headers.shorten(FieldName::McpName, &encode_header(name));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Stage 1: who sends this? Refuses before a byte of the body is read.
 
 use super::{
-    access::{Caller, CallerCache, rejection},
+    access::{Caller, CallerCache, Recent, rejection},
     account,
     body::{ResponseBody, respond},
     context::{ConnectionInfo, RequestContext},
@@ -264,6 +264,7 @@ fn caller(
         bytes: shared.bytes.share(&grant.id),
         metrics: shared.metrics.server(name),
         credential,
+        recent: Recent::default(),
     })
 }
 
@@ -274,7 +275,9 @@ pub fn refresh(shared: &SharedState, context: &mut RequestContext) -> Result<(),
         return Ok(());
     }
     let caller = context.caller.clone();
-    identify_again(shared, context, caller.is_member.then_some(&caller.server))
+    identify_again(shared, context, caller.is_member.then_some(&caller.server))?;
+    account::bind(context);
+    Ok(())
 }
 
 /// Makes it a request to one of the endpoint's servers.
@@ -283,7 +286,30 @@ pub fn choose_member(
     context: &mut RequestContext,
     server: &str,
 ) -> Result<(), LocalReply> {
-    identify_again(shared, context, Some(server))
+    identify_again(shared, context, Some(server))?;
+    account::bind(context);
+    Ok(())
+}
+
+/// The same for a client's own request, which is likely to be followed by others to that server.
+pub fn choose_and_keep_member(
+    shared: &SharedState,
+    context: &mut RequestContext,
+    server: &str,
+) -> Result<(), LocalReply> {
+    let at_ms = shared.freshness.expiry_ms(context.now);
+    let (before, revision) = (context.caller.clone(), context.view.revision);
+    match before.recent.member(server, at_ms) {
+        Some(member) if shared.views.is_active(revision) => context.caller = member,
+        Some(_) | None => {
+            identify_again(shared, context, Some(server))?;
+            if context.view.revision == revision {
+                before.recent.keep_member(context.caller.clone());
+            }
+        }
+    }
+    account::bind(context);
+    Ok(())
 }
 
 fn identify_again(
@@ -308,7 +334,6 @@ fn identify_again(
     let found = (credential.map_err(rejection))
         .and_then(|credential| caller(shared, &view, credential, &before.endpoint, member, at_ms));
     (context.caller, context.view) = (found.map_err(|row| row.reply(None))?.into(), view);
-    account::bind(context);
     Ok(())
 }
 

@@ -129,7 +129,8 @@ where
         let body = scan::body(&mut context, incoming).await;
         let recorder = Recorder::begin(shared, &mut context, &head.method).await;
         return match body {
-            Ok(body) if is_sse => {
+            Ok((body, held)) if is_sse => {
+                let body = held.with(body);
                 Box::pin(sse::post(worker, context, head.uri.query(), body, recorder)).await
             }
             Ok(body) => post(worker, context, body, recorder).await,
@@ -150,12 +151,13 @@ where
 async fn post(
     worker: &Rc<Worker>,
     mut context: Box<RequestContext>,
-    body: Bytes,
+    (body, held): scan::Received,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     if context.caller.is_merged() && !body.trim_ascii_start().starts_with(b"[") {
-        return merge::run(worker, &mut context, call::Request::Message(body), recorder).await;
+        return Box::pin(merge::message(worker, &mut context, (body, held), recorder)).await;
     }
+    let body = held.with(body);
     let envelope = match scan::read(&worker.shared, &mut context, &body) {
         Ok(Body::One(envelope)) => envelope,
         Ok(Body::Batch(messages)) => {

@@ -48,7 +48,7 @@ pub struct Recorder {
     forwarded: bool,
     reservation: Option<Reservation>,
     /// `None`: no spans are exported.
-    trace: Option<Box<Trace>>,
+    trace: Option<Trace>,
 }
 
 impl Recorder {
@@ -130,7 +130,7 @@ impl Recorder {
         self.permit.is_some()
     }
     pub fn trace(&mut self) -> Option<&mut Trace> {
-        self.trace.as_deref_mut()
+        self.trace.as_mut()
     }
     /// Notes the message of the body.
     pub fn message(&mut self, message: &Envelope<'_>, batch_index: Option<u32>) {
@@ -150,11 +150,18 @@ impl Recorder {
             record.argument_keys = message.arguments.map(ArgumentKeys::of).unwrap_or_default();
         }
     }
+    /// Notes that the message has got its server's own name.
+    pub fn renamed(&mut self, message: &Envelope<'_>) {
+        self.record.bytes_in = message.raw.len() as u64;
+        if let (Some(tool), Some(name)) = (&mut self.record.tool, &message.name) {
+            *tool = bounded_tool(name);
+        }
+    }
     pub fn dialect(&mut self, era: Era, session: Option<&Session>) {
         let record = &mut self.record;
         record.era = Some(era);
         if let Some(session) = session {
-            record.session = Some(session.name.to_string());
+            record.session = Some(session.name.text());
         }
         if let Some(trace) = &mut self.trace {
             match (session, era) {
@@ -429,8 +436,10 @@ impl Drop for Recorder {
             record.latency_us,
             record.tool.is_some(),
         );
-        if let Some(trace) = self.trace.take() {
-            trace.finish(record, self.arrived.boot_ns);
+        if (self.trace.as_mut()).is_some_and(|trace| trace.finish(record, self.arrived.boot_ns))
+            && let Some(trace) = self.trace.take()
+        {
+            trace.export(record, self.arrived.boot_ns);
         }
         if let Some(permit) = self.permit.take() {
             permit.write(record);

@@ -22,8 +22,11 @@ use std::{
     task::Poll,
 };
 
+/// A body, and the count of its memory. They are apart so that the body can still be edited where it is.
+pub type Received = (Bytes, HeldBytes);
+
 /// Checks the headers of a POST and reads its whole body. If that took time, the request is decided about as of now.
-pub async fn body<B>(context: &mut RequestContext, incoming: B) -> Result<Bytes, LocalReply>
+pub async fn body<B>(context: &mut RequestContext, incoming: B) -> Result<Received, LocalReply>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
@@ -68,7 +71,7 @@ pub fn read_one<'b>(
 }
 
 /// The whole body, and whether it had to be waited for.
-async fn whole<B>(mut incoming: B, context: &RequestContext) -> Result<(Bytes, bool), LocalReply>
+async fn whole<B>(mut incoming: B, context: &RequestContext) -> Result<(Received, bool), LocalReply>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
@@ -104,7 +107,7 @@ async fn collect<B>(
     announced: usize,
     mut held: HeldBytes,
     bounds: &Bounds,
-) -> Result<Bytes, LocalReply>
+) -> Result<Received, LocalReply>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
@@ -141,8 +144,8 @@ where
         }
     }
     Ok(match rest.is_empty() {
-        true => held.with(first),
-        false => held.with(rest.freeze()),
+        true => (first, held),
+        false => (rest.freeze(), held),
     })
 }
 
@@ -179,6 +182,9 @@ mod tests {
         let mut reading = pin!(collect(&mut body, 1 << 20, share.hold(), &bounds));
         assert!(reading.as_mut().now_or_never().is_none());
         assert_eq!(reads.get(), 2);
-        assert_eq!(reading.await.ok().map(|body| body.len()), Some(1 << 20));
+        assert_eq!(
+            reading.await.ok().map(|(body, _)| body.len()),
+            Some(1 << 20)
+        );
     }
 }

@@ -31,12 +31,18 @@ pub struct Session {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SessionName(pub(super) u64);
 
-impl fmt::Display for SessionName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Every call in a session writes this, and padding through the formatter costs several times as much.
+impl SessionName {
+    /// Every call in a session needs this, and padding through the formatter costs several times as much.
+    pub fn text(self) -> String {
         let digit = |at: usize| b"0123456789abcdef"[(self.0 >> (60 - 4 * at)) as usize & 15];
         let digits: [u8; 16] = std::array::from_fn(digit);
-        f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
+        str::from_utf8(&digits).unwrap_or_default().into()
+    }
+}
+
+impl fmt::Display for SessionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text())
     }
 }
 

@@ -12,7 +12,7 @@ use proto::{
     trace::{SAMPLED, TraceParent, TraceParentText},
 };
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 /// What a request's spans need besides its audit record.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(super) struct SpanIds {
 /// A request that has ended and is to be exported.
 #[derive(Debug)]
 pub(super) struct Finished {
-    pub trace: Box<Trace>,
+    pub trace: Trace,
     pub ids: SpanIds,
     pub record: Record,
     /// The boot clock, nanoseconds.
@@ -76,11 +76,11 @@ pub(super) struct Finished {
 }
 
 impl Trace {
-    #[inline(never)]
-    pub fn begin(spans: &Arc<Spans>, headers: &Fields, server: Option<&Arc<Server>>) -> Box<Self> {
+    #[inline]
+    pub fn begin(spans: &Arc<Spans>, headers: &Fields, server: Option<&Arc<Server>>) -> Self {
         let header = headers.get(FieldName::Traceparent);
         let header = header.filter(|_| !headers.is_repeated(FieldName::Traceparent));
-        Box::new(Self {
+        Self {
             spans: spans.clone(),
             server: server.cloned(),
             in_header: header.and_then(|text| TraceParentText::new(text.as_bytes())),
@@ -90,7 +90,7 @@ impl Trace {
             sent: None,
             error: None,
             sampling: Sampling::Undecided,
-        })
+        }
     }
 
     #[inline(never)]
@@ -126,7 +126,7 @@ impl Trace {
     }
 
     /// Names the CLIENT span of a sampled request in the headers for its server.
-    #[inline(never)]
+    #[inline]
     pub fn carry_on(&self, headers: &mut Fields) {
         let Sampling::Yes(ids) = &self.sampling else {
             return;
@@ -149,25 +149,28 @@ impl Trace {
         self.error = Some(ReplyError::Local(body.clone()));
     }
 
-    /// Counts the request's duration, and hands it to the exporter if it is sampled or has failed.
+    /// Counts the request's duration. Returns whether it is to be exported, because it is sampled or has failed.
     #[inline(never)]
-    pub fn finish(mut self: Box<Self>, record: &Record, arrived_ns: u64) {
+    pub fn finish(&mut self, record: &Record, arrived_ns: u64) -> bool {
         // A session's stream and its end are no operations of MCP, nor is an answer to the server's request.
         let error = self.error_word(record);
         if record.method.is_none() && (error.is_none() || record.verb != "POST") {
-            return;
+            return false;
         }
-        let method = record.method.as_deref().and_then(mcp::known_method);
+        let method = match record.method {
+            Some(Cow::Borrowed(method @ "tools/call")) => Some(method),
+            ref other => other.as_deref().and_then(mcp::known_method),
+        };
         let (method, took_ns) = (method.unwrap_or(names::OTHER), record.latency_us * 1_000);
         self.spans.metrics.operation(method, error, took_ns);
         self.decide(record.request, arrived_ns + took_ns);
-        if error.is_some() || !matches!(self.sampling, Sampling::No) {
-            self.export(record, arrived_ns, error.is_some());
-        }
+        error.is_some() || !matches!(self.sampling, Sampling::No)
     }
 
+    /// Hands a finished request to the exporter.
     #[cold]
-    fn export(self: Box<Self>, record: &Record, arrived_ns: u64, has_failed: bool) {
+    pub fn export(self, record: &Record, arrived_ns: u64) {
+        let has_failed = self.error_word(record).is_some();
         let (spans, count) = (self.spans.clone(), self.span_count(record));
         let ids = match &self.sampling {
             Sampling::Yes(ids) => **ids,

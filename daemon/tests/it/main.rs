@@ -45,6 +45,7 @@ mod http1;
 mod identity;
 mod import;
 mod join_secrets;
+mod kept_connections;
 mod lease_clients;
 mod link;
 mod lists;

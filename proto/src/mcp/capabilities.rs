@@ -1,6 +1,6 @@
 //! What clients and servers say about themselves, in the form of either era.
 
-use super::{META_CAPABILITIES, MODERN};
+use super::MODERN;
 use crate::scan::{self, Envelope};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Capabilities {
     pub fn of(request: &Envelope<'_>) -> Self {
         let declared = match request.method {
             "initialize" => request.param("capabilities"),
-            _ => (request.param("_meta")).and_then(|meta| meta.get(META_CAPABILITIES)),
+            _ => request.capabilities.map(scan::Value::new),
         };
         let Some(declared) = declared.filter(|declared| declared.raw() != b"{}") else {
             return Self::default();

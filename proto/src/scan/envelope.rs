@@ -55,6 +55,8 @@ pub struct Envelope<'a> {
     pub meta_version: Option<Cow<'a, str>>,
     /// Whether `params._meta["io.modelcontextprotocol/clientCapabilities"]` is an object.
     pub meta_capabilities: bool,
+    /// That object, as written.
+    pub capabilities: Option<&'a [u8]>,
     /// `params.inputResponses` as written (an object), if present.
     pub input_responses: Option<&'a [u8]>,
     /// `params._meta.progressToken` as written (a string or integer), if present.

@@ -267,7 +267,7 @@ fn meta<'a, K: Kernel>(r: &mut Reader<'a, K>, e: &mut Envelope<'a>) -> Result<()
         match (meant, kind) {
             (META_VERSION, Type::String) => e.meta_version = Some(name(r)?),
             (META_CAPABILITIES, Type::Object) => {
-                r.value(false)?;
+                e.capabilities = Some(r.value(false)?);
                 e.meta_capabilities = true;
             }
             (b"progressToken", Type::Null) => drop(r.value(false)?),

@@ -26,6 +26,7 @@ pub mod sse;
 mod table;
 mod text;
 pub mod tools;
+pub mod unprefix;
 pub mod value;
 
 pub use id_search::IdSearch;

@@ -8,3 +8,4 @@ mod policy;
 mod reply;
 mod scan;
 mod splice;
+mod unprefix;

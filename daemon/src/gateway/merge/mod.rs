@@ -9,30 +9,32 @@ mod owners;
 mod resources;
 mod search;
 mod session;
+mod single;
 
 use super::{
-    account,
     body::{ResponseBody, respond},
     call::{self, Request, reject},
     context::RequestContext,
     decide,
     error::{self, LocalReply},
-    headers, identify, pass,
+    identify, pass,
     record::Recorder,
     route::{self, Dialect, OwnMessage},
     scan,
     state::Worker,
     stopped,
 };
-use crate::{catalog::ListKind, http_io::Response, sessions::Session, view::Binding};
+use crate::{budget::HeldBytes, catalog::ListKind, http_io::Response, sessions::Session};
 use bytes::Bytes;
 use http::Method;
 use members::{ClientInfo, Members};
 use proto::{
     http1::FieldName,
+    id::ServerName,
     mcp::{self, Capabilities, Era, bridge::with_params, merged},
-    scan::{Envelope, Object},
+    scan::{Envelope, Object, unprefix::Unprefixing},
 };
+use single::Change;
 use std::rc::Rc;
 
 /// What becomes of a message.
@@ -41,8 +43,7 @@ enum Plan {
     Result(Vec<u8>),
     /// The same, and it begins this session.
     Session(Vec<u8>, Session),
-    /// It is for this server, with this body and this name of a tool or prompt.
-    Server(String, Bytes, Option<String>),
+    Server(ServerName, Change),
     Listen,
     /// It came from another node, and is dealt with.
     Heard,
@@ -60,7 +61,10 @@ pub async fn run(
         _ if !context.caller.is_merged() => {
             Box::pin(call::run(worker, context, request, recorder)).await
         }
-        Request::Message(body) => Box::pin(message(worker, context, body, recorder)).await,
+        Request::Message(body) => {
+            let held = context.caller.bytes.hold();
+            Box::pin(message(worker, context, (body, held), recorder)).await
+        }
         Request::Stream(verb) => match route::stream_session(shared, context) {
             Ok(session) if verb == Method::GET => listen::open(
                 worker,
@@ -104,10 +108,11 @@ async fn end(
     respond(reply)
 }
 
-async fn message(
+/// One message at an endpoint for several servers. `held` counts the memory of `body`, unless its owner does.
+pub async fn message(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
-    body: Bytes,
+    (body, held): (Bytes, HeldBytes),
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let shared = &worker.shared;
@@ -142,39 +147,10 @@ async fn message(
             recorder.write_nothing();
             (Vec::new(), None)
         }
-        Plan::Server(server, renamed, name) => {
-            let servers = context.caller.grant.servers.get(&*server);
-            let own = servers.filter(|binding| binding.server.auth().is_some());
-            let scope = own.map(|binding| account::scope(context, &binding.server).into_owned());
-            let has_own = |session: &Session| {
-                shared
-                    .sessions
-                    .has_own(session, scope.as_ref().unwrap_or(&server))
-            };
-            let may_open = |session: &Session| shared.peers.are_possible() && !has_own(session);
-            let opening = dialect
-                .session
-                .filter(may_open)
-                .map(|session| (session, context.another()));
-            if let Err(reply) = identify::choose_member(shared, context, &server) {
-                return reject(shared, context, recorder, reply);
-            }
-            recorder.server(&context.caller);
-            headers::rename(&mut context.headers, name.as_deref());
-            // A large body is not kept twice.
+        Plan::Server(server, change) => {
             drop(message);
-            drop(body);
-            let response = Box::pin(call::run(
-                worker,
-                context,
-                Request::Message(renamed),
-                recorder,
-            ))
-            .await;
-            if let Some((_, endpoint)) = opening.filter(|(session, _)| has_own(session)) {
-                session::announce(worker, endpoint, server);
-            }
-            return response;
+            let (to, body) = ((server, change), (body, held));
+            return single::send(worker, context, to, body, dialect, recorder).await;
         }
     };
     if dialect.era == Era::Modern {
@@ -215,10 +191,6 @@ async fn plan(
     if has_no_session && members.demand_session().await {
         return Err(error::SESSIONS_ONLY.reply(id));
     }
-    let named = async |kind, name: Option<&str>| {
-        let found = names::resolve(members, kind, name.unwrap_or_default()).await;
-        found.map_err(|row| row.reply(id))
-    };
     match (message.method, dialect.era) {
         ("initialize", Era::Legacy) => {
             members
@@ -246,39 +218,46 @@ async fn plan(
         {
             let (binding, own, unwrapped) = Box::pin(search::call(members, message, era)).await?;
             let body = with_params(&unwrapped, |params| params.set_text("name", &own));
-            Ok(renamed(context, binding, own, body))
+            let change = Change::Rewritten(body, Some(own));
+            Ok(Plan::Server(binding.server.name.clone(), change))
         }
         (method @ ("tools/call" | "prompts/get"), _) => {
             let kind = match method {
                 "tools/call" => ListKind::Tools,
                 _ => ListKind::Prompts,
             };
-            let (binding, own) = named(kind, message.name.as_deref()).await?;
-            let body =
-                merged::renamed(message, &own).ok_or_else(|| error::UNKNOWN_NAME.reply(id))?;
-            Ok(renamed(context, binding, own, body))
+            let shown = message.name.as_deref().unwrap_or_default();
+            let found = names::resolve(members, kind, shown).await;
+            let (binding, own) = found.map_err(|row| row.reply(id))?;
+            let change = match Unprefixing::of(body, message, &own) {
+                Some(edit) => Change::Unprefix(edit),
+                None => Change::Rewritten(
+                    merged::renamed(message, &own).ok_or_else(|| error::UNKNOWN_NAME.reply(id))?,
+                    Some(own.into()),
+                ),
+            };
+            Ok(Plan::Server(binding.server.name.clone(), change))
         }
         ("tasks/get" | "tasks/result" | "tasks/update" | "tasks/cancel", _) => {
             let task = message.param("taskId").and_then(|task| task.as_str());
             let binding = task.and_then(|task| members.get(merged::task_server(&task)?));
             let server = &binding.ok_or_else(|| error::UNKNOWN_TASK.reply(id))?.server;
-            Ok(Plan::Server(server.name.to_string(), body.clone(), None))
+            Ok(Plan::Server(server.name.clone(), Change::None))
         }
-        ("resources/read", _) => of_resource(members, message.uri.as_deref(), body, id).await,
+        ("resources/read", _) => of_resource(members, message.uri.as_deref(), id).await,
         ("completion/complete", _) => {
             let reference = |key| message.param("ref")?.get(key)?.as_str();
             if reference("type").as_deref() != Some("ref/prompt") {
-                return of_resource(members, reference("uri").as_deref(), body, id).await;
+                return of_resource(members, reference("uri").as_deref(), id).await;
             }
-            let (binding, own) = named(ListKind::Prompts, reference("name").as_deref()).await?;
+            let shown = reference("name").unwrap_or_default();
+            let found = Box::pin(names::resolve(members, ListKind::Prompts, &shown)).await;
+            let (binding, own) = found.map_err(|row| row.reply(id))?;
             let body = with_params(body, |params| {
                 params.edit("ref", |prompt| prompt.set_text("name", &own))
             });
-            Ok(Plan::Server(
-                binding.server.name.to_string(),
-                context.caller.bytes.counted(body.into()),
-                None,
-            ))
+            let change = Change::Rewritten(body, None);
+            Ok(Plan::Server(binding.server.name.clone(), change))
         }
         (method, era) => {
             if let Some(kind) = ListKind::of(method) {
@@ -287,7 +266,7 @@ async fn plan(
                     .map(Plan::Result);
             }
             if let Some(ticket) = dialect.ticket(shared, context, message) {
-                return Ok(Plan::Server(ticket.server, body.clone(), None));
+                return Ok(Plan::Server(ServerName::new(&ticket.server), Change::None));
             }
             match (route::own_message(message, era)?, &dialect.session) {
                 (Some(OwnMessage::Cancel(id)), Some(session)) => {
@@ -304,21 +283,12 @@ async fn plan(
     }
 }
 
-fn renamed(context: &RequestContext, binding: &Binding, own: String, body: Vec<u8>) -> Plan {
-    let body = context.caller.bytes.counted(body.into());
-    Plan::Server(binding.server.name.to_string(), body, Some(own))
-}
-
 async fn of_resource(
     members: &Members<'_>,
     uri: Option<&str>,
-    body: &Bytes,
     id: Option<&[u8]>,
 ) -> Result<Plan, LocalReply> {
     let server = Box::pin(resources::owner(members, uri.unwrap_or_default())).await;
-    Ok(Plan::Server(
-        server.ok_or_else(|| error::UNKNOWN_RESOURCE.reply(id))?,
-        body.clone(),
-        None,
-    ))
+    let server = server.ok_or_else(|| error::UNKNOWN_RESOURCE.reply(id))?;
+    Ok(Plan::Server(ServerName::new(&server), Change::None))
 }

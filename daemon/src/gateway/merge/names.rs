@@ -11,14 +11,14 @@ use crate::{
     view::Binding,
 };
 use proto::mcp::APPS_EXTENSION;
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 /// The server of a tool or prompt, and its own name there.
-pub async fn resolve<'a>(
+pub async fn resolve<'a, 'n>(
     members: &Members<'a>,
     kind: ListKind,
-    shown: &str,
-) -> Result<(&'a Binding, String), Rejection> {
+    shown: &'n str,
+) -> Result<(&'a Binding, Cow<'n, str>), Rejection> {
     let mut has_bare = false;
     let fitting = members.bindings().filter_map(|binding| {
         has_bare |= is_bare(binding);
@@ -35,7 +35,7 @@ pub async fn resolve<'a>(
         let mut bare = members.bindings().filter(|binding| is_bare(binding));
         let only = bare.next().filter(|_| bare.next().is_none());
         let found = Box::pin(of_interface(members, kind, shown)).await.or(only);
-        return Ok((found.ok_or(error::UNKNOWN_NAME)?, shown.to_owned()));
+        return Ok((found.ok_or(error::UNKNOWN_NAME)?, shown.into()));
     };
     let own = |listing: Arc<Listing>| {
         let mut entries = listing.entries.iter();
@@ -56,8 +56,8 @@ pub async fn resolve<'a>(
                 .and_then(own);
         }
     }
-    let plain = || rest(binding, shown).unwrap_or(shown).to_owned();
-    Ok((binding, listed.unwrap_or_else(plain)))
+    let plain = || rest(binding, shown).unwrap_or(shown).into();
+    Ok((binding, listed.map_or_else(plain, Cow::Owned)))
 }
 
 /// An interface (MCP Apps) calls the tools of its server by their own names, since it knows of no prefix.

@@ -89,7 +89,9 @@ pub async fn call<'a>(
     let (name, request) =
         unwrap(call).ok_or_else(|| slip(error::CALL_TOOL, error::CALL_TOOL.message))?;
     match names::resolve(members, ListKind::Tools, &name).await {
-        Ok((binding, own)) if may_have(members, binding, &own).await => Ok((binding, own, request)),
+        Ok((binding, own)) if may_have(members, binding, &own).await => {
+            Ok((binding, own.into(), request))
+        }
         Err(row) if row.message == error::NAME_CLASH.message => Err(slip(row, row.message)),
         Ok(_) | Err(_) => {
             let lists = Lists::fetch(members, ListKind::Tools, true).await;

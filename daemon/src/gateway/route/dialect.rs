@@ -34,8 +34,9 @@ pub fn session(
     let Some(sealed) = context.headers.get(FieldName::McpSessionId) else {
         return Ok(None);
     };
-    let session = Session::open(sealed, shared.holder(&context.caller, context.now));
-    session
+    let (caller, now) = (&context.caller, context.now);
+    let open = || Session::open(sealed, shared.holder(caller, now));
+    (caller.recent.session(sealed, now.unix_ms, open))
         .map(Some)
         .ok_or_else(|| error::SESSION_UNKNOWN.reply(id))
 }
