@@ -7,8 +7,11 @@ use std::{
     net::{SocketAddr, TcpListener, TcpStream},
     sync::mpsc,
     thread::JoinHandle,
+    time::Duration,
 };
 use tokio::sync::watch;
+
+const FIRST_CALLS_MAX: usize = 100;
 
 /// A gateway with everything on, before its upstream.
 pub struct Gateway {
@@ -142,11 +145,7 @@ impl Ends {
 
     fn signed_in(mut self) -> Self {
         self.request = self.edited(&[(world::TOKEN, world::PERSON)]).into();
-        self.call();
-        assert!(
-            self.buffer.ends_with(br#""isError":false}}"#),
-            "the server has answered"
-        );
+        self.until_answered();
         self
     }
 
@@ -191,12 +190,20 @@ impl Ends {
             .into();
         ends.call();
         ends.request = call.into();
-        ends.call();
-        assert!(
-            ends.buffer.ends_with(br#""isError":false}}"#),
-            "the server has answered"
-        );
+        ends.until_answered();
         ends
+    }
+
+    /// Under valgrind on a busy machine, the first calls are denied while the node has no quota yet.
+    fn until_answered(&mut self) {
+        for _ in 0..FIRST_CALLS_MAX {
+            self.call();
+            if self.buffer.ends_with(br#""isError":false}}"#) {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        panic!("{}", String::from_utf8_lossy(&self.buffer));
     }
 
     fn edited(&self, edits: &[(&str, &str)]) -> String {
