@@ -39,7 +39,7 @@ pub fn with_http_date(then: impl FnOnce(&str)) {
 /// Fills with random bytes from the system's generator.
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    aws_lc_rs::rand::fill(&mut bytes).expect("invariant: the system's random generator answers");
+    getrandom::fill(&mut bytes).expect("invariant: the system's random generator answers");
     bytes
 }
 

@@ -1,4 +1,4 @@
-//! The counters of a policy, in a file. A call locks it, reads it, and replaces it before the call is forwarded, so limits
+//! The counters of a policy, in a file. A call locks it, reads it, and writes it before the call is forwarded, so limits
 //! hold over any number of processes, whenever they are killed.
 
 use crate::file;
@@ -11,7 +11,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, DirBuilder, File, TryLockError},
     io,
-    os::unix::fs::DirBuilderExt as _,
+    os::unix::fs::{DirBuilderExt as _, FileExt as _},
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -24,6 +24,8 @@ const VERSION: u32 = 1;
 const COUNTERS_MAX: usize = 20_000;
 /// Longest file: a counter takes less than 256 bytes.
 const FILE_BYTES_MAX: u64 = COUNTERS_MAX as u64 * 256;
+/// A write within one page is whole or absent when its process is killed.
+const PAGE_BYTES: usize = 4_096;
 /// How long a call waits for the lock. Its holder may have been suspended.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 const LOCK_POLL: Duration = Duration::from_millis(1);
@@ -160,6 +162,8 @@ impl Usage for Counters {
 /// The file of a directory's counters, which no other process can use until this is dropped.
 pub(super) struct CounterFile {
     path: PathBuf,
+    /// The length of the file as it was read.
+    bytes: usize,
     _lock: File,
 }
 
@@ -184,18 +188,37 @@ impl CounterFile {
         }
         check_version(&directory.join("counters.version"))?;
         let path = directory.join("counters.json");
-        let counters = match file::regular(&path, FILE_BYTES_MAX) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Counters::default(),
-            read => serde_json::from_slice(&read?).map_err(|_| {
-                io::Error::other("counters.json is damaged; delete it to count from zero")
-            })?,
+        let (counters, bytes) = match file::regular(&path, FILE_BYTES_MAX) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (Counters::default(), 0),
+            read => {
+                let text = read?;
+                let counters = serde_json::from_slice(&text).map_err(|_| {
+                    io::Error::other("counters.json is damaged; delete it to count from zero")
+                })?;
+                (counters, text.len())
+            }
         };
-        Ok((Self { path, _lock: lock }, counters))
+        Ok((
+            Self {
+                path,
+                bytes,
+                _lock: lock,
+            },
+            counters,
+        ))
     }
 
     pub(super) fn save(self, counters: &Counters) -> io::Result<()> {
+        let mut text = serde_json::to_vec(counters)?;
+        // Replacing a file makes ext4 write it to the disk at once, which takes ten times as long as the call.
+        if (text.len()..=PAGE_BYTES).contains(&self.bytes)
+            && let Ok(file) = File::options().write(true).open(&self.path)
+        {
+            text.resize(self.bytes, b' ');
+            return file.write_all_at(&text, 0);
+        }
         let beside = self.path.with_extension("new");
-        fs::write(&beside, serde_json::to_vec(counters)?)?;
+        fs::write(&beside, text)?;
         fs::rename(&beside, &self.path)
     }
 }
@@ -214,5 +237,28 @@ fn check_version(path: &Path) -> io::Result<()> {
         // A process that is killed while it writes the file leaves it empty.
         _ if text.is_empty() => fs::write(path, format!("{VERSION}\n")),
         _ => Err(io::Error::other("counters.version is damaged; delete it")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_are_read_as_they_were_saved_when_the_file_grows_and_shrinks() {
+        let directory = tempfile::tempdir().unwrap();
+        for count in [1, 2, 2, 0, 1, 200, 3, 2] {
+            let counter = |key| Counter {
+                limit: key,
+                end_ms: 1,
+                used: count as u64,
+                refunded: 0,
+            };
+            let saved = Counters((0..count).map(|key| (key, counter(key))).collect());
+            let (file, _) = CounterFile::open(directory.path()).unwrap();
+            file.save(&saved).unwrap();
+            let (_, read) = CounterFile::open(directory.path()).unwrap();
+            assert_eq!(format!("{read:?}"), format!("{saved:?}"));
+        }
     }
 }
