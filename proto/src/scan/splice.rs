@@ -1,4 +1,4 @@
-//! The only code that changes messages. It replaces parts that belong to the gateway, and scans the result again.
+//! Changes to checked messages. Each replaces parts that belong to the gateway, and scans the result again.
 
 use super::{
     Body, Bounds, Envelope, Kind, Reason, Refusal, Sender, Value, jsonrpc::read, text::folds_to,
