@@ -24,6 +24,9 @@ pub const BEHIND_MS_MAX: u64 = 3_600_000;
 pub const AHEAD_MS_MAX: u64 = 7 * 24 * 3_600_000;
 /// Replicated time may run ahead of what the boot clock has counted by at most this, milliseconds.
 pub const JUMP_MS_MAX: u64 = 3_600_000;
+/// An idle leader writes the time to the log this often, milliseconds. The bounds above are measured from the last batch,
+/// so this must be well below each of them.
+pub const MARK_INTERVAL_MS: u64 = 600_000;
 
 /// Why this node's clock is not trusted. It waits for `tollgate cluster accept-clock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -95,7 +98,19 @@ impl ReplicatedClock {
             now_ms,
             boot_ns: now.boot_ns,
         });
-        if self.problem.is_some() && now_ms.abs_diff(now.unix_ms) < BEHIND_MS_MAX {
+        self.trust_if_near(now_ms, now);
+    }
+
+    /// Trusts a follower's wall clock once it is corrected, without waiting for the next batch. A leader's time still
+    /// follows the clock that it was elected with.
+    pub fn check_again(&mut self, now: Now) {
+        if let (None, Some(last)) = (self.base, self.last_time) {
+            self.trust_if_near(last.now_ms.saturating_add(since_ms(last.boot_ns, now)), now);
+        }
+    }
+
+    fn trust_if_near(&mut self, now_ms: u64, now: Now) {
+        if now_ms.abs_diff(now.unix_ms) < BEHIND_MS_MAX {
             self.problem = None;
         }
     }
@@ -135,6 +150,16 @@ impl ReplicatedClock {
             }
         }
         Ok(stamp.max(now_ms))
+    }
+
+    /// The leader's present time, for display: the last applied time `now_ms` may be minutes old.
+    pub fn present_ms(&self, now_ms: u64, now: Now) -> u64 {
+        match (self.base, self.problem) {
+            (Some(base), None) => {
+                now_ms.max(base.unix_ms.saturating_add(since_ms(base.boot_ns, now)))
+            }
+            _ => now_ms,
+        }
     }
 
     pub fn problem(&self) -> Option<ClockProblem> {

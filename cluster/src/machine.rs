@@ -27,6 +27,9 @@ use proto::{
     vault::Vault,
 };
 
+/// Most expired counters that [`Machine::sweep`] frees.
+const SWEPT_AT_ONCE: usize = 256;
+
 /// Why the machine cannot continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MachineError {
@@ -302,6 +305,20 @@ impl Machine {
     /// Replicated time, milliseconds since 1970.
     pub fn now_ms(&self) -> u64 {
         self.ledger.now_ms()
+    }
+    /// The next replicated time at which a read has another answer although no command was applied.
+    pub(crate) fn next_end_ms(&self) -> Option<u64> {
+        let now_ms = self.now_ms();
+        let ends = [
+            self.ledger.next_end_ms(),
+            self.locations.next_end_ms(now_ms),
+            self.approvals.next_end_ms(now_ms),
+        ];
+        ends.into_iter().flatten().min()
+    }
+    /// Frees some expired counters, which batches alone would not in an idle cluster. It changes no answer and no hash.
+    pub(crate) fn sweep(&mut self) {
+        self.ledger.sweep(SWEPT_AT_ONCE);
     }
     /// The rules version of new batches.
     pub fn rules_version(&self) -> u32 {

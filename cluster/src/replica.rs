@@ -16,6 +16,7 @@ mod reads;
 mod recalls;
 mod store;
 mod succession;
+mod time;
 
 pub use api::{Effects, Figures, Persist, Recovered, ReplicaSettings, Stop};
 
@@ -99,6 +100,10 @@ pub struct Replica {
     read_number: u64,
     /// A node requested the time since the last entry was proposed.
     time_requested: bool,
+    /// An applied index, and the replicated time at which its state needs the next batch.
+    time_due: Option<(u64, u64)>,
+    /// The index and term of the last entry that was on disk at the start.
+    last_recovered: (u64, u64),
     /// The last version of the control plane that was announced to the nodes.
     pushed_version: u64,
     /// When nodes that wait for a commit are next told that this leader is alive.
@@ -186,6 +191,8 @@ impl Replica {
         };
         let raft = RawNode::new(&config, store, &logger::logger()).map_err(|e| e.to_string())?;
         let clock = ReplicatedClock::new(node, known_ms, now);
+        let log = &raft.raft.raft_log;
+        let last_recovered = (log.last_index(), log.last_term());
         Ok(Self {
             settings,
             raft,
@@ -215,6 +222,8 @@ impl Replica {
             elections: 0,
             read_number: 0,
             time_requested: false,
+            time_due: None,
+            last_recovered,
             pushed_version: 0,
             life_due_ns: None,
             stop: StopState::Running,
@@ -234,6 +243,8 @@ impl Replica {
         }
         self.tick_raft(now);
         self.request_clocks(now);
+        self.clock.check_again(now);
+        self.machine.sweep();
         self.leader_maintenance(now);
     }
 
@@ -399,7 +410,11 @@ impl Replica {
         match check::check_message(&message, &self.raft.raft) {
             MessageCheck::Accept if !self.machine.is_removed(from) => {
                 self.last_contact_ns.insert(from, now.boot_ns);
-                if message.get_msg_type() == MessageType::MsgTimeoutNow {
+                let kind = message.get_msg_type();
+                if kind == MessageType::MsgHeartbeatResponse && self.leads() {
+                    self.end_probing(from);
+                }
+                if kind == MessageType::MsgTimeoutNow {
                     #[cfg(feature = "faults")]
                     if self.issued != self.durable
                         && self.settings.faults.has(Fault::InvitationDropped)
@@ -683,7 +698,7 @@ impl Replica {
                 self.machine.apply_empty(index);
                 Ok(None)
             }
-            EntryType::EntryNormal => self.apply_batch(index, &entry.data, now).map(Some),
+            EntryType::EntryNormal => self.apply_batch((index, term), &entry.data, now).map(Some),
             EntryType::EntryConfChangeV2 => self.apply_change(index, &entry.data).map(|()| None),
             EntryType::EntryConfChange => Err(MachineError::Damaged(
                 "a configuration change of an unsupported type".to_owned(),
@@ -702,13 +717,16 @@ impl Replica {
 
     fn apply_batch(
         &mut self,
-        index: u64,
+        (index, term): (u64, u64),
         data: &[u8],
         now: Now,
     ) -> Result<(Batch, Vec<Reply>), MachineError> {
         let batch = codec::decode_batch(data)?;
         let replies = self.machine.apply(index, &batch)?;
+        let (last_index, last_term) = self.last_recovered;
         match set_clock_ms(&batch) {
+            // A batch from before the start may be days old, so it says nothing about the present time.
+            _ if index <= last_index && term <= last_term => {}
             Some(now_ms) if self.leadership.is_some() => self.clock.accepted(now_ms, now),
             _ => self.clock.applied(self.machine.now_ms(), now),
         }

@@ -377,6 +377,14 @@ impl Approvals {
         }
     }
 
+    /// When the next approval expires that is open, or approved and not used.
+    pub fn next_end_ms(&self, now_ms: u64) -> Option<u64> {
+        let all = self.entries.values();
+        all.filter(|known| matches!(known.state_at(now_ms), State::Open | State::Approved))
+            .map(|known| known.until_ms)
+            .min()
+    }
+
     /// Equal for equal tables; 0 for an empty one.
     pub fn hash(&self) -> u64 {
         let digests = self.entries.values().map(Approval::digest);

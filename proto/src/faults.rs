@@ -55,10 +55,12 @@ pub enum Fault {
     ReleaseByAnyAttempt,
     /// Vault: a record is replaced whatever its version is. Caught by: a credential is renewed by one node.
     StaleWriteAccepted,
+    /// Replica: an idle leader writes nothing when a window or an approval ends. Caught by: what has ended is not shown.
+    EndsSleptThrough,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 22] = [
+    pub const ALL: [Fault; 23] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -81,6 +83,7 @@ impl Fault {
         Fault::YesUsedTwice,
         Fault::ReleaseByAnyAttempt,
         Fault::StaleWriteAccepted,
+        Fault::EndsSleptThrough,
     ];
 }
 

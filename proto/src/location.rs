@@ -64,6 +64,15 @@ impl Locations {
         (entry.expires_ms > now_ms).then(|| entry.value.clone())
     }
 
+    /// When the next entry expires.
+    pub fn next_end_ms(&self, now_ms: u64) -> Option<u64> {
+        let first = (now_ms.checked_add(1)?, LocationKey { owner: 0, id: 0 });
+        self.by_expiry
+            .range(first..)
+            .next()
+            .map(|(at_ms, _)| *at_ms)
+    }
+
     /// Returns the value afterwards. A value that is too long changes nothing.
     pub fn apply(&mut self, locate: &Locate, now_ms: u64) -> Option<Arc<[u8]>> {
         let Locate { key, new, .. } = locate;

@@ -1,7 +1,7 @@
 //! When the state is written to a file, so that the log can be shortened.
 //!
-//! The log is kept in memory, and even an idle cluster appends to it once a second. It therefore grows to
-//! `snapshot_after_bytes` only if it does so within a minute, or if the state is as large.
+//! The log is kept in memory, so it grows to `snapshot_after_bytes` only if it does so within a minute, or if the state
+//! is as large.
 
 use super::{Replica, snapshot_of};
 use crate::machine::Manifest;

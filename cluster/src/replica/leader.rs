@@ -24,8 +24,6 @@ use proto::{
 use raft::ProgressState;
 use std::collections::BTreeSet;
 
-/// How often an idle leader advances replicated time while nodes request it.
-const TIME_INTERVAL_MS: u64 = 1_000;
 /// Longest validity of a join token.
 const TOKEN_MS_MAX: u64 = 24 * 3_600_000;
 /// The session of a node that was silent for this long is ended: its quota can be credited and its definitions are
@@ -363,20 +361,6 @@ impl Replica {
         }
     }
 
-    /// Advances replicated time with an empty entry, while nodes request the time and nothing else is proposed.
-    fn advance_time(&mut self, now: Now) {
-        if !self.time_requested || !self.proposals.is_idle() {
-            return;
-        }
-        self.time_requested = false;
-        let applied_ms = self.machine.now_ms();
-        let stamp = self.clock.stamp(applied_ms, now);
-        if stamp.is_ok_and(|stamp| stamp >= applied_ms.saturating_add(TIME_INTERVAL_MS)) {
-            self.proposals
-                .enqueue(PendingProposal::new(None, Vec::new()));
-        }
-    }
-
     /// The fault `GrantBeforeCommit`: responds to lease requests from a state in which they are already committed.
     #[cfg(feature = "faults")]
     fn respond_before_commit(
@@ -514,6 +498,19 @@ impl Replica {
         if let Some(change) = step.entry() {
             // Raft declines while another change is in progress. The next tick tries again.
             let _ = self.raft.propose_conf_change(Vec::new(), change);
+        }
+    }
+
+    /// A peer has answered a heartbeat. After a lost message or a snapshot, Raft probes a peer until it acknowledges a
+    /// new entry. An idle leader has none, so a peer that lacks nothing would never count as caught up.
+    pub(super) fn end_probing(&mut self, node: NodeId) {
+        let raft = &mut self.raft.raft;
+        let last = raft.raft_log.last_index();
+        if let Some(progress) = raft.mut_prs().get_mut(node.0)
+            && progress.state == ProgressState::Probe
+            && progress.matched == last
+        {
+            progress.become_replicate();
         }
     }
 

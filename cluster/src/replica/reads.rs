@@ -108,7 +108,7 @@ impl Replica {
             term: raft.term,
             committed: raft.raft_log.committed,
             applied: self.machine.index(),
-            now_ms: self.machine.now_ms(),
+            now_ms: self.clock.present_ms(self.machine.now_ms(), now),
             rules_version: self.machine.rules_version(),
             members: members.collect(),
             counters: ledger.counters() as u64,

@@ -1,6 +1,7 @@
 //! Small clusters, built with `net`.
 
 mod chaos;
+mod idle;
 mod net;
 mod shrink;
 mod succession;
@@ -583,8 +584,8 @@ fn time_goes_on_and_dead_sessions_end_while_somebody_looks() {
             "{response:?}"
         );
     }
+    assert_eq!(net.status().now_ms, T0 + net.ms);
     let machine = net.replica(1).machine();
-    assert!(machine.now_ms() + 2_000 > T0 + net.ms);
     assert_eq!(machine.ledger().session_of(NodeId(8)), None);
 }
 

@@ -3,6 +3,7 @@
 use super::{
     accounts::{QuotaAccounts, Taken},
     clock::MS,
+    idle,
     plan::{Disturbance, Plan},
     scenes::{Scene, Scenes},
 };
@@ -78,6 +79,8 @@ impl Check {
     pub fn new(plan: &Plan, mut oracle: Machine, scenes: Scenes) -> Self {
         oracle.set_rules_max(u32::MAX);
         let jumps = !plan.disturbances.contains(&Disturbance::ClockJump);
+        // Within a term replicated time follows a boot clock, which drifts by up to a part in 5,000.
+        let drift_ms = (plan.sleep_ns / MS / 5_000) as i64;
         let roles = oracle.members().map(|(node, entry)| (node, entry.role));
         let roles: BTreeMap<NodeId, Role> = roles.collect();
         let clients = roles.iter().filter(|(_, role)| **role == Role::Client);
@@ -93,7 +96,7 @@ impl Check {
             leaders: BTreeMap::new(),
             roles,
             lag_ms: 0,
-            lag_max_ms: jumps.then_some(plan.skew_ms + TRUE_MS),
+            lag_max_ms: jumps.then_some(plan.skew_ms + TRUE_MS + drift_ms),
             control: BTreeMap::new(),
             acknowledged: Vec::new(),
             left: Vec::new(),
@@ -200,6 +203,15 @@ impl Check {
     fn apply(&mut self, index: u64, batch: &Batch, true_ns: u64, lag_ms: i64) {
         let before_ms = self.oracle.now_ms();
         let rules = self.oracle.rules_version();
+        if batch.commands.is_empty() {
+            match idle::reason(&self.oracle, index, batch) {
+                Some(scene) => self.scenes.note(scene),
+                None => self.fail(
+                    idle::NO_NEEDLESS_WRITE,
+                    format!("{batch:?} after {before_ms}"),
+                ),
+            }
+        }
         let replies = match self.oracle.apply(index, batch) {
             Ok(replies) => replies,
             Err(error) => return self.fail("what was committed can be applied", error.to_string()),

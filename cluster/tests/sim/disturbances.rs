@@ -36,6 +36,9 @@ impl World {
         };
         self.later(pause_ns, Event::Disturbance);
         self.note(Scene::Disturbance);
+        if self.is_idle() {
+            self.note(Scene::DisturbedIdle);
+        }
         let disturbance =
             self.plan.disturbances[self.rng.below(self.plan.disturbances.len() as u64) as usize];
         let host = self.rng.below(self.hosts.len() as u64) as usize;

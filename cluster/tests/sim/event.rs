@@ -111,6 +111,8 @@ pub enum Event {
     Heal,
     Mend,
     Settled,
+    /// The healed cluster has been idle for long enough.
+    Slept,
     /// Start of a window in which every persistent caller must succeed.
     Probe {
         index: usize,

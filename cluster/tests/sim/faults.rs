@@ -2,6 +2,7 @@
 //! incomplete.
 
 use super::{
+    idle::NOT_SHOWN,
     plan::{Disturbance, Plan},
     seeds::run_with,
     tables::{ONE_EXECUTION, ONE_RENEWAL},
@@ -12,7 +13,7 @@ use proto::faults::Fault;
 const SEEDS: u64 = 4_000;
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 22] = [
+const TABLE: [(Fault, &[Disturbance], &str); 23] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -95,6 +96,7 @@ const TABLE: [(Fault, &[Disturbance], &str); 22] = [
     (Fault::YesUsedTwice, &[], ONE_EXECUTION),
     (Fault::ReleaseByAnyAttempt, &[], ONE_EXECUTION),
     (Fault::StaleWriteAccepted, &[], ONE_RENEWAL),
+    (Fault::EndsSleptThrough, &[], NOT_SHOWN),
 ];
 
 #[test]

@@ -1,7 +1,8 @@
 //! Simulates a whole cluster in one thread from one seed. The cores of voters, clients, holders and buckets are the
 //! real ones; network, disks, clocks and callers are simulated. The invariants are checked after every event
 //! (`check.rs`, `accounts.rs` for quota, `tables.rs` for approvals and credentials). At the end all disturbances stop and the cluster must work again
-//! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`).
+//! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`). In others no
+//! call arrives for a while (`idle.rs`).
 //!
 //! ```text
 //! cargo test -p tollgate-cluster --profile sim --features faults --test sim   5,000 seeds, and every planted fault
@@ -21,6 +22,7 @@ mod disturbances;
 mod event;
 mod faults;
 mod gateway;
+mod idle;
 mod net;
 mod plan;
 mod scale;

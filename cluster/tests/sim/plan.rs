@@ -4,8 +4,9 @@ use super::{
     clock::{MS, SECOND},
     net::Weather,
 };
-use cluster::rng::Rng;
+use cluster::{clock::MARK_INTERVAL_MS, rng::Rng};
 use proto::limit::{CounterKey, Identity, Window, ledger::Bounds};
+use std::ops::Range;
 
 /// Disturbances and operators' actions. Each seed uses only some of them, because rare faults would otherwise be hidden
 /// by frequent ones.
@@ -114,6 +115,10 @@ pub struct Plan {
     pub far_ns: u64,
     /// Nothing fails, and calls come one after the other.
     pub is_calm: bool,
+    /// No call arrives during this part of the disturbances.
+    pub lull_ns: Range<u64>,
+    /// No call arrives for this long once the cluster has healed.
+    pub sleep_ns: u64,
 }
 
 impl Plan {
@@ -201,10 +206,29 @@ impl Plan {
             tick_ms: pick(&mut rng, &[100, 150, 250]),
             far_ns: pick(&mut rng, &[0, 0, 10, 100]) * MS,
             is_calm: false,
+            lull_ns: 0..0,
+            sleep_ns: 0,
         };
         match seed % 10 {
             9 => plan.calm(&mut rng),
+            3 | 6 => plan.idle(&mut rng),
             _ => plan,
+        }
+    }
+
+    /// The same cluster with two phases without calls. A few sleep until the leader must write the time.
+    fn idle(self, rng: &mut Rng) -> Self {
+        let from_ns = rng.below(self.chaos_ns - 2 * SECOND);
+        let length_ns = (4 + rng.below(16)) * SECOND;
+        let long_ns = match rng.below(40) {
+            0 => MARK_INTERVAL_MS * MS,
+            _ => 0,
+        };
+        Self {
+            chaos_ns: self.chaos_ns + length_ns,
+            lull_ns: from_ns..from_ns + length_ns,
+            sleep_ns: long_ns + (8 + rng.below(16)) * SECOND,
+            ..self
         }
     }
 

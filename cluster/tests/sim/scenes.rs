@@ -52,6 +52,11 @@ scenes! {
     RulesRaised = "rolling upgrades that raised the rules",
     ClockWaited = "clusters whose clock an operator accepted",
     ClockSetBack = "replicated clocks set back",
+    // Idle clusters.
+    Slept = "healed clusters that were left idle",
+    DisturbedIdle = "disturbances while no call arrived",
+    EndWritten = "entries only because something ended",
+    TimeMarked = "entries only because the last one was old",
     // Approvals and credentials.
     YesSpent = "calls forwarded for a yes",
     YesReleased = "yeses given back",

@@ -4,6 +4,7 @@ use super::{
     check::Broken,
     clock::{MS, SECOND},
     event::Event,
+    idle::Sleep,
     scenes::Scene,
     world::{Departure, World},
 };
@@ -40,6 +41,9 @@ impl World {
         let pause_ns = self.pause_ns();
         let run = self.hosts[host].run;
         self.later(pause_ns, Event::Call { host, run });
+        if self.is_idle() {
+            return;
+        }
         self.call_of_tables(host);
         let now = self.now(host);
         let rests = self.rng.below(16) == 0;
@@ -89,7 +93,7 @@ impl World {
     }
 
     /// The present replicated time, if the clock of the newest entry still runs.
-    fn ledger_ms(&self) -> u64 {
+    pub fn ledger_ms(&self) -> u64 {
         self.true_ms().saturating_add_signed(-self.check.lag_ms)
     }
 
@@ -108,6 +112,9 @@ impl World {
         if self.plan.is_calm {
             return self.begin_calm();
         }
+        if self.sleep == Sleep::Before && self.plan.sleep_ns > 0 {
+            return self.begin_sleep();
+        }
         if self.departure.is_none()
             && let Some(leader) = self.leading_host()
             && let Some(departure) = match self.rng.below(4) {
@@ -118,6 +125,7 @@ impl World {
         {
             return self.depart(departure);
         }
+        self.sleep = Sleep::After;
         for index in 0..self.plan.keys.len() {
             self.old_windows[index] = self.check.accounts.newest(index);
             self.probe_next(index, 0);

@@ -43,6 +43,7 @@ mod hostile;
 mod hostile_lists;
 mod http1;
 mod identity;
+mod idle;
 mod import;
 mod join_secrets;
 mod kept_connections;

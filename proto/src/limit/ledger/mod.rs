@@ -112,6 +112,16 @@ impl Ledger {
         self.now_ms
     }
 
+    /// When the next window ends that has a counter or counts as used up.
+    pub fn next_end_ms(&self) -> Option<u64> {
+        let tables = [self.counters.next_end_ms(), self.groups.next_end_ms()];
+        tables
+            .into_iter()
+            .flatten()
+            .chain(self.used_up_ends_ms())
+            .min()
+    }
+
     /// The number of counters whose window is not over.
     pub fn counters(&self) -> usize {
         self.counters.len()

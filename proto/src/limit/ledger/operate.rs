@@ -65,12 +65,7 @@ impl Ledger {
     /// The windows that count as used up; `None` if there are none at present.
     pub fn used_up(&self) -> Option<UsedUp> {
         let until_ms = self.used_up_ms?;
-        let present = self.limits.iter().filter_map(|(_, limit)| {
-            let window = limit.window.id(self.now_ms);
-            let counts = limit.active_max != u64::MAX && limit.retired_ms.is_none();
-            let is_used_up = counts && limit.counts_as_used_up(window, self.used_up_ms);
-            is_used_up.then(|| limit.window.bounds_ms(window).1)
-        });
+        let present = self.used_up_ends_ms();
         let (limits, end_ms) = present.fold((0, 0), |(limits, last), end_ms| {
             (limits + 1, end_ms.max(last))
         });
@@ -78,6 +73,16 @@ impl Ledger {
             until_ms,
             limits,
             end_ms,
+        })
+    }
+
+    /// The end of each present window that counts as used up.
+    pub(super) fn used_up_ends_ms(&self) -> impl Iterator<Item = u64> {
+        self.limits.iter().filter_map(|(_, limit)| {
+            let window = limit.window.id(self.now_ms);
+            let counts = limit.active_max != u64::MAX && limit.retired_ms.is_none();
+            let is_used_up = counts && limit.counts_as_used_up(window, self.used_up_ms);
+            is_used_up.then(|| limit.window.bounds_ms(window).1)
         })
     }
 

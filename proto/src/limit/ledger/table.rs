@@ -111,6 +111,11 @@ impl<T: Value> Table<T> {
         self.index.iter().map(HashTable::len).sum()
     }
 
+    /// When the next live entries end.
+    pub(super) fn next_end_ms(&self) -> Option<u64> {
+        self.ends.keys().next().copied()
+    }
+
     /// Advances the time: entries whose end has passed are gone.
     pub(super) fn expire(&mut self, now_ms: u64) {
         self.now_ms = self.now_ms.max(now_ms);
