@@ -3,8 +3,12 @@
 use super::{files_ending, none, read, root};
 use std::io::Write as _;
 
-/// Files that may hold `unsafe`: the vectorised part of the scanner, and one call of the allocator.
-const UNSAFE: &[&str] = &["proto/src/scan/simd.rs", "daemon/src/server/allocator.rs"];
+/// Files that may hold `unsafe`: the scanner's vector instructions, and one call of the allocator.
+const UNSAFE: &[&str] = &[
+    "proto/src/scan/simd/neon.rs",
+    "proto/src/scan/simd/x86.rs",
+    "daemon/src/server/allocator.rs",
+];
 
 /// Longest Rust file, lines, the tests at its foot not counted.
 const LINES_MAX: usize = 500;

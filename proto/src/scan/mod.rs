@@ -6,6 +6,7 @@
 //! stdio ──LineSplitter──► lines ───┘
 //! ```
 
+mod duplicates;
 mod envelope;
 mod grammar;
 mod id_search;
@@ -15,6 +16,7 @@ pub mod lines;
 pub mod loose;
 mod object;
 mod plain;
+mod position;
 mod reader;
 mod reason;
 pub mod repair;
@@ -23,7 +25,6 @@ mod routing;
 mod simd;
 pub mod splice;
 pub mod sse;
-mod table;
 mod text;
 pub mod tools;
 pub mod unprefix;

@@ -33,10 +33,47 @@ impl StringEnd {
     }
 }
 
+/// Bytes that fit into the smallest vector.
+pub(super) const CHUNK: usize = 16;
+pub(super) type Chunk = [u8; CHUNK];
+
+/// The `N` bytes that begin at `at`; `None` near the end of the bytes.
+#[inline(always)]
+pub(super) fn window<const N: usize>(bytes: &[u8], at: usize) -> Option<&[u8; N]> {
+    bytes.get(at..at.wrapping_add(N))?.try_into().ok()
+}
+
+/// The bytes from `start` to `end`; none if the range is not within them.
+#[inline(always)]
+pub(super) fn between(bytes: &[u8], start: usize, end: usize) -> &[u8] {
+    // With the hint this is two predicted branches; without it, a dozen instructions that select the result.
+    bytes.get(start..end).unwrap_or_else(|| {
+        std::hint::cold_path();
+        &[]
+    })
+}
+
 /// The searches through most bytes of a message.
 pub(super) trait Kernel {
+    /// The number of bytes before the first quote, backslash, control character or byte that is not ASCII.
+    fn ascii_run(chunk: &Chunk) -> usize;
+
     /// The end of the string whose contents begin at `from`; `None` if it is malformed ([`fault`] returns the reason).
     fn string(bytes: &[u8], from: usize) -> Option<StringEnd>;
+
+    /// Like [`Self::string`], without trying [`Self::short_string`] first.
+    fn long_string(bytes: &[u8], from: usize) -> Option<StringEnd> {
+        Self::string(bytes, from)
+    }
+
+    /// The closing quote of a string of up to 16 ASCII characters without escapes. `None` for other strings, and near
+    /// the end of the bytes.
+    #[inline(always)]
+    fn short_string(bytes: &[u8], from: usize) -> Option<usize> {
+        let window: &[u8; CHUNK + 1] = window(bytes, from)?;
+        let run = Self::ascii_run(window.first_chunk()?);
+        (window.get(run) == Some(&b'"')).then_some(from + run)
+    }
 
     /// The closing quote of a string that may continue in the next piece. `Err` is the position where reading stopped:
     /// the end of the bytes, an escape that is malformed or incomplete, or a control character.
@@ -51,6 +88,12 @@ pub(super) trait Kernel {
 pub(super) struct Plain;
 
 impl Kernel for Plain {
+    fn ascii_run(chunk: &Chunk) -> usize {
+        let stops = |byte: &u8| matches!(byte, b'"' | b'\\' | ..0x20 | 0x80..);
+        chunk.iter().position(stops).unwrap_or(CHUNK)
+    }
+
+    #[inline(never)]
     fn string(bytes: &[u8], from: usize) -> Option<StringEnd> {
         find(bytes, from).ok()
     }

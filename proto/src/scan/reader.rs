@@ -4,8 +4,10 @@
 
 use super::{
     Bounds,
-    keys::{KeySpan, Keys},
-    plain::{self, Kernel, StringEnd},
+    duplicates::Key,
+    keys::Keys,
+    plain::{self, CHUNK, Kernel, StringEnd, between, window},
+    position::Position,
     reason::{Fault, Reason},
     routing::is_proto,
     text,
@@ -56,114 +58,10 @@ impl StringSpan {
     #[inline(always)]
     fn of(self, bytes: &[u8]) -> Text<'_> {
         Text {
-            raw: bytes.get(self.at + 1..self.end.at()).unwrap_or_default(),
+            raw: between(bytes, self.at + 1, self.end.at()),
             escaped: self.end.escaped(),
             at: self.at,
         }
-    }
-}
-
-/// A position in the body, small enough to stay in registers.
-#[derive(Clone, Copy, Debug)]
-struct Position<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Position<'a> {
-    /// The next byte.
-    #[inline(always)]
-    fn peek(self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn refuse<T>(self, reason: Reason) -> Result<T, Fault> {
-        Err(Fault::new(reason, self.at))
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn unexpected<T>(self) -> Result<T, Fault> {
-        self.refuse(match self.peek() {
-            None => Reason::Truncated,
-            Some(_) => Reason::Syntax,
-        })
-    }
-
-    #[inline(always)]
-    fn space<K: Kernel>(&mut self) {
-        if self.peek().is_some_and(|byte| byte <= b' ') {
-            self.at = K::space(self.bytes, self.at);
-        }
-    }
-
-    #[inline(always)]
-    fn word<const N: usize>(&mut self, word: &[u8; N]) -> Result<(), Fault> {
-        if self.bytes.get(self.at..self.at + N) == Some(word) {
-            self.at += N;
-            return Ok(());
-        }
-        self.misspelt(word)
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn misspelt(mut self, word: &[u8]) -> Result<(), Fault> {
-        for &byte in word {
-            if self.peek() != Some(byte) {
-                break;
-            }
-            self.at += 1;
-        }
-        self.unexpected()
-    }
-
-    #[inline(always)]
-    fn digits(&mut self) -> Result<(), Fault> {
-        let start = self.at;
-        while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
-            self.at += 1;
-        }
-        if self.at == start {
-            return self.unexpected();
-        }
-        Ok(())
-    }
-
-    /// Reads a number; returns whether it is written as an integer.
-    #[inline(always)]
-    fn number(&mut self) -> Result<bool, Fault> {
-        if self.peek() == Some(b'-') {
-            self.at += 1;
-        }
-        if self.peek() == Some(b'0') {
-            self.at += 1;
-        } else {
-            self.digits()?;
-        }
-        if let Some(b'.' | b'e' | b'E') = self.peek() {
-            *self = self.fraction()?;
-            return Ok(false);
-        }
-        Ok(true)
-    }
-
-    #[inline(never)]
-    fn fraction(mut self) -> Result<Self, Fault> {
-        if self.peek() == Some(b'.') {
-            self.at += 1;
-            self.digits()?;
-        }
-        if let Some(b'e' | b'E') = self.peek() {
-            self.at += 1;
-            if let Some(b'+' | b'-') = self.peek() {
-                self.at += 1;
-            }
-            self.digits()?;
-        }
-        Ok(self)
     }
 }
 
@@ -171,8 +69,8 @@ impl<'a> Position<'a> {
 #[derive(Debug)]
 pub(super) struct Reader<'a, K> {
     here: Position<'a>,
-    depth: u32,
-    depth_max: u32,
+    depth: usize,
+    depth_max: usize,
     keys: Keys,
     /// The range from the first to the last string that is not ASCII: it is validated as UTF-8 at the end.
     wide: Option<(usize, usize)>,
@@ -180,6 +78,7 @@ pub(super) struct Reader<'a, K> {
 }
 
 impl<'a, K: Kernel> Reader<'a, K> {
+    #[inline(always)]
     pub(super) fn new(body: &'a [u8], bounds: &Bounds) -> Result<Self, Fault> {
         if body.starts_with(b"\xef\xbb\xbf") {
             return Err(Fault::new(Reason::Bom, 0));
@@ -190,7 +89,7 @@ impl<'a, K: Kernel> Reader<'a, K> {
                 at: K::space(body, 0),
             },
             depth: 0,
-            depth_max: bounds.depth_max.try_into().unwrap_or(u32::MAX),
+            depth_max: bounds.depth_max,
             keys: Keys::new(bounds.keys_object_max, bounds.keys_body_max),
             wide: None,
             kernel: PhantomData,
@@ -207,10 +106,11 @@ impl<'a, K: Kernel> Reader<'a, K> {
 
     /// The bytes from `start` to the cursor.
     pub(super) fn since(&self, start: usize) -> &'a [u8] {
-        self.here.bytes.get(start..self.here.at).unwrap_or_default()
+        between(self.here.bytes, start, self.here.at)
     }
 
     /// Checks that only white space is left, and that everything read was UTF-8. Outside strings all bytes are ASCII.
+    #[inline(always)]
     pub(super) fn finish(&mut self) -> Result<(), Fault> {
         self.space();
         if self.peek().is_some() {
@@ -245,107 +145,105 @@ impl<'a, K: Kernel> Reader<'a, K> {
         self.here.peek()
     }
 
+    #[inline(always)]
     fn refuse<T>(&self, reason: Reason) -> Result<T, Fault> {
         self.here.refuse(reason)
     }
 
+    #[inline(always)]
     fn unexpected<T>(&self) -> Result<T, Fault> {
         self.here.unexpected()
     }
 
     #[inline(always)]
     fn space(&mut self) {
-        self.here.space::<K>();
+        self.here.token::<K>();
     }
 
     /// Reads a number; returns whether it is written as an integer.
+    #[inline(always)]
     pub(super) fn number(&mut self) -> Result<bool, Fault> {
         self.here.number()
     }
 
-    /// Skips a string. The cursor is at its opening quote.
+    /// Reads the string at the cursor.
     #[inline(always)]
-    fn pass_string(&mut self, here: &mut Position<'a>) -> Result<StringEnd, Fault> {
-        let start = here.at + 1;
-        let Some(end) = K::string(here.bytes, start) else {
-            return not_a_string(here.bytes, start);
+    pub(super) fn string(&mut self) -> Result<Text<'a>, Fault> {
+        let Position { bytes, at } = self.here;
+        if self.peek() != Some(b'"') {
+            return self.unexpected();
+        }
+        let end = match K::short_string(bytes, at + 1) {
+            Some(end) => StringEnd::new(end, false, false),
+            None => self.long_string(at + 1)?,
+        };
+        self.here.at = end.at() + 1;
+        Ok(StringSpan { at, end }.of(bytes))
+    }
+
+    /// The end of any string whose contents begin at `start`.
+    #[inline(always)]
+    fn long_string(&mut self, start: usize) -> Result<StringEnd, Fault> {
+        let Some(end) = K::long_string(self.here.bytes, start) else {
+            return Err(not_a_string(self.here.bytes, start));
         };
         if end.wide() {
             let first = self.wide.map_or(start, |(first, _)| first);
             self.wide = Some((first, end.at()));
         }
-        here.at = end.at() + 1;
         Ok(end)
     }
 
-    pub(super) fn string(&mut self) -> Result<Text<'a>, Fault> {
-        let mut here = self.here;
-        let span = self.text(&mut here)?;
-        self.here = here;
-        Ok(span.of(here.bytes))
-    }
-
+    /// Reads a key and its colon, with the white space before each.
     #[inline(always)]
-    fn text(&mut self, here: &mut Position<'a>) -> Result<StringSpan, Fault> {
-        let at = here.at;
-        if here.peek() != Some(b'"') {
+    fn key(&mut self, here: &mut Position<'a>) -> Result<Text<'a>, Fault> {
+        if !here.finds::<K>(b'"') {
             return here.unexpected();
         }
-        let end = self.pass_string(here)?;
-        Ok(StringSpan { at, end })
+        let at = here.at;
+        if let Some((raw, key)) = short_key::<K>(here.bytes, at) {
+            if !self.keys.push(key) {
+                return here.refuse(Reason::TooManyKeys);
+            }
+            here.at += raw.len() + 3;
+            let escaped = false;
+            return Ok(Text { raw, escaped, at });
+        }
+        let end = self.any_key(at)?;
+        here.at = self.here.at;
+        Ok(StringSpan { at, end }.of(here.bytes))
     }
 
+    /// Reads the key whose opening quote is `at`, however it is written, and moves the cursor behind its colon.
+    #[inline(never)]
+    fn any_key(&mut self, at: usize) -> Result<StringEnd, Fault> {
+        let end = self.long_string(at + 1)?;
+        if self.keys.is_full() {
+            return Err(Fault::new(Reason::TooManyKeys, at));
+        }
+        let meaning = StringSpan { at, end }.of(self.here.bytes).meaning();
+        // Only an escape can produce this character: an unescaped one is a control character.
+        if end.escaped() && meaning.contains(&0) {
+            return Err(Fault::new(Reason::NulKey, at));
+        }
+        self.keys.push(Key::new(at, &meaning));
+        self.here.at = end.at() + 1;
+        if !self.here.finds::<K>(b':') {
+            return self.unexpected();
+        }
+        self.here.at += 1;
+        Ok(end)
+    }
+
+    /// Enters an array or object; returns the first byte inside it.
     #[inline(always)]
-    fn enter(&mut self, here: &mut Position<'a>) -> Result<(), Fault> {
+    fn enter_here(&mut self) -> Result<u8, Fault> {
         if self.depth >= self.depth_max {
-            return here.refuse(Reason::TooDeep);
+            return self.refuse(Reason::TooDeep);
         }
         self.depth += 1;
-        here.at += 1;
-        here.space::<K>();
-        Ok(())
-    }
-
-    #[inline(always)]
-    fn leave(&mut self, here: &mut Position<'a>) {
-        self.depth -= 1;
-        here.at += 1;
-    }
-
-    /// Reads a key with its colon, up to the value.
-    #[inline(always)]
-    fn key(&mut self, here: &mut Position<'a>) -> Result<StringSpan, Fault> {
-        let key = self.text(here)?;
-        let span = KeySpan {
-            start: key.at + 1,
-            end: key.end.at(),
-        };
-        if let Err(reason) = self.keys.take(here.bytes, span, key.end.escaped()) {
-            return Err(Fault::new(reason, key.at));
-        }
-        here.space::<K>();
-        if here.peek() != Some(b':') {
-            return here.unexpected();
-        }
-        here.at += 1;
-        here.space::<K>();
-        Ok(key)
-    }
-
-    /// Like `key`, for callers that need the key. It is not inlined: a copy of the code for each of them would not pay.
-    #[inline(never)]
-    fn key_here(&mut self) -> Result<StringSpan, Fault> {
-        let mut here = self.here;
-        let key = self.key(&mut here)?;
-        self.here = here;
-        Ok(key)
-    }
-
-    fn enter_here(&mut self) -> Result<(), Fault> {
-        let mut here = self.here;
-        self.enter(&mut here)?;
-        self.here = here;
-        Ok(())
+        self.here.at += 1;
+        Ok(self.here.token::<K>())
     }
 
     fn leave_here(&mut self) {
@@ -356,35 +254,45 @@ impl<'a, K: Kernel> Reader<'a, K> {
     /// After a member or element: returns whether another one follows.
     #[inline(always)]
     fn another(&mut self, close: u8) -> Result<bool, Fault> {
-        self.space();
-        match self.peek() {
-            Some(b',') => {
+        match self.here.token::<K>() {
+            b',' => {
                 self.here.at += 1;
                 self.space();
                 Ok(true)
             }
-            Some(byte) if byte == close => Ok(false),
+            byte if byte == close => Ok(false),
             _ => self.unexpected(),
         }
     }
 
-    /// Reads an object. `member` is called before every value and must read exactly that value.
+    /// Reads an object. `member` is called before every value and must read exactly that value. It may be called twice
+    /// for one key: duplicates are refused when the object ends.
     #[inline(always)]
     pub(super) fn object(
         &mut self,
+        member: impl FnMut(&mut Self, Text<'a>) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.members(member)
+            .map_err(|fault| self.keys.first_fault(self.here.bytes, fault))
+    }
+
+    #[inline(always)]
+    fn members(
+        &mut self,
         mut member: impl FnMut(&mut Self, Text<'a>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        self.enter_here()?;
+        let mut more = self.enter_here()? != b'}';
         self.keys.enter(self.depth);
-        let mut more = self.peek() != Some(b'}');
         while more {
-            let key = self.key_here()?.of(self.here.bytes);
+            let mut here = self.here;
+            let key = self.key(&mut here)?;
+            here.token::<K>();
+            self.here.at = here.at;
             member(self, key)?;
             more = self.another(b'}')?;
         }
-        self.keys.leave();
         self.leave_here();
-        Ok(())
+        self.keys.leave(self.here.bytes)
     }
 
     /// Reads an array. `element` must read exactly one element. Returns their number.
@@ -392,9 +300,8 @@ impl<'a, K: Kernel> Reader<'a, K> {
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<(), Fault>,
     ) -> Result<usize, Fault> {
-        self.enter_here()?;
         let mut count = 0;
-        let mut more = self.peek() != Some(b']');
+        let mut more = self.enter_here()? != b']';
         while more {
             count += 1;
             element(self)?;
@@ -405,82 +312,115 @@ impl<'a, K: Kernel> Reader<'a, K> {
     }
 
     /// Skips any value. Unless `free`, the key `__proto__` is refused at every depth.
-    #[inline(never)]
+    #[inline(always)]
     pub(super) fn value(&mut self, free: bool) -> Result<&'a [u8], Fault> {
         let start = self.here.at;
-        self.here = self.pass(self.here, free)?;
+        self.here.at = match self.peek() {
+            Some(b'{' | b'[') => self
+                .pass_nested(self.here.bytes, free)
+                .map_err(|fault| self.keys.first_fault(self.here.bytes, fault))?,
+            _ => self.pass_scalar()?,
+        };
         Ok(self.since(start))
     }
 
-    /// Returns the position after the value.
-    #[inline(always)]
-    fn pass(&mut self, mut here: Position<'a>, free: bool) -> Result<Position<'a>, Fault> {
-        let outside = self.depth;
-        loop {
-            match here.peek() {
-                Some(b'"') => drop(self.pass_string(&mut here)?),
-                Some(b'{') => {
-                    self.enter(&mut here)?;
-                    if here.peek() == Some(b'}') {
-                        self.leave(&mut here);
-                    } else {
-                        self.keys.enter(self.depth);
-                        self.nested_key(&mut here, free)?;
-                        continue;
-                    }
-                }
-                Some(b'[') => {
-                    self.enter(&mut here)?;
-                    if here.peek() == Some(b']') {
-                        self.leave(&mut here);
-                    } else {
-                        continue;
-                    }
-                }
-                Some(b'-' | b'0'..=b'9') => drop(here.number()?),
-                Some(b'n') => here.word(b"null")?,
-                Some(b't') => here.word(b"true")?,
-                Some(b'f') => here.word(b"false")?,
-                _ => return here.unexpected(),
-            }
-            // A value has ended, and perhaps also those around it.
-            loop {
-                if self.depth == outside {
-                    return Ok(here);
-                }
-                let in_object = self.keys.depth() == self.depth;
-                here.space::<K>();
-                match here.peek() {
-                    Some(b',') => {
-                        here.at += 1;
-                        here.space::<K>();
-                        if in_object {
-                            self.nested_key(&mut here, free)?;
-                        }
-                        break;
-                    }
-                    Some(b'}') if in_object => self.keys.leave(),
-                    Some(b']') if !in_object => {}
-                    _ => return here.unexpected(),
-                }
-                self.leave(&mut here);
-            }
-        }
+    /// Returns the position behind the string, number or word at the cursor.
+    #[inline(never)]
+    fn pass_scalar(&mut self) -> Result<usize, Fault> {
+        let mut here = self.here;
+        self.scalar(here.byte(), &mut here)?;
+        Ok(here.at)
     }
 
     #[inline(always)]
-    fn nested_key(&mut self, here: &mut Position<'a>, free: bool) -> Result<(), Fault> {
-        let key = self.key(here)?;
-        if !free && is_proto(&key.of(here.bytes)) {
-            return Err(Fault::new(Reason::ProtoKey, key.at));
+    fn scalar(&mut self, first: u8, here: &mut Position<'a>) -> Result<(), Fault> {
+        match first {
+            b'"' => {
+                let start = here.at + 1;
+                here.at = 1 + match K::short_string(here.bytes, start) {
+                    Some(end) => end,
+                    None => self.long_string(start)?.at(),
+                };
+                Ok(())
+            }
+            b'0'..=b'9' => here.unsigned(first).map(drop),
+            b'-' => here.number().map(drop),
+            b'n' => here.word(b"null"),
+            b't' => here.word(b"true"),
+            b'f' => here.word(b"false"),
+            _ => here.unexpected(),
         }
-        Ok(())
     }
+
+    /// Returns the position behind the array or object at the cursor. The body is an argument so that it stays in
+    /// registers.
+    #[inline(never)]
+    fn pass_nested(&mut self, bytes: &'a [u8], free: bool) -> Result<usize, Fault> {
+        let mut here = Position { bytes, ..self.here };
+        let mut depth = self.depth;
+        let mut in_object = false;
+        loop {
+            if in_object {
+                let key = self.key(&mut here)?;
+                if !free && is_proto(&key) {
+                    return Err(Fault::new(Reason::ProtoKey, key.at));
+                }
+            }
+            match here.token::<K>() {
+                // `scalar` reads numbers too, but it comes to them after four more comparisons.
+                first if first.is_ascii_digit() => drop(here.unsigned(first)?),
+                open @ (b'{' | b'[') => {
+                    if depth >= self.depth_max {
+                        return here.refuse(Reason::TooDeep);
+                    }
+                    here.at += 1;
+                    // In ASCII, both closing brackets come two places after their opening ones.
+                    if here.token::<K>() != open + 2 {
+                        depth += 1;
+                        in_object = open == b'{';
+                        if in_object {
+                            self.keys.enter(depth);
+                        }
+                        continue;
+                    }
+                    here.at += 1;
+                    if depth == self.depth {
+                        return Ok(here.at);
+                    }
+                }
+                first => self.scalar(first, &mut here)?,
+            }
+            // A value has ended, and perhaps also those around it.
+            while !here.finds::<K>(b',') {
+                match here.peek() {
+                    Some(b'}') if in_object => self.keys.leave(bytes)?,
+                    Some(b']') if !in_object => {}
+                    _ => return here.unexpected(),
+                }
+                here.at += 1;
+                depth -= 1;
+                if depth == self.depth {
+                    return Ok(here.at);
+                }
+                in_object = self.keys.depth() == depth;
+            }
+            here.at += 1;
+        }
+    }
+}
+
+/// The key whose opening quote is `at`, if it is a [`Kernel::short_string`] with a colon directly behind it.
+#[inline(always)]
+fn short_key<K: Kernel>(bytes: &[u8], at: usize) -> Option<(&[u8], Key)> {
+    let window: &[u8; CHUNK + 2] = window(bytes, at + 1)?;
+    let chunk = window.first_chunk()?;
+    let (raw, rest) = window.split_at_checked(K::ascii_run(chunk))?;
+    (rest.first_chunk() == Some(b"\":")).then(|| (raw, Key::short(at, chunk, raw.len())))
 }
 
 #[cold]
 #[inline(never)]
-fn not_a_string<T>(bytes: &[u8], start: usize) -> Result<T, Fault> {
+fn not_a_string(bytes: &[u8], start: usize) -> Fault {
     let (reason, at) = plain::fault(bytes, start);
-    Err(Fault::new(reason, at))
+    Fault::new(reason, at)
 }

@@ -47,8 +47,8 @@ impl<'a> Value<'a> {
     }
     /// An object's member; keys are compared after unescaping. `None` when absent or not an object.
     pub fn get(&self, key: &str) -> Option<Value<'a>> {
-        self.members()
-            .find_map(|(name, value)| (name == key).then_some(value))
+        self.entries()
+            .find_map(|(name, value)| (name == key.as_bytes()).then_some(value))
     }
     pub fn index(&self, index: usize) -> Option<Value<'a>> {
         self.elements().nth(index)

@@ -3,6 +3,7 @@
 use proto::scan::{Body, Bounds, Envelope, Kind, Reason, Sender, jsonrpc::read};
 use proto::scan::{lines, sse};
 
+mod kernels;
 mod variants;
 
 fn one<'a>(body: &'a [u8]) -> Envelope<'a> {
@@ -141,6 +142,64 @@ fn every_bound_holds_at_its_edge() {
         let body = with(&arguments);
         let said = read(body.as_bytes(), &bounds, Sender::Client);
         assert_eq!(said.err().map(|r| r.reason), reason, "{name}");
+    }
+}
+
+#[test]
+fn a_body_is_refused_for_the_first_thing_that_is_wrong_with_it() {
+    use Reason::*;
+    let bounds = Bounds {
+        depth_max: 5,
+        keys_object_max: 4,
+        keys_body_max: 12,
+    };
+    // The refusal points at what follows the `^`.
+    for (params, reason) in [
+        (r#"{"a":1,^"a":2,"b":x}"#, DuplicateKey),
+        (r#"{"a":1,"b":^x,"a":2}"#, Syntax),
+        (r#"{"a":1,^"a" 2}"#, DuplicateKey),
+        (r#"{"name":"t",^"name":2}"#, DuplicateKey),
+        (r#"{"name":"t",^"n\u0061me":"t"}"#, DuplicateKey),
+        (r#"{"a":1,^"a":{"b":1,"b":2}}"#, DuplicateKey),
+        (r#"{"a":{"b":1,^"b":2},"a":1}"#, DuplicateKey),
+        (r#"{"a":{"b":1,^"b":{"c":1,"c":[[[]]]}}}"#, DuplicateKey),
+        (r#"{"a":{"b":1,^"b":{"__proto__":1}}}"#, DuplicateKey),
+        (r#"{"a":{"b":1,^"b":2,"c":3,"d":4,"e":5}}"#, DuplicateKey),
+        (r#"{"a":{"b":1,"c":2,"d":3,"e":4,^"b":5}}"#, TooManyKeys),
+        (
+            r#"{"a":{"b":1,"c":2,"d":3,"e":4,^"\u0000":5}}"#,
+            TooManyKeys,
+        ),
+        (r#"{"a":{"b":1,^"\u0000":2,"b":3}}"#, NulKey),
+        (r#"{"a":{"b":1,^"b":["#, DuplicateKey),
+    ] {
+        for spaces in ["", "                    "] {
+            let marked = format!(r#"{{"jsonrpc":"2.0","method":"m","params":{params}{spaces}}}"#);
+            let body = marked.replace('^', "");
+            let refusal = read(body.as_bytes(), &bounds, Sender::Client).unwrap_err();
+            let expected = (reason, marked.find('^'));
+            assert_eq!((refusal.reason, Some(refusal.at)), expected, "{params}");
+        }
+    }
+}
+
+#[test]
+fn white_space_of_every_kind_may_stand_between_all_tokens() {
+    let tokens = r#"{ "jsonrpc" : "2.0" , "method" : "m" , "params" : { "a" : [ 1 , { } , [ ] , { "b" : null , "c" : "" } ] } }"#;
+    let long = format!("\n{}", " ".repeat(41));
+    for space in [
+        "", " ", "  ", "\n", "\n  ", "\n   ", "\r\n\t\t", "\n\n", &long,
+    ] {
+        let body = tokens.replace(' ', space);
+        assert_eq!(one(body.as_bytes()).raw, body.as_bytes());
+    }
+    for (at, _) in tokens.match_indices(' ') {
+        for other in ["\x0b", " \x0c", "\n  \x1f"] {
+            let body = format!("{}{other}{}", &tokens[..at], &tokens[at..]);
+            let refusal = read(body.as_bytes(), &Bounds::default(), Sender::Client).unwrap_err();
+            let expected = (Reason::Syntax, at + other.len() - 1);
+            assert_eq!((refusal.reason, refusal.at), expected, "{body:?}");
+        }
     }
 }
 
