@@ -10,6 +10,7 @@ from pathlib import Path
 
 from trial import KEPT, ROOT, need, one, run
 
+QEMU = ["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu"]
 # The modules of daemon/tests/it with `wrap`, `connect`, `import` and `serve`.
 PORTABLE = ["wrap::", "import::", "calls::", "commands::", "demo::", "ports::", "reload::", "service::", "shutdown::", "stdio::"]
 # These need what only Linux has: a drain that keeps new clients out, and users for commands.
@@ -40,13 +41,28 @@ def cross_environment(triple):
     return env | {"PATH": path, "RUSTC_BOOTSTRAP": "1", "CARGO_UNSTABLE_BUILD_STD": "std,panic_unwind"}
 
 
+def neon(_trial):
+    """The scanner's tests on aarch64. They compare its NEON kernel with the portable one, also on the fuzzer's seeds."""
+    need(qemu_aarch64="qemu-user libc6-arm64-cross", aarch64_linux_gnu_gcc="gcc-aarch64-linux-gnu libc6-dev-arm64-cross")
+    triple = "aarch64-unknown-linux-gnu"
+    env = cross_environment(triple) | {
+        "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER": "aarch64-linux-gnu-gcc",
+        "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER": " ".join(QEMU),
+    }
+    selection = ["--locked", "-p", "tollgate-proto", "--lib", "--test", "it", "--target", triple]
+    output = run("cargo", "test", *selection, "--", "scan::", "reply::", env=env)
+    print(output, end="", flush=True)
+    for test in ("aarch64_uses_neon", "both_kernels_read_every_seed_alike_wherever_the_body_ends"):
+        assert f"::{test} ... ok" in output, f"the test {test} did not run"
+
+
 def aarch64(trial):
     need(qemu_aarch64="qemu-user libc6-arm64-cross")
     options = ["--manual-by", trial.native_binaries() / "tollgate"]
     files = trial.package(*options, target="aarch64-linux", env=cross_environment("aarch64-unknown-linux-gnu"))
     assert one(files, "*.whl").name.endswith("manylinux_2_17_aarch64.whl")
     run("tar", "-xzf", one(files, "*-linux.tar.gz"), "--strip-components=1", "-C", trial.folder)
-    trial.use(["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu", trial.folder / "bin/tollgate"])
+    trial.use([*QEMU, trial.folder / "bin/tollgate"])
 
 
 def framework_stubs():
