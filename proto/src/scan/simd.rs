@@ -9,12 +9,12 @@ cfg_select! {
     target_arch = "x86_64" => {
         mod blocks;
         mod x86;
-        use x86 as processor;
+        use x86::{self as processor, Avx2Block as Block};
     }
     all(target_arch = "aarch64", target_feature = "neon", target_endian = "little") => {
         mod blocks;
         mod neon;
-        use neon as processor;
+        use neon::{self as processor, NeonBlock as Block};
     }
     _ => {
         mod portable;

@@ -1,7 +1,7 @@
 //! Searches a string 64 bytes at a time. The processor's module tests the bytes of a [`Block`]; the rest is arithmetic
 //! on masks, which is the same for all processors.
 
-use super::processor::Block;
+use super::Block;
 use crate::scan::{
     plain::{Chunk, StringEnd, window},
     text,

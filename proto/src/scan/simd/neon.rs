@@ -60,9 +60,9 @@ pub(super) fn string(bytes: &[u8], from: usize) -> Result<StringEnd, usize> {
 
 /// 64 bytes, or the result of a test of each, which sets all of the byte's bits or none.
 #[derive(Clone, Copy)]
-pub(super) struct Block(uint8x16_t, uint8x16_t, uint8x16_t, uint8x16_t);
+pub(super) struct NeonBlock(uint8x16_t, uint8x16_t, uint8x16_t, uint8x16_t);
 
-impl Block {
+impl NeonBlock {
     #[inline]
     #[target_feature(enable = "neon")]
     pub(super) fn load(bytes: &[u8; BLOCK]) -> Self {

@@ -59,9 +59,9 @@ pub(super) fn string(bytes: &[u8], from: usize) -> Result<StringEnd, usize> {
 
 /// 64 bytes, or the result of a test of each, which is the byte's highest bit.
 #[derive(Clone, Copy)]
-pub(super) struct Block(__m256i, __m256i);
+pub(super) struct Avx2Block(__m256i, __m256i);
 
-impl Block {
+impl Avx2Block {
     #[inline]
     #[target_feature(enable = "avx2")]
     pub(super) fn load(bytes: &[u8; BLOCK]) -> Self {
