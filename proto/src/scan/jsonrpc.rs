@@ -6,7 +6,7 @@
 use super::{
     Bounds, Sender,
     plain::{Kernel, Plain},
-    reader::Reader,
+    reader::{Reader, Text},
     reason::Fault,
     routing::{Level, META_CAPABILITIES, META_VERSION, check_key, check_proto},
     simd::Simd,
@@ -265,20 +265,21 @@ fn meta<'a, K: Kernel>(r: &mut Reader<'a, K>, e: &mut Envelope<'a>) -> Result<()
         }
         let kind = r.kind()?;
         match (meant, kind) {
-            (META_VERSION, Type::String) => e.meta_version = Some(name(r)?),
-            (META_CAPABILITIES, Type::Object) => {
+            // A pattern would compare these long keys byte by byte.
+            (_, Type::String) if meant == META_VERSION => e.meta_version = Some(name(r)?),
+            (_, Type::Object) if meant == META_CAPABILITIES => {
                 e.capabilities = Some(r.value(false)?);
                 e.meta_capabilities = true;
             }
-            (b"progressToken", Type::Null) => drop(r.value(false)?),
-            (b"progressToken", _) => {
+            (_, Type::Null) if meant == b"progressToken" => drop(r.value(false)?),
+            _ if meant == b"progressToken" => {
                 e.progress_token = Some(id(r).map_err(|fault| match fault.reason() {
                     Reason::IdType => misfit(r, Reason::MetaType),
                     _ => fault,
                 })?);
             }
             (b"traceparent", Type::String) => e.traceparent = Some(r.value(false)?),
-            (META_VERSION | META_CAPABILITIES, _) => {
+            _ if meant == META_VERSION || meant == META_CAPABILITIES => {
                 return Err(misfit(r, Reason::MetaType));
             }
             _ => drop(r.value(false)?),
@@ -333,6 +334,7 @@ fn error<K: Kernel>(r: &mut Reader<'_, K>) -> Result<i64, Fault> {
 }
 
 /// A string or integer of bounded length, as written.
+#[inline(always)]
 fn id<'a, K: Kernel>(r: &mut Reader<'a, K>) -> Result<&'a [u8], Fault> {
     let start = r.at();
     let fits = match r.kind()? {
@@ -358,16 +360,25 @@ fn method<'a, K: Kernel>(r: &mut Reader<'a, K>) -> Result<&'a str, Fault> {
         return Err(misfit(r, Reason::MethodType));
     }
     let at = r.at();
-    match name(r)? {
+    let text = r.string()?;
+    // The commonest method needs no decoding.
+    if text.raw == b"tools/call" {
+        return Ok("tools/call");
+    }
+    match decoded_name(&text)? {
         Cow::Borrowed(method) => Ok(method),
         // A method with escapes (`tools\/call`) is accepted if the specification has it: its meaning is then certain.
         Cow::Owned(method) => known_method(&method).ok_or(Fault::new(Reason::EscapedMethod, at)),
     }
 }
 
-/// A string with a name. Some servers would end it at U+0000.
 fn name<'a, K: Kernel>(r: &mut Reader<'a, K>) -> Result<Cow<'a, str>, Fault> {
-    let text = r.string()?;
+    decoded_name(&r.string()?)
+}
+
+/// A string with a name. Some servers would end it at U+0000.
+#[inline(always)]
+fn decoded_name<'a>(text: &Text<'a>) -> Result<Cow<'a, str>, Fault> {
     let decoded = text.decoded()?;
     if text.escaped && decoded.contains('\0') {
         return Err(Fault::new(Reason::NulName, text.at));

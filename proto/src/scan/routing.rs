@@ -62,6 +62,7 @@ pub(super) fn is_proto(key: &Text<'_>) -> bool {
     }
 }
 
+#[inline(always)]
 pub(super) fn check_proto(key: &Text<'_>) -> Result<(), Fault> {
     if is_proto(key) {
         return Err(Fault::new(Reason::ProtoKey, key.at));
