@@ -1,7 +1,7 @@
 //! What an endpoint for several servers changes in messages and reads from them, so that a later request finds its server.
 
 use crate::scan::{Envelope, Object, Value};
-use memchr::memmem::{self, Finder};
+use memchr::memmem::Finder;
 use std::sync::LazyLock;
 
 /// The key of `_meta` by which a message of 2025-11-25 names its task.
@@ -40,7 +40,10 @@ pub fn without_task_server(message: Vec<u8>, server: &str) -> Vec<u8> {
 }
 
 fn with_task_ids(message: Vec<u8>, change: impl Fn(&str) -> Option<String>) -> Vec<u8> {
-    if memmem::find(&message, br#""taskId""#).is_none() {
+    static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""taskId""#));
+    static ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r"\u00"));
+    let is_letter = |at: usize| matches!(message.get(at + 4), Some(b'4'..=b'7'));
+    if KEY.find(&message).is_none() && !ESCAPE.find_iter(&message).any(is_letter) {
         return message;
     }
     let id = |task: &mut Object<'_>| {
@@ -78,4 +81,18 @@ pub fn links(result: &[u8]) -> Vec<String> {
     };
     let blocks = elements("content").chain(of_prompt);
     blocks.filter_map(uri).take(LINKS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_names_its_server_however_its_key_is_spelled() {
+        for key in ["taskId", r"task\u0049d"] {
+            let reply = format!(r#"{{"result":{{"{key}":"7"}}}}"#);
+            let named = with_task_server(reply.into(), "s");
+            assert_eq!(named, br#"{"result":{"taskId":"s:7"}}"#, "{key}");
+        }
+    }
 }

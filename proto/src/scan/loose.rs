@@ -1,7 +1,10 @@
 //! Replies whose content nobody decides by: half of an emoji, a key twice or deep nesting in a tool's result is between the
 //! tool and its caller. Only who is answered, and how, must be beyond doubt.
 
-use super::{Kind, Reason, Refusal};
+use super::{
+    Body, Bounds, Kind, Reason, Refusal, Sender,
+    splice::{Edit, apply},
+};
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use serde_json::value::RawValue;
 
@@ -44,6 +47,23 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de Raw
 
 /// Reads a reply; `None`: it is none, or it is not certain to whom. A key that is read here must come once.
 pub fn read(message: &[u8]) -> Option<LooseReply<'_>> {
+    // The scanner is several times as fast, and accepts nearly every reply.
+    let Ok(Body::One(strict)) = super::read(message, &Bounds::default(), Sender::Server) else {
+        return read_odd(message);
+    };
+    match (strict.kind, strict.id) {
+        (Kind::Request | Kind::Notification, _) => None,
+        // The scanner does not tell an id of `null` from none.
+        (_, None) => read_odd(message),
+        (kind, Some(id)) => Some(LooseReply {
+            id,
+            kind,
+            is_tool_error: strict.is_tool_error,
+        }),
+    }
+}
+
+fn read_odd(message: &[u8]) -> Option<LooseReply<'_>> {
     let text = std::str::from_utf8(message).ok()?;
     if !text.trim_start().starts_with('{') {
         return None;
@@ -69,17 +89,11 @@ pub fn begins_as_progress(message: &[u8]) -> bool {
         || message.starts_with(br#"{"method":"notifications/progress","#)
 }
 
-/// The same reply with another id (JSON text); read again.
+/// The same reply with another id: JSON text that the scanner has accepted as one, so the rest keeps its meaning.
 pub fn with_id(message: &[u8], id: &[u8]) -> Result<Vec<u8>, Refusal> {
-    let refused = || Refusal::new(Reason::Shape, 0);
-    let before = read(message).ok_or_else(refused)?;
-    let start = before.id.as_ptr().addr() - message.as_ptr().addr();
-    let (head, tail) = (message.get(..start), message.get(start + before.id.len()..));
-    let changed = [head.unwrap_or_default(), id, tail.unwrap_or_default()].concat();
-    match read(&changed) {
-        Some(after) if after.id == id && after.kind == before.kind => Ok(changed),
-        _ => Err(refused()),
-    }
+    let edit = read(message).and_then(|reply| Edit::replace(message, reply.id, id));
+    let edit = edit.ok_or_else(|| Refusal::new(Reason::Shape, 0))?;
+    Ok(apply(message, &mut [edit]))
 }
 
 #[cfg(test)]
@@ -136,5 +150,39 @@ mod tests {
             assert_eq!(read(message.as_bytes()), None, "{message}");
         }
         assert_eq!(read(b"{\"id\":1,\"result\":\"\xff\"}"), None);
+    }
+
+    #[test]
+    fn the_scanner_reads_a_reply_as_the_library_does() {
+        let members = [
+            r#""id":1"#,
+            r#""\u0069d":"a""#,
+            r#""id":null"#,
+            r#""ID":2"#,
+            r#""method":"m""#,
+            r#""method":null"#,
+            r#""params":{}"#,
+            r#""result":null"#,
+            r#""result":{"isError":true}"#,
+            r#""result":{"is\u0045rror" : true}"#,
+            r#""result":{"isError":1,"iserror":true}"#,
+            r#""result":{"a":{"isError":true}}"#,
+            r#""error":{"code":-7,"message":""}"#,
+            r#""error":{"code":7.0}"#,
+            r#""error":null"#,
+            r#""other":[]"#,
+        ];
+        let mut replies = 0;
+        for a in members {
+            for b in members {
+                for c in members {
+                    let message = format!(r#" {{"jsonrpc":"2.0",{a},{b},{c}}} "#);
+                    let reply = read(message.as_bytes());
+                    assert_eq!(reply, read_odd(message.as_bytes()), "{message}");
+                    replies += usize::from(reply.is_some());
+                }
+            }
+        }
+        assert!(replies > 100, "{replies}");
     }
 }

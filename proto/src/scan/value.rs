@@ -55,12 +55,11 @@ impl<'a> Value<'a> {
     }
     /// An object's members in order, keys unescaped; empty for other types.
     pub fn members(&self) -> impl Iterator<Item = (Cow<'a, str>, Value<'a>)> + use<'a> {
-        self.entries().map_while(|(key, value)| {
-            let key = match key {
-                Cow::Borrowed(key) => Cow::Borrowed(std::str::from_utf8(key).ok()?),
-                Cow::Owned(key) => Cow::Owned(String::from_utf8(key).ok()?),
-            };
-            Some((key, value))
+        let mut cursor = Cursor::inside(self.raw, b'{');
+        std::iter::from_fn(move || {
+            let key = cursor.text_key()?;
+            let value = cursor.item()?;
+            Some((key, Value { raw: value }))
         })
     }
     /// Like [`Self::members`], without checking that keys are UTF-8: the bytes were validated.
@@ -102,13 +101,13 @@ impl<'a> Value<'a> {
 }
 
 /// Walks over the items of an object (keys and values alternate) or array.
-struct Cursor<'a> {
+pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
 impl<'a> Cursor<'a> {
-    fn inside(raw: &'a [u8], open: u8) -> Self {
+    pub(super) fn inside(raw: &'a [u8], open: u8) -> Self {
         let bytes = if raw.first() == Some(&open) { raw } else { b"" };
         Self { bytes, at: 1 }
     }
@@ -119,6 +118,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    #[inline(always)]
     fn key(&mut self) -> Option<Cow<'a, [u8]>> {
         self.skip();
         let start = self.at;
@@ -134,7 +134,20 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    fn item(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn text_key(&mut self) -> Option<Cow<'a, str>> {
+        Some(match self.key()? {
+            Cow::Borrowed(key) => Cow::Borrowed(std::str::from_utf8(key).ok()?),
+            Cow::Owned(key) => Cow::Owned(String::from_utf8(key).ok()?),
+        })
+    }
+
+    /// Whether only the object's closing brace is left.
+    pub(super) fn is_at_end(&mut self) -> bool {
+        self.skip();
+        self.bytes.get(self.at..) == Some(b"}")
+    }
+
+    pub(super) fn item(&mut self) -> Option<&'a [u8]> {
         self.skip();
         let start = self.at;
         self.at = end_of_value(self.bytes, start);
@@ -176,6 +189,7 @@ fn end_of_value(bytes: &[u8], start: usize) -> usize {
     at.min(bytes.len())
 }
 
+#[inline]
 fn end_of_word(bytes: &[u8], start: usize) -> usize {
     let rest = bytes.get(start..).unwrap_or_default();
     let ends = |b: &u8| {
