@@ -11,7 +11,7 @@ use futures_util::future::Either;
 use http::StatusCode;
 use proto::{
     mcp::{self, Capabilities, Description, Era, LEGACY, MODERN, bridge},
-    scan::{self, Body, Object, Sender, repair},
+    scan::{self, Body, Envelope, Object, Sender, repair},
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -214,12 +214,18 @@ impl Client {
 
     /// Scans a message that the gateway has built or edited, and adds its headers.
     pub fn call(&self, message: &[u8], context: &Context) -> Result<Call, Error> {
+        Ok(self.call_of(&Self::scan(message, context)?))
+    }
+
+    pub fn call_of(&self, message: &Envelope<'_>) -> Call {
+        // A server may reject a header with a version that it does not know, before it has negotiated another.
+        let negotiated = Some(self.version).filter(|_| message.method != "initialize");
+        messages::call(message, negotiated, self.wait)
+    }
+
+    pub fn scan<'m>(message: &'m [u8], context: &Context) -> Result<Envelope<'m>, Error> {
         match scan::read(message, &context.bounds.scan(), Sender::Client) {
-            Ok(Body::One(message)) => {
-                // A server may reject a header with a version that it does not know, before it has negotiated another.
-                let negotiated = Some(self.version).filter(|_| message.method != "initialize");
-                Ok(messages::call(&message, negotiated, self.wait))
-            }
+            Ok(Body::One(message)) => Ok(message),
             _ => Err(Error::unsent(
                 ErrorKind::Protocol,
                 "the message cannot be translated",

@@ -33,7 +33,7 @@ pub fn headers(version: Option<&str>) -> Fields {
     let mut headers = Fields::default();
     headers.insert(FieldName::Accept, "application/json, text/event-stream");
     if let Some(version) = version {
-        add_header(&mut headers, "mcp-protocol-version", version);
+        headers.insert(FieldName::McpProtocolVersion, &mcp::encode_header(version));
     }
     headers
 }
@@ -47,9 +47,9 @@ pub fn add_header(headers: &mut Fields, name: &str, value: &str) {
 pub fn call(message: &Envelope<'_>, negotiated: Option<&str>, timeout: Duration) -> Call {
     let mut headers = headers(message.meta_version.as_deref().or(negotiated));
     if message.meta_version.is_some() {
-        add_header(&mut headers, "mcp-method", message.method);
+        headers.insert(FieldName::McpMethod, &mcp::encode_header(message.method));
         if let Some(name) = mcp::mirrored_name(message) {
-            add_header(&mut headers, "mcp-name", &name);
+            headers.insert(FieldName::McpName, &mcp::encode_header(&name));
         }
     }
     let latest = Instant::now() + timeout;

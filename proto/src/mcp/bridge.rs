@@ -1,5 +1,5 @@
-//! Translates single messages between the eras (docs/src/protocol.md#the-bridge). Ids, tokens and answers are JSON text. Arguments and the
-//! content of results keep their bytes.
+//! Translates single messages between the eras (docs/src/protocol.md#the-bridge). Messages, ids, tokens and answers are valid JSON text.
+//! Arguments and the content of results keep their bytes.
 
 use super::{
     Capabilities, Description, META_CAPABILITIES, META_VERSION, MODERN,
@@ -7,7 +7,7 @@ use super::{
 };
 use crate::scan::{self, Envelope, Object};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 /// What the keys of `_meta` begin with that MCP defines.
 const META_PREFIX: &str = "io.modelcontextprotocol/";
@@ -76,39 +76,49 @@ pub fn may_ask(method: &str) -> bool {
     )
 }
 
-/// A request under another id, which is also its progress token.
-pub fn with_id(request: &[u8], id: &[u8]) -> Vec<u8> {
-    Object::edited(request, |request| {
+/// A request with translated parameters, under another id, which is also its progress token.
+pub fn with_id(request: &[u8], id: &[u8], translate: impl FnOnce(&mut Object<'_>)) -> Vec<u8> {
+    Object::edited_valid(request, |request| {
         request.set("id", id);
-        if request
-            .child("params")
-            .child("_meta")
-            .get("progressToken")
-            .is_some()
-        {
-            request.edit("params", |params| {
-                params.edit("_meta", |meta| meta.set("progressToken", id));
+        request.edit("params", |params| {
+            params.edit("_meta", |meta| {
+                if meta.get("progressToken").is_some() {
+                    meta.set("progressToken", id);
+                }
             });
-        }
+            translate(params);
+        });
     })
 }
 
 /// A message with other parameters.
 pub fn with_params(message: &[u8], change: impl FnOnce(&mut Object<'_>)) -> Vec<u8> {
-    Object::edited(message, |message| message.edit("params", change))
+    Object::edited_valid(message, |message| message.edit("params", change))
 }
 
-/// A request for a Legacy server on a shared connection. `has_tasks`: its client can fetch the result of a task.
-pub fn legacy_request(request: &[u8], has_tasks: bool) -> Vec<u8> {
-    with_params(request, |params| {
-        params.retain(|key| match key {
-            "task" => has_tasks,
-            key => !matches!(key, "inputResponses" | "requestState"),
-        });
-        params.edit("_meta", |meta| {
-            meta.retain(|key| !key.starts_with(META_PREFIX))
-        });
-    })
+/// Parameters for a Legacy server on a shared connection. `has_tasks`: their client can fetch the result of a task.
+pub fn make_legacy(params: &mut Object<'_>, has_tasks: bool) {
+    params.retain(|key| match key {
+        "task" => has_tasks,
+        key => !matches!(key, "inputResponses" | "requestState"),
+    });
+    params.edit("_meta", |meta| {
+        meta.retain(|key| !key.starts_with(META_PREFIX))
+    });
+}
+
+/// A Legacy request's parameters for a Modern server.
+pub fn make_modern(params: &mut Object<'_>, capabilities: &Capabilities, level: Option<LogLevel>) {
+    static CLIENT: LazyLock<String> = LazyLock::new(|| own_info().to_string());
+    params.remove("task");
+    params.edit("_meta", |meta| {
+        meta.set_text(META_VERSION, MODERN[0]);
+        meta.set(META_CAPABILITIES, capabilities.to_json().to_string());
+        meta.set(META_CLIENT, CLIENT.as_bytes());
+        if let Some(level) = level {
+            meta.set_text(META_LOG_LEVEL, LEVELS[level.0]);
+        }
+    });
 }
 
 /// A Legacy request for a Modern server.
@@ -117,22 +127,12 @@ pub fn modern_request(
     capabilities: Capabilities,
     level: Option<LogLevel>,
 ) -> Vec<u8> {
-    with_params(request, |params| {
-        params.remove("task");
-        params.edit("_meta", |meta| {
-            meta.set_text(META_VERSION, MODERN[0]);
-            meta.set(META_CAPABILITIES, capabilities.to_json().to_string());
-            meta.set(META_CLIENT, own_info().to_string());
-            if let Some(level) = level {
-                meta.set_text(META_LOG_LEVEL, LEVELS[level.0]);
-            }
-        });
-    })
+    with_params(request, |params| make_modern(params, &capabilities, level))
 }
 
 /// A Legacy server's response to a request with this method, for a Modern client.
 pub fn modern_response(response: &[u8], method: &str, server: &Description) -> Vec<u8> {
-    Object::edited(response, |response| {
+    Object::edited_valid(response, |response| {
         if response.get("result").is_some() {
             return response.edit("result", |result| {
                 result.set_text("resultType", "complete");
@@ -171,7 +171,7 @@ pub fn modern_response(response: &[u8], method: &str, server: &Description) -> V
 
 /// A Modern server's response for a Legacy client.
 pub fn legacy_response(response: &[u8]) -> Vec<u8> {
-    Object::edited(response, |response| {
+    Object::edited_valid(response, |response| {
         response.edit("result", |result| {
             if result
                 .get("structuredContent")
@@ -193,6 +193,9 @@ pub fn legacy_response(response: &[u8]) -> Vec<u8> {
                 result.set("tools", list);
             }
         });
+        if response.get("error").is_none() {
+            return;
+        }
         let error = error_of(response);
         if let Some(code @ -32022..=-32020) = error["code"].as_i64() {
             as_internal_error(response, code);
@@ -216,7 +219,7 @@ fn error_of(response: &Object<'_>) -> Value {
 
 /// A tool for a Legacy client, which would reject the whole list for an output that is no object.
 pub fn legacy_tool(tool: &[u8]) -> Vec<u8> {
-    Object::edited(tool, |tool| {
+    Object::edited_valid(tool, |tool| {
         if tool.child("outputSchema").text("type").as_deref() != Some("object") {
             tool.remove("outputSchema");
         }
@@ -236,7 +239,7 @@ pub const QUESTIONS_MAX: usize = 64;
 
 /// A Legacy server's request as an entry of `inputRequests`.
 pub fn modern_question(request: &[u8]) -> Vec<u8> {
-    Object::edited(request, |request| {
+    Object::edited_valid(request, |request| {
         request.retain(|key| matches!(key, "method" | "params"));
         request.edit("params", |params| params.remove("elicitationId"));
     })
@@ -244,7 +247,7 @@ pub fn modern_question(request: &[u8]) -> Vec<u8> {
 
 /// A server's request, or an entry of `inputRequests`, as a request to a Legacy client.
 pub fn legacy_question(question: &[u8], id: &str) -> Vec<u8> {
-    Object::edited(question, |request| {
+    Object::edited_valid(question, |request| {
         request.retain(|key| matches!(key, "method" | "params"));
         request.set_text("jsonrpc", "2.0");
         request.set_text("id", id);
@@ -280,13 +283,13 @@ pub fn with_asker(message: &[u8], server: &str) -> Vec<u8> {
             }
         });
     };
-    Object::edited(message, |message| {
+    Object::edited_valid(message, |message| {
         name(message);
         message.edit("result", |result| {
             result.edit("inputRequests", |questions| {
                 let mut named = Object::default();
                 for (key, question) in questions.members().take(QUESTIONS_MAX) {
-                    named.set(key, Object::edited(question, name));
+                    named.set(key, Object::edited_valid(question, name));
                 }
                 *questions = named;
             });
@@ -344,7 +347,7 @@ mod tests {
     fn requests_lose_what_belongs_to_their_era_and_their_client() {
         let meta = json!({ META_VERSION: MODERN[0], "progressToken": 7, "trace": "t" });
         check(
-            |request| with_id(&legacy_request(request, false), b"\"own\""),
+            |request| with_id(request, b"\"own\"", |params| make_legacy(params, false)),
             json!({ "id": 1, "params": { "name": "a", "task": {}, "inputResponses": {}, "_meta": meta } }),
             json!({ "id": "own", "params": { "name": "a", "_meta": { "progressToken": "own", "trace": "t" } } }),
         );

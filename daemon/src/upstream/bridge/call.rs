@@ -6,6 +6,7 @@ use crate::{
     clock, lock,
     upstream::{
         Call, Context, Error,
+        client::Client,
         duplex::{CANCEL_GRACE, message::cancel},
     },
 };
@@ -71,6 +72,7 @@ struct BridgedCall {
     is_doubtful: bool,
 }
 
+/// What is seldom awaited is boxed, since the future is copied whole when its task is spawned.
 pub(super) async fn run(
     bridge: Arc<Bridge>,
     method: String,
@@ -108,7 +110,7 @@ pub(super) async fn run(
             drop(call);
             responder.finish(status, &response).await;
             if let Some((bridge, context)) = doubted {
-                let _ = bridge.confirm(&context).await;
+                let _ = Box::pin(bridge.confirm(&context)).await;
             }
         }
         (Err(Stop::Failed(error)), Some(responder)) if error.unsent => {
@@ -117,14 +119,14 @@ pub(super) async fn run(
         }
         (Err(Stop::Failed(error)), Some(responder)) => {
             responder.fail(error).await;
-            call.cancel().await;
+            Box::pin(call.cancel()).await;
         }
         (_, responder) => {
             // A stream without a response is the reply to a request that was cancelled.
             responder
                 .into_iter()
                 .for_each(|mut responder| responder.stream());
-            call.cancel().await;
+            Box::pin(call.cancel()).await;
         }
     }
 }
@@ -158,11 +160,11 @@ impl BridgedCall {
         }
         let (status, response) = match (self.requester.era, self.bridge.client.era()) {
             (Era::Modern, Era::Modern) => self.round(&request).await?,
-            (Era::Legacy, Era::Modern) => self.rounds(&request).await?,
+            (Era::Legacy, Era::Modern) => self.rounds(request).await?,
             (era, Era::Legacy) => {
-                self.request_logs().await;
-                let has_tasks = era == Era::Legacy && self.requester.asker.is_some();
-                let request = bridge::legacy_request(&request, has_tasks);
+                if self.requester.log_level.is_some() {
+                    Box::pin(self.request_logs()).await;
+                }
                 let (status, response) = self.round(&request).await?;
                 match era {
                     Era::Legacy => (status, response),
@@ -177,7 +179,7 @@ impl BridgedCall {
         self.is_doubtful = self.bridge.is_doubtful(status, kind);
         if self.is_doubtful && self.method.ends_with("/list") {
             // A list can be repeated on a new connection. Any other request may have been executed.
-            self.bridge.confirm(&self.context).await?;
+            Box::pin(self.bridge.confirm(&self.context)).await?;
         }
         let status = match (self.requester.era, kind) {
             (Era::Modern, Some(Kind::Error(-32601))) => StatusCode::NOT_FOUND,
@@ -209,7 +211,7 @@ impl BridgedCall {
             logs,
             ..
         } = &*self.bridge;
-        if self.requester.log_level.is_some() && description.capabilities["logging"].is_object() {
+        if description.capabilities["logging"].is_object() {
             let all = json!({ "level": "debug" });
             logs.get_or_init(async || {
                 drop(
@@ -223,19 +225,14 @@ impl BridgedCall {
     }
 
     /// Repeats a Legacy client's request with its answers until the Modern server has a result.
-    async fn rounds(&mut self, request: &[u8]) -> Result<(StatusCode, Vec<u8>), Stop> {
-        let mut request = bridge::modern_request(
-            request,
-            self.requester.capabilities.clone(),
-            self.requester.log_level,
-        );
+    async fn rounds(&mut self, mut request: Vec<u8>) -> Result<(StatusCode, Vec<u8>), Stop> {
         let failed = |why: &str| Ok((StatusCode::OK, mcp::error(None, -32603, why, None)));
         for round in 0..ROUNDS_MAX {
             let (status, response) = self.round(&request).await.map_err(|stop| match stop {
                 Stop::Failed(error) if round > 0 => Error::broken(error.detail).into(),
                 Stop::Failed(_) | Stop::Abandoned => stop,
             })?;
-            let read = Object::read(&response).unwrap_or_default();
+            let read = Object::of_valid(&response).unwrap_or_default();
             let result = read.child("result");
             if result.text("resultType").as_deref() != Some("input_required") {
                 return Ok((status, bridge::legacy_response(&response)));
@@ -249,7 +246,7 @@ impl BridgedCall {
                         "The server needs {method:.64}, which this client does not offer"
                     ));
                 }
-                let answer = self.ask(question).await?;
+                let answer = Box::pin(self.ask(question)).await?;
                 match Object::read(&answer).unwrap_or_default().get("result") {
                     Some(answer) => answers.set(key, answer),
                     None => return failed(&format!("The client answered {method} with an error")),
@@ -323,11 +320,11 @@ impl BridgedCall {
                 }
                 None if is_request(&message) => tokio::select! {
                     biased;
-                    passed = self.pass(&message) => passed?,
+                    passed = Box::pin(self.pass(&message)) => passed?,
                     // The server no longer waits for the answer.
                     () = read_ahead(&mut replies, &mut ahead) => {}
                 },
-                None => self.pass(&message).await?,
+                None => Box::pin(self.pass(&message)).await?,
             }
         };
         // A connection whose reply was read to its end is used again.
@@ -341,7 +338,7 @@ impl BridgedCall {
         inbox.close();
         while let Ok(message) = inbox.try_recv() {
             if !is_request(&message) {
-                self.pass(&message).await?;
+                Box::pin(self.pass(&message)).await?;
             }
         }
         bridge.note_params(&self.method, status, &response, &context);
@@ -359,9 +356,24 @@ impl BridgedCall {
         inbox
     }
 
+    fn translate(&self, params: &mut Object<'_>) {
+        let from = &self.requester;
+        match (from.era, self.bridge.client.era()) {
+            (Era::Modern, Era::Modern) => {}
+            (Era::Legacy, Era::Modern) => {
+                bridge::make_modern(params, &from.capabilities, from.log_level);
+            }
+            (era, Era::Legacy) => {
+                bridge::make_legacy(params, era == Era::Legacy && from.asker.is_some());
+            }
+        }
+    }
+
     async fn prepare(&self, request: &[u8]) -> Result<Call, Error> {
         let (client, original) = (&self.bridge.client, &self.call);
-        let mut call = client.call(&bridge::with_id(request, self.id.as_bytes()), &self.context)?;
+        let request = bridge::with_id(request, self.id.as_bytes(), |params| self.translate(params));
+        let message = Client::scan(&request, &self.context)?;
+        let mut call = client.call_of(&message);
         call.deadline = Some(original.latest.min(Instant::now() + original.timeout));
         (call.timeout, call.latest) = (original.timeout, original.latest);
         for field in original.headers.iter() {
@@ -374,7 +386,9 @@ impl BridgedCall {
         if self.method == "tools/call"
             && (self.requester.era == Era::Legacy || self.requester.asker.is_some())
         {
-            self.bridge.add_params(&mut call, &self.context).await;
+            self.bridge
+                .add_params(&message, &mut call.headers, &self.context)
+                .await;
         }
         Ok(call)
     }

@@ -168,11 +168,9 @@ impl Listener {
 
     async fn at_modern_server(mut self, request: &[u8]) {
         let id = clock::message_id().to_string();
-        let request = bridge::modern_request(
-            &bridge::with_id(request, id.as_bytes()),
-            Capabilities::default(),
-            None,
-        );
+        let request = bridge::with_id(request, id.as_bytes(), |params| {
+            bridge::make_modern(params, &Capabilities::default(), None);
+        });
         match (self.follow(&request).await, self.era) {
             (Err(error), _) => self.responder.fail(error).await,
             (Ok(Some((status, response))), Era::Modern) => {
@@ -183,8 +181,9 @@ impl Listener {
                         };
                         response.edit("result", |result| result.edit("_meta", own));
                     }
+                    response.set("id", &*self.responder.id);
                 });
-                self.responder.finish(status, &response).await;
+                self.responder.finish_as_it_is(status, response).await;
             }
             (Ok(response), _) => {
                 self.responder.stream();

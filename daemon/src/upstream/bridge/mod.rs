@@ -142,7 +142,7 @@ impl Bridge {
         context: Context,
     ) -> Result<Reply, Error> {
         let (responder, reply) = Responder::new(&call, &context);
-        let method = Object::read(&call.body).and_then(|request| request.text("method"));
+        let method = Object::of_valid(&call.body).and_then(|request| request.text("method"));
         match (method.unwrap_or_default(), self.client.era()) {
             (method, Era::Legacy) if method == "server/discover" => {
                 // A client begins here, and must not inherit a session that its server has lost meanwhile.

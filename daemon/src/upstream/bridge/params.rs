@@ -7,6 +7,7 @@ use crate::{
 };
 use http::StatusCode;
 use proto::{
+    http1::Fields,
     mcp::{self, Era},
     scan::{self, Body, Envelope, Kind, Sender, loose},
 };
@@ -25,16 +26,19 @@ impl Bridge {
         self.client.era() == Era::Modern && !self.client.connection.is_held()
     }
 
-    pub(super) async fn add_params(&self, call: &mut Call, context: &Context) {
-        if self.has_params()
-            && let Some(message) = read(&call.body, Sender::Client, context)
-        {
-            if !lock(&self.params).knows(&message) {
+    pub(super) async fn add_params(
+        &self,
+        call: &Envelope<'_>,
+        headers: &mut Fields,
+        context: &Context,
+    ) {
+        if self.has_params() {
+            if !lock(&self.params).knows(call) {
                 let note = |page| self.note_list(&mcp::result(b"0", page), context);
                 // The server will say so if a header is missing.
-                let _ = self.client.list_tools(context, note).await;
+                let _ = Box::pin(self.client.list_tools(context, note)).await;
             }
-            lock(&self.params).add(&message, &mut call.headers);
+            lock(&self.params).add(call, headers);
         }
     }
 

@@ -35,7 +35,7 @@ impl<'a> Replies<'a> {
     ) -> Result<Self, Error> {
         let reply = bridge.client.send(call, context).await?;
         let status = reply.status;
-        if may_be_mismatch(status) && bridge.client.is_lost(status, context).await {
+        if may_be_mismatch(status) && Box::pin(bridge.client.is_lost(status, context)).await {
             bridge.release();
             return Err(Error::unsent(
                 ErrorKind::SessionGone,
@@ -68,7 +68,9 @@ impl<'a> Replies<'a> {
             let resumed = client
                 .connection
                 .stream(&context.upstreams, headers, &context.bounds);
-            let reply = resumed.await.map_err(|error| Error::broken(error.detail))?;
+            let reply = Box::pin(resumed)
+                .await
+                .map_err(|error| Error::broken(error.detail))?;
             if !reply.status.is_success() {
                 let why = format!(
                     "it closed a stream, and answered its resumption {}",

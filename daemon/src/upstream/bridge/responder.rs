@@ -90,9 +90,13 @@ impl Responder {
         }
     }
 
-    /// Sends the response, under the client's id.
-    pub async fn finish(mut self, status: StatusCode, response: &[u8]) {
-        let response = Object::edited(response, |response| response.set("id", &*self.id));
+    /// Sends the response, which is valid JSON, under the client's id.
+    pub async fn finish(self, status: StatusCode, response: &[u8]) {
+        let response = Object::edited_valid(response, |response| response.set("id", &*self.id));
+        self.finish_as_it_is(status, response).await;
+    }
+
+    pub async fn finish_as_it_is(mut self, status: StatusCode, response: Vec<u8>) {
         match self.head.take() {
             Some((head, _)) => {
                 let mut reply = duplex::json(status, self.counted(response));
