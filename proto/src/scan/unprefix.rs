@@ -4,6 +4,9 @@
 use super::{Envelope, Kind, splice::offset};
 use std::{borrow::Cow, ops::Range};
 
+/// Most white space around a message that stays in memory with it.
+const PADDING_MAX: usize = 256;
+
 /// Where a part is in the edited message.
 type Place = Option<Range<usize>>;
 
@@ -56,6 +59,9 @@ impl Unprefixing {
             return None;
         };
         let (start, name) = (offset(body, raw)?, offset(raw, shown.as_bytes())?);
+        if body.len() - raw.len() > PADDING_MAX {
+            return None;
+        }
         let length = shown.strip_suffix(own)?.len();
         let moved = |at: usize| if at > name { at - length } else { at };
         let place = |part: Option<&[u8]>| {

@@ -95,4 +95,6 @@ fn what_takes_more_than_closing_a_gap_is_left_to_the_second_scan() {
         call("tools/call", r#""name":"s_t""#),
     );
     assert!(Unprefixing::of(&other, &one(&body), "t").is_none());
+    let padded = [&body[..], &[b' '; 1_000]].concat();
+    assert!(Unprefixing::of(&padded, &one(&padded), "t").is_none());
 }

@@ -116,8 +116,11 @@ pub async fn message(
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let shared = &worker.shared;
+    let message = match scan::read_one(shared, context, &body) {
+        Ok(message) => message,
+        Err(reply) => return reject(shared, context, recorder, reply),
+    };
     let planned = async {
-        let message = scan::read_one(shared, context, &body)?;
         recorder.message(&message, context.batch_index);
         identify::refresh(shared, context)?;
         let dialect = route::dialect(shared, context, &message)?;
@@ -133,9 +136,9 @@ pub async fn message(
             &dialect,
         )
         .await?;
-        Ok((plan, message, dialect))
+        Ok((plan, dialect))
     };
-    let (plan, message, dialect) = match planned.await {
+    let (plan, dialect) = match planned.await {
         Ok(planned) => planned,
         Err(reply) => return reject(shared, context, recorder, reply),
     };

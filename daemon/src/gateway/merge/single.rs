@@ -22,6 +22,10 @@ use proto::{id::ServerName, scan::unprefix::Unprefixing};
 use std::rc::Rc;
 
 /// What the server is sent.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly every call is the large one, which a box would cost an allocation"
+)]
 pub enum Change {
     None,
     /// The same without the prefix of its name.
@@ -54,7 +58,10 @@ pub async fn send(
             let kept = edit.apply(&mut buffer);
             buffer.truncate(kept.end);
             buffer.advance(kept.start);
-            held.count(buffer.len());
+            // A count that is there stays: it is that of the whole buffer.
+            if held.is_empty() {
+                held.count(buffer.len());
+            }
             let body = held.with(buffer.freeze());
             let message = edit.read(&body);
             headers::rename(&mut context.headers, message.name.as_deref());
