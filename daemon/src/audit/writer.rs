@@ -72,7 +72,7 @@ impl Writer {
     async fn serve(&mut self, batch: &mut Batch) -> End {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut gathering = false;
+        let (mut gathering, mut ready_at) = (false, Instant::now());
         let mut gathered = pin!(sleep_until(Instant::now()));
         loop {
             // Rejections may come first: there are at most a few lines a second of them.
@@ -100,8 +100,13 @@ impl Writer {
             if let Some(done) = self.write(batch, None).await {
                 return End::Closed(done);
             }
-            gathering = true;
-            gathered.as_mut().reset(Instant::now() + GATHER);
+            // Where lines come seldom, gathering would only wake this thread once more for each.
+            let now = Instant::now();
+            (gathering, ready_at) = (now < ready_at + GATHER, now);
+            if gathering {
+                ready_at += GATHER;
+                gathered.as_mut().reset(ready_at);
+            }
         }
     }
 
