@@ -86,6 +86,7 @@ pub fn all() -> Vec<Case> {
         ),
         ("request in a session", Ends::in_session),
         ("request at /mcp", Ends::merged),
+        ("request in a session at /mcp", Ends::merged_in_session),
         ("request of a person", Ends::as_person),
         ("request of a person at /mcp", Ends::merged_as_person),
     ] {

@@ -14,12 +14,14 @@ use baseline::{Baseline, Compared};
 use std::process::ExitCode;
 
 /// Cases that may cost only so many percent more than another of the same run.
-const ALMOST_FREE: [(&str, &str, f64); 3] = [
+const ALMOST_FREE: [(&str, &str, f64); 5] = [
     (
         "request with dashboard and spans",
         "request through the gateway",
         1.0,
     ),
+    ("request in a session", "request through the gateway", 4.0),
+    ("request at /mcp", "request through the gateway", 15.0),
     ("request of a person", "request through the gateway", 2.0),
     ("request of a person at /mcp", "request at /mcp", 2.0),
 ];

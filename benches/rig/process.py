@@ -60,6 +60,8 @@ class Process:
     command: list
     cpu_seconds: float
     memory_bytes: int
+    # Without the pages of files, which all processes of a program share.
+    anonymous_bytes: int
 
 
 def _cpu_seconds(pid):
@@ -89,9 +91,10 @@ class Server:
         found = []
         for pid in _children(self.popen.pid):
             try:
-                pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
+                pages, shared = map(int, Path(f"/proc/{pid}/statm").read_text().split()[1:3])
                 command = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-                found.append(Process(pid, [word.decode(errors="replace") for word in command], _cpu_seconds(pid), pages * PAGE_BYTES))
+                found.append(Process(pid, [word.decode(errors="replace") for word in command], _cpu_seconds(pid),
+                                     pages * PAGE_BYTES, (pages - shared) * PAGE_BYTES))
             except OSError:
                 continue
         return found

@@ -32,10 +32,10 @@ def wrap(bench: Bench) -> list[Table]:
     found = alternate(bench.options.rounds, {"µs a call": measures})["µs a call"]
     return [Table(
         f"A client starts the command, and makes {CALLS:,} calls one after the other. Each call of a `wrap` is recorded.",
-        ["Setup", "Start to first answer, ms", "Added", "A call, µs", "Added", "Resident MiB"],
+        ["Setup", "Start to first answer, ms", "Added", "A call, µs", "Added", "Resident MiB", "Not from files"],
         [[name, median(samples, "start_ms", 1), "" if name == ALONE else difference(samples, found[ALONE], "start_ms", 1),
           median(samples, "call_us"), "" if name == ALONE else difference(samples, found[ALONE], "call_us"),
-          "" if name == ALONE else median(samples, "mib", 1)] for name, samples in found.items()], found)]
+          *("" if name == ALONE else median(samples, key, 1) for key in ("mib", "anonymous_mib"))] for name, samples in found.items()], found)]
 
 
 def _session(bench: Bench, command: list[str], state: Path | None = None, has_limits: bool = False) -> Sample:
@@ -53,7 +53,7 @@ def _session(bench: Bench, command: list[str], state: Path | None = None, has_li
         client.send(calls.INITIALIZED)
 
         took = [client.call(number) for number in range(2, 2 + WARM_CALLS + CALLS)][WARM_CALLS:]
-        own = sum(process.memory_bytes for process in server.processes() if not adapters.is_upstream(process.command))
+        own = [process for process in server.processes() if not adapters.is_upstream(process.command)]
         if state:
             if calls.TOO_LARGE.encode() not in (reply := client.ask(proofs.forbidden(calls.real_call(1)))):
                 raise Failed(f"{command[0]} did not deny what its policy forbids: {reply[:300]!r}")
@@ -61,7 +61,8 @@ def _session(bench: Bench, command: list[str], state: Path | None = None, has_li
             client.ask(message)
             proofs.recorded(state / "audit.jsonl", mark, proofs.LIMITS if has_limits else 0)
         child.communicate(timeout=loadtest.GRACE_SECONDS)
-    return {"call_us": stats.median(took) * 1e6, "start_ms": start_ms, "mib": own / 2**20}
+    return {"call_us": stats.median(took) * 1e6, "start_ms": start_ms, "mib": sum(process.memory_bytes for process in own) / 2**20,
+            "anonymous_mib": sum(process.anonymous_bytes for process in own) / 2**20}
 
 
 class _Client:

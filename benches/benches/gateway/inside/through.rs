@@ -151,7 +151,20 @@ impl Ends {
 
     /// The same call in a session. Its `_meta` keeps its size.
     pub fn in_session(address: SocketAddr) -> Self {
+        Self::connect(address).with_session()
+    }
+
+    /// The same at `/mcp`, where it goes through the bridge.
+    pub fn merged_in_session(address: SocketAddr) -> Self {
         let mut ends = Self::connect(address);
+        ends.request = ends.prefixed().into();
+        let mut ends = ends.with_session();
+        ends.until_answered();
+        ends
+    }
+
+    fn with_session(self) -> Self {
+        let mut ends = self;
         let call = ends.edited(&[
             ("io.modelcontextprotocol/", "io.an-example-extension/"),
             (world::VERSION, "2025-11-25"),
@@ -163,23 +176,16 @@ impl Ends {
             .lines()
             .find(|line| line.starts_with("mcp-session-id"))
             .expect("a session");
-        let mirrors = format!("Mcp-Method: tools/call\r\nMcp-Name: {}", world::TOOL);
-        ends.request = call.replace(&mirrors, id).into();
+        let (head, mirrors) = call.split_once("Mcp-Method").expect("a mirror");
+        let (_, rest) = mirrors.split_once("Content-Length").expect("a length");
+        ends.request = format!("{head}{id}\r\nContent-Length{rest}").into();
         ends
     }
 
     /// The same call at `/mcp`.
     pub fn merged(address: SocketAddr) -> Self {
         let mut ends = Self::connect(address);
-        let (server, tool) = (world::SERVER, world::TOOL);
-        let call = ends.edited(&[
-            (&format!("/mcp/{server}"), "/mcp"),
-            (tool, &format!("{server}_{tool}")),
-            (
-                &format!("Length: {CALL_BYTES}"),
-                &format!("Length: {}", CALL_BYTES + server.len() + 1),
-            ),
-        ]);
+        let call = ends.prefixed();
         // So that the gateway knows the server's era.
         let length = (
             format!("Length: {CALL_BYTES}"),
@@ -192,6 +198,19 @@ impl Ends {
         ends.request = call.into();
         ends.until_answered();
         ends
+    }
+
+    /// The request at `/mcp`, where the name of a tool begins with that of its server.
+    fn prefixed(&self) -> String {
+        let (server, tool) = (world::SERVER, world::TOOL);
+        self.edited(&[
+            (&format!("/mcp/{server}"), "/mcp"),
+            (tool, &format!("{server}_{tool}")),
+            (
+                &format!("Length: {CALL_BYTES}"),
+                &format!("Length: {}", CALL_BYTES + server.len() + 1),
+            ),
+        ])
     }
 
     /// Under valgrind on a busy machine, the first calls are denied while the node has no quota yet.
@@ -246,33 +265,16 @@ fn read_message(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<()> {
     }
 }
 
-/// An upstream that answers every call with the same bytes.
+/// An upstream that answers every call with the same result, under the call's id.
 fn upstream() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
-    let (head, tail) = (
-        r#"{"jsonrpc":"2.0","id":1,"result":{"resultType":"complete","content":[{"type":"text","text":""#,
-        r#""}],"isError":false}}"#,
-    );
-    let text = "A".repeat(REPLY_BYTES - head.len() - tail.len());
-    let reply = format!(
-        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {REPLY_BYTES}\r\n\r\n{head}{text}{tail}"
-    );
-    let hello = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2025-11-25","supportedVersions":["2026-07-28"]}}"#;
-    let greeting = format!(
-        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nMcp-Session-Id: {:036}\r\nContent-Length: {}\r\n\r\n{hello}",
-        0,
-        hello.len()
-    );
     std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let (reply, greeting) = (reply.clone(), greeting.clone());
+        for mut stream in listener.incoming().flatten() {
             std::thread::spawn(move || {
-                let (mut stream, mut buffer) = (stream, Vec::new());
-                let _ = stream.set_nodelay(true);
+                let (mut buffer, _) = (Vec::new(), stream.set_nodelay(true));
                 while read_message(&mut stream, &mut buffer).is_some() {
-                    let is_call = buffer.windows(10).any(|word| word == b"tools/call");
-                    let reply = if is_call { &reply } else { &greeting };
+                    let reply = reply_to(&String::from_utf8_lossy(&buffer));
                     if stream.write_all(reply.as_bytes()).is_err() {
                         return;
                     }
@@ -281,4 +283,34 @@ fn upstream() -> SocketAddr {
         }
     });
     address
+}
+
+fn reply_to(request: &str) -> String {
+    if request.starts_with("GET") {
+        return "HTTP/1.1 405 Method Not Allowed\r\nContent-Length: 0\r\n\r\n".into();
+    }
+    let id = request.split_once(r#""id":"#);
+    let id = id
+        .and_then(|(_, rest)| rest.split(',').next())
+        .unwrap_or("1");
+    let head = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":"#);
+    let (session, body) = if request.contains("tools/call") {
+        let head = head + r#"{"resultType":"complete","content":[{"type":"text","text":""#;
+        let tail = r#""}],"isError":false}}"#;
+        let text = "A".repeat(REPLY_BYTES - head.len() - tail.len());
+        (String::new(), head + &text + tail)
+    } else if request.contains("tools/list") {
+        let list = format!(
+            r#"{{"tools":[{{"name":"{}","inputSchema":{{}}}}]}}}}"#,
+            world::TOOL
+        );
+        (String::new(), head + &list)
+    } else {
+        let hello = r#"{"protocolVersion":"2025-11-25","supportedVersions":["2026-07-28"]}}"#;
+        (format!("Mcp-Session-Id: {:036}\r\n", 0), head + hello)
+    };
+    format!(
+        "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n{session}Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
 }
