@@ -305,7 +305,9 @@ pub fn narrowed(
 /// Whether a request may declare the extension for tasks, as far as a plain search tells.
 pub fn mentions_tasks(message: &Envelope<'_>) -> bool {
     static NAME: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("/tasks\""));
-    NAME.find(message.raw).is_some()
+    message
+        .capabilities
+        .is_some_and(|declared| NAME.find(declared).is_some())
 }
 
 /// The ids of the tasks that a request uses, in every spelling. One that is no string is `None`.

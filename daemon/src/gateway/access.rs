@@ -34,9 +34,6 @@ const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
 /// Most servers of an endpoint at which a connection remembers its caller.
 const MEMBERS_KEPT: usize = 4;
 
-/// Bytes that are compared at a time.
-const BLOCK: usize = 48;
-
 /// A caller whose credential was right when it was checked.
 #[derive(Clone, Debug)]
 pub struct Caller {
@@ -255,27 +252,11 @@ impl CallerCache {
 
 /// In a time that depends on the lengths alone.
 fn is_same(ours: &[u8], theirs: &[u8]) -> bool {
-    let (Some(last), true) = (
-        ours.last_chunk::<BLOCK>().zip(theirs.last_chunk()),
-        ours.len() == theirs.len(),
-    ) else {
-        return aws_lc_rs::constant_time::verify_slices_are_equal(ours, theirs).is_ok();
-    };
     // The library compares byte by byte, and a provider's token has a thousand. This has no branch, and is done in vectors.
-    let mut differing = [0_u8; BLOCK];
-    let mut add = |(ours, theirs): (&[u8; BLOCK], &[u8; BLOCK])| {
-        differing = std::array::from_fn(|at| differing[at] | (ours[at] ^ theirs[at]));
-    };
-    ours.as_chunks()
-        .0
-        .iter()
-        .zip(theirs.as_chunks().0)
-        .for_each(&mut add);
-    add(last);
-    let words = differing
-        .as_chunks::<8>()
-        .0
-        .iter()
-        .map(|word| u64::from_ne_bytes(*word));
-    std::hint::black_box(words.fold(0, |all, word| all | word)) == 0
+    let ((our_words, our_rest), (their_words, their_rest)) = (ours.as_chunks(), theirs.as_chunks());
+    let words = (our_words.iter().zip(their_words))
+        .map(|(ours, theirs)| u64::from_ne_bytes(*ours) ^ u64::from_ne_bytes(*theirs));
+    let rest = (our_rest.iter().zip(their_rest)).map(|(ours, theirs)| u64::from(ours ^ theirs));
+    let differing = words.chain(rest).fold(0, |all, one| all | one);
+    ours.len() == theirs.len() && std::hint::black_box(differing) == 0
 }

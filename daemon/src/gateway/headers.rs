@@ -52,7 +52,10 @@ fn comes_once(name: &str) -> bool {
 
 /// Checks every header that may come once.
 pub fn check(headers: &Fields) -> Result<(), LocalReply> {
-    let is_ascii = headers.as_str().is_ascii();
+    // Unlike `is_ascii`, this has no branch for each byte at the end.
+    let (words, rest) = headers.as_str().as_bytes().as_chunks();
+    let all = (words.iter()).fold(0, |all, word| all | u64::from_ne_bytes(*word));
+    let is_ascii = all & u64::from_ne_bytes([0x80; 8]) == 0 && rest.is_ascii();
     for field in headers.iter() {
         let is_usual = is_ascii && field.known().is_some_and(|name| !headers.is_repeated(name));
         if is_usual || !comes_once(field.name()) {

@@ -230,7 +230,8 @@ impl Fields {
     }
 
     /// Replaces all values with this name. A value that no field can have is left out.
-    #[inline]
+    // Most values are constants, which are then checked by the compiler.
+    #[inline(always)]
     pub fn insert(&mut self, name: FieldName, value: &str) {
         self.remove(name);
         if text_bytes(value.as_bytes()) == value.len() {
@@ -276,6 +277,7 @@ impl Fields {
     }
 
     /// Adds a line of another message.
+    #[inline]
     pub fn append(&mut self, field: Field<'_>) {
         let Span {
             known,
@@ -323,7 +325,7 @@ impl Fields {
     }
 
     /// After the name, a colon, one blank and the value were written from `start` on.
-    #[inline]
+    #[inline(always)]
     fn end_line(&mut self, known: Option<FieldName>, start: usize, name_bytes: usize) {
         let (colon, end) = (start + name_bytes, self.lines.len());
         self.lines.push_str("\r\n");
@@ -442,7 +444,7 @@ fn long_text_bytes(bytes: &[u8]) -> usize {
 }
 
 /// How many bytes at the beginning are text.
-#[inline]
+#[inline(always)]
 pub(super) fn text_bytes(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::MAX / 255;
     let mut skipped = 0;

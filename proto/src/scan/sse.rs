@@ -121,7 +121,7 @@ impl EventSplitter {
             }
         }
         let unsearched = self.held.get(self.searched..)?;
-        let Some(found) = memchr::memchr2(b'\n', b'\r', unsearched) else {
+        let Some(found) = line_end(unsearched) else {
             self.searched = self.held.len();
             return None;
         };
@@ -158,6 +158,15 @@ fn without_marks(mut raw: &[u8]) -> &[u8] {
     raw
 }
 
+/// Every second line of a stream is empty, and needs no search.
+#[inline]
+fn line_end(bytes: &[u8]) -> Option<usize> {
+    match bytes.first()? {
+        b'\n' | b'\r' => Some(0),
+        _ => memchr::memchr2(b'\n', b'\r', bytes),
+    }
+}
+
 /// The lines of an event, without their ends.
 fn lines(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = raw;
@@ -165,7 +174,7 @@ fn lines(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
         if rest.is_empty() {
             return None;
         }
-        let length = memchr::memchr2(b'\n', b'\r', rest).unwrap_or(rest.len());
+        let length = line_end(rest).unwrap_or(rest.len());
         let (line, behind) = rest.split_at(length);
         let end = match behind {
             [b'\r', b'\n', ..] => 2,
@@ -179,7 +188,8 @@ fn lines(raw: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// A line's field name and value; a comment has an empty name.
 fn field(line: &[u8]) -> (&[u8], &[u8]) {
-    match memchr::memchr(b':', line) {
+    // Names are too short for a vector search to pay.
+    match line.iter().position(|&byte| byte == b':') {
         None => (line, b""),
         Some(colon) => {
             let (name, value) = line.split_at(colon);
