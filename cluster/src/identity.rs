@@ -170,7 +170,14 @@ pub fn peek(dir: &Path) -> Result<Option<Identity>, OpenError> {
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        // Closing would not unlock it while a process that is just being started shares the descriptor.
+        let _ = self.lock.unlock();
+    }
 }
 
 impl DataDir {
@@ -195,7 +202,7 @@ impl DataDir {
         match lock.try_lock() {
             Ok(()) => Ok(Self {
                 path: path.to_owned(),
-                _lock: lock,
+                lock,
             }),
             Err(TryLockError::WouldBlock) => Err(OpenError::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(disk::at(&lock_path)(error)),

@@ -42,6 +42,8 @@ fn a_directory_serves_one_process_at_a_time() {
         DataDir::open(tmp.path()),
         Err(OpenError::InUse(_))
     ));
+    // A child has such a copy between its fork and its exec.
+    let _inherited = held.lock.try_clone().unwrap();
     drop(held);
     DataDir::open(tmp.path()).unwrap();
 }
