@@ -53,8 +53,8 @@ pub fn read(message: &[u8]) -> Option<LooseReply<'_>> {
     };
     match (strict.kind, strict.id) {
         (Kind::Request | Kind::Notification, _) => None,
-        // The scanner does not tell an id of `null` from none.
-        (_, None) => read_odd(message),
+        // The scanner's `null` is no part of the message, and could not be replaced.
+        (_, None | Some(b"null")) => read_odd(message),
         (kind, Some(id)) => Some(LooseReply {
             id,
             kind,
@@ -179,6 +179,8 @@ mod tests {
                     let message = format!(r#" {{"jsonrpc":"2.0",{a},{b},{c}}} "#);
                     let reply = read(message.as_bytes());
                     assert_eq!(reply, read_odd(message.as_bytes()), "{message}");
+                    let renamed = with_id(message.as_bytes(), b"9");
+                    assert_eq!(renamed.is_ok(), reply.is_some(), "{message}");
                     replies += usize::from(reply.is_some());
                 }
             }
