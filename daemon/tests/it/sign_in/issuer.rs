@@ -134,6 +134,8 @@ pub enum Fault {
     Down,
     /// It answers nothing until the gateway gives up.
     Hangs,
+    /// It answers after half a second.
+    Slow,
     HtmlKeys,
     EndlessKeys,
 }
@@ -195,6 +197,9 @@ impl Issuer {
             };
             let fault = state.fault;
             drop(state);
+            if let Fault::Slow = fault {
+                std::thread::sleep(std::time::Duration::from_millis(500));
+            }
             match (fault, asked, document) {
                 (Fault::Down, ..) => {}
                 (Fault::Hangs, ..) => drop(stream.read(&mut [0])),

@@ -285,12 +285,15 @@ fn an_opaque_token_is_asked_about_once_and_a_silent_provider_means_503() {
         })
     };
     answer(json!({}));
+    // A call that comes between the answer and its storing would ask again.
+    issuer.change(|state| state.fault = Fault::Slow);
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| assert_eq!(echo(&gate, "good").status, 200));
         }
     });
     assert_eq!(issuer.asked("/introspect"), 1);
+    issuer.change(|state| state.fault = Fault::None);
     for (token, changes) in [
         ("inactive", json!({ "active": false })),
         ("active-as-text", json!({ "active": "true" })),
