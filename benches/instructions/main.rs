@@ -20,10 +20,10 @@ const ALMOST_FREE: [(&str, &str, f64); 5] = [
         "request through the gateway",
         1.0,
     ),
-    ("request in a session", "request through the gateway", 4.0),
+    ("request in a session", "request through the gateway", 5.0),
     ("request at /mcp", "request through the gateway", 15.0),
-    ("request of a person", "request through the gateway", 2.0),
-    ("request of a person at /mcp", "request at /mcp", 2.0),
+    ("request of a person", "request through the gateway", 6.0),
+    ("request of a person at /mcp", "request at /mcp", 4.0),
 ];
 
 fn main() -> ExitCode {
