@@ -210,11 +210,12 @@ fn new_commands_wait_for_every_voter_and_a_lease_client_of_the_last_release_goes
         "approvals approve apr_000000",
         "policy history p",
         "policy rollback p",
-        "grant revoke --who sub=x",
     ] {
         let (code, _, why) = first.run(line);
         assert!(code == 1 && why.contains("voter"), "{line}: {why}");
     }
+    // A revocation need not wait: nodes of that release serve no person, and reject only this grant.
+    assert_eq!(first.run("grant revoke --who sub=x").0, 0);
     assert!(first.run("audit").2.contains("earlier release"));
     upgrade(1);
     upgrade(2);
