@@ -52,7 +52,7 @@ fn comes_once(name: &str) -> bool {
 
 /// Checks every header that may come once.
 pub fn check(headers: &Fields) -> Result<(), LocalReply> {
-    // Unlike `is_ascii`, this has no branch for each byte at the end.
+    // Testing whole words is cheaper than `is_ascii`, which branches for each of up to 31 last bytes.
     let (words, rest) = headers.as_str().as_bytes().as_chunks();
     let all = (words.iter()).fold(0, |all, word| all | u64::from_ne_bytes(*word));
     let is_ascii = all & u64::from_ne_bytes([0x80; 8]) == 0 && rest.is_ascii();

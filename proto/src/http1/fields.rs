@@ -230,7 +230,7 @@ impl Fields {
     }
 
     /// Replaces all values with this name. A value that no field can have is left out.
-    // Most values are constants, which are then checked by the compiler.
+    // Inlining lets the compiler check the values that are constants, which most are.
     #[inline(always)]
     pub fn insert(&mut self, name: FieldName, value: &str) {
         self.remove(name);

@@ -29,7 +29,7 @@ impl<'a> Object<'a> {
         )
     }
 
-    /// The same for bytes that are known to be JSON, which are not validated again.
+    /// Reads an object from bytes that are known to be JSON, without validating them again.
     pub fn of_valid(json: &'a [u8]) -> Option<Self> {
         let mut cursor = Cursor::inside(json.trim_ascii(), b'{');
         let mut members = Vec::with_capacity(MEMBERS_USUAL);
@@ -50,7 +50,7 @@ impl<'a> Object<'a> {
         Object::read(json).map_or_else(|| json.to_vec(), |object| object.with(change))
     }
 
-    /// The same for bytes that are known to be JSON.
+    /// Like [`Self::edited`], for bytes that are known to be JSON.
     pub fn edited_valid(json: &[u8], change: impl FnOnce(&mut Object<'_>)) -> Vec<u8> {
         Object::of_valid(json).map_or_else(|| json.to_vec(), |object| object.with(change))
     }

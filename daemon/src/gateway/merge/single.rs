@@ -28,7 +28,7 @@ use std::rc::Rc;
 )]
 pub enum Change {
     None,
-    /// The same without the prefix of its name.
+    /// The client's message without the prefix of its name.
     Unprefix(Unprefixing),
     /// Another body, with this name of a tool or prompt.
     Rewritten(Vec<u8>, Option<String>),
@@ -58,7 +58,7 @@ pub async fn send(
             let kept = edit.apply(&mut buffer);
             buffer.truncate(kept.end);
             buffer.advance(kept.start);
-            // A count that is there stays: it is that of the whole buffer.
+            // The count from reading the body stays, because the whole buffer stays in memory.
             if held.is_empty() {
                 held.count(buffer.len());
             }

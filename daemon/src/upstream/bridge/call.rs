@@ -72,7 +72,7 @@ struct BridgedCall {
     is_doubtful: bool,
 }
 
-/// What is seldom awaited is boxed, since the future is copied whole when its task is spawned.
+/// The task of one call. It boxes what it seldom awaits, since its future is copied whole when it is spawned.
 pub(super) async fn run(
     bridge: Arc<Bridge>,
     method: String,
