@@ -6,7 +6,7 @@
 //!             ▲ waits at most STALL when the budget is used up, then the stream is cut
 //! ```
 
-use super::{KEEP_ALIVE, STALL, STREAM_BYTES, lock};
+use super::{KEEP_ALIVE, STALL, STREAM_BYTES, lock, memory::SessionMemory};
 use crate::upstream::{Body, Error, ErrorKind, Reply, messages::event};
 use bytes::Bytes;
 use proto::http1::FieldName;
@@ -28,6 +28,8 @@ struct Inner {
     room: Notify,
     /// When the stream is given up, however much is still queued.
     deadline: Option<Instant>,
+    /// Where an event counts until the client has read it.
+    memory: SessionMemory,
 }
 
 #[derive(Default)]
@@ -73,6 +75,7 @@ impl EventQueue {
     pub fn open(
         first: Vec<Bytes>,
         deadline: Option<Instant>,
+        memory: SessionMemory,
     ) -> (
         Self,
         Reply,
@@ -87,6 +90,7 @@ impl EventQueue {
             wake: Notify::new(),
             room: Notify::new(),
             deadline,
+            memory,
         }));
         // One place for data, one kept for the error that ends a cut stream.
         let (sender, receiver) = mpsc::channel(2);
@@ -258,7 +262,7 @@ impl EventQueue {
                 Step::Item => tokio::select! {
                     permit = sender.reserve() => match permit {
                         Ok(permit) => if let Some(message) = this.pop() {
-                            permit.send(Ok(event(&message).into()));
+                            permit.send(Ok(this.0.memory.counted(event(&message).into())));
                         },
                         Err(_) => return this.close(),
                     },

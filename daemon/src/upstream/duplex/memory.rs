@@ -5,12 +5,12 @@ use crate::{
     budget::{BUDGET_POLL, ByteShare, UNCOUNTED_BYTES},
 };
 use bytes::Bytes;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use tokio::time::sleep;
 
 /// Whose share it is and how large that may be, once the session is known.
-#[derive(Default)]
-pub struct SessionMemory(OnceLock<(ByteShare, Bounds)>);
+#[derive(Clone, Default)]
+pub struct SessionMemory(Arc<OnceLock<(ByteShare, Bounds)>>);
 
 impl SessionMemory {
     pub fn count_in(&self, share: &ByteShare, bounds: &Bounds) {

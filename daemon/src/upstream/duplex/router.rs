@@ -136,7 +136,8 @@ impl Router {
             Vec::new()
         };
         let call = state.calls.get_mut(key)?;
-        let (queue, response, pump) = EventQueue::open(first, Some(call.life.latest));
+        let (queue, response, pump) =
+            EventQueue::open(first, Some(call.life.latest), self.memory.clone());
         self.runtime.spawn(pump);
         let waiting =
             match std::mem::replace(&mut call.reply, PendingReply::Streaming(queue.clone())) {
@@ -153,7 +154,8 @@ impl Router {
             return Err(gone(reason));
         }
         let waiting = state.take_waiting();
-        let (queue, response, pump) = EventQueue::open(waiting, None);
+        // This stream has no end, so what it holds must not make the process wait.
+        let (queue, response, pump) = EventQueue::open(waiting, None, SessionMemory::default());
         let older = state.get.replace(queue);
         drop(state);
         if let Some(older) = older {

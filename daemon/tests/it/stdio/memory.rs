@@ -6,12 +6,19 @@ use proto::id::GrantId;
 
 #[tokio::test]
 async fn a_process_waits_while_its_clients_hold_too_much_of_what_it_sent() {
+    holds_only_a_part_of_ten_replies("").await;
+}
+
+#[tokio::test]
+async fn replies_that_come_late_and_so_as_streams_count_too() {
+    holds_only_a_part_of_ten_replies("time.sleep(3)").await;
+}
+
+async fn holds_only_a_part_of_ten_replies(first: &str) {
     const MIB: usize = 1 << 20;
-    let script = r#"
-def handle(m):
-    reply(m, "x" * (1 << 20))"#;
+    let script = format!("{first}\ndef handle(m): reply(m, 'x' * {MIB})");
     let pool = pool();
-    let process = start(&pool, script).await;
+    let process = start(&pool, &script).await;
     let budget = ByteBudget::default();
     let bounds = Bounds {
         buffers_grant: 2 * MIB,
@@ -28,8 +35,9 @@ def handle(m):
             .post(request(json!(id), "big", json!({}), 30_000))
     });
     let responses = futures_util::future::join_all(calls).await;
-    // On a busy machine the streams begin before the process has written anything.
     until(|| budget.held() >= 2 * MIB).await;
+    // A process that did not have to wait would write the rest meanwhile.
+    tokio::time::sleep(Duration::from_millis(500)).await;
     let held = budget.held();
     assert!((2 * MIB..=5 * MIB).contains(&held), "{held} of 10 MiB");
     for response in responses {

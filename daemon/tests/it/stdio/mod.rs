@@ -26,6 +26,9 @@ use std::{
 /// What every script has: `out`, `note` and `reply` send; the script defines `handle(message)`.
 const PRELUDE: &str = r#"
 import json, os, signal, subprocess, sys, threading, time
+try:
+    with open("/proc/self/comm", "w") as name: name.write("ready")
+except PermissionError: pass
 def raw(text):
     sys.stdout.write(text); sys.stdout.flush()
 def out(message):
@@ -78,10 +81,20 @@ fn name() -> ServerName {
     ServerName::new("s")
 }
 
+/// Returns when Python runs the script: on a busy machine its start outlasts the time in which a reply comes whole.
 async fn start(pool: &Pool, script: &str) -> Arc<Process> {
-    pool.start(&name(), &target(script), &Bounds::default())
-        .await
-        .unwrap()
+    let started = pool
+        .start(&name(), &target(script), &Bounds::default())
+        .await;
+    let process = started.unwrap();
+    let name = format!("/proc/{}/comm", process.pid());
+    within(60, async {
+        while std::fs::read_to_string(&name).is_ok_and(|name| name != "ready\n") {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    process
 }
 
 /// A request that is given up after `ms`.
