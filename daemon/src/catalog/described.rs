@@ -146,19 +146,24 @@ impl Descriptions {
                     health.failed(cause.kind.label(), now_ms);
                 }
             }
-            let listed = listed.map_err(|error| error.advice);
             self.note(&server, &listed);
-            reply.send_replace(Some(listed.map(|list| list.tools)));
+            let described = listed.map(|list| list.tools).map_err(|error| error.advice);
+            reply.send_replace(Some(described));
         });
         replied
     }
 
-    fn note(&self, server: &Arc<Server>, listed: &Result<ToolList, String>) {
+    fn note(&self, server: &Arc<Server>, listed: &Result<ToolList, ListError>) {
         let mut entries = lock(&self.0);
         let entry = entries.get_mut(&server.name);
         if let Some(entry) = entry.filter(|entry| entry.server == *server) {
-            entry.list = listed.clone().ok().or(entry.list.take());
-            entry.asked = Some((Instant::now(), listed.clone().err()));
+            entry.list = listed.as_ref().ok().cloned().or(entry.list.take());
+            entry.asked = match listed {
+                Ok(_) => Some((Instant::now(), None)),
+                // The operator may connect it at any moment, and must not be told to do so afterwards.
+                Err(error) if error.cause.kind == ErrorKind::OAuth => None,
+                Err(error) => Some((Instant::now(), Some(error.advice.clone()))),
+            };
             entry.asking = None;
         }
         let mut all: Vec<_> = entries.values_mut().collect();

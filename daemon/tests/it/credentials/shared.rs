@@ -171,6 +171,19 @@ fn a_shared_connection_outlasts_a_renewal_a_restart_and_a_new_key_and_then_ends(
 }
 
 #[test]
+fn a_server_is_listed_as_soon_as_it_is_connected() {
+    let (Some(site), token) = (Site::accounts(), new_token()) else {
+        return;
+    };
+    let gate = Gate::start(&config(&shared(&site), &[&token], &vault()));
+    let mut browser = Browser::of("team");
+    let (callback, _) = browser.go_until(&link(&gate), "/oauth/callback");
+    operate(&gate, "tools s", "").unwrap_err();
+    browser.connect(&callback);
+    assert!(operate(&gate, "tools s", "").unwrap().contains("whoami"));
+}
+
+#[test]
 fn connecting_again_asks_for_the_union_of_scopes_and_mends_a_connection_that_has_ended() {
     let (Some(site), token) = (Site::accounts(), new_token()) else {
         return;
