@@ -20,10 +20,10 @@ const ALMOST_FREE: [(&str, &str, f64); 5] = [
         "request through the gateway",
         1.0,
     ),
-    ("request in a session", "request through the gateway", 5.0),
+    ("request in a session", "request through the gateway", 4.0),
     ("request at /mcp", "request through the gateway", 15.0),
-    ("request of a person", "request through the gateway", 6.0),
-    ("request of a person at /mcp", "request at /mcp", 4.0),
+    ("request of a person", "request through the gateway", 2.0),
+    ("request of a person at /mcp", "request at /mcp", 2.0),
 ];
 
 fn main() -> ExitCode {
@@ -83,14 +83,24 @@ fn measure() -> Result<Baseline, String> {
     Ok(found)
 }
 
+/// A bound that is missed does not keep the other bounds, or the baseline, from being compared.
 fn compare(found: &Baseline) -> Result<(), String> {
+    let mut missed = Vec::new();
     for (case, plain, most) in ALMOST_FREE {
         let percent = found.percent_more(case, plain).ok_or("a case is missing")?;
         println!("{case}: {percent:+.1} % against {plain}");
         if percent > most {
-            return Err(format!("{case} may cost {most} % more than {plain}"));
+            missed.push(format!("{case} may cost {most} % more than {plain}"));
         }
     }
+    missed.extend(compare_with_baseline(found).err());
+    match missed.is_empty() {
+        true => Ok(()),
+        false => Err(missed.join("\n")),
+    }
+}
+
+fn compare_with_baseline(found: &Baseline) -> Result<(), String> {
     let compared = Baseline::read()?.compare(found);
     match compared {
         Compared::Elsewhere(why) if std::env::var_os("CI").is_some() => Err(format!(
