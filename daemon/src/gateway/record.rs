@@ -47,8 +47,8 @@ pub struct Recorder {
     left_ns: Option<u64>,
     forwarded: bool,
     reservation: Option<Reservation>,
-    /// `None`: no spans are exported.
-    trace: Option<Trace>,
+    /// `None`: no spans are exported. It is boxed, since every idle stream keeps its recorder.
+    trace: Option<Box<Trace>>,
 }
 
 impl Recorder {
@@ -117,7 +117,7 @@ impl Recorder {
             reservation: None,
             trace: shared.spans.as_ref().map(|spans| {
                 let server = caller.upstream.as_ref().map(|(server, _)| server);
-                Trace::begin(spans, &context.headers, server)
+                Box::new(Trace::begin(spans, &context.headers, server))
             }),
         })
     }
@@ -130,7 +130,7 @@ impl Recorder {
         self.permit.is_some()
     }
     pub fn trace(&mut self) -> Option<&mut Trace> {
-        self.trace.as_mut()
+        self.trace.as_deref_mut()
     }
     /// Notes the message of the body.
     pub fn message(&mut self, message: &Envelope<'_>, batch_index: Option<u32>) {
