@@ -209,7 +209,10 @@ async fn check(
     Ok(Admitted(terms))
 }
 
-/// What the bridge must know of a client, if the message goes there.
+/// The request that stands for a session's own stream.
+const LISTEN: &str = "subscriptions/listen";
+
+/// What the bridge must know of a client, if the message goes there. Without a message, it opens the session's stream.
 fn requester(
     terms: &Terms,
     dialect: &Dialect,
@@ -239,6 +242,7 @@ fn requester(
         None => message.and_then(LogLevel::of),
     };
     Some(Requester {
+        method: message.map_or(LISTEN, |message| message.method).into(),
         era: dialect.era,
         capabilities,
         log_level,
@@ -302,7 +306,7 @@ pub fn decide_stream(
         None => Outgoing::Stream(headers),
         Some(requester) => {
             let call = Call {
-                body: mcp::request("0", "subscriptions/listen", &bridge::all_list_changes()).into(),
+                body: mcp::request("0", LISTEN, &bridge::all_list_changes()).into(),
                 expects: None,
                 headers,
                 deadline: None,

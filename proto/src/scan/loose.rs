@@ -17,6 +17,8 @@ pub struct LooseReply<'a> {
     pub kind: Kind,
     /// `result.isError`
     pub is_tool_error: bool,
+    /// Whether the result may be a question or a task.
+    pub may_go_on: bool,
 }
 
 #[derive(Deserialize)]
@@ -59,6 +61,7 @@ pub fn read(message: &[u8]) -> Option<LooseReply<'_>> {
             id,
             kind,
             is_tool_error: strict.is_tool_error,
+            may_go_on: strict.may_go_on,
         }),
     }
 }
@@ -79,6 +82,7 @@ fn read_odd(message: &[u8]) -> Option<LooseReply<'_>> {
         id: read.id.get().as_bytes(),
         kind,
         is_tool_error: result.is_some_and(|result| result.is_error),
+        may_go_on: kind == Kind::Result,
     })
 }
 

@@ -1,8 +1,11 @@
 //! One request on a shared connection, with the questions that the server asks before it responds.
 
-use super::{Bridge, Requester, own_answer, replies::Replies, responder::Responder};
+use super::{
+    Bridge, Requester, own_answer,
+    replies::{INBOX_MAX, Replies, Response, read_ahead},
+    responder::Responder,
+};
 use crate::{
-    budget::UNCOUNTED_BYTES,
     clock, lock,
     upstream::{
         Call, Context, Error,
@@ -11,7 +14,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use http::StatusCode;
 use proto::{
     mcp::{
@@ -20,7 +23,10 @@ use proto::{
         merged,
     },
     replies::is_same_id,
-    scan::{Kind, Object, loose},
+    scan::{
+        Kind, Object,
+        loose::{self, LooseReply},
+    },
 };
 use serde_json::json;
 use std::{
@@ -41,8 +47,6 @@ const ANSWER_WAIT: Duration = Duration::from_secs(5 * 60);
 const ROUNDS_MAX: usize = 10;
 /// Before a request is repeated whose server asked nothing.
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
-/// Messages of the server's own stream that wait for one call.
-const INBOX_MAX: usize = 32;
 /// How long a response waits for log messages that it may have overtaken, since they travel on another stream.
 const LOG_WAIT: Duration = Duration::from_millis(20);
 
@@ -61,7 +65,6 @@ impl From<Error> for Stop {
 struct BridgedCall {
     bridge: Arc<Bridge>,
     context: Context,
-    method: String,
     call: Call,
     requester: Requester,
     /// `None` while a Modern client is asked: its request is answered, and the next has not come.
@@ -72,10 +75,9 @@ struct BridgedCall {
     is_doubtful: bool,
 }
 
-/// The task of one call. It boxes what it seldom awaits, since its future is copied whole when it is spawned.
+/// The task of one call. It boxes what it seldom awaits, since its future is copied whole into its own box.
 pub(super) async fn run(
     bridge: Arc<Bridge>,
-    method: String,
     call: Call,
     requester: Requester,
     responder: Responder,
@@ -89,7 +91,6 @@ pub(super) async fn run(
     let mut call = BridgedCall {
         bridge,
         context,
-        method,
         call,
         requester,
         responder: Some(responder),
@@ -151,33 +152,41 @@ impl BridgedCall {
     /// The status and the response for the client.
     async fn respond(&mut self) -> Result<(StatusCode, Vec<u8>), Stop> {
         let request = self.for_server(self.call.body.to_vec());
-        if self.method == "tools/call"
+        if self.requester.method == "tools/call"
             && self.requester.era == Era::Modern
             && self.requester.asker.is_none()
             && let Some(error) = self.bridge.check_params(&self.call, &self.context)
         {
             return Ok((StatusCode::BAD_REQUEST, error));
         }
-        let (status, response) = match (self.requester.era, self.bridge.client.era()) {
-            (Era::Modern, Era::Modern) => self.round(&request).await?,
+        let eras = (self.requester.era, self.bridge.client.era());
+        if eras.1 == Era::Legacy && self.requester.log_level.is_some() {
+            Box::pin(self.request_logs()).await;
+        }
+        let Response {
+            status,
+            message,
+            kind,
+            may_go_on,
+        } = match eras {
             (Era::Legacy, Era::Modern) => self.rounds(request).await?,
-            (era, Era::Legacy) => {
-                if self.requester.log_level.is_some() {
-                    Box::pin(self.request_logs()).await;
-                }
-                let (status, response) = self.round(&request).await?;
-                match era {
-                    Era::Legacy => (status, response),
-                    Era::Modern => (
-                        status,
-                        bridge::modern_response(&response, &self.method, &self.bridge.description),
-                    ),
-                }
-            }
+            _ => self.round(&request).await?,
         };
-        let kind = loose::read(&response).map(|read| read.kind);
+        let response = match eras {
+            (Era::Legacy, Era::Modern) => bridge::legacy_response(&message),
+            (Era::Modern, Era::Legacy) => {
+                bridge::modern_response(&message, &self.requester.method, &self.bridge.description)
+            }
+            (Era::Legacy, Era::Legacy) | (Era::Modern, Era::Modern) => message,
+        };
+        // A translation can change an error's code or make a question of it, but a result stays one.
+        let is_result = kind == Kind::Result;
+        let kind = match is_result {
+            true => Some(kind),
+            false => loose::read(&response).map(|read| read.kind),
+        };
         self.is_doubtful = self.bridge.is_doubtful(status, kind);
-        if self.is_doubtful && self.method.ends_with("/list") {
+        if self.is_doubtful && self.requester.method.ends_with("/list") {
             // A list can be repeated on a new connection. Any other request may have been executed.
             Box::pin(self.bridge.confirm(&self.context)).await?;
         }
@@ -186,14 +195,19 @@ impl BridgedCall {
             (Era::Modern, Some(Kind::Error(-32022..=-32020))) => StatusCode::BAD_REQUEST,
             (Era::Modern | Era::Legacy, _) => status,
         };
-        Ok((status, self.with_asker(response)))
+        Ok((status, self.for_client(response, may_go_on || !is_result)))
     }
 
-    fn with_asker(&self, message: Vec<u8>) -> Vec<u8> {
-        match &self.requester.asker {
-            Some(server) => merged::with_task_server(bridge::with_asker(&message, server), server),
-            None => message,
-        }
+    /// Names the server in the ids of its tasks, and in its questions if the message `may_ask` any.
+    fn for_client(&self, message: Vec<u8>, may_ask: bool) -> Vec<u8> {
+        let Some(server) = &self.requester.asker else {
+            return message;
+        };
+        let message = match may_ask {
+            true => bridge::with_asker(&message, server),
+            false => message,
+        };
+        merged::with_task_server(message, server)
     }
 
     fn for_server(&self, message: Vec<u8>) -> Vec<u8> {
@@ -225,17 +239,20 @@ impl BridgedCall {
     }
 
     /// Repeats a Legacy client's request with its answers until the Modern server has a result.
-    async fn rounds(&mut self, mut request: Vec<u8>) -> Result<(StatusCode, Vec<u8>), Stop> {
-        let failed = |why: &str| Ok((StatusCode::OK, mcp::error(None, -32603, why, None)));
+    async fn rounds(&mut self, mut request: Vec<u8>) -> Result<Response, Stop> {
+        let failed = |why: &str| Ok(Response::failure(StatusCode::OK, why));
         for round in 0..ROUNDS_MAX {
-            let (status, response) = self.round(&request).await.map_err(|stop| match stop {
+            let response = self.round(&request).await.map_err(|stop| match stop {
                 Stop::Failed(error) if round > 0 => Error::broken(error.detail).into(),
                 Stop::Failed(_) | Stop::Abandoned => stop,
             })?;
-            let read = Object::of_valid(&response).unwrap_or_default();
+            if !response.may_go_on {
+                return Ok(response);
+            }
+            let read = Object::of_valid(&response.message).unwrap_or_default();
             let result = read.child("result");
             if result.text("resultType").as_deref() != Some("input_required") {
-                return Ok((status, bridge::legacy_response(&response)));
+                return Ok(response);
             }
             let mut answers = Object::default();
             for (key, question) in result.child("inputRequests").members().take(QUESTIONS_MAX) {
@@ -280,7 +297,7 @@ impl BridgedCall {
     }
 
     /// Sends a request under a new id, and passes on what the server sends before its response.
-    async fn round(&mut self, request: &[u8]) -> Result<(StatusCode, Vec<u8>), Stop> {
+    async fn round(&mut self, request: &[u8]) -> Result<Response, Stop> {
         let mut inbox = self.register();
         let (bridge, context) = (self.bridge.clone(), self.context.clone());
         let (call, retry_after) = (self.prepare(request).await?, Cell::new(None));
@@ -294,7 +311,7 @@ impl BridgedCall {
         });
         let mut replies = pin!(replied.try_flatten_stream());
         let mut ahead = VecDeque::new();
-        let (status, response) = loop {
+        let response = loop {
             let responder = self.responder.as_mut().ok_or(Stop::Abandoned)?;
             let (status, message) = tokio::select! {
                 biased;
@@ -304,15 +321,24 @@ impl BridgedCall {
                 Some(reply) = replies.next() => reply?,
             };
             match loose::read(&message) {
-                Some(response) if is_same_id(response.id, self.id.as_bytes()) => {
-                    break (status, message);
-                }
-                Some(response) if response.kind != Kind::Result && response.id == b"null" => {
-                    break (status, message);
+                Some(LooseReply {
+                    id,
+                    kind,
+                    may_go_on,
+                    ..
+                }) if is_same_id(id, self.id.as_bytes())
+                    || kind != Kind::Result && id == b"null" =>
+                {
+                    break Response {
+                        status,
+                        message,
+                        kind,
+                        may_go_on,
+                    };
                 }
                 _ if !status.is_success() => {
                     let why = format!("The server behind the gateway answered {status}");
-                    break (status, mcp::error(None, -32603, &why, None));
+                    break Response::failure(status, &why);
                 }
                 Some(_) => return Err(Error::broken("it answers another request").into()),
                 None if message.is_empty() => {
@@ -341,8 +367,13 @@ impl BridgedCall {
                 Box::pin(self.pass(&message)).await?;
             }
         }
-        bridge.note_params(&self.method, status, &response, &context);
-        Ok((status, response))
+        bridge.note_params(
+            &self.requester.method,
+            response.status,
+            &response.message,
+            &context,
+        );
+        Ok(response)
     }
 
     /// Takes a new id. Returns what the server's own stream has for this call.
@@ -350,7 +381,7 @@ impl BridgedCall {
         let (mut calls, (sender, inbox)) = (lock(&self.bridge.calls), mpsc::channel(INBOX_MAX));
         calls.remove(&self.id);
         self.id = clock::message_id().to_string();
-        if bridge::may_ask(&self.method) {
+        if bridge::may_ask(&self.requester.method) {
             calls.insert(self.id.clone(), sender);
         }
         inbox
@@ -383,7 +414,7 @@ impl BridgedCall {
             }
         }
         // Behind `call_tool` a Modern client cannot know them either.
-        if self.method == "tools/call"
+        if self.requester.method == "tools/call"
             && (self.requester.era == Era::Legacy || self.requester.asker.is_some())
         {
             self.bridge
@@ -404,7 +435,7 @@ impl BridgedCall {
                 // The server would keep roots for all clients, and was promised nothing where all grants share it.
                 let is_offered = !self.bridge.is_common
                     && self.requester.capabilities.without_roots().answers(&method);
-                let answer = match bridge::may_ask(&self.method) && is_offered {
+                let answer = match bridge::may_ask(&self.requester.method) && is_offered {
                     true => {
                         let answer = self.ask(message).await?;
                         Object::edited(&self.for_server(answer), |answer| answer.set("id", id))
@@ -433,7 +464,7 @@ impl BridgedCall {
     async fn ask(&mut self, question: &[u8]) -> Result<Vec<u8>, Stop> {
         let (key, waiting) = (clock::request_id().0, self.requester.waiting.clone());
         let (answer, ticket) = (waiting.answer_to(key), (self.requester.ticket)(key));
-        let question = self.with_asker(question.to_vec());
+        let question = self.for_client(question.to_vec(), true);
         if self.requester.era == Era::Legacy {
             let responder = self.responder.as_mut().ok_or(Stop::Abandoned)?;
             responder
@@ -469,29 +500,4 @@ impl BridgedCall {
 
 fn is_request(message: &[u8]) -> bool {
     Object::read(message).is_some_and(|message| message.get("id").is_some())
-}
-
-type Received = Result<(StatusCode, Vec<u8>), Error>;
-
-/// Reads on while the client is asked, as long as the messages are few and short. Returns when the reply is over.
-async fn read_ahead(
-    replies: &mut (impl Stream<Item = Received> + Unpin),
-    ahead: &mut VecDeque<Received>,
-) {
-    loop {
-        match ahead.back() {
-            Some(Ok((_, last))) if last.is_empty() || loose::read(last).is_some() => return,
-            Some(Err(_)) => return,
-            Some(Ok((_, last))) if last.len() > UNCOUNTED_BYTES || ahead.len() >= INBOX_MAX => {
-                std::future::pending().await
-            }
-            Some(Ok(_)) | None => {}
-        }
-        ahead.push_back(
-            replies
-                .next()
-                .await
-                .unwrap_or_else(|| Err(Error::broken("the reply has ended"))),
-        );
-    }
 }

@@ -59,8 +59,9 @@ const STREAM_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from
 
 const RESOURCE_UPDATED: &str = "notifications/resources/updated";
 
-/// Whom a request is from.
+/// Whom a request is from, and what it asks for.
 pub struct Requester {
+    pub method: String,
     pub era: Era,
     pub capabilities: Capabilities,
     pub log_level: Option<LogLevel>,
@@ -142,15 +143,14 @@ impl Bridge {
         context: Context,
     ) -> Result<Reply, Error> {
         let (responder, reply) = Responder::new(&call, &context);
-        let method = Object::of_valid(&call.body).and_then(|request| request.text("method"));
-        match (method.unwrap_or_default(), self.client.era()) {
-            (method, Era::Legacy) if method == "server/discover" => {
+        match (&*requester.method, self.client.era()) {
+            ("server/discover", Era::Legacy) => {
                 // A client begins here, and must not inherit a session that its server has lost meanwhile.
                 self.confirm(&context).await?;
                 let response = mcp::result(b"0", self.description.discovered().to_string());
                 responder.finish(http::StatusCode::OK, &response).await;
             }
-            (method, _) if method == "subscriptions/listen" => {
+            ("subscriptions/listen", _) => {
                 spawn_local(listen::run(
                     self.clone(),
                     call.body,
@@ -162,14 +162,9 @@ impl Bridge {
             (method, _) => {
                 self.has_served
                     .fetch_or(!method.ends_with("/list"), Relaxed);
-                spawn_local(call::run(
-                    self.clone(),
-                    method,
-                    call,
-                    requester,
-                    responder,
-                    context,
-                ));
+                // Unboxed, the large future would be copied at each step of its way into the task.
+                let call = call::run(self.clone(), call, requester, responder, context);
+                spawn_local(Box::pin(call));
             }
         }
         reply.await

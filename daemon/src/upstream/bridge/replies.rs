@@ -1,14 +1,22 @@
 //! Sends one request of the bridge, and reads the messages of its reply, over as many streams as the server wants.
 
 use super::Bridge;
-use crate::upstream::{
-    Call, Context, Error, ErrorKind, Reply,
-    client::may_be_mismatch,
-    messages::{self, Messages},
+use crate::{
+    budget::UNCOUNTED_BYTES,
+    upstream::{
+        Call, Context, Error, ErrorKind, Reply,
+        client::may_be_mismatch,
+        messages::{self, Messages},
+    },
 };
+use futures_util::{Stream, StreamExt};
 use http::StatusCode;
-use proto::{http1::FieldName, mcp::Era};
-use std::time::Duration;
+use proto::{
+    http1::FieldName,
+    mcp::{self, Era},
+    scan::{Kind, loose},
+};
+use std::{collections::VecDeque, time::Duration};
 use tokio::time::sleep;
 
 /// The shortest, the usual and the longest pause before a stream is resumed.
@@ -17,6 +25,30 @@ const RESUME_PAUSES: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(30),
 ];
+
+/// Most messages of the server that wait for one call.
+pub(super) const INBOX_MAX: usize = 32;
+
+/// The message that ends a request, with what its one reading has found.
+pub(super) struct Response {
+    pub status: StatusCode,
+    pub message: Vec<u8>,
+    pub kind: Kind,
+    /// Whether its result may be a question or a task.
+    pub may_go_on: bool,
+}
+
+impl Response {
+    /// The gateway's own error in the place of the server's response.
+    pub(super) fn failure(status: StatusCode, why: &str) -> Self {
+        Self {
+            status,
+            message: mcp::error(None, -32603, why, None),
+            kind: Kind::Error(-32603),
+            may_go_on: false,
+        }
+    }
+}
 
 pub(super) struct Replies<'a> {
     pub(super) status: StatusCode,
@@ -87,4 +119,29 @@ impl<'a> Replies<'a> {
 
 fn read(reply: Reply, context: &Context) -> Messages {
     Messages::of(reply, context.bounds.reply_bytes, context.budget())
+}
+
+type Received = Result<(StatusCode, Vec<u8>), Error>;
+
+/// Reads on while the client is asked, as long as the messages are few and short. Returns when the reply is over.
+pub(super) async fn read_ahead(
+    replies: &mut (impl Stream<Item = Received> + Unpin),
+    ahead: &mut VecDeque<Received>,
+) {
+    loop {
+        match ahead.back() {
+            Some(Ok((_, last))) if last.is_empty() || loose::read(last).is_some() => return,
+            Some(Err(_)) => return,
+            Some(Ok((_, last))) if last.len() > UNCOUNTED_BYTES || ahead.len() >= INBOX_MAX => {
+                std::future::pending().await
+            }
+            Some(Ok(_)) | None => {}
+        }
+        ahead.push_back(
+            replies
+                .next()
+                .await
+                .unwrap_or_else(|| Err(Error::broken("the reply has ended"))),
+        );
+    }
 }
