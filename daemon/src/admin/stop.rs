@@ -10,6 +10,7 @@ use super::{
     quorum,
 };
 use crate::{
+    catalog::shown_name,
     clock,
     config::is_name,
     control::{
@@ -199,7 +200,7 @@ fn target(scope: StopScope, name: &str) -> Result<StopTarget, AdminError> {
             Ok(StopTarget::Tool(owner.to_owned(), tools.to_owned()))
         }
         (StopScope::Tool, _) => Err(bad(
-            "name tools with their server, as SERVER/TOOL; `*` matches any characters, as in 'billing/delete_*'",
+            "name tools with their server, as SERVER/TOOL, without the prefix that they have at /mcp; `*` matches any characters, as in 'billing/delete_*'",
         )),
         (StopScope::Grant, _) => Err(bad(
             "name one grant by its id, which `tollgate grant list` shows",
@@ -249,7 +250,7 @@ async fn must_exist(state: &AdminState, kind: Kind, name: &str) -> Result<(), Ad
     }
 }
 
-/// A server may have tools that it did not list, so only a name that is near a listed one is refused.
+/// A server may have tools that it did not list, so only a name that is near a listed one, or is one at `/mcp`, is refused.
 fn check_tools(state: &AdminState, server: &str, tools: &str) -> Result<Vec<String>, AdminError> {
     let listed = state.catalog.names().remove(server);
     let Some(listed) = listed.or_else(|| state.servers.known_tools(server)) else {
@@ -262,6 +263,18 @@ fn check_tools(state: &AdminState, server: &str, tools: &str) -> Result<Vec<Stri
         return Ok(Vec::new());
     }
     let none = format!("the server `{server}` lists no tool that matches `{tools}`");
+    let view = state.views.load();
+    let known = view.as_ref().and_then(|view| view.servers.get(server));
+    let prefix = known.map_or(server, |server| &server.prefix);
+    let shown = listed
+        .iter()
+        .find(|tool| glob.matches(&shown_name(prefix, tool)));
+    if let Some(own) = shown {
+        let why = format!(
+            "nothing was stopped: {none}; agents see its tools with the prefix `{prefix}_`, and a stop names them without, as in `{server}/{own}`"
+        );
+        return Err((StatusCode::NOT_FOUND, why));
+    }
     match suggest(tools, listed.iter().map(String::as_str)) {
         Some(near) if !Glob::is_glob(tools) => Err((
             StatusCode::NOT_FOUND,

@@ -58,7 +58,7 @@ impl ListKind {
 }
 
 /// The name of a tool or prompt among those of other servers.
-fn shown_name(prefix: &str, own: &str) -> String {
+pub fn shown_name(prefix: &str, own: &str) -> String {
     let full = match prefix {
         "" => own.to_owned(),
         _ => format!("{prefix}_{own}"),

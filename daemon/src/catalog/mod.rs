@@ -12,7 +12,7 @@ pub use class::{Assessment, ToolClass};
 pub use described::{Described, Descriptions, ListError, ToolList, describe};
 pub use list::{Lister, ToolDefinition};
 pub use listings::{Fetched, LIST_WAIT, Listings, OWN_LIST};
-pub use merged::{ListKind, Listed, Listing, may_be_shortened};
+pub use merged::{ListKind, Listed, Listing, may_be_shortened, shown_name};
 pub use rank::ranked;
 
 use dashmap::DashMap;

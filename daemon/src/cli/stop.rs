@@ -212,7 +212,7 @@ fn list_text(all: &Stops) -> String {
         [
             what(stop.scope, &stop.target),
             stop.since.clone(),
-            stop.until.clone().unwrap_or_else(|| "resumed".into()),
+            stop.until.clone().unwrap_or_else(|| "it is resumed".into()),
             if stop.cut { "yes" } else { "no" }.into(),
             stop.by.clone(),
             stop.reason.clone(),

@@ -79,7 +79,16 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
         ui::notice(tone, html! { b { (title) " " } (ui::message(why)) })
     };
     let led = state.led.as_ref();
+    let members = led.iter().flat_map(|led| &led.members);
+    let unheard: Vec<_> = members
+        .filter(|member| is_unheard(member))
+        .map(|member| &*member.name)
+        .take(ROWS)
+        .collect();
     html! {
+        @if !unheard.is_empty() {
+            (problem(Tone::Warn, "Not heard by the leader:", &format!("{}. Quota is leased only while most voters run. Start such a node again, or remove it if it is lost for good.", unheard.join(", "))))
+        }
         @if let Some(why) = &state.problem { (problem(Tone::Bad, "No quota can be leased:", why)) }
         @if let Some(why) = &status.reload_error { (problem(Tone::Bad, "The last reload was rejected:", why)) }
         @if !status.audit.ready { (problem(Tone::Bad, "Calls are rejected:", "the audit trail cannot be written.")) }
@@ -168,7 +177,7 @@ fn members(visit: &Visit, state: &Cluster, listing: &Listing) -> Markup {
                 td { (member_state(member)) }
                 td.wide { (role(member.role)) }
                 td.wide.mono.muted { (ui::text(&member.address)) }
-                td.num { @if member.role == Role::Voter { (count(if member.leader { 0 } else { newest - member.matched })) } }
+                td.num { @if member.role == Role::Voter && !is_unheard(member) { (count(if member.leader { 0 } else { newest - member.matched })) } }
                 td.num.wide { @if let Some(ms) = member.clock_offset_ms { (format!("{ms:+} ms")) } }
                 td.num { @if visit.may::<Remove>() && all.len() > 1 && !member.leaving { (removal(visit, member)) } }
             }
@@ -203,6 +212,10 @@ fn members(visit: &Visit, state: &Cluster, listing: &Listing) -> Markup {
         add,
         html! { (table(&columns, rows)) (listing.pager(visit, all.len())) },
     )
+}
+
+fn is_unheard(member: &Member) -> bool {
+    !member.reachable && !member.leader
 }
 
 fn member_state(member: &Member) -> Markup {

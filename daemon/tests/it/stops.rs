@@ -299,6 +299,8 @@ fn a_mistake_stops_nothing_and_says_what_may_be_meant() {
     gate.client("s", &token).modern("tools/list", json!({}));
     for (what, why) in [
         (&["tool", "t/ehco"][..], "did you mean `echo`"),
+        (&["tool", "s/s_list_customers"], "`s/list_customers`"),
+        (&["tool", "s/s_ec*"], "`s/echo`"),
         (&["grant", "support/*"][..], "covers all its people"),
         (&["grant", "suport"][..], "did you mean `support`"),
         (&["grant", "sup*"], "by its id"),
@@ -373,6 +375,11 @@ fn under_load_no_node_that_has_confirmed_admits_a_call_and_one_that_is_cut_off_i
             .iter()
             .all(|call| call.arguments["late"] == false)
     );
+    let tab =
+        crate::dashboard::Tab::follow(done(others[0], &["dashboard"]).lines().next().unwrap());
+    eventually("the Cluster screen warns", || {
+        tab.page("cluster").contains("Not heard by the leader:")
+    });
     cut_off.signal(Signal::CONT);
     eventually("it follows", || {
         echo(cut_off, &token).as_deref() == Some("stopped")
