@@ -78,7 +78,15 @@ pub fn run(args: ApprovalsArgs) -> anyhow::Result<ExitCode> {
     let source = &args.source;
     let gateway = &source.gateway;
     match args.command {
-        None => gateway.print(&source.list(args.closed)?, |all| list(all, args.closed))?,
+        None => {
+            let all = source.list(args.closed)?;
+            gateway.print(&all, |all| list(all, args.closed))?;
+            if all.approvals.is_empty() && source.state.is_none() && !gateway.json() {
+                remark!(
+                    "`tollgate wrap` keeps its own approvals: add the `--state` that it prints to its client's log"
+                );
+            }
+        }
         Some(Command::Show { id }) => gateway.print(&source.get(id)?, details)?,
         Some(Command::Approve(answer)) => gateway.print(&source.answer(answer, true)?, outcome)?,
         Some(Command::Refuse(answer)) => gateway.print(&source.answer(answer, false)?, outcome)?,

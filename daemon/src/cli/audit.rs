@@ -56,7 +56,7 @@ pub struct AuditArgs {
     /// Only this server
     #[arg(long, value_name = "NAME")]
     server: Option<String>,
-    /// Only calls of this tool
+    /// Only calls of this tool, named without the prefix that it has at /mcp
     #[arg(long, value_name = "GLOB")]
     tool: Option<String>,
     /// Only what was denied or rejected
@@ -187,7 +187,7 @@ fn list(args: &AuditArgs, reader: &Reader<'_>, output: &mut Output) -> anyhow::R
         }
         after = page.newer.filter(|_| page.more || args.follow);
     }
-    output.end()?;
+    output.end(args.tool.as_deref())?;
     Ok(is_partial)
 }
 

@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 pub const EXAMPLES: &str = "Examples:
   tollgate grant create --label 'Support bot' --server tickets=support --expires 90d
-  tollgate grant create --csv agents.csv --access support > tokens.csv
+  tollgate grant create --csv agents.csv --access support >> tokens.csv
   tollgate grant revoke --label 'Support *' --dry-run
   tollgate grant add --id support --who groups=support --server tickets=support
   tollgate grant revoke --who sub=alice";

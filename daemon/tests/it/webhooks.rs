@@ -212,6 +212,7 @@ fn the_command_lists_shows_and_answers_and_says_why_it_cannot() {
         assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text:?}");
     };
     says(&[], 0, "no call waits");
+    says(&[], 0, "--state");
     let id = &held(&gate, &token, "pay \u{1b}[2J\u{202e}");
     says(&[], 0, id);
     says(&["show", id], 0, "pay <U+001B>[2J<U+202E>");

@@ -147,8 +147,13 @@ impl Output {
         Ok(print(&text)?)
     }
 
-    pub(super) fn end(&mut self) -> anyhow::Result<()> {
+    /// `tool` is what `--tool` has asked for.
+    pub(super) fn end(&mut self, tool: Option<&str>) -> anyhow::Result<()> {
         match (self.has_begun, self.form) {
+            (false, Form::Table) if tool.is_some_and(|tool| tool.contains('_')) => self.remark(
+                "no record matches; a tool is recorded without the prefix that it has at /mcp"
+                    .into(),
+            ),
             (false, Form::Table) => self.remark("no record matches".into()),
             (false, Form::Csv) => print(&csv([CSV_COLUMNS.map(str::to_owned)])?)?,
             _ => {}

@@ -119,6 +119,7 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
         .collect();
     check(&minted, &existing, gateway)
         .with_context(|| format!("{}: no grant was made", path.display()))?;
+    let rows = minted.len();
     minted.retain(|grant| {
         let found = existing.get(&grant.id);
         if let Some(Resource { name, state, .. }) = found {
@@ -156,6 +157,11 @@ pub(super) fn create(path: &Path, defaults: &New, gateway: &Gateway) -> anyhow::
         if (done + 1) % PROGRESS_EVERY == 0 && done + 1 < all {
             remark!("{} of {all} grants", done + 1);
         }
+    }
+    if all < rows {
+        remark!(
+            "no token is printed twice: for one that is lost, `tollgate grant rotate ID` gives another"
+        );
     }
     remark!("grants created: {all}");
     Ok(ExitCode::SUCCESS)

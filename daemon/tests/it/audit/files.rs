@@ -265,6 +265,7 @@ fn mistakes_are_explained() {
         (&["--state", "missing"], 1, "has no audit.jsonl"),
         (&["--socket", "missing"], 1, "--wrap"),
         (&[FILE], 0, "no record matches"),
+        (&[FILE, "--tool", "s_echo"], 0, "without the prefix"),
     ] {
         let output = run(&dir, arguments);
         assert_eq!(output.status.code(), Some(code), "{arguments:?}");
