@@ -157,6 +157,25 @@ mod tests {
     }
 
     #[test]
+    fn no_spelling_hides_that_a_result_is_a_question() {
+        for (result, may_go_on) in [
+            (r#"{"content":[]}"#, false),
+            (r#"{"resultType":"complete"}"#, false),
+            (r#"{"resultType":"input_required"}"#, true),
+            (r#"{"result\u0054ype" : "input\u005frequired"}"#, true),
+            (
+                r#"{"resultType":"complete","resultType":"input_required"}"#,
+                true,
+            ),
+            (r#"{"resultType":"input_required","text":"\ud83d"}"#, true),
+        ] {
+            let message = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{result}}}"#);
+            let reply = read(message.as_bytes()).unwrap();
+            assert_eq!(reply.may_go_on, may_go_on, "{message}");
+        }
+    }
+
+    #[test]
     fn the_scanner_reads_a_reply_as_the_library_does() {
         let members = [
             r#""id":1"#,
@@ -182,7 +201,12 @@ mod tests {
                 for c in members {
                     let message = format!(r#" {{"jsonrpc":"2.0",{a},{b},{c}}} "#);
                     let reply = read(message.as_bytes());
-                    assert_eq!(reply, read_odd(message.as_bytes()), "{message}");
+                    // The library's reading takes every result for one that may go on.
+                    let cautious = reply.map(|reply| LooseReply {
+                        may_go_on: reply.kind == Kind::Result,
+                        ..reply
+                    });
+                    assert_eq!(cautious, read_odd(message.as_bytes()), "{message}");
                     let renamed = with_id(message.as_bytes(), b"9");
                     assert_eq!(renamed.is_ok(), reply.is_some(), "{message}");
                     replies += usize::from(reply.is_some());
