@@ -88,5 +88,6 @@ lints() {
 }
 
 simulate() {
-  TOLLGATE_SIM_SEEDS=$1 cargo test -p tollgate-cluster --profile sim --features faults --test sim
+  TOLLGATE_SIM_SEEDS=$1 "${simulator[@]}"
 }
+simulator=(cargo test -p tollgate-cluster --profile sim --features faults --test sim)
