@@ -160,7 +160,7 @@ impl Descriptions {
             entry.list = listed.as_ref().ok().cloned().or(entry.list.take());
             entry.asked = match listed {
                 Ok(_) => Some((Instant::now(), None)),
-                // The operator may connect it at any moment, and must not be told to do so afterwards.
+                // The operator may connect the server at any moment, and must not be told to do so afterwards.
                 Err(error) if error.cause.kind == ErrorKind::OAuth => None,
                 Err(error) => Some((Instant::now(), Some(error.advice.clone()))),
             };

@@ -212,7 +212,7 @@ async fn check(
 /// The request that stands for a session's own stream.
 const LISTEN: &str = "subscriptions/listen";
 
-/// What the bridge must know of a client, if the message goes there. Without a message, it opens the session's stream.
+/// What the bridge must know of a client, if the message goes there. Without a message, the client opens its session's stream.
 fn requester(
     terms: &Terms,
     dialect: &Dialect,

@@ -47,7 +47,7 @@ pub struct Recorder {
     left_ns: Option<u64>,
     forwarded: bool,
     reservation: Option<Reservation>,
-    /// `None`: no spans are exported. It is boxed, since every idle stream keeps its recorder.
+    /// `None`: no spans are exported. The trace is boxed, since every idle stream keeps its recorder.
     trace: Option<Box<Trace>>,
 }
 

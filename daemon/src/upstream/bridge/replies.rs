@@ -29,7 +29,7 @@ const RESUME_PAUSES: [Duration; 3] = [
 /// Most messages of the server that wait for one call.
 pub(super) const INBOX_MAX: usize = 32;
 
-/// The message that ends a request, with what its one reading has found.
+/// The message that ends a request, with the kind and the flag that reading it has given.
 pub(super) struct Response {
     pub status: StatusCode,
     pub message: Vec<u8>,

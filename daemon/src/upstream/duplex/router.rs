@@ -154,7 +154,7 @@ impl Router {
             return Err(gone(reason));
         }
         let waiting = state.take_waiting();
-        // This stream has no end, so what it holds must not make the process wait.
+        // The GET stream has no end, so what it holds must not make the process wait.
         let (queue, response, pump) = EventQueue::open(waiting, None, SessionMemory::default());
         let older = state.get.replace(queue);
         drop(state);
