@@ -6,6 +6,7 @@ pub mod bridge;
 mod capabilities;
 mod headers;
 pub mod merged;
+pub mod params;
 
 pub use crate::mcp_names::{
     LEGACY, META_CAPABILITIES, META_VERSION, MODERN, Sent, VERSIONS, known_method, knows_method,

@@ -17,7 +17,12 @@ pub use rank::ranked;
 
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
-use proto::{id::ServerName, policy::ArgumentTypes, scan::Value};
+use proto::{
+    id::ServerName,
+    mcp::params::{self, ParamHeader},
+    policy::ArgumentTypes,
+    scan::Value,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
@@ -50,6 +55,7 @@ pub struct Tools {
 struct Tool {
     /// `None`: it declares none.
     types: Option<Arc<ArgumentTypes>>,
+    param_headers: Vec<ParamHeader>,
     /// How many schemas its own contains; at least one.
     schemas: usize,
 }
@@ -66,6 +72,11 @@ impl Tools {
 
     pub fn types(&self, tool: &str) -> Option<&ArgumentTypes> {
         self.by_name.get(tool)?.types.as_deref()
+    }
+
+    /// The `Mcp-Param-*` headers that a tool declares. `None`: no list has shown this tool.
+    pub fn param_headers(&self, tool: &str) -> Option<&[ParamHeader]> {
+        Some(&self.by_name.get(tool)?.param_headers)
     }
 
     fn schemas(&self) -> usize {
@@ -86,6 +97,7 @@ impl Tools {
             };
             let tool = Tool {
                 types: declared.map(|_| types.into()),
+                param_headers: declared.map(params::declared).unwrap_or_default(),
                 schemas: before - left,
             };
             tools.by_name.insert(name.into_owned(), tool);
