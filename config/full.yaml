@@ -242,28 +242,31 @@ bounds:
   # Most open connections of clients. Beyond: the oldest that has shown no grant is closed, or else the new one.
   # Default: `4096`; from `1` to `1048576`.
   connections: 4096
-  # Most open connections of one source address. Beyond: accepted and closed at once. Default: `512`; from `1` to
+  # Most open connections of one source address. Beyond: accepted and closed at once. Default: `2048`; from `1` to
   # `1048576`.
-  connections_source: 512
+  connections_source: 2048
   # Most calls in flight. Beyond: code `overloaded`. Default: `4096`; from `1` to `1048576`.
   calls: 4096
-  # Most calls in flight to one server, unless the server sets its own. Beyond: code `overloaded`. Default: `1024`;
+  # Most calls in flight to one server, unless the server sets its own. Beyond: code `overloaded`. Default: `2048`;
   # from `1` to `1048576`.
-  calls_server: 1024
-  # Most calls in flight of one grant. Beyond: code `overloaded`. Default: `256`; from `1` to `1048576`.
-  calls_grant: 256
-  # Most long-lived streams (GET, listen) of one grant. Default: `32`; from `1` to `1048576`.
-  streams_grant: 32
+  calls_server: 2048
+  # Most calls in flight of one grant. Beyond: code `overloaded`. Default: `1024`; from `1` to `1048576`.
+  calls_grant: 1024
+  # Most long-lived streams (GET, listen) of one grant. Default: `1024`; from `1` to `1048576`.
+  streams_grant: 1024
   # Most sessions that hold a process or a connection on this node. At its own path, one of a streamable HTTP server holds
-  # nothing. Default: `10000`; from `1` to `1048576`.
-  sessions: 10000
-  # Most of them for one grant at one server. The one that was idle for longest makes room; if all stay in use: 429. Default: `8`;
+  # nothing. Default: `20000`; from `1` to `1048576`.
+  sessions: 20000
+  # Most of them for one grant at one server. The one that was idle for longest makes room; if all stay in use: 429. Default: `80`;
   # from `1` to `65536`.
-  sessions_grant: 8
+  sessions_grant: 80
   # Most new ones for one grant at one server in a minute, without those that their clients have ended. Under a policy with
-  # limits for sessions, every session counts. Default: `60`; from `1` to `65536`.
-  sessions_new_minute: 60
-  # How long a new session waits for room at one of these bounds, or at those on processes.
+  # limits for sessions, every session counts. Default: `256`; from `1` to `65536`.
+  sessions_new_minute: 256
+  # A limit with `scope: session` allows a grant this many times its `max` over all its sessions. Where only `sessions_grant`
+  # is set, this has its value. Default: `8`; from `1` to `65536`.
+  session_limit_factor: 8
+  # How long a request waits for room in all, at these bounds and at those on processes.
   # Default: `15s`; from `0s` to `1m`.
   session_wait: 15s
   # How long a list at `/mcp` waits for a server that is asked for the first time, and may be starting.
@@ -275,10 +278,10 @@ bounds:
   # Longest time for one stream of a session, and for which the cluster remembers where an unused session is.
   # Default: `24h`; from `1s` to `366d`.
   session_life: 24h
-  # Most child processes. Default: `256`; from `1` to `65536`.
-  processes: 256
-  # Most child processes of one server, unless the server sets its own. Default: `32`; from `1` to `65536`.
-  processes_server: 32
+  # Most child processes. Default: `1024`; from `1` to `65536`.
+  processes: 1024
+  # Most child processes of one server, unless the server sets its own. Default: `320`; from `1` to `65536`.
+  processes_server: 320
   # Wrong tokens that one source address may send in a minute. Beyond: 429 for wrong tokens; right ones pass. Default:
   # `30`; from `1` to `1000000`.
   failed_tokens_minute: 30

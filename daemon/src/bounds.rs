@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Defaults are those of the configuration.
+/// Defaults are those of the configuration. They have room for 64 agents of one grant with 16 commands each, and for 300 people
+/// who list 40 servers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bounds {
     /// Largest request body, bytes. Beyond: 413.
@@ -43,7 +44,10 @@ pub struct Bounds {
     pub sessions_grant: usize,
     /// Most new ones for one grant at one server in a minute.
     pub sessions_new_minute: usize,
-    /// How long a new session waits for room.
+    /// How many sessions' worth a grant gets of a limit for sessions. It is apart from `sessions_grant`, so that room for more
+    /// agents does not loosen a policy.
+    pub session_limit_factor: usize,
+    /// How long a request waits for room in all.
     pub session_wait: Duration,
     /// How long a list at an endpoint for several servers waits for one that has not been heard yet.
     pub list_wait: Duration,
@@ -98,20 +102,21 @@ impl Default for Bounds {
             keys_body: 262_144,
             batch: 64,
             connections: 4_096,
-            connections_source: 512,
+            connections_source: 2_048,
             calls: 4_096,
-            calls_server: 1_024,
-            calls_grant: 256,
-            streams_grant: 32,
-            sessions: 10_000,
-            sessions_grant: 8,
-            sessions_new_minute: 60,
+            calls_server: 2_048,
+            calls_grant: 1_024,
+            streams_grant: 1_024,
+            sessions: 20_000,
+            sessions_grant: 80,
+            sessions_new_minute: 256,
+            session_limit_factor: 8,
             session_wait: s(15),
             list_wait: s(25),
             session_idle: s(5 * 60),
             session_life: s(24 * 3600),
-            processes: 256,
-            processes_server: 32,
+            processes: 1_024,
+            processes_server: 320,
             failed_tokens_minute: 30,
             header_timeout: s(10),
             body_timeout: s(30),
@@ -145,5 +150,87 @@ impl Bounds {
             keys_object_max: self.keys_object,
             keys_body_max: self.keys_body,
         }
+    }
+}
+
+macro_rules! refusing_bounds {
+    ($($name:ident $key:literal $meaning:literal,)+) => {
+        /// A bound that can refuse a caller.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Bound {
+            $(#[doc = $meaning] $name,)+
+        }
+
+        impl Bound {
+            const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// The key that raises it in the configuration. `*` stands for the name of a server.
+            pub fn key(self) -> &'static str {
+                match self { $(Self::$name => $key,)+ }
+            }
+
+            /// What it bounds, for an operator.
+            pub fn meaning(self) -> &'static str {
+                match self { $(Self::$name => $meaning,)+ }
+            }
+        }
+    };
+}
+
+// The scanner has one reason for both bounds on keys, and the reader of heads has one for both of its bounds.
+refusing_bounds! {
+    BodyBytes "bounds.body_bytes" "the size of a request's body",
+    ReplyBytes "bounds.reply_bytes" "the size of a reply that is held whole",
+    Buffers "bounds.buffers" "the memory for large messages",
+    BuffersGrant "bounds.buffers_grant" "the memory for large messages of one grant",
+    Head "bounds.header_bytes or bounds.headers" "the size of a request's head",
+    Depth "bounds.depth" "the nesting of a message",
+    Keys "bounds.keys_object or bounds.keys_body" "the keys in a message",
+    Batch "bounds.batch" "the messages in a batch",
+    Connections "bounds.connections" "the connections of clients",
+    ConnectionsSource "bounds.connections_source" "the connections from one address",
+    Calls "bounds.calls" "the calls in flight",
+    CallsServer "bounds.calls_server" "the calls in flight to one server",
+    ServerCalls "servers.*.calls" "the calls in flight to this server",
+    CallsGrant "bounds.calls_grant" "the calls in flight of one grant",
+    StreamsGrant "bounds.streams_grant" "the open streams of one grant",
+    Sessions "bounds.sessions" "the sessions that hold a process or a connection",
+    SessionsGrant "bounds.sessions_grant" "the sessions of one grant at one server",
+    SessionsNewMinute "bounds.sessions_new_minute" "the new sessions of one grant at one server in a minute",
+    Processes "bounds.processes" "the processes of all servers",
+    ProcessesServer "bounds.processes_server" "the processes of one server",
+    ServerProcesses "servers.*.processes_max" "the processes of this server",
+    FailedTokensMinute "bounds.failed_tokens_minute" "the wrong tokens from one address in a minute",
+    HeaderTimeout "bounds.header_timeout" "the time for a request's head",
+    BodyTimeout "bounds.body_timeout" "the time for a request's body",
+    Counters "bounds.counters" "the counters of limits on this node",
+    QuotaWait "bounds.quota_wait" "the wait for quota from the cluster",
+    AuditWait "bounds.audit_wait" "the wait for a place in the audit queue",
+}
+
+impl Bound {
+    /// The bound whose key stands in the reason why an exchange with a server has failed.
+    pub fn named_in(reason: &str) -> Option<Self> {
+        let mut words = reason.split([' ', '(', ')']);
+        words.find_map(|word| Self::ALL.iter().copied().find(|bound| bound.key() == word))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_names_a_bound_by_its_whole_key() {
+        let named = Bound::named_in;
+        assert_eq!(
+            named("too many (bounds.calls_grant)"),
+            Some(Bound::CallsGrant)
+        );
+        assert_eq!(
+            named("an event over bounds.reply_bytes"),
+            Some(Bound::ReplyBytes)
+        );
+        assert_eq!(named("bounds.callsign is out of bounds"), None);
     }
 }

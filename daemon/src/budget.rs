@@ -1,7 +1,7 @@
 //! Memory that is held for others: request bodies that are still coming, events that a client has not read yet. One bound
 //! for the process, and a share for each grant, so that no grant can take what the others need.
 
-use crate::bounds::Bounds;
+use crate::bounds::{Bound, Bounds};
 use bytes::Bytes;
 use dashmap::DashMap;
 use proto::id::GrantId;
@@ -47,6 +47,15 @@ pub enum BudgetExceeded {
     Grant,
     /// `bounds.buffers`
     Process,
+}
+
+impl BudgetExceeded {
+    pub fn bound(self) -> Bound {
+        match self {
+            Self::Grant => Bound::BuffersGrant,
+            Self::Process => Bound::Buffers,
+        }
+    }
 }
 
 impl ByteBudget {

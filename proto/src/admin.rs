@@ -301,7 +301,27 @@ pub struct Status {
     /// Windows that count as used up, if the leader replied.
     #[serde(default)]
     pub used_up: Option<UsedUp>,
+    /// The bounds that have refused a caller since this node started.
+    #[serde(default)]
+    pub bounds_reached: Vec<ReachedBound>,
     pub audit: AuditStatus,
+}
+
+/// A bound that has refused a caller.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReachedBound {
+    /// Its key in the configuration, such as `bounds.sessions_grant`.
+    pub key: String,
+    /// What it bounds, in words.
+    pub meaning: String,
+    /// How many requests or connections it has refused.
+    pub refused: u64,
+    /// When it last did, milliseconds since 1970.
+    pub last_unix_ms: u64,
+    /// The grant that was refused last, if the caller was identified.
+    pub grant: Option<String>,
+    /// The server that this caller wanted, if one was chosen.
+    pub server: Option<String>,
 }
 
 /// A node's state in its cluster.

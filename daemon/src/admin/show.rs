@@ -56,6 +56,7 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
         control: view.as_deref().map(|view| cluster_view(state, view)),
         node,
         used_up,
+        bounds_reached: state.metrics.bounds.reached(),
         audit: audit.status(),
     }
 }

@@ -250,7 +250,7 @@ fn what_is_shared(view: &View) -> Option<String> {
 }
 
 fn read_policy(path: &Path, text: &str, summarise: bool) -> Option<PolicyDocument> {
-    let sessions = u32::try_from(Bounds::default().sessions_grant).unwrap_or(u32::MAX);
+    let sessions = u32::try_from(Bounds::default().session_limit_factor).unwrap_or(u32::MAX);
     let report = report::check(text, sessions);
     print_in_file(path, report.problems);
     let (summary, loaded) = report.summary.zip(report.loaded)?;

@@ -8,13 +8,14 @@ use super::{
 };
 use crate::{
     admin::{self, AdminAddress},
+    clock,
     config::default_admin_socket,
 };
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::{
     admin::{
-        AdminCall, Binding, GetStatus, GetView, NodeStatus, Status, View,
+        AdminCall, Binding, GetStatus, GetView, NodeStatus, ReachedBound, Status, View,
         control::{ClusterView, kind_word},
     },
     command::Role,
@@ -178,7 +179,12 @@ pub fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
             .iter()
             .map(super::auth::issuer_text)
             .collect();
+        let bounds = status.bounds_reached.iter();
+        let bounds: String = bounds
+            .map(|bound| bound_text(bound, clock::now().unix_ms))
+            .collect();
         status_text(status)
+            + &bounds
             + &issuers
             + &super::stop::status_text(&status.stops)
             + &servers.unwrap_or_default()
@@ -240,6 +246,24 @@ fn status_text(status: &Status) -> String {
         audit.refused,
         audit.suppressed
     )
+}
+
+fn bound_text(bound: &ReachedBound, now_ms: u64) -> String {
+    let ReachedBound {
+        key,
+        meaning,
+        refused,
+        ..
+    } = bound;
+    let ago = span(now_ms.saturating_sub(bound.last_unix_ms) / 1_000);
+    let grant = bound.grant.iter().map(|grant| format!(", grant {grant}"));
+    let server = bound
+        .server
+        .iter()
+        .map(|server| format!(", server {server}"));
+    let who: String = grant.chain(server).collect();
+    let line = format!("{key} ({meaning}) has refused {refused}; the last {ago} ago{who}");
+    format!("bound     {}\n", plain(&line))
 }
 
 /// The first error, and how many more there are.
@@ -375,6 +399,7 @@ mod tests {
                 counters: 7,
             },
             used_up: None,
+            bounds_reached: Vec::new(),
             audit: AuditStatus {
                 ready: true,
                 queued: 0,

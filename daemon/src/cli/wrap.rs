@@ -179,7 +179,7 @@ fn filter(
         policy: &file,
         // Keys of counters never leave the user's own directory.
         secret: &HashKey([0; 16]),
-        sessions_per_grant: Bounds::default().sessions_grant.try_into()?,
+        sessions_per_grant: Bounds::default().session_limit_factor.try_into()?,
     };
     let policy = policy::compile(&loaded.policy, site).map_err(unusable)?;
     if policy.approvers().next().is_some() {

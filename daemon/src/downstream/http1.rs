@@ -3,8 +3,10 @@
 use super::{
     Failure, SLOW_HEAD, UNREAD_REPLY,
     http::{ClientConnection, route},
+    note_refusal,
 };
 use crate::{
+    bounds::Bound,
     budget::UNCOUNTED_BYTES,
     clock,
     drain::{Closing, Phase},
@@ -87,6 +89,9 @@ pub async fn serve(
         End::Broken => {}
         End::TimedOut(why) => return Err(("http_timeout", why.into())),
         End::Malformed(why) => {
+            if matches!(why, Malformed::TooLarge) {
+                note_refusal(&connection.worker.shared, Bound::Head);
+            }
             client.refuse(why);
             client.close(LINGER_BYTES).await;
             return Err(("http_protocol", why.to_string()));

@@ -14,6 +14,8 @@ pub use peer::accept_peers;
 
 use crate::{
     attempts::source,
+    bounds::Bound,
+    clock,
     drain::{Drain, Phase},
     gateway::{CallerCache, ConnectionInfo, SharedState, Worker},
     http_io::ByteStream,
@@ -162,13 +164,13 @@ fn serve(
         reject(
             shared,
             connections.unidentified.evict()?,
-            "bounds.connections",
+            Bound::Connections,
         );
         // The evicted connection keeps its permit until its worker's next turn.
         connections.all.try_take(usize::MAX)
     });
     let Some(permit) = permit else {
-        return reject(shared, peer, "bounds.connections");
+        return reject(shared, peer, Bound::Connections);
     };
     shared.metrics.connection_opened();
     let number = connections.unidentified.next_number();
@@ -195,7 +197,7 @@ fn serve(
                 let of_source = connected.connections.sources.of(&source(info.peer.ip()));
                 match of_source.try_take(shared.bounds().connections_source) {
                     Some(_permit) => connection(worker, tcp, info, listening, caller).await,
-                    None => reject(&shared, info.peer, "bounds.connections_source"),
+                    None => reject(&shared, info.peer, Bound::ConnectionsSource),
                 }
             }
             Err(failure) => report(&shared, info.peer, failure),
@@ -211,10 +213,19 @@ fn serve(
 }
 
 /// Notes a connection that is closed because of a bound.
-fn reject(shared: &SharedState, peer: SocketAddr, bound: &str) {
+fn reject(shared: &SharedState, peer: SocketAddr, bound: Bound) {
+    note_refusal(shared, bound);
     if shared.audit.rejected("connections", peer.ip(), "", 0) {
-        tracing::warn!(source = %peer.ip(), "a connection was closed: {bound} is reached");
+        tracing::warn!(source = %peer.ip(), "a connection was closed: {} is reached", bound.key());
     }
+}
+
+/// Tells the operator of a bound that has refused somebody who is not identified.
+fn note_refusal(shared: &SharedState, bound: Bound) {
+    shared
+        .metrics
+        .bounds
+        .note(bound, None, None, clock::now().unix_ms);
 }
 
 /// Why a connection ended early: a word for the audit trail, and detail for the log.
@@ -289,6 +300,9 @@ async fn handshake(
 
 fn report(shared: &SharedState, peer: SocketAddr, (reason, detail): Failure) {
     shared.metrics.http_protocol_error();
+    if detail.contains(SLOW_HEAD) || reason == "tls_timeout" {
+        note_refusal(shared, Bound::HeaderTimeout);
+    }
     // Anybody can cause these: the log has as many as the audit trail.
     if shared.audit.rejected(reason, peer.ip(), "", 0) {
         tracing::info!(%peer, reason, detail, "connection ended in a protocol error");

@@ -1,7 +1,8 @@
 //! Requests that other nodes pass on. They are checked like those of any client.
 
-use super::{Connections, http::ClientConnection, http1};
+use super::{Connections, http::ClientConnection, http1, note_refusal};
 use crate::{
+    bounds::Bound,
     drain::Phase,
     gateway::{CallerCache, ConnectionInfo, Via, Worker},
     peers,
@@ -21,6 +22,7 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
     while let Some(mut relayed) = worker.shared.peers.accept().await {
         let (worker, bounds) = (worker.clone(), worker.shared.bounds());
         let Some(permit) = connections.all.try_take(bounds.connections) else {
+            note_refusal(&worker.shared, Bound::Connections);
             continue;
         };
         spawn_local(async move {

@@ -8,6 +8,7 @@ use super::{
     step_up,
 };
 use crate::{
+    bounds::Bound,
     clock,
     permit::Permit,
     sessions::{Claims, Session},
@@ -171,7 +172,11 @@ impl Checks<'_> {
                 "The gateway keeps too many counters to begin another",
             ),
         };
-        Err(denied(&denial, recorder))
+        let mut reply = denied(&denial, recorder);
+        reply.bound = (refused.code == Code::Overloaded)
+            .then_some(Bound::Counters)
+            .or((refused.code == Code::Unreachable).then_some(Bound::QuotaWait));
+        Err(reply)
     }
 
     /// Whether a call that the policy holds has every yes that it needs. If not, the context keeps it for `call::hold`.
@@ -278,7 +283,12 @@ impl Checks<'_> {
         // Cancellations and replies to a server's own requests end calls: they must not wait for one to end.
         if self.id.is_some() {
             let to_server = caller.calls.server.try_take(self.binding.server.calls);
-            permits.push(to_server.ok_or_else(|| reject(error::CALLS_SERVER))?);
+            permits.push(to_server.ok_or_else(|| {
+                match self.binding.server.calls == bounds.calls_server {
+                    true => reject(error::CALLS_SERVER),
+                    false => reject(error::SERVER_CALLS),
+                }
+            })?);
         }
         Ok(permits)
     }

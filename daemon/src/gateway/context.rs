@@ -36,6 +36,8 @@ pub struct RequestContext {
     pub view: Arc<View>,
     /// When its head was received.
     pub arrived: Now,
+    /// When the client's own request arrived, which this one may be a part of; nanoseconds of the boot clock.
+    pub began_ns: u64,
     /// When it is decided about: the body or the audit queue may have taken their time.
     pub now: Now,
     /// The last reading of the boot clock, nanoseconds: where one stage ends the next begins.
@@ -58,6 +60,7 @@ impl RequestContext {
             connection: self.connection,
             view: self.view.clone(),
             arrived: now,
+            began_ns: self.began_ns,
             now,
             read_ns: now.boot_ns,
             permit: None,

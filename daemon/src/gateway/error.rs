@@ -1,6 +1,7 @@
 //! The gateway's own replies, as data: one row for each way in which a request is rejected.
 
 use crate::{
+    bounds::Bound,
     sessions::Unavailable,
     upstream::{self, ErrorKind},
 };
@@ -11,7 +12,7 @@ use proto::{
     mcp::{self, Era},
     policy::{Code, Denial},
     replies,
-    scan::{Kind, Refusal},
+    scan::{Kind, Reason, Refusal},
 };
 
 /// JSON-RPC code where a session is missing or gone, or a bound of the gateway is reached.
@@ -36,6 +37,7 @@ pub struct Rejection {
     closes: bool,
     decision: &'static str,
     side: &'static str,
+    bound: Option<Bound>,
 }
 
 /// The client's mistake.
@@ -56,7 +58,14 @@ const fn refuse(
         closes: false,
         decision: "refuse",
         side: "downstream",
+        bound: None,
     }
+}
+
+/// The log and `tollgate status` tell of each refusal by such a row.
+const fn by(bound: Bound, mut row: Rejection) -> Rejection {
+    row.bound = Some(bound);
+    row
 }
 
 /// A bound is reached, or something is missing for a while.
@@ -127,7 +136,7 @@ mod rows {
     pub const TOKEN_REVOKED: Rejection = unauthorized("token_revoked");
     pub const TOKEN_EXPIRED: Rejection = unauthorized("token_expired");
     pub const TOKEN_REPEATED: Rejection = closing(refuse(S::BAD_REQUEST, INVALID_REQUEST, "token_repeated", "The header authorization must come once"));
-    pub const FAILED_TOKENS: Rejection = closing(retry(S::TOO_MANY_REQUESTS, "failed_tokens", 60, "Too many wrong tokens from this address"));
+    pub const FAILED_TOKENS: Rejection = by(Bound::FailedTokensMinute, closing(retry(S::TOO_MANY_REQUESTS, "failed_tokens", 60, "Too many wrong tokens from this address")));
     pub const UNRESOLVED: Rejection = closing(retry(S::SERVICE_UNAVAILABLE, "grant_unresolved", 5, "This grant cannot be used on this node: its operator finds why in `tollgate status`"));
     pub const OTHER_SERVER: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "other_server", "This grant does not cover this server");
 
@@ -144,18 +153,18 @@ mod rows {
 
     // Head and body.
     pub const PAGE_BYTES: Rejection = closing(refuse(S::PAYLOAD_TOO_LARGE, INVALID_REQUEST, "body_bytes", "The body is too large: this path takes 64 KiB"));
-    pub const HEADER_BYTES: Rejection = closing(refuse(S::REQUEST_HEADER_FIELDS_TOO_LARGE, INVALID_REQUEST, "header_bytes", "The request's head is too large"));
+    pub const HEADER_BYTES: Rejection = by(Bound::Head, closing(refuse(S::REQUEST_HEADER_FIELDS_TOO_LARGE, INVALID_REQUEST, "header_bytes", "The request's head is too large")));
     pub const HEADER_REPEATED: Rejection = closing(refuse(S::BAD_REQUEST, INVALID_REQUEST, "header_repeated", "A header that must come once came twice"));
     pub const CONTENT_ENCODING: Rejection = closing(refuse(S::UNSUPPORTED_MEDIA_TYPE, INVALID_REQUEST, "content_encoding", "Send the body without Content-Encoding"));
     pub const CONTENT_TYPE: Rejection = closing(refuse(S::UNSUPPORTED_MEDIA_TYPE, INVALID_REQUEST, "content_type", "Content-Type must be application/json, charset absent or utf-8"));
     pub const ACCEPT: Rejection = closing(refuse(S::NOT_ACCEPTABLE, INVALID_REQUEST, "accept", "Accept must name application/json and text/event-stream"));
-    pub const BODY_TIMEOUT: Rejection = closing(refuse(S::REQUEST_TIMEOUT, INVALID_REQUEST, "body_timeout", "The body did not arrive in time"));
+    pub const BODY_TIMEOUT: Rejection = by(Bound::BodyTimeout, closing(refuse(S::REQUEST_TIMEOUT, INVALID_REQUEST, "body_timeout", "The body did not arrive in time")));
     pub const BODY_CUT: Rejection = closing(refuse(S::BAD_REQUEST, INVALID_REQUEST, "body_cut", "The body broke off"));
-    pub const BODY_BYTES: Rejection = closing(refuse(S::PAYLOAD_TOO_LARGE, INVALID_REQUEST, "body_bytes", "The body is too large (bounds.body_bytes)"));
-    pub const BUFFERS: Rejection = closing(retry(S::SERVICE_UNAVAILABLE, "buffers", 1, "The gateway holds too many large messages at once (bounds.buffers)"));
-    pub const BUFFERS_GRANT: Rejection = closing(retry(S::TOO_MANY_REQUESTS, "buffers_grant", 1, "This grant sends too many large messages at once (bounds.buffers_grant)"));
+    pub const BODY_BYTES: Rejection = by(Bound::BodyBytes, closing(refuse(S::PAYLOAD_TOO_LARGE, INVALID_REQUEST, "body_bytes", "The body is too large (bounds.body_bytes)")));
+    pub const BUFFERS: Rejection = by(Bound::Buffers, closing(retry(S::SERVICE_UNAVAILABLE, "buffers", 1, "The gateway holds too many large messages at once (bounds.buffers)")));
+    pub const BUFFERS_GRANT: Rejection = by(Bound::BuffersGrant, closing(retry(S::TOO_MANY_REQUESTS, "buffers_grant", 1, "This grant sends too many large messages at once (bounds.buffers_grant)")));
     pub const BATCH_VERSION: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "Batches exist only in sessions of 2025-03-26");
-    pub const BATCH_LENGTH: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "The batch has too many messages (bounds.batch)");
+    pub const BATCH_LENGTH: Rejection = by(Bound::Batch, refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "The batch has too many messages (bounds.batch)"));
     pub const BATCH_MESSAGE: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "batch", "initialize and 2026-07-28 requests cannot be in a batch");
 
     // Versions and sessions.
@@ -174,9 +183,10 @@ mod rows {
     pub const NODE_UNREACHABLE: Rejection = internal(retry(S::SERVICE_UNAVAILABLE, "node_unreachable", 1, "The node that has this session cannot be reached. Nothing was executed"));
     pub const NODE_LOST: Rejection = internal(fail(S::BAD_GATEWAY, "node_lost", "The node that has this session broke off. The request may have been executed"));
     pub const DUPLICATE_ID: Rejection = refuse(S::BAD_REQUEST, INVALID_REQUEST, "duplicate_id", "A request with this id is in flight in this session: give each its own");
-    pub const SESSIONS: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions", 5, "The gateway has too many sessions (bounds.sessions)");
-    pub const SESSIONS_GRANT: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions_grant", 5, "This grant has too many sessions with open streams or calls (bounds.sessions_grant)");
-    pub const SESSIONS_RATE: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions_new_minute", 60, "This grant opens sessions too fast (bounds.sessions_new_minute)");
+    pub const SESSIONS: Rejection = by(Bound::Sessions, retry(S::TOO_MANY_REQUESTS, "sessions", 5, "The gateway has too many sessions (bounds.sessions)"));
+    pub const SESSIONS_GRANT: Rejection = by(Bound::SessionsGrant, retry(S::TOO_MANY_REQUESTS, "sessions_grant", 5, "This grant has too many sessions with open streams or calls (bounds.sessions_grant)"));
+    pub const NO_SPARE_ROOM: Rejection = retry(S::TOO_MANY_REQUESTS, "sessions", 5, "The gateway has no room to spare for a connection that only listens");
+    pub const SESSIONS_RATE: Rejection = by(Bound::SessionsNewMinute, retry(S::TOO_MANY_REQUESTS, "sessions_new_minute", 60, "This grant opens sessions too fast (bounds.sessions_new_minute)"));
 
     // Endpoints for several servers.
     pub const UNKNOWN_NAME: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_name", "Unknown name: here names begin with that of their server, as the list shows them");
@@ -189,11 +199,12 @@ mod rows {
     // Bounds and what the gateway needs to decide.
     pub const NO_VIEW: Rejection = retry(S::SERVICE_UNAVAILABLE, "no_view", 1, "The gateway has no active configuration yet");
     pub const STALE: Rejection = retry(S::SERVICE_UNAVAILABLE, "unreachable", 1, "This node could not confirm recently that the grant is still valid; no limit was reached");
-    pub const AUDIT: Rejection = retry(S::SERVICE_UNAVAILABLE, "audit", 1, "The call could not be recorded");
-    pub const CALLS: Rejection = retry(S::SERVICE_UNAVAILABLE, "overloaded", 1, "The gateway has too many calls in flight (bounds.calls)");
-    pub const CALLS_SERVER: Rejection = retry(S::SERVICE_UNAVAILABLE, "overloaded", 1, "This server has too many calls in flight (its `calls`)");
-    pub const CALLS_GRANT: Rejection = retry(S::SERVICE_UNAVAILABLE, "overloaded", 1, "This grant has too many calls in flight (bounds.calls_grant)");
-    pub const STREAMS_GRANT: Rejection = retry(S::TOO_MANY_REQUESTS, "streams_grant", 5, "This grant has too many open streams (bounds.streams_grant)");
+    pub const AUDIT: Rejection = by(Bound::AuditWait, retry(S::SERVICE_UNAVAILABLE, "audit", 1, "The call could not be recorded"));
+    pub const CALLS: Rejection = by(Bound::Calls, retry(S::SERVICE_UNAVAILABLE, "overloaded", 1, "The gateway has too many calls in flight (bounds.calls)"));
+    pub const CALLS_SERVER: Rejection = by(Bound::CallsServer, retry(S::SERVICE_UNAVAILABLE, "overloaded", 1, "This server has too many calls in flight (its `calls`)"));
+    pub const SERVER_CALLS: Rejection = by(Bound::ServerCalls, CALLS_SERVER);
+    pub const CALLS_GRANT: Rejection = by(Bound::CallsGrant, retry(S::SERVICE_UNAVAILABLE, "overloaded", 1, "This grant has too many calls in flight (bounds.calls_grant)"));
+    pub const STREAMS_GRANT: Rejection = by(Bound::StreamsGrant, retry(S::TOO_MANY_REQUESTS, "streams_grant", 5, "This grant has too many open streams (bounds.streams_grant)"));
     pub const INTERNAL: Rejection = internal(fail(S::INTERNAL_SERVER_ERROR, "internal", "The gateway could not check this call"));
 
     // Nobody reads this one.
@@ -235,6 +246,8 @@ pub struct LocalReply {
     pub rule: Option<String>,
     /// Whose fault: `downstream`, `upstream` or `internal`.
     pub side: &'static str,
+    /// The bound that refused.
+    pub bound: Option<Bound>,
 }
 
 impl Rejection {
@@ -261,6 +274,7 @@ impl Rejection {
             label: self.label,
             rule: None,
             side: self.side,
+            bound: self.bound,
         }
     }
 
@@ -284,6 +298,7 @@ impl Rejection {
         };
         LocalReply {
             side: "internal",
+            bound: self.bound,
             ..LocalReply::denied(&denial, true, denial.to_message(id, era, request, false))
         }
     }
@@ -302,6 +317,7 @@ impl LocalReply {
             label,
             rule: None,
             side: "downstream",
+            bound: None,
         }
     }
 
@@ -332,6 +348,14 @@ impl LocalReply {
         match unavailable {
             Unavailable::All => SESSIONS.reply(id),
             Unavailable::Grant => SESSIONS_GRANT.reply(id),
+            Unavailable::Processes(bound) => {
+                let key = bound.key().trim_start_matches("servers.*.");
+                Self {
+                    retry_after_s: Some(1),
+                    ..by(*bound, PROCESSES).explain(id, &format!("{} ({key})", PROCESSES.message))
+                }
+            }
+            Unavailable::NoSpareRoom => NO_SPARE_ROOM.reply(id),
             Unavailable::Rate(seconds) => SESSIONS_RATE.retry_in(id, *seconds),
             Unavailable::Server(error) => Self::upstream(error, id),
         }
@@ -339,7 +363,15 @@ impl LocalReply {
 
     /// Bytes that the scanner refused.
     pub fn unreadable(refusal: &Refusal, id: Option<&[u8]>) -> Self {
-        Self::violation(&mcp::Violation::unreadable(refusal), id)
+        let bounds = [
+            (Reason::TooDeep, Bound::Depth),
+            (Reason::TooManyKeys, Bound::Keys),
+        ];
+        let bound = bounds.iter().find(|(reason, _)| *reason == refusal.reason);
+        Self {
+            bound: bound.map(|(_, bound)| *bound),
+            ..Self::violation(&mcp::Violation::unreadable(refusal), id)
+        }
     }
 
     /// A message that its protocol version does not allow.
@@ -418,9 +450,11 @@ impl Failure {
                 unsent: true,
                 ..error
             }),
-            Unavailable::All | Unavailable::Grant | Unavailable::Rate(_) => {
-                LocalReply::unavailable(&unavailable, id).into()
-            }
+            Unavailable::All
+            | Unavailable::Grant
+            | Unavailable::Processes(_)
+            | Unavailable::NoSpareRoom
+            | Unavailable::Rate(_) => LocalReply::unavailable(&unavailable, id).into(),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     sessions::{Access, Link, Owner, Way},
     upstream::{
         Body, Connection, ErrorKind, Reply,
-        client::{Client, may_be_mismatch},
+        client::{Client, may_be_mismatch, may_be_sse},
         duplex, messages,
     },
 };
@@ -135,7 +135,8 @@ async fn send(
         Some(Outgoing::Bridged(_)) | None => return Err(error::INTERNAL.reply(None).into()),
     };
     let status = reply.status;
-    if may_be_mismatch(status)
+    if (may_be_mismatch(status)
+        || terms.session.is_none() && terms.id.is_some() && may_be_sse(status))
         && Box::pin(is_mismatch(worker, terms, connection, status, bounds)).await
     {
         return Err(Failure::Mismatch);
@@ -155,6 +156,13 @@ async fn is_mismatch(
         return false;
     };
     let Some(session) = &terms.session else {
+        if !may_be_mismatch(status) {
+            // This status may come from a tool that has run, unless the URL is that of a stream of HTTP+SSE.
+            if access.profile.learned().is_none() && connection.finds_transport() {
+                access.profile.probe(access.server, &access.context()).await;
+            }
+            return access.profile.is_sse();
+        }
         access.profile.probe(access.server, &access.context()).await;
         return access
             .profile
@@ -238,6 +246,8 @@ async fn send_otherwise(
             Ok(acknowledge(id.as_deref()))
         }
         (Target::Initialize, Some(Outgoing::Call(call))) => {
+            let began_ns = Some(exchange.recorder.arrived_ns());
+            let access = Access { began_ns, ..access };
             Box::pin(initialize(shared, &access, terms, call)).await
         }
         (Target::End(way), _) => {

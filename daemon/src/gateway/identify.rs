@@ -88,6 +88,7 @@ pub fn identify(
         connection,
         view,
         arrived: now,
+        began_ns: now.boot_ns,
         now,
         read_ns,
         permit,

@@ -10,12 +10,7 @@ use crate::{
     clock,
     credentials::stand_in,
     sessions::{Access, Found, Link, Owner, Session, Way},
-    upstream::{
-        Call, Error, ErrorKind, Reply,
-        client::{may_be_mismatch, may_be_sse},
-        duplex,
-        messages::Messages,
-    },
+    upstream::{Call, Error, ErrorKind, Reply, client::rejects_post, duplex, messages::Messages},
     view::State,
 };
 use http::StatusCode;
@@ -69,14 +64,17 @@ pub async fn initialize(
         .await;
         let tried = tried.map_err(|_| error::TIMEOUT.reply(id))?;
         let is_doubtful = match &tried {
-            Ok(reply) => {
-                session.location.is_none()
-                    && (reply.status == StatusCode::OK
-                        || may_be_mismatch(reply.status)
-                        || may_be_sse(reply.status))
+            Ok(_) => session.location.is_none(),
+            Err(Failure::Server(error)) => {
+                was_sse || matches!(error.kind, ErrorKind::OtherTransport | ErrorKind::Protocol)
             }
-            Err(Failure::Server(error)) if error.kind == ErrorKind::OtherTransport => true,
             Err(_) => was_sse,
+        };
+        // A server of both eras that fails for a moment has not stopped offering sessions.
+        let is_outage = match &tried {
+            Ok(reply) => reply.status != StatusCode::OK && !rejects_post(reply.status),
+            Err(Failure::Server(error)) => error.kind == ErrorKind::Protocol && !was_sse,
+            Err(_) => false,
         };
         if is_doubtful {
             Box::pin(profile.probe(access.server, &access.context())).await;
@@ -84,7 +82,7 @@ pub async fn initialize(
         match tried {
             Ok(reply) if session.location.is_some() => reply,
             _ if is_doubtful && profile.is_sse() != was_sse => return Err(Failure::Mismatch),
-            _ if is_doubtful && profile.is_modern() => {
+            _ if is_doubtful && !is_outage && profile.is_modern() => {
                 describe(shared, access, &session, id).await?
             }
             refused => return refused,

@@ -8,11 +8,13 @@ use super::{
 };
 use crate::{
     audit::{Audit, AuditPermit},
+    bounds::Bound,
     clock,
     limiter::{Charged, Reservation},
     metrics::{HTTP_ERROR, Metrics, ServerMetrics, Stage},
     sessions::Session,
     spans::Trace,
+    view::ALL_SERVERS,
 };
 use http::Method;
 use proto::{
@@ -125,6 +127,11 @@ impl Recorder {
     pub fn request(&self) -> RequestId {
         self.record.request
     }
+    /// When the head of its request was received, nanoseconds of the boot clock.
+    pub fn arrived_ns(&self) -> u64 {
+        self.arrived.boot_ns
+    }
+
     /// Whether the line has its place in the queue.
     pub fn has_permit(&self) -> bool {
         self.permit.is_some()
@@ -251,6 +258,9 @@ impl Recorder {
         if reply.decision == "error" && reply.side == "upstream" {
             self.server_failed(reply.label);
         }
+        if let Some(bound) = reply.bound {
+            self.refused_by(bound);
+        }
         if let Some(trace) = self.trace.as_mut().filter(|_| reply.decision != "allow") {
             trace.local_error(&reply.body);
         }
@@ -258,6 +268,18 @@ impl Recorder {
     /// Keeps for operators why the server has failed.
     pub fn explain(&self, code: &'static str, detail: &str) {
         self.server.health.explain(code, detail);
+        if let Some(bound) = Bound::named_in(detail) {
+            self.refused_by(bound);
+        }
+    }
+
+    #[cold]
+    fn refused_by(&self, bound: Bound) {
+        let server = Some(&*self.record.server).filter(|server| *server != ALL_SERVERS);
+        let grant = Some(&*self.record.grant);
+        self.metrics
+            .bounds
+            .note(bound, grant, server, clock::now().unix_ms);
     }
     fn server_failed(&self, code: &'static str) {
         self.server.upstream_error(code);
@@ -406,6 +428,12 @@ pub fn reject_unidentified(
     shared.metrics.identify_failed(reply.label);
     let (source, status) = (connection.peer.ip(), reply.status.as_u16());
     let unix_ms = clock::now().unix_ms;
+    if let Some(bound) = reply.bound {
+        shared
+            .metrics
+            .bounds
+            .note(bound, grant.as_deref(), None, unix_ms);
+    }
     let mut rejection = Rejection::new(unix_ms, reply.label, source, path, status);
     rejection.grant = grant;
     shared.audit.count_rejection(rejection);

@@ -319,6 +319,9 @@ async fn find(
 ) -> Result<Route, LocalReply> {
     let (sessions, mut access) = (&worker.shared.sessions, access(worker, context)?);
     access.is_listing = context.caller.is_member && message.is_some_and(is_listing);
+    access.is_listening = access.is_listing
+        && message.is_some_and(|message| message.method == "subscriptions/listen");
+    access.began_ns = Some(context.began_ns);
     let capabilities = dialect.capabilities(message);
     let owner = dialect.owner(context, &capabilities);
     let looking = async {

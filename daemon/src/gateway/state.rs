@@ -225,6 +225,8 @@ impl Worker {
             upstreams: &self.upstreams,
             bounds,
             is_listing: false,
+            is_listening: false,
+            began_ns: None,
         })
     }
 }

@@ -5,11 +5,13 @@ mod health;
 mod histogram;
 mod ledger;
 mod operations;
+mod refusals;
 mod table;
 
 pub use counts::{Counts, LATENCY_BUCKETS, latency_quantile_us};
 pub use health::{HTTP_ERROR, Health, LastError, reason};
 pub use ledger::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures};
+pub use refusals::BoundRefusals;
 pub use table::{Kind, Row, TABLE};
 
 use foldhash::fast::RandomState;
@@ -40,6 +42,7 @@ const OTHER: &str = "(other)";
 
 /// Every metric of the process.
 pub struct Metrics {
+    pub bounds: BoundRefusals,
     registry: Arc<Registry>,
     servers: RwLock<BTreeMap<ServerName, Arc<ServerMetrics>>>,
     stages: [Histogram; Stage::ALL.len()],
@@ -103,6 +106,7 @@ impl Metrics {
             registry.counter(RELOADS, result).increment(0);
         }
         Arc::new(Self {
+            bounds: BoundRefusals::default(),
             servers: RwLock::default(),
             stages: Stage::ALL.map(|_| Histogram::new(STAGE_BOUNDS_NS)),
             refusals: Words::new(&registry, REFUSALS, vec![], ["reason"]),

@@ -19,7 +19,7 @@ pub use slot::Link;
 
 use crate::{
     attempts::Attempts,
-    bounds::Bounds,
+    bounds::{Bound, Bounds},
     budget::ByteShare,
     hash::sha256,
     peers::Peers,
@@ -39,7 +39,7 @@ use proto::{
 use room::Need;
 use slot::{Room, Slot, SlotState};
 use std::{collections::HashMap, sync::Arc, time::Instant};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// Most slots that hold nothing. Beyond them some are forgotten, and read from the ledger again when they are needed.
 const REMEMBERED_MAX: usize = 16_384;
@@ -56,6 +56,10 @@ pub struct Access<'a> {
     pub bounds: &'a Arc<Bounds>,
     /// The request is only for a list or its changes, which is worth no other client's state.
     pub is_listing: bool,
+    /// It is only for changes. The gateway sends such a request again by itself, so it is worth nobody's connection.
+    pub is_listening: bool,
+    /// When the client's request arrived, nanoseconds of the boot clock; `None`: just now. `bounds.session_wait` counts from then.
+    pub began_ns: Option<u64>,
 }
 
 impl Access<'_> {
@@ -154,6 +158,10 @@ pub enum Unavailable {
     All,
     /// `bounds.sessions_grant`
     Grant,
+    /// One of the bounds on processes.
+    Processes(Bound),
+    /// A request that only listens would have to wait, or to close another connection. No caller is refused by that.
+    NoSpareRoom,
     /// `bounds.sessions_new_minute`; seconds until the next minute.
     Rate(u64),
     Server(Error),
@@ -185,6 +193,8 @@ pub struct Sessions {
     /// The same for the connections of [`Need::Plain`].
     bridged_by: PermitsBy<Account>,
     opened: Attempts<Account>,
+    /// By server, the turns to start a process for a list.
+    list_turns: DashMap<ServerName, Arc<Semaphore>>,
     /// New sessions that have counters of their own.
     counted: Attempts<Account>,
     /// By its key, the streams of each session at an endpoint for several servers: see [`Sessions::connections`].
@@ -203,6 +213,7 @@ impl Sessions {
             held_by: PermitsBy::default(),
             bridged_by: PermitsBy::default(),
             opened: Attempts::default(),
+            list_turns: DashMap::new(),
             counted: Attempts::default(),
             listeners: DashMap::new(),
         }
@@ -380,6 +391,8 @@ impl Sessions {
         }
         self.profiles
             .retain(|server, _| view.servers.contains_key(server));
+        self.list_turns
+            .retain(|_, turns| Arc::strong_count(turns) > 1);
         self.held_by.sweep();
         self.bridged_by.sweep();
         self.listeners.retain(|_, streams| !streams.is_closed());

@@ -37,6 +37,11 @@ pub fn raise_file_limit() -> Option<u64> {
     limit.current
 }
 
+/// How many files this process may have open. `None` is no limit.
+pub fn file_limit() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
+}
+
 /// Reports a state such as `READY=1` to the service manager, if one waits for that (sd_notify(3)).
 pub fn notify(state: &str) -> io::Result<()> {
     let Some(name) = env::var_os("NOTIFY_SOCKET") else {

@@ -65,8 +65,14 @@ pub fn may_be_mismatch(status: StatusCode) -> bool {
     matches!(status.as_u16(), 400 | 404 | 405 | 406 | 422)
 }
 
-/// Whether a server of HTTP+SSE may answer a POST to its stream with this status.
+/// Whether this status for the POST of a request is reason to try HTTP+SSE. That transport does not say what a POST to its stream
+/// is answered with, so any status is but the one of a response.
 pub fn may_be_sse(status: StatusCode) -> bool {
+    status != StatusCode::OK
+}
+
+/// Whether the status says that a POST is out of place at this URL. Any other more likely tells of the server's own trouble.
+pub fn rejects_post(status: StatusCode) -> bool {
     matches!(status.as_u16(), 400 | 403..=406 | 415 | 422 | 501)
 }
 
@@ -145,10 +151,15 @@ impl Client {
         };
         let greeted = match initialized {
             Ok(greeted) => greeted,
-            Err(failure) if connection.may_be_sse(failure.status) => {
+            // A web framework may also answer with 200 and a page, which has no code of JSON-RPC.
+            Err(failure)
+                if connection.finds_transport()
+                    && (may_be_sse(failure.status) || failure.code.is_none()) =>
+            {
                 let both = |error: Error| match (failure.kind, error.kind) {
                     (ErrorKind::Credentials | ErrorKind::OAuth, _) => failure.into(),
                     (_, kind) if kind.is_of_credentials() => error,
+                    _ if !rejects_post(failure.status) => failure.into(),
                     _ => Error::unsent(error.kind, format!("{}; {}", failure.why, error.detail)),
                 };
                 let connection = Connection::open_sse(server, context).await.map_err(both)?;

@@ -243,9 +243,8 @@ impl Messages {
             .map_or(self.bytes.len(), |splitter| splitter.rest().len());
         let finished: usize = self.events.iter().map(|event| event.raw.len()).sum();
         held.set(unfinished + finished, bounds).map_err(|exceeded| {
-            Error::broken(format!(
-                "no memory for a message: {exceeded:?} budget exceeded"
-            ))
+            let key = exceeded.bound().key();
+            Error::broken(format!("no memory for a message ({key})"))
         })
     }
 }

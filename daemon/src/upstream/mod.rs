@@ -159,8 +159,12 @@ impl Connection {
 
     /// Whether HTTP+SSE is to be tried after a server has rejected `initialize` on this connection with this status.
     pub fn may_be_sse(&self, status: ::http::StatusCode) -> bool {
+        self.finds_transport() && client::may_be_sse(status)
+    }
+
+    /// Whether the configuration leaves it to the gateway to find the server's transport.
+    pub fn finds_transport(&self) -> bool {
         matches!(self, Self::Http(target, _) if target.transport == HttpTransport::Auto)
-            && client::may_be_sse(status)
     }
 
     /// The error for a reply with this status, if that rejects the gateway's credentials.

@@ -31,6 +31,8 @@ const NOTICES_MAX: usize = 16;
 /// For how long messages wait behind `notifications/initialized`, before which servers take no request. Some servers ask
 /// their client something before they acknowledge it.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
+/// How long the POSTs under way may still take once the server has said that it does not know their session.
+const LOST_WAIT: Duration = Duration::from_secs(1);
 
 /// Dropping it closes the stream, which ends the session.
 pub struct SseSession {
@@ -92,6 +94,7 @@ impl Drop for SseSession {
     }
 }
 
+const UNKNOWN_SESSION: &str = "it does not know its session";
 const NO_ENDPOINT: &str = "it sent no `endpoint` event of HTTP+SSE";
 
 /// Opens the stream, and reads it up to the event that says where messages go.
@@ -147,13 +150,17 @@ impl Writer<'_> {
         // The router admits half as many; the rest is for requests that have just ended.
         let requests_max = 2 * self.context.bounds.calls_server;
         let mut handshake: Option<tokio::time::Instant> = None;
-        loop {
+        let failure = loop {
             let has_room =
                 handshake.is_none() && requests.len() < requests_max && notices.len() < NOTICES_MAX;
             tokio::select! {
-                Some(posted) = requests.next() => posted?,
+                Some(posted) = requests.next() => if let Err(failure) = posted {
+                    break failure;
+                },
                 Some(posted) = notices.next() => {
-                    posted?;
+                    if let Err(failure) = posted {
+                        break failure;
+                    }
                     handshake.take_if(|_| notices.is_empty());
                 }
                 () = sleep_until(handshake.unwrap_or_else(tokio::time::Instant::now)), if handshake.is_some() => handshake = None,
@@ -174,7 +181,19 @@ impl Writer<'_> {
                     }
                 }
             }
+        };
+        if failure.kind == ErrorKind::SessionGone {
+            // Only its own 404 shows that a request was not executed and may be sent again, so the others get time for theirs.
+            let _ = timeout(LOST_WAIT, requests.count()).await;
+            lines.close();
+            while let Some(body) = lines.try_recv().ok().map(|line| line.begin()) {
+                if let Some((Some(id), Some(_))) = body.as_deref().map(heading) {
+                    self.router
+                        .fail(&id, Error::unsent(failure.kind, UNKNOWN_SESSION));
+                }
+            }
         }
+        Err(failure)
     }
 
     /// The POST is given up some time after its request has ended.
@@ -203,7 +222,13 @@ impl Writer<'_> {
             match http::post(client, self.target, &self.endpoint, body, deadline, bounds).await {
                 Ok(reply) if reply.status.is_success() => return Ok(()),
                 Ok(reply) if reply.status == StatusCode::NOT_FOUND => {
-                    return Err(Error::broken("it does not know its session"));
+                    // The server has not executed the message. The session ends first, so that the request is routed to a new one.
+                    self.router.shut(UNKNOWN_SESSION);
+                    let lost = || Error::unsent(ErrorKind::SessionGone, UNKNOWN_SESSION);
+                    if let Some(id) = request {
+                        self.router.fail(id, lost());
+                    }
+                    return Err(lost());
                 }
                 Ok(reply) if reply.status == StatusCode::UNAUTHORIZED => {
                     credentials::rejection(self.target, reply.status)

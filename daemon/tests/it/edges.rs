@@ -145,6 +145,10 @@ fn sessions_are_bounded_in_all() {
     let [mut first, mut second, mut third] = [&a, &a, &b].map(|token| gate.client("s", token));
     assert_eq!(first.initialize("2025-11-25").status, 200);
     assert_eq!(second.initialize("2025-11-25").status, 200);
+    // Without a call they would make room for the third.
+    for client in [&first, &second] {
+        assert_eq!(client.legacy_call("echo", json!({})).status, 200);
+    }
     let refused = third.initialize("2025-11-25");
     assert_eq!(refused.status, 429, "{}", refused.text());
     assert!(refused.header("retry-after").is_some());
@@ -265,6 +269,7 @@ fn processes_of_all_servers_together_are_bounded() {
     let gate = Gate::start(&two(&stdio(""), &stdio(""), &[("g", &token)], more));
     let mut first = gate.client("s", &token);
     assert_eq!(first.initialize("2025-11-25").status, 200);
+    assert_eq!(first.legacy_call("echo", json!({})).status, 200);
     let mut second = gate.client("t", &token);
     assert_eq!(second.initialize("2025-11-25").status, 503);
     assert_eq!(first.request("DELETE", &[], b"").status, 204);

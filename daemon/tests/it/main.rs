@@ -79,6 +79,7 @@ mod remote;
 mod resource_pages;
 mod review;
 mod roles;
+mod room;
 mod server_health;
 mod service;
 mod sessions;

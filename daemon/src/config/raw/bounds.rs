@@ -61,10 +61,14 @@ macro_rules! bounds {
             /// The active bounds; one that is out of range is reported with its place.
             pub fn resolve(&self, problem: &mut dyn FnMut(Pos, String)) -> Active {
                 let default = Active::default();
-                Active {$(
+                let mut active = Active {$(
                     $field: in_range(stringify!($field), &self.$field, ($least, $most), problem)
                         .map_or(default.$field, Unit::active),
-                )+}
+                )+};
+                if self.session_limit_factor.is_none() && self.sessions_grant.is_some() {
+                    active.session_limit_factor = active.sessions_grant;
+                }
+                active
             }
         }
 
@@ -139,22 +143,24 @@ bounds! {
     /// Most open connections of clients. Beyond: the oldest that has shown no grant is closed, or else the new one.
     connections: u64 = "4096", "1"..="1048576";
     /// Most open connections of one source address. Beyond: accepted and closed at once.
-    connections_source: u64 = "512", "1"..="1048576";
+    connections_source: u64 = "2048", "1"..="1048576";
     /// Most calls in flight. Beyond: code `overloaded`.
     calls: u64 = "4096", "1"..="1048576";
     /// Most calls in flight to one server, unless the server sets its own. Beyond: code `overloaded`.
-    calls_server: u64 = "1024", "1"..="1048576";
+    calls_server: u64 = "2048", "1"..="1048576";
     /// Most calls in flight of one grant. Beyond: code `overloaded`.
-    calls_grant: u64 = "256", "1"..="1048576";
+    calls_grant: u64 = "1024", "1"..="1048576";
     /// Most long-lived streams (GET, listen) of one grant.
-    streams_grant: u64 = "32", "1"..="1048576";
+    streams_grant: u64 = "1024", "1"..="1048576";
     /// Most sessions that hold a process or a connection on this node. At its own path, one of a streamable HTTP server holds nothing.
-    sessions: u64 = "10000", "1"..="1048576";
+    sessions: u64 = "20000", "1"..="1048576";
     /// Most of them for one grant at one server. The one that was idle for longest makes room; if all stay in use: 429.
-    sessions_grant: u64 = "8", "1"..="65536";
+    sessions_grant: u64 = "80", "1"..="65536";
     /// Most new ones for one grant at one server in a minute, without those that their clients have ended. Under a policy with limits for sessions, every session counts.
-    sessions_new_minute: u64 = "60", "1"..="65536";
-    /// How long a new session waits for room at one of these bounds, or at those on processes.
+    sessions_new_minute: u64 = "256", "1"..="65536";
+    /// A limit with `scope: session` allows a grant this many times its `max` over all its sessions. Where only `sessions_grant` is set, this has its value.
+    session_limit_factor: u64 = "8", "1"..="65536";
+    /// How long a request waits for room in all, at these bounds and at those on processes.
     session_wait: HumanDuration = "15s", "0s"..="1m";
     /// How long a list at `/mcp` waits for a server that is asked for the first time, and may be starting.
     list_wait: HumanDuration = "25s", "100ms"..="1m";
@@ -163,9 +169,9 @@ bounds! {
     /// Longest time for one stream of a session, and for which the cluster remembers where an unused session is.
     session_life: HumanDuration = "24h", "1s"..="366d";
     /// Most child processes.
-    processes: u64 = "256", "1"..="65536";
+    processes: u64 = "1024", "1"..="65536";
     /// Most child processes of one server, unless the server sets its own.
-    processes_server: u64 = "32", "1"..="65536";
+    processes_server: u64 = "320", "1"..="65536";
     /// Wrong tokens that one source address may send in a minute. Beyond: 429 for wrong tokens;
     /// right ones pass.
     failed_tokens_minute: u64 = "30", "1"..="1000000";

@@ -27,13 +27,13 @@ impl Resolver<'_> {
         raw: &raw::Server,
         bounds: &Bounds,
     ) -> StdioTarget {
-        let program = self.program(command);
         let at = raw.args.as_ref().map_or(command.at, |args| args.at);
         let args = raw.args.iter().flat_map(|args| &args.value);
         let mut env = self.passed_variables(raw);
         let own = self.own_variables(raw, &env);
         let args: Vec<String> = args.filter_map(|arg| self.filled(arg, at, &own)).collect();
         env.extend(own);
+        let program = self.program(command, &env);
         if args.iter().any(|arg| arg.contains('\0')) {
             self.error(at, "an argument holds a NUL character");
         }
@@ -116,8 +116,9 @@ impl Resolver<'_> {
         }
     }
 
-    /// A program with `/` in it is a path from the configuration's directory; any other is found in PATH.
-    fn program(&mut self, command: &Spanned<String>) -> String {
+    /// A program with `/` in it is a path from the configuration's directory; any other is found in PATH, which is the
+    /// gateway's unless `env` has one.
+    fn program(&mut self, command: &Spanned<String>, env: &[Variable]) -> String {
         if command.is_empty() || command.contains('\0') {
             self.error(command.at, "`command` is a program's name or path");
             return String::new();
@@ -133,7 +134,11 @@ impl Resolver<'_> {
             }
             return path.to_string_lossy().into_owned();
         }
-        let found = (self.sources.env)("PATH").is_some_and(|path| {
+        let own = env.iter().find(|(name, _)| name == "PATH");
+        let path = own
+            .map(|(_, path)| path.clone())
+            .or_else(|| (self.sources.env)("PATH"));
+        let found = path.is_some_and(|path| {
             std::env::split_paths(&path).any(|dir| dir.join(&command.value).is_file())
         });
         if !found {

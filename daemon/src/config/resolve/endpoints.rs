@@ -104,6 +104,16 @@ impl Resolver<'_> {
         });
         let mut prefixes: Vec<_> = prefixes.collect();
         prefixes.sort_by(|a, b| a.0.cmp(&b.0));
+        for (prefix, name, typed) in &prefixes {
+            if prefix.starts_with(|first: char| first.is_ascii_digit()) {
+                let message = format!(
+                    "at /mcp, the tools of `{}` are called `{prefix}…`, and a client may reject a name that begins with a digit: \
+                     give the server a `prefix` that begins with a letter",
+                    name.value
+                );
+                self.warning(typed.unwrap_or(name).at, message);
+            }
+        }
         for pair in prefixes.windows(2) {
             let ((short, first, first_typed), (long, second, second_typed)) = (&pair[0], &pair[1]);
             if long.starts_with(short) {
@@ -133,6 +143,7 @@ mod tests {
                 false,
                 "could be a tool of `a` or of `a_b`",
             ),
+            ("prefix: 21st", "{}", false, "begins with a digit"),
             ("prefix: x.y", "{}", true, "a prefix is 1 to 32"),
             ("state: grant, processes: shared", "{}", true, "disagree"),
             (

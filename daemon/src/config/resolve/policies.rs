@@ -41,7 +41,7 @@ impl CompileSettings {
     pub(super) fn new(secret: &Secret, bounds: &Bounds) -> Self {
         Self {
             secret: secret.key.clone(),
-            sessions_per_grant: u32::try_from(bounds.sessions_grant).unwrap_or(u32::MAX),
+            sessions_per_grant: u32::try_from(bounds.session_limit_factor).unwrap_or(u32::MAX),
         }
     }
 }

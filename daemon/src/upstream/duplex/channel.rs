@@ -124,7 +124,7 @@ impl Channel {
                 kind: ErrorKind::Overloaded,
                 unsent: true,
                 detail: format!(
-                    "{} requests are in flight in this session",
+                    "{} requests are in flight in this session (bounds.calls_server)",
                     self.in_flight_max
                 ),
             }),

@@ -13,7 +13,7 @@ mod supervise;
 pub use process::Process;
 
 use crate::{
-    bounds::Bounds,
+    bounds::{Bound, Bounds},
     lock,
     metrics::Metrics,
     permit::{Permit, Permits},
@@ -28,10 +28,13 @@ use std::{
     sync::{Arc, Mutex, atomic::AtomicU64},
     time::{Duration, Instant},
 };
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// How often the end of the last process is looked for.
 const CLOSE_POLL: Duration = Duration::from_millis(5);
+/// Most commands that are handed to the spawner at once. Its socket has room for only so many requests, and a team may start
+/// hundreds of commands in the same second.
+const STARTS_MAX: usize = 16;
 /// Between closing stdin, SIGTERM and SIGKILL.
 const END_GRACE: Duration = Duration::from_secs(2);
 
@@ -57,6 +60,7 @@ struct Inner {
     servers: Mutex<HashMap<ServerName, Server>>,
     /// Of all servers, those that are being ended included.
     processes: Permits,
+    starts: Semaphore,
     closing: watch::Sender<bool>,
 }
 
@@ -83,6 +87,7 @@ impl Pool {
             metrics,
             servers: Mutex::default(),
             processes: Permits::default(),
+            starts: Semaphore::new(STARTS_MAX),
             closing: watch::channel(false).0,
         }))
     }
@@ -99,6 +104,7 @@ impl Pool {
         target: &StdioTarget,
         bounds: &Bounds,
     ) -> Result<Arc<Process>, Error> {
+        let _turn = self.0.starts.acquire().await;
         let slot = self.reserve(server, target, bounds, Instant::now())?;
         // Boxed, because it is rare and would enlarge the future of every request.
         Box::pin(Process::start(&self.0.spawner, target, bounds, slot)).await
@@ -156,6 +162,28 @@ impl Pool {
     /// Processes of all servers, those that are being ended included.
     pub fn processes(&self) -> usize {
         self.0.processes.in_use()
+    }
+
+    /// The bound to blame when a process of this server was refused as `Overloaded`.
+    pub fn bound_reached(
+        &self,
+        server: &ServerName,
+        target: &StdioTarget,
+        bounds: &Bounds,
+    ) -> Bound {
+        let servers = lock(&self.0.servers);
+        let running = servers
+            .get(server)
+            .map_or(0, |server| server.processes.in_use());
+        // A process may have ended since, so the bound with less room left is taken.
+        let left = target.processes_max.saturating_sub(running);
+        if bounds.processes.saturating_sub(self.processes()) < left {
+            Bound::Processes
+        } else if target.processes_max == bounds.processes_server {
+            Bound::ProcessesServer
+        } else {
+            Bound::ServerProcesses
+        }
     }
 
     /// The counters of a server; all zero for one that was never started.

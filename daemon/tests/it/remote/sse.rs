@@ -12,7 +12,7 @@ use std::{
     net::{Shutdown, TcpStream},
     sync::{
         Arc, Barrier, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -28,6 +28,8 @@ enum AtPost {
 struct Server {
     scripted: Scripted,
     streams: Arc<Mutex<Vec<TcpStream>>>,
+    /// It has forgotten so many of its first sessions, and leaves their streams open.
+    forgotten: Arc<AtomicUsize>,
 }
 
 impl Server {
@@ -35,6 +37,8 @@ impl Server {
         let streams = Arc::<Mutex<Vec<TcpStream>>>::default();
         let (open, meeting, is_answered) =
             (streams.clone(), Barrier::new(4), AtomicBool::new(false));
+        let forgotten = Arc::<AtomicUsize>::default();
+        let first_known = forgotten.clone();
         let scripted = Scripted::start(move |head, message, stream| {
             let path = head.split(' ').nth(1).unwrap();
             let Some(session) = path.strip_prefix("/v1/messages?session=") else {
@@ -60,7 +64,9 @@ impl Server {
                 }
                 return open.push(stream.try_clone().unwrap());
             };
-            if !head.contains(&format!("cookie: replica={session}\r\n")) {
+            if !head.contains(&format!("cookie: replica={session}\r\n"))
+                || session.parse::<usize>().unwrap() < first_known.load(Relaxed)
+            {
                 return reply(stream, "404 Not Found", "text/plain", "");
             }
             let send = |message: Value| {
@@ -78,7 +84,11 @@ impl Server {
             response(message).into_iter().for_each(send);
             reply(stream, "202 Accepted", "text/plain", "");
         });
-        Self { scripted, streams }
+        Self {
+            scripted,
+            streams,
+            forgotten,
+        }
     }
 
     fn setup(&self, transport: &str) -> Setup {
@@ -93,6 +103,9 @@ fn the_transport_is_found_whatever_a_post_to_the_stream_is_answered_with() {
     for at_post in [
         AtPost::Status("405 No"),
         AtPost::Status("403 No"),
+        AtPost::Status("500 Oops"),
+        AtPost::Status("401 Who"),
+        AtPost::Status("202 Accepted"),
         AtPost::Stream,
     ] {
         Server::start(at_post).setup("auto").works_on_every_way();
@@ -158,4 +171,35 @@ fn wrap_opens_a_stream_again_that_has_ended() {
         agent.call("echo").to_string().contains("SESSION RESTARTED")
     });
     assert_eq!(agent.text("echo"), "done");
+}
+
+#[test]
+fn the_transport_is_found_behind_a_page_with_the_status_200() {
+    for way in [Way::OwnPath, Way::Bridge, Way::Merged] {
+        let setup = Server::start(AtPost::Status("200 OK")).setup("auto");
+        assert_eq!(setup.agent(way).greeted().text("echo"), "done");
+    }
+}
+
+#[test]
+fn a_client_that_begins_with_a_call_finds_the_transport_too() {
+    for status in ["500 Oops", "403 No", "202 Accepted"] {
+        let setup = Server::start(AtPost::Status(status)).setup("auto");
+        assert_eq!(setup.agent(Way::Bridge).text("echo"), "done", "{status}");
+    }
+}
+
+#[test]
+fn a_post_that_gets_404_has_lost_its_session_which_is_told_once() {
+    let server = Server::start(AtPost::Silence);
+    let setup = server.setup("sse");
+    for way in [Way::OwnPath, Way::Bridge, Way::Merged, Way::Wrap] {
+        let mut agent = setup.agent(way).greeted();
+        assert_eq!(agent.text("echo"), "done");
+        let sessions = server.streams.lock().unwrap().len();
+        server.forgotten.store(sessions, Relaxed);
+        let told = agent.text("echo");
+        assert!(told.contains("SESSION RESTARTED"), "{way:?}: {told}");
+        assert_eq!(agent.text("echo"), "done", "{way:?}");
+    }
 }
