@@ -158,7 +158,7 @@ fn credits_only_with_allow_excess(operator: &Operator) {
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn todays_command_operates_the_gateways_of_earlier_releases() {
-    for release in ["e0417b9", "597c760"] {
+    for release in ["e0417b9", "597c760", "e27973f"] {
         operate(TODAY.as_ref(), &previous(release), |operator| {
             credits_only_with_allow_excess(operator);
             let labelled = operator.json("grant list --label robot --expiring 91d");
@@ -170,11 +170,13 @@ fn todays_command_operates_the_gateways_of_earlier_releases() {
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn the_commands_of_earlier_releases_operate_todays_gateway() {
-    operate(
-        &previous("597c760"),
-        TODAY.as_ref(),
-        credits_only_with_allow_excess,
-    );
+    for release in ["597c760", "e27973f"] {
+        operate(
+            &previous(release),
+            TODAY.as_ref(),
+            credits_only_with_allow_excess,
+        );
+    }
     operate(&previous("e0417b9"), TODAY.as_ref(), |operator| {
         // This command cannot allow an excess, so it gets nothing back.
         let before = lost(operator);

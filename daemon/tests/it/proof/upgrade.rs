@@ -9,7 +9,7 @@ use std::path::Path;
 /// The last release, as `daemon/tests/previous` builds it.
 const PREVIOUS: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../target/previous/597c760/tollgate"
+    "/../target/previous/e27973f/tollgate"
 );
 
 fn replace(fleet: &mut Fleet, node: usize, program: &str) {
@@ -25,7 +25,7 @@ fn replace(fleet: &mut Fleet, node: usize, program: &str) {
 fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
     assert!(
         Path::new(PREVIOUS).exists(),
-        "{PREVIOUS} is missing: run `daemon/tests/previous 597c760` first"
+        "{PREVIOUS} is missing: run `daemon/tests/previous e27973f` first"
     );
     weather_with(
         PREVIOUS.as_ref(),

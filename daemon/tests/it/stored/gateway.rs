@@ -19,7 +19,7 @@ const VARYING: &[&str] = &[
     "bytes_out",
 ];
 
-fn skipped() -> bool {
+pub fn skipped() -> bool {
     let is_missing = libfaketime().is_none();
     if is_missing {
         crate::peers::skipped("libfaketime is missing (Debian: libfaketime)");

@@ -1,5 +1,6 @@
 //! What earlier versions stored opens whole. `daemon/tests/stored/README.md` describes the fixtures.
 
+mod e27973f;
 mod gateway;
 mod ledger;
 mod write;
