@@ -28,6 +28,7 @@ mod dashboard;
 mod decision;
 mod demo;
 mod descriptors;
+mod differential;
 mod direct;
 mod drafts;
 mod durable;
