@@ -28,10 +28,13 @@ EXCLUDED = {
             "basic-*", "request-state", "multi*", "non-tool-request", "result-type", "tampered-state", "capability-check"))],
 }
 
-# The suite, the server that is asked directly, and the one that is asked through three nodes in turn.
+# The suite, the server that is asked directly, and the one that is asked through three nodes in turn: at its own
+# path, or at `/mcp`.
 RUNS = [
     *((suite, "python", "python") for suite in SUITES),
+    *((suite, "python", "/mcp") for suite in SUITES),
     ("0.1", "everything-http", "everything-http"),
+    ("0.1", "everything-http", "/mcp"),
     ("0.1", "python", "python-modern"),
     ("0.2, sessions", "python", "python-modern"),
     ("0.2, 2026", "python", "python-legacy"),
@@ -53,7 +56,8 @@ def scenarios(world, suite, url):
 
 def check(world, only):
     """For each scenario what went wrong, or None."""
-    runs = [(suite, behind, world.servers[server], f"{world.ways['three nodes']}/{behind}")
+    runs = [(suite, f"/mcp before {server}", world.servers[server], world.alone[server]) if behind == "/mcp" else
+            (suite, behind, world.servers[server], f"{world.ways['three nodes']}/{behind}")
             for suite, server, behind in RUNS if only in f"{suite} at {behind}"]
     jobs = list(dict.fromkeys((suite, url) for suite, _, *urls in runs for url in urls))
     # One after the other: scenarios change the server's lists.

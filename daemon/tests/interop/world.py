@@ -18,6 +18,8 @@ TARGET = HERE.parents[2] / "target" / "interop"
 MODULES = TARGET / "node" / "node_modules"
 NODE, PYTHON = str(MODULES / "node/bin/node"), str(TARGET / "python/bin/python")
 MODERN = "2026-07-28"
+# Each of these servers is configured a second time, without a prefix, as the only server of a grant.
+AT_MCP = ("python", "everything-http")
 
 
 def run(*command):
@@ -58,10 +60,14 @@ def install():
 
 
 class World(contextlib.ExitStack):
-    """`servers` has the URL or the command of each server, `ways` the URL of `/mcp` for one node and for three in turn."""
+    """`servers` has the URL or the command of each server, `ways` the URL of `/mcp` for one node and for three in turn.
+
+    `alone` has, for each server of AT_MCP, the URL of a `/mcp` on those three that offers it under its own names.
+    """
 
     def start(self, tollgate, folder):
         self.tollgate, self.folder, self.ports, self.token = tollgate, folder, set(), "tg_" + secrets.token_urlsafe(32)
+        self.tokens = {name: "tg_" + secrets.token_urlsafe(32) for name in AT_MCP}
         os.environ.update(INTEROP_NODE=str(TARGET / "node"), PATH=f"{Path(NODE).parent}:{os.environ['PATH']}:/usr/sbin")
         http, sse, python, typescript, legacy, modern, bridged, one, three = (self.port() for _ in range(9))
         official = {name: [NODE, f"{MODULES}/@modelcontextprotocol/server-{name}/dist/index.js"]
@@ -100,7 +106,10 @@ class World(contextlib.ExitStack):
         # The conformance suites cannot send a token. The Python server has both eras: two ports admit one each.
         grant = f'proxy_set_header Authorization "Bearer {self.token}";'
         only_modern = f"if ($http_mcp_protocol_version != {MODERN}) {{ return 400; }}"
+        alone = {name: self.port() for name in AT_MCP}
+        self.alone = {name: f"http://localhost:{port}/mcp" for name, port in alone.items()}
         self.nginx({
+            **{port: (nodes, grant.replace(self.token, self.tokens[name])) for name, port in alone.items()},
             one: ([self.node("single")], grant), three: (nodes, grant),
             legacy: ([python], f"if ($http_mcp_protocol_version = {MODERN}) {{ return 400; }}"),
             modern: ([python], only_modern), bridged: ([one], only_modern)})
@@ -133,6 +142,8 @@ class World(contextlib.ExitStack):
         port, path = self.port(), self.folder / f"{name}.json"
         servers = {name: {"url": target} if isinstance(target, str) else {"command": target[0], "args": target[1:], "same_user": True}
                    for name, target in self.servers.items()}
+        grants = [("agent", self.token, list(servers)), *((name, token, [f"{name}-alone"]) for name, token in self.tokens.items())]
+        servers |= {f"{name}-alone": {**servers[name], "prefix": ""} for name in AT_MCP}
         # On a busy disk the first quota may come late, which is not what is tested here.
         limit = {"counter": "calls", "window": "day", "max": 1_000_000, "on_unreachable": "allow"}
         path.write_text(json.dumps({
@@ -140,8 +151,8 @@ class World(contextlib.ExitStack):
             "servers": servers,
             "endpoints": {"several": {"servers": ["everything-http", "memory", "typescript-modern"]}},
             "policies": {"some": {"inline": {"version": "1", "default": "allow", "hide": ["get-env"], "all_tools": {"limits": [limit]}}}},
-            "grants": [{"id": "agent", "token_sha256": "sha256:" + hashlib.sha256(self.token.encode()).hexdigest(),
-                        "servers": dict.fromkeys(servers, "some")}],
+            "grants": [{"id": grant, "token_sha256": "sha256:" + hashlib.sha256(token.encode()).hexdigest(),
+                        "servers": dict.fromkeys(covered, "some")} for grant, token, covered in grants],
             "admin": {"socket": f"{name}.sock"},
             "cluster": {"data_dir": name, "name": name, **cluster},
         }))

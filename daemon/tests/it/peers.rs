@@ -25,6 +25,7 @@ enum Set {
     Python,
     PythonModern,
     Otlp,
+    FastMcp,
 }
 
 impl Set {
@@ -35,6 +36,7 @@ impl Set {
             Set::Python => ("requirements.txt", "python"),
             Set::PythonModern => ("requirements-modern.txt", "python-modern"),
             Set::Otlp => ("requirements-otlp.txt", "otlp"),
+            Set::FastMcp => ("requirements-fastmcp.txt", "fastmcp"),
         }
     }
 
@@ -42,7 +44,7 @@ impl Set {
     fn usable(self) -> Result<(), String> {
         match self {
             Set::Node => finish(Command::new("node").arg("--version")),
-            Set::Python | Set::PythonModern | Set::Otlp => {
+            Set::Python | Set::PythonModern | Set::Otlp | Set::FastMcp => {
                 finish(Command::new("python3").arg("--version"))
             }
         }
@@ -62,7 +64,7 @@ impl Set {
                 ];
                 finish(Command::new("npm").args(npm).arg("--prefix").arg(dir))
             }
-            Set::Python | Set::PythonModern | Set::Otlp => {
+            Set::Python | Set::PythonModern | Set::Otlp | Set::FastMcp => {
                 finish(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
                 let pip = ["install", "--quiet", "--disable-pip-version-check", "-r"];
                 finish(Command::new(dir.join("bin/pip")).args(pip).arg(manifest))
@@ -332,6 +334,13 @@ fn node_server(name: &str) -> Option<Vec<String>> {
 pub fn flux_pro() -> Option<String> {
     let program = installed(Set::Python)?.join("bin/mcp-flux-pro");
     Some(program.to_str().unwrap().into())
+}
+
+/// The command that runs `tests/peers/cart.py`, a server of FastMCP.
+pub fn fastmcp_cart() -> Option<Command> {
+    let mut command = Command::new(installed(Set::FastMcp)?.join("bin/python"));
+    command.arg(sources().join("cart.py"));
+    Some(command)
 }
 
 /// The program of PyPI `oteltap`, which receives spans.

@@ -1,8 +1,12 @@
 //! The official clients through the gateway, before real servers.
 
 use crate::{
-    harness::{Gate, Token, inline, new_token, upstream},
-    peers::{Client, EverythingHttp, everything, filesystem, flux_pro},
+    bridge::{Open, config},
+    control_cluster::four,
+    harness::{Gate, Token, eventually, inline, new_token, upstream},
+    peers::{Client, EverythingHttp, everything, fastmcp_cart, filesystem, flux_pro},
+    piped::Piped,
+    ports::free_port,
 };
 use serde_json::{Value, json};
 
@@ -382,4 +386,79 @@ fn an_image_server_over_stdio_stands_behind_the_gate() {
         };
         assert_passed(&answers[0], "flux_generate_image");
     }
+}
+
+/// Two clients fill their carts at `/mcp` and check out. Each request goes to the next of these gateways.
+fn carts_are_kept_apart(gates: &[&Gate], token: &Token) {
+    let mut turns = gates.iter().cycle();
+    let mut at_next = |session: &Option<String>| {
+        let mut client = turns.next().unwrap().client("", token);
+        client.session.clone_from(session);
+        client
+    };
+    let sessions = [(); 2].map(|()| {
+        let info = json!({ "name": "shopper", "version": "1" });
+        let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": { "elicitation": {} }, "clientInfo": info });
+        let reply = at_next(&None).legacy("initialize", hello);
+        let session = reply.header("mcp-session-id").map(str::to_owned);
+        at_next(&session).post(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#);
+        session
+    });
+    for (shopper, item, cart) in [
+        (0, "tea", "tea"),
+        (1, "jam", "jam"),
+        (0, "milk", "tea,milk"),
+        (1, "bread", "jam,bread"),
+        (0, "rice", "tea,milk,rice"),
+    ] {
+        let reply = at_next(&sessions[shopper]).legacy_call("cart_add", json!({ "item": item }));
+        assert_eq!(text(&reply.message()), cart, "{}", reply.text());
+    }
+    for (session, name, cart) in [
+        (&sessions[0], "Ana", "tea,milk,rice"),
+        (&sessions[1], "Ben", "jam,bread"),
+    ] {
+        let mut checkout = Open::call(&at_next(session), "cart_checkout", json!({}));
+        let question = checkout.next();
+        assert_eq!(question["params"]["message"], "cart: Name?", "{question}");
+        let result = json!({ "action": "accept", "content": { "value": name } });
+        let answer = json!({ "jsonrpc": "2.0", "id": question["id"], "result": result });
+        assert_eq!(
+            at_next(session).post(answer.to_string().as_bytes()).status,
+            202
+        );
+        assert_eq!(text(&checkout.next()), format!("{name} buys {cart}"));
+    }
+}
+
+/// The running server, and a configuration with it.
+fn cart(token: &Token) -> Option<(Piped, String)> {
+    let port = free_port();
+    let server = Piped::start(fastmcp_cart()?.env("PORT", port.to_string()));
+    eventually("FastMCP listens", || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    let servers = json!({ "cart": { "url": format!("http://127.0.0.1:{port}/mcp") } });
+    Some((server, config(&servers, &json!({}), &[token])))
+}
+
+#[test]
+fn fastmcp_keeps_a_sessions_state_and_elicits_at_mcp() {
+    let token = new_token();
+    let Some((_server, config)) = cart(&token) else {
+        return;
+    };
+    carts_are_kept_apart(&[&Gate::start(&config)], &token);
+}
+
+#[test]
+fn fastmcp_keeps_a_sessions_state_and_elicits_at_mcp_through_three_nodes_in_turn() {
+    let token = new_token();
+    let Some((_server, config)) = cart(&token) else {
+        return;
+    };
+    let nodes = four(&config);
+    // Two voters and the lease client.
+    let gates: Vec<_> = nodes[1..].iter().map(|node| node.gate()).collect();
+    carts_are_kept_apart(&gates, &token);
 }
