@@ -189,7 +189,8 @@ fn an_id_opens_only_unchanged_and_at_its_own_endpoint() {
 #[test]
 fn clients_that_vanish_lock_nobody_out_and_an_operator_sees_and_ends_their_processes() {
     let token = new_token();
-    let gate = Gate::start(&config(&json!({ "s": command() }), &json!({}), &[&token]));
+    let config = config(&json!({ "s": command() }), &json!({}), &[&token]);
+    let gate = Gate::start(&format!("{config}bounds: {{ sessions_grant: 8 }}\n"));
     let echo = |client: &Client| text(&client.legacy_call("echo", json!({})).message());
     let mut clients = vec![gate.client("s", &token); 20];
     for client in &mut clients {
