@@ -2,6 +2,7 @@
 
 use daemon::catalog::ToolDefinition;
 use proto::{
+    mcp::Era,
     policy::{Policy, ToolCall, Verdict},
     scan::{self, Sender},
 };
@@ -86,13 +87,25 @@ pub fn all() -> Vec<Case> {
         ),
         ("request in a session", Ends::in_session),
         ("request at /mcp", Ends::merged),
-        ("request in a session at /mcp", Ends::merged_in_session),
         ("request of a person", Ends::as_person),
         ("request of a person at /mcp", Ends::merged_as_person),
     ] {
         cases.push(Case {
             name: name.into(),
             make: Box::new(move || request(Gateway::start(), connect)),
+            within: Some(TASKS),
+        });
+    }
+    for (name, era) in [
+        ("request in a session at /mcp", Era::Legacy),
+        (
+            "request in a session at /mcp, to a Modern server",
+            Era::Modern,
+        ),
+    ] {
+        cases.push(Case {
+            name: name.into(),
+            make: Box::new(move || request(Gateway::start_before(era), Ends::merged_in_session)),
             within: Some(TASKS),
         });
     }

@@ -14,7 +14,7 @@ use baseline::{Baseline, Compared};
 use std::process::ExitCode;
 
 /// Cases that may cost only so many percent more than another of the same run.
-const ALMOST_FREE: [(&str, &str, f64); 5] = [
+const ALMOST_FREE: [(&str, &str, f64); 7] = [
     (
         "request with dashboard and spans",
         "request through the gateway",
@@ -22,6 +22,16 @@ const ALMOST_FREE: [(&str, &str, f64); 5] = [
     ),
     ("request in a session", "request through the gateway", 4.0),
     ("request at /mcp", "request through the gateway", 15.0),
+    (
+        "request in a session at /mcp",
+        "request through the gateway",
+        30.0,
+    ),
+    (
+        "request in a session at /mcp, to a Modern server",
+        "request through the gateway",
+        30.0,
+    ),
     ("request of a person", "request through the gateway", 2.0),
     ("request of a person at /mcp", "request at /mcp", 2.0),
 ];

@@ -2,6 +2,7 @@
 
 use super::{CALL_BYTES, REPLY_BYTES, SMALL, load, world};
 use daemon::{config, server, spawner::Spawner};
+use proto::mcp::Era;
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
@@ -25,13 +26,19 @@ pub struct Gateway {
 
 impl Gateway {
     pub fn start() -> Self {
-        Self::start_with(false)
+        Self::start_with(false, None)
+    }
+
+    /// Before a server that speaks only this era.
+    #[allow(dead_code, reason = "only the count of instructions uses it")]
+    pub fn start_before(era: Era) -> Self {
+        Self::start_with(false, Some(era))
     }
 
     /// With spans switched on, no request sampled, and a browser signed in to the dashboard.
     #[allow(dead_code, reason = "only the count of instructions uses it")]
     pub fn start_unsampled() -> Self {
-        let gateway = Self::start_with(true);
+        let gateway = Self::start_with(true, None);
         gateway.open_dashboard();
         gateway
     }
@@ -77,9 +84,9 @@ impl Gateway {
         );
     }
 
-    fn start_with(has_spans: bool) -> Self {
+    fn start_with(has_spans: bool, only: Option<Era>) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let upstream = upstream();
+        let upstream = upstream(only);
         let mut loaded = load(folder.path(), &format!("http://{upstream}/mcp"), SMALL);
         if has_spans {
             let text = format!("telemetry: {{ otlp: 'http://{upstream}', sample: 0 }}");
@@ -154,7 +161,7 @@ impl Ends {
         Self::connect(address).with_session()
     }
 
-    /// The same at `/mcp`, where it goes through the bridge.
+    /// The same at `/mcp`.
     pub fn merged_in_session(address: SocketAddr) -> Self {
         let mut ends = Self::connect(address);
         ends.request = ends.prefixed().into();
@@ -265,8 +272,8 @@ fn read_message(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<()> {
     }
 }
 
-/// An upstream that answers every call with the same result, under the call's id.
-fn upstream() -> SocketAddr {
+/// An upstream that answers every call with the same result, under the call's id. It speaks both eras, or only one.
+fn upstream(only: Option<Era>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
     std::thread::spawn(move || {
@@ -274,7 +281,7 @@ fn upstream() -> SocketAddr {
             std::thread::spawn(move || {
                 let (mut buffer, _) = (Vec::new(), stream.set_nodelay(true));
                 while read_message(&mut stream, &mut buffer).is_some() {
-                    let reply = reply_to(&String::from_utf8_lossy(&buffer));
+                    let reply = reply_to(&String::from_utf8_lossy(&buffer), only);
                     if stream.write_all(reply.as_bytes()).is_err() {
                         return;
                     }
@@ -285,9 +292,19 @@ fn upstream() -> SocketAddr {
     address
 }
 
-fn reply_to(request: &str) -> String {
+fn reply_to(request: &str, only: Option<Era>) -> String {
     if request.starts_with("GET") {
         return "HTTP/1.1 405 Method Not Allowed\r\nContent-Length: 0\r\n\r\n".into();
+    }
+    let era = match request.contains("io.modelcontextprotocol/protocolVersion") {
+        true => Era::Modern,
+        false => Era::Legacy,
+    };
+    if only.is_some_and(|only| only != era) {
+        return "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n".into();
+    }
+    if request.contains("notifications/") {
+        return "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n".into();
     }
     let id = request.split_once(r#""id":"#);
     let id = id
