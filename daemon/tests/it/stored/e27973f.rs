@@ -85,11 +85,9 @@ fn sealed_credentials_and_the_tokens_of_login_reach_their_server() {
 }
 
 /// An approval covers one policy file and one command with its environment and directory, so all of those are fixed.
+/// The fixture was written with a clock in the year 2200, so nothing in it has expired.
 #[test]
 fn wrap_honours_the_stored_answers_and_goes_on_counting() {
-    if gateway::skipped() {
-        return;
-    }
     let dir = copy_of("wrap-e27973f");
     let state = dir.path().join("state");
     let policy = "/tmp/tollgate-wrap-e27973f.yaml";
@@ -99,12 +97,10 @@ fn wrap_honours_the_stored_answers_and_goes_on_counting() {
     }
     let tollgate = |arguments: &[&str]| {
         let mut command = Command::new(TOLLGATE);
-        command.env_clear().current_dir("/").envs([
-            ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketime.so.1"),
-            ("FAKETIME", "@2025-03-03 12:00:00"),
-            ("DONT_FAKE_MONOTONIC", "1"),
-            ("PATH", "/usr/bin:/bin"),
-        ]);
+        command
+            .env_clear()
+            .env("PATH", "/usr/bin:/bin")
+            .current_dir("/");
         command.args(arguments).arg("--state").arg(&state);
         command
     };
