@@ -319,8 +319,12 @@ impl Call {
         let Some(answer) = wait_for(|| self.take(is_answer)) else {
             return;
         };
-        // The client has sent its progress before its answer.
-        let progress = self.take(|message| message["method"] == "notifications/progress");
+        // Two POSTs may arrive in either order.
+        let is_progress = |message: &Value| message["method"] == "notifications/progress";
+        let progress = question
+            .progress_token
+            .as_ref()
+            .and_then(|_| wait_for(|| self.take(is_progress)));
         self.server.record(
             self.visit,
             json!({ "answer": answer, "progress": progress }),

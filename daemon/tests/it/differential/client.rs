@@ -177,11 +177,13 @@ impl<'a> Visitor<'a> {
         for exchange in &exchanges {
             self.link.send(&exchange.request);
         }
+        // A debug build takes its time over a large message.
+        let allowance = Duration::from_secs(step.script().bytes as u64 >> 20);
         let mut heard = Instant::now();
         while !exchanges
             .iter()
             .all(|exchange| exchange.is_complete(self.way))
-            && !is_overdue(heard)
+            && !is_overdue(heard + allowance)
         {
             if let Ok(arrival) = self.link.arrivals.recv_timeout(Duration::from_millis(2)) {
                 heard = Instant::now();
@@ -371,7 +373,7 @@ impl Exchange {
 fn is_overdue(since: Instant) -> bool {
     let is_overdue = since.elapsed() > Duration::from_millis(SILENCE_MS_MAX.load(Relaxed));
     if is_overdue {
-        SILENCE_MS_MAX.store(2_000, Relaxed);
+        SILENCE_MS_MAX.store(4_000, Relaxed);
     }
     is_overdue
 }
