@@ -7,7 +7,7 @@ use crate::{
     metrics::ServerMetrics,
     permit::Permits,
     seal,
-    sessions::Session,
+    sessions::{LastKey, Session},
     upstream::Profile,
     view::{AccessDenied, Credential, Grant, Server, View},
 };
@@ -65,6 +65,7 @@ pub struct Recent {
     session: RefCell<Option<Box<OpenedSession>>>,
     /// At an endpoint for several servers: the same caller at those that were chosen last.
     members: RefCell<Vec<Rc<Caller>>>,
+    pub slot_key: LastKey,
 }
 
 #[derive(Debug)]

@@ -1,19 +1,20 @@
 //! Replies on their way to the client.
 
+mod json;
+
+pub use json::{JsonBody, Passing};
+
 use super::{
     context::RequestContext,
     error::{self, LocalReply},
-    exchange::{AfterClient, Exchange},
-    inspect::JsonReader,
     state::{Cut, EventSender},
     stream::KEEP_ALIVE,
 };
 use crate::{
-    drain::{Drain, Phase},
+    drain::Phase,
     http_io::Response,
-    timer::DeadlineTimer,
     upstream::{
-        Body, Error,
+        Error,
         messages::{Messages, event},
     },
 };
@@ -22,10 +23,7 @@ use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use proto::{http1::FieldName, mcp, scan::loose};
 use std::{
-    cell::RefCell,
-    future::poll_fn,
-    rc::Rc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Instant,
 };
 use tokio::sync::{
@@ -224,17 +222,6 @@ pub async fn pipe(
     context: &RequestContext,
     out: &EventSender,
 ) {
-    pipe_edited(reply, id, context, out, |message| message).await;
-}
-
-/// The same, with each message as `edit` returns it.
-pub async fn pipe_edited(
-    reply: Response<ResponseBody>,
-    id: Option<&[u8]>,
-    context: &RequestContext,
-    out: &EventSender,
-    edit: impl Fn(Vec<u8>) -> Vec<u8>,
-) {
     let (status, mut messages) = (reply.status, messages(reply, context));
     let send = async |mut message: Vec<u8>| {
         // Line breaks are white space between tokens, and some clients read only one line of an event.
@@ -256,7 +243,7 @@ pub async fn pipe_edited(
     }
     loop {
         let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
-            Ok(Ok(Some(message))) => send(edit(message)).await,
+            Ok(Ok(Some(message))) => send(message).await,
             Ok(Err(error)) if id.is_some() => {
                 send(mcp::error(id, -32603, &error.detail, None)).await;
                 false
@@ -270,208 +257,5 @@ pub async fn pipe_edited(
         if !goes_on {
             return;
         }
-    }
-}
-
-/// A JSON reply that is read for the settlement as it passes.
-pub struct JsonBody {
-    state: Rc<RefCell<State>>,
-    length: Option<u64>,
-    deadline: Instant,
-    /// For transports without a timer of their own.
-    timer: DeadlineTimer,
-    watch: Option<tokio::task::JoinHandle<()>>,
-}
-
-enum State {
-    Passing(Passing),
-    Over,
-    Cut,
-}
-
-struct Passing {
-    body: Body,
-    /// Read already, but not sent.
-    first: Option<Bytes>,
-    exchange: Exchange,
-    reader: JsonReader,
-}
-
-impl JsonBody {
-    /// Lets a reply pass, and reads it on the way. What came together with its head is checked before
-    /// anything is sent, so that an error can take its place: that is the whole reply, mostly.
-    pub async fn begin(body: Body, exchange: Exchange) -> Result<ResponseBody, (Exchange, String)> {
-        // Without its tag the id is shorter.
-        let length = body.remaining().filter(|_| !exchange.terms.has_tags());
-        let deadline = exchange.terms.deadline;
-        let mut passing = Passing {
-            body,
-            first: None,
-            reader: JsonReader::default(),
-            exchange,
-        };
-        match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
-            Poll::Ready(Some(Err(detail))) => return Err((passing.exchange, detail)),
-            Poll::Ready(first) if first.is_none() || passing.body.is_end() => {
-                passing.exchange.end_whole();
-                let whole = first.and_then(Result::ok);
-                return Ok(ResponseBody::Full(whole));
-            }
-            Poll::Ready(first) => passing.first = first.and_then(Result::ok),
-            Poll::Pending => {}
-        }
-        Ok(ResponseBody::Json(Self {
-            state: Rc::new(RefCell::new(State::Passing(passing))),
-            length,
-            deadline,
-            timer: DeadlineTimer::default(),
-            watch: None,
-        }))
-    }
-
-    fn watch(&mut self) {
-        let (state, deadline) = (Rc::downgrade(&self.state), self.deadline.into());
-        self.watch.get_or_insert_with(|| {
-            tokio::task::spawn_local(async move {
-                tokio::time::sleep_until(deadline).await;
-                if let Some(state) = state.upgrade() {
-                    state.borrow_mut().time_out();
-                }
-            })
-        });
-    }
-
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
-        let mut state = self.state.borrow_mut();
-        if let Poll::Ready(polled) = state.poll(cx) {
-            return Poll::Ready(polled);
-        }
-        if let State::Passing(passing) = &mut *state {
-            if passing.exchange.poll_cut(cx).is_ready() {
-                *state = State::Cut;
-                return Poll::Ready(Some(Err(Cut)));
-            }
-            let (deadline, timer) = (self.deadline, &mut self.timer);
-            ready!(passing.body.poll_deadline(cx, deadline, timer));
-        }
-        state.time_out();
-        Poll::Ready(Some(Err(Cut)))
-    }
-}
-
-impl Drop for JsonBody {
-    fn drop(&mut self) {
-        if let Some(watch) = &self.watch {
-            watch.abort();
-        }
-        let mut state = self.state.borrow_mut();
-        if !matches!(&*state, State::Passing(_)) {
-            return;
-        }
-        // The connection may have been closed at the deadline.
-        if Instant::now() >= self.deadline {
-            return state.time_out();
-        }
-        let State::Passing(mut passing) = std::mem::replace(&mut *state, State::Over) else {
-            return;
-        };
-        passing.exchange.recorder.client_left();
-        let terms = &passing.exchange.terms;
-        terms.left.set();
-        if terms.shared.drain.phase() >= Phase::Stopping {
-            return;
-        }
-        match terms.after_client() {
-            AfterClient::GoesOn => drop(tokio::task::spawn_local(passing.read_on())),
-            AfterClient::Cancelled => {
-                drop(passing.body);
-                passing.exchange.end_abandoned();
-            }
-            AfterClient::Over => {}
-        }
-    }
-}
-
-impl State {
-    fn time_out(&mut self) {
-        if let State::Passing(passing) = self {
-            let recorder = &mut passing.exchange.recorder;
-            recorder.failed("upstream_timeout", "timeout");
-            passing.exchange.time_out();
-            *self = State::Cut;
-        }
-    }
-
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
-        let passing = match self {
-            State::Passing(passing) => passing,
-            State::Over => return Poll::Ready(None),
-            State::Cut => return Poll::Ready(Some(Err(Cut))),
-        };
-        let polled = match passing.first.take() {
-            Some(first) => Some(Ok(first)),
-            None => ready!(passing.poll(cx)),
-        };
-        let polled = polled.map(|polled| {
-            polled.map_err(|detail| {
-                let recorder = &mut passing.exchange.recorder;
-                tracing::info!(request = %recorder.request(), detail, "a reply was cut");
-                recorder.explain("upstream_protocol", &detail);
-                recorder.failed("upstream_protocol", "cut");
-                Cut
-            })
-        });
-        if passing.body.is_end() || !matches!(polled, Some(Ok(_))) {
-            if !matches!(polled, Some(Err(_))) {
-                passing.exchange.recorder.complete();
-            }
-            *self = State::Over;
-        }
-        Poll::Ready(polled)
-    }
-}
-
-impl Passing {
-    /// The next piece, or why the reply must end here.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, String>>> {
-        loop {
-            let (piece, is_last) = match ready!(self.body.poll_data(cx)) {
-                Some(Ok(piece)) => (piece, self.body.is_end()),
-                Some(Err(error)) => {
-                    self.exchange.settle_by_status();
-                    return Poll::Ready(Some(Err(error.detail)));
-                }
-                None => (Bytes::new(), true),
-            };
-            match self.reader.push(piece, is_last, &mut self.exchange) {
-                Ok(piece) if piece.is_empty() && is_last => return Poll::Ready(None),
-                Ok(piece) if piece.is_empty() => {}
-                Ok(piece) => {
-                    self.exchange.recorder.sent(piece.len());
-                    return Poll::Ready(Some(Ok(piece)));
-                }
-                Err(detail) => {
-                    self.body.close();
-                    return Poll::Ready(Some(Err(detail)));
-                }
-            }
-        }
-    }
-
-    /// The client has left and the server goes on: the exchange lasts until the reply is over.
-    async fn read_on(mut self) {
-        let deadline = tokio::time::Instant::from_std(self.exchange.terms.deadline);
-        let mut phases = self.exchange.terms.shared.drain.subscribe();
-        let mut next = |cx: &mut Context<'_>| match self.exchange.poll_cut(cx) {
-            Poll::Ready(()) => Poll::Ready(None),
-            Poll::Pending => self.poll(cx),
-        };
-        let read = async move { while let Some(Ok(_)) = poll_fn(&mut next).await {} };
-        tokio::select! {
-            () = read => return,
-            () = tokio::time::sleep_until(deadline) => {}
-            () = Drain::reached(&mut phases, Phase::Stopping) => return,
-        }
-        self.exchange.time_out();
     }
 }

@@ -1,12 +1,15 @@
 //! A message's way from the route to the reply.
+//!
+//! [`begin`] routes a message and decides about it, which gives the [`Next`] step. [`finish`] takes that step, and begins anew if
+//! the message was not executed and needs another route. A message that must wait goes on in `hold`.
 
 mod hold;
-mod sequel;
 
 use super::{
     body::{ResponseBody, respond},
+    checks::Need,
     context::RequestContext,
-    decide::{self, Admitted, Message},
+    decide::{self, Admitted, Decision, Message},
     error::{self, LocalReply},
     exchange::ClientLeft,
     forward::{Forwarded, forward},
@@ -28,7 +31,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::Method;
-use proto::{audit::Rejection, id::NodeId, mcp::Capabilities, scan::Envelope};
+use proto::{audit::Rejection, held::Progress, id::NodeId, mcp::Capabilities, scan::Envelope};
 use std::{
     pin::{Pin, pin},
     rc::Rc,
@@ -55,6 +58,7 @@ pub enum Request {
 pub enum Next {
     Forward(Admitted),
     Pass(Box<Elsewhere>),
+    Wait(Need),
 }
 
 /// A request for another node.
@@ -135,15 +139,26 @@ pub async fn begin(
     body: &Bytes,
     recorder: &mut Recorder,
 ) -> Result<Next, LocalReply> {
-    let shared = &worker.shared;
+    let dialect = dialect(&worker.shared, context, envelope, recorder)?;
+    decide(worker, context, envelope, body, dialect, recorder).await
+}
+
+/// Notes a message in its record, and finds its era and its session.
+#[inline]
+pub fn dialect(
+    shared: &SharedState,
+    context: &mut RequestContext,
+    envelope: &Envelope<'_>,
+    recorder: &mut Recorder,
+) -> Result<Dialect, LocalReply> {
     recorder.message(envelope, context.batch_index);
     identify::refresh(shared, context)?;
     let dialect = route::dialect(shared, context, envelope)?;
     recorder.dialect(dialect.era, dialect.session.as_ref());
-    decide(worker, context, envelope, body, dialect, recorder).await
+    Ok(dialect)
 }
 
-/// The same for a message that the recorder has noted, with its dialect.
+/// Routes a message whose [`dialect`] is known, and decides about it.
 pub async fn decide(
     worker: &Worker,
     context: &mut RequestContext,
@@ -153,13 +168,17 @@ pub async fn decide(
     recorder: &mut Recorder,
 ) -> Result<Next, LocalReply> {
     let shared = &worker.shared;
-    let route = match route::direct(worker, context, envelope, &dialect) {
-        direct if envelope.request_state || envelope.method.is_empty() => {
-            Box::pin(hold::route(
-                worker, context, envelope, &dialect, direct, recorder,
-            ))
-            .await?
-        }
+    if envelope.request_state && context.clearance.is_none() && Progress::is_in(envelope) {
+        return Ok(Next::Wait(Need::SealedState));
+    }
+    let answered = envelope
+        .method
+        .is_empty()
+        .then(|| route::of_answer(shared, context, envelope, &dialect));
+    let route = match answered
+        .flatten()
+        .or_else(|| route::direct(worker, context, envelope, &dialect))
+    {
         Some(route) => route,
         None => {
             // This route may start a process, open a session, or lead to a node that has not heard of a stop.
@@ -210,10 +229,13 @@ pub async fn decide(
         envelope,
         bytes: body,
         dialect,
-        target: Some(target),
+        target,
         permit: context.permit.take(),
     };
-    let admitted = decide::decide(shared, context, &mut message, recorder).await?;
+    let admitted = match decide::decide(worker, context, &mut message, recorder).await? {
+        Decision::Admit(admitted) => admitted,
+        Decision::Wait(need) => return Ok(Next::Wait(need)),
+    };
     if is_for_all {
         Box::pin(pass::to_all_nodes(shared, context, body)).await;
     }
@@ -245,8 +267,11 @@ pub async fn finish(
                 recorder,
                 id: to.id,
             }),
-            (Err(_), Some(Request::Message(body))) if context.clearance.get().is_some() => {
-                return Box::pin(hold::run(worker, context, body.clone(), recorder)).await;
+            (Ok(Next::Wait(need)), Some(Request::Message(body))) => {
+                return Box::pin(hold::run(worker, context, body.clone(), need, recorder)).await;
+            }
+            (Ok(Next::Wait(_)), Some(Request::Stream(_)) | None) => {
+                return reject(shared, context, recorder, error::INTERNAL.reply(None));
             }
             (Err(reply), _) => return reject(shared, context, recorder, reply),
         };

@@ -46,6 +46,24 @@ pub struct Checks<'a> {
     pub may_be_asked: bool,
 }
 
+/// What the checks of a message have found, unless they deny it.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly every message is admitted, which a box would cost an allocation"
+)]
+pub enum Checked {
+    Admitted(Admission),
+    Waits(Need),
+}
+
+/// What must be known before a message can be admitted. `call::wait` gets it.
+pub enum Need {
+    /// People must approve or confirm this call.
+    Approval(Box<HeldCall>),
+    /// The request has a sealed state of the gateway, which says what people have answered so far.
+    SealedState,
+}
+
 /// What a message that may be sent holds beside its quota.
 pub struct Admission {
     pub permits: SmallVec<[Permit; 4]>,
@@ -61,7 +79,7 @@ impl Checks<'_> {
         session: Option<&Session>,
         of_grant: Option<Permit>,
         recorder: &mut Recorder,
-    ) -> Result<Admission, LocalReply> {
+    ) -> Result<Checked, LocalReply> {
         let (binding, limiter, id) = (self.binding, &self.shared.limiter, self.id);
         let version = match self.era {
             Era::Modern => (self.message.meta_version.as_deref()).unwrap_or(mcp::MODERN[0]),
@@ -106,9 +124,9 @@ impl Checks<'_> {
                 return Err(other.unwrap_or_else(|| denied(denial, recorder)));
             }
             Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
-            Verdict::Hold(hold) => match Box::pin(self.is_cleared(hold, &subject)).await {
-                Ok(true) => (&mut hold.charges, None),
-                Ok(false) => return Err(LocalReply::held("(gateway)")),
+            Verdict::Hold(hold) => match Box::pin(self.unapproved(hold, &subject)).await {
+                Ok(None) => (&mut hold.charges, None),
+                Ok(Some(call)) => return Ok(Checked::Waits(Need::Approval(call))),
                 Err(denial) => return Err(denied(&denial, recorder)),
             },
         };
@@ -126,7 +144,7 @@ impl Checks<'_> {
                 .any(|charge| counts_in_flight(charge) && !charge.limit.counts_only),
         };
         let (Some(policy), Some(tool), false) = (policy, subject.tool(), self.is_resumed) else {
-            return Ok(admission);
+            return Ok(Checked::Admitted(admission));
         };
         let unix_ms = self.context.now.unix_ms;
         admission.paid = self
@@ -144,7 +162,7 @@ impl Checks<'_> {
         let refused = match limiter.reserve(charges, self.context.now).await {
             Ok(reservation) => {
                 recorder.hold(reservation);
-                return Ok(admission);
+                return Ok(Checked::Admitted(admission));
             }
             Err(refused) => refused,
         };
@@ -179,33 +197,36 @@ impl Checks<'_> {
         Err(reply)
     }
 
-    /// Whether a call that the policy holds has every yes that it needs. If not, the context keeps it for `call::hold`.
-    async fn is_cleared<'h>(
+    /// A call that the policy holds, unless it has every approval that it needs.
+    async fn unapproved<'h>(
         &'h self,
         hold: &Hold<'h>,
         subject: &Subject<'_>,
-    ) -> Result<bool, Box<Denial<'h>>> {
+    ) -> Result<Option<Box<HeldCall>>, Box<Denial<'h>>> {
         let Some(policy) = &self.binding.policy else {
             return Err(Denial::no_policy().into());
         };
         // The call that it continues is running, so it was approved.
         if self.is_resumed {
-            return Ok(true);
+            return Ok(None);
         }
         let origin = self.context.caller.origin();
         let call = HeldCall::new(hold, self.message, policy, &origin, &self.shared.sealer)?;
-        let clearance = self.context.clearance();
-        if clearance.borrow_mut().lets_pass(call) {
-            return Ok(true);
+        if self
+            .context
+            .clearance
+            .as_ref()
+            .is_some_and(|clearance| clearance.covers(&call))
+        {
+            return Ok(None);
         }
         // An answer may be paid for already.
         if !subject.is_answer()
             && let Some(denial) = self.used_up(hold, policy).await
         {
-            clearance.take();
             return Err(denial.into());
         }
-        Ok(false)
+        Ok(Some(call.into()))
     }
 
     /// The denial by a limit that has no room for a held call. A node learns that only by being refused, so the quota is taken

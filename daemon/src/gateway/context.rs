@@ -3,12 +3,7 @@
 use super::access::Caller;
 use crate::{clock, permit::Permit, view::View};
 use proto::{held::Clearance, http1::Fields, id::NodeId, time::Now};
-use std::{
-    cell::{OnceCell, RefCell},
-    net::SocketAddr,
-    rc::Rc,
-    sync::Arc,
-};
+use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// The two addresses of a client's connection.
 #[derive(Clone, Copy, Debug)]
@@ -46,8 +41,8 @@ pub struct RequestContext {
     pub permit: Option<Permit>,
     /// The position of its message in a batch.
     pub batch_index: Option<u32>,
-    /// Only a call that is held, or continues one, has this.
-    pub clearance: OnceCell<Box<RefCell<Clearance>>>,
+    /// What people have approved, for the one decision that follows a wait.
+    pub clearance: Option<Box<Clearance>>,
 }
 
 impl RequestContext {
@@ -65,7 +60,7 @@ impl RequestContext {
             read_ns: now.boot_ns,
             permit: None,
             batch_index: None,
-            clearance: OnceCell::new(),
+            clearance: None,
         })
     }
 
@@ -78,11 +73,6 @@ impl RequestContext {
                 .grant
                 .try_take(self.view.bounds.calls_grant);
         }
-    }
-
-    /// From here on the request takes the way of held calls.
-    pub fn clearance(&self) -> &RefCell<Clearance> {
-        self.clearance.get_or_init(Box::default)
     }
 
     pub fn set_now(&mut self, now: Now) {

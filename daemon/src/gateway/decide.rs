@@ -1,16 +1,19 @@
-//! Stage 4: may this caller do this now? The only place that makes an [`Admitted`].
+//! Stage 4: may this caller do this now?
+//!
+//! A message is denied with a [`LocalReply`], or gets a [`Decision`]: it is [`Admitted`], or something must be known first. This is
+//! the only place that makes an `Admitted`. `checks` acts on the policy's verdict, and `edits` and `outgoing` prepare what is sent.
 
 use super::{
     access::{Caller, rejection},
-    checks::Checks,
+    checks::{Admission, Checked, Checks, Need},
     context::RequestContext,
     edits::Edits,
     error::{self, LocalReply, Rejection},
-    exchange::{ClientLeft, Exchange, ExchangeKind, Outgoing, Terms},
-    headers,
+    exchange::{ClientLeft, Continuation, Exchange, ExchangeKind, Terms},
+    headers, outgoing,
     record::Recorder,
     route::{Dialect, Target},
-    state::SharedState,
+    state::{SharedState, Worker},
     stopped::{self, CutWatch},
 };
 use crate::{
@@ -18,22 +21,27 @@ use crate::{
     clock,
     metrics::Stage,
     permit::Permit,
-    sessions::{Link, Session, Ticket, Way},
-    upstream::{Call, Connection, ExpectedReply, bridge::Requester},
+    sessions::Session,
+    upstream::{Call, Connection, ExpectedReply},
     view::{Binding, Grant, View},
 };
 use bytes::Bytes;
 use proto::{
+    held::ForwardedCall,
     http1::FieldName,
     limit::Outcome,
-    mcp::{
-        self, Capabilities, Era,
-        bridge::{self, LogLevel},
-    },
+    mcp::{self, Capabilities, Era, bridge, merged::Naming},
     policy::Code,
     scan::{Envelope, Sender, splice},
 };
 use std::sync::Arc;
+
+/// What becomes of a message that is not denied.
+pub enum Decision {
+    Admit(Admitted),
+    /// Nothing is taken or sent. Whoever gets what is needed asks for another decision.
+    Wait(Need),
+}
 
 /// Proof that a message was checked and may be sent to its server. Only this module can make one; only it can be forwarded.
 pub struct Admitted(Box<Terms>);
@@ -42,6 +50,11 @@ impl Admitted {
     pub fn client_left(&self) -> ClientLeft {
         self.0.left.clone()
     }
+    /// Lets the client answer a question of the server without a second approval.
+    pub fn approved(&mut self, call: ForwardedCall) {
+        self.0.continuation = Some(Continuation::Approved(call).into());
+    }
+
     /// From here on the exchange lasts until the server is done.
     pub fn begin(self, recorder: Box<Recorder>) -> Exchange {
         Exchange {
@@ -57,44 +70,42 @@ pub struct Message<'a> {
     /// The very bytes that were scanned.
     pub bytes: &'a Bytes,
     pub dialect: Dialect,
-    /// Taken, like the permit, when it is admitted.
-    pub target: Option<Target>,
+    pub target: Target,
     /// Of the calls that the grant may have in flight.
     pub permit: Option<Permit>,
 }
 
 /// Decides about one message. Its charges are reserved in the recorder then.
 pub async fn decide(
-    shared: &Arc<SharedState>,
+    worker: &Worker,
     context: &RequestContext,
     message: &mut Message<'_>,
     recorder: &mut Recorder,
-) -> Result<Admitted, LocalReply> {
-    let decided = check(shared, context, message, recorder).await;
+) -> Result<Decision, LocalReply> {
+    let decided = check(worker, context, message, recorder).await;
     let took_ns = recorder.decided().saturating_sub(context.read_ns);
-    shared.metrics.stage(Stage::Decide, took_ns);
+    worker.shared.metrics.stage(Stage::Decide, took_ns);
     decided
 }
 
 async fn check(
-    shared: &Arc<SharedState>,
+    worker: &Worker,
     context: &RequestContext,
     message: &mut Message<'_>,
     recorder: &mut Recorder,
-) -> Result<Admitted, LocalReply> {
-    let (envelope, bytes, era) = (message.envelope, message.bytes, message.dialect.era);
-    let session = message.dialect.session.as_ref();
-    let version = session.map(|session| session.version);
-    let (caller, now) = (&context.caller, context.now);
+) -> Result<Decision, LocalReply> {
+    let shared = &worker.shared;
+    let envelope = message.envelope;
+    let era = message.dialect.era;
+    let caller = &context.caller;
     let id = envelope.request_id();
     let view = active_view(shared)?;
-    let at_ms = shared.freshness.expiry_ms(now);
+    let at_ms = shared.freshness.expiry_ms(context.now);
     let (grant, binding) = authorize(&view, caller, at_ms)?;
     if let Some(policy) = &binding.policy {
         recorder.policy(policy);
     }
 
-    // May the caller do it?
     stopped::check(shared, &view, caller, (envelope, era), recorder)?;
     let checks = Checks {
         shared,
@@ -104,30 +115,44 @@ async fn check(
         era,
         view: &view,
         binding,
-        is_resumed: matches!(message.target, Some(Target::Waiting(_))),
-        may_be_asked: era == Era::Modern
-            && !message
-                .target
-                .as_ref()
-                .is_some_and(Target::is_legacy_bridge),
+        is_resumed: matches!(message.target, Target::Waiting(_)),
+        may_be_asked: era == Era::Modern && !message.target.is_legacy_bridge(),
     };
-    if shared.freshness.is_stale_for(grant.revocable_in(), now) {
+    if shared
+        .freshness
+        .is_stale_for(grant.revocable_in(), context.now)
+    {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
-    let admission = checks
+    let session = message.dialect.session.as_ref();
+    let admission = match checks
         .admit(session, message.permit.take(), recorder)
-        .await?;
-    let calls_tool = envelope.method == "tools/call";
-    let direct = message.target.as_ref().and_then(Target::direct);
-    let has_server_session = direct.is_some_and(|connection| connection.session_id().is_some());
-    // Nobody else reaches the tasks of a session's own process.
-    let shares_tasks = !direct.is_some_and(Connection::is_held);
-    if !calls_tool && shares_tasks {
-        if envelope.method == "tasks/list" && !has_server_session {
+        .await?
+    {
+        Checked::Admitted(admission) => admission,
+        Checked::Waits(need) => return Ok(Decision::Wait(need)),
+    };
+    let direct = message.target.direct();
+    if envelope.method != "tools/call" && shares_tasks(direct) {
+        if envelope.method == "tasks/list" && direct.and_then(Connection::session_id).is_none() {
             // Without a session the server would list the tasks of all grants.
             return Err(LocalReply::unknown_method(id, era, envelope.method));
         }
         Box::pin(checks.own_tasks()).await?;
+    }
+    if message.target.translates(era)
+        && envelope.method == "tools/call"
+        && let Some(connection) = direct
+        && !outgoing::knows_tool(shared, caller, envelope)
+        && let Some(access) = worker.access(caller, &view.bounds)
+    {
+        Box::pin(outgoing::learn_tools(
+            worker,
+            caller,
+            connection,
+            &access.context(),
+        ))
+        .await;
     }
     if !shared.views.is_active(view.revision) {
         // It may have waited for quota: a view that revokes or stops the grant may have become active meanwhile.
@@ -136,24 +161,141 @@ async fn check(
             .and_then(|_| stopped::check(shared, &newest, caller, (envelope, era), recorder))
             .inspect_err(|_| recorder.settle(Outcome::Unsent))?;
     }
+    match terms(
+        shared,
+        context,
+        message,
+        (binding, &view),
+        admission,
+        recorder,
+    ) {
+        Ok(terms) => Ok(Decision::Admit(Admitted(terms))),
+        Err(reply) => {
+            recorder.settle(Outcome::Unsent);
+            Err(reply)
+        }
+    }
+}
 
-    // What is sent to the server.
+/// Whether other grants can name the tasks of a connection. Nobody else reaches those of a session's own process.
+fn shares_tasks(direct: Option<&Connection>) -> bool {
+    !direct.is_some_and(Connection::is_held)
+}
+
+/// The terms of a message that has passed every check.
+#[inline]
+fn terms(
+    shared: &Arc<SharedState>,
+    context: &RequestContext,
+    message: &mut Message<'_>,
+    (binding, view): (&Binding, &View),
+    admission: Admission,
+    recorder: &mut Recorder,
+) -> Result<Box<Terms>, LocalReply> {
+    let Message {
+        envelope, bytes, ..
+    } = *message;
+    let caller = &context.caller;
+    let era = message.dialect.era;
     // A slice would keep a large body until the reply has ended.
     let part = |part: &[u8]| match bytes.len() > UNCOUNTED_BYTES {
         true => Bytes::copy_from_slice(part),
         false => bytes.slice_ref(part),
     };
-    let id = id.map(part);
+    let id = envelope.request_id().map(part);
     let kind = ExchangeKind::of(envelope, era);
-    let mut terms = Terms::new(shared, caller, kind, id.clone(), era, binding, &view);
+    let mut terms = Terms::new(shared, caller, kind, id.clone(), era, binding, view);
+    let calls_tool = envelope.method == "tools/call";
+    let direct = message.target.direct();
+    terms.session.clone_from(&message.dialect.session);
+    terms.permits = admission.permits;
+    terms.paid = admission.paid;
+    terms.calls_tool = calls_tool;
+    terms.shares_tasks =
+        calls_tool && (era == Era::Modern || envelope.task) && shares_tasks(direct);
+    terms.is_translated = message.target.translates(era);
+    terms.notes_tools = outgoing::notes_tools(&terms, &message.target);
+    terms.may_be_asked = may_be_asked(message);
+    // A Modern client that declares nothing gets neither questions nor tasks.
+    terms.names_in_result = caller.is_member
+        && (envelope.task
+            || envelope.method.starts_with("tasks/")
+            || envelope
+                .capabilities
+                .is_some_and(|declared| declared != b"{}"));
+    if id.is_some() {
+        terms.cut = CutWatch::new(view, envelope.name.as_deref().filter(|_| calls_tool));
+    } else if let Some(session) = terms.session.as_ref().filter(|_| answers_user(envelope)) {
+        terms.claims().note_open_questions(session.key, -1);
+    }
+
+    let body = edited(&mut terms, message, binding, admission.is_counted, recorder)?;
+    let version = terms.session.as_ref().map(|session| session.version);
     let opens = matches!(terms.kind, ExchangeKind::Initialize);
+    let mut call = Call {
+        body,
+        expects: id.map(|id| ExpectedReply {
+            id,
+            progress_token: envelope.progress_token.map(part),
+            is_initialize: opens,
+            is_list: matches!(terms.kind, ExchangeKind::List),
+        }),
+        headers: headers::up(
+            &context.headers,
+            era,
+            version.filter(|_| !opens),
+            envelope.arguments,
+        ),
+        deadline: (!terms.kind.is_endless()).then_some(if terms.may_be_asked {
+            terms.latest
+        } else {
+            terms.deadline
+        }),
+        timeout: binding.server.timeout,
+        latest: terms.latest,
+    };
+    if calls_tool && terms.is_translated {
+        outgoing::add_param_headers(shared, caller, envelope, &mut call.headers);
+    } else if calls_tool && era == Era::Modern && message.target.is_bridge() {
+        outgoing::check_param_headers(&terms, envelope, &call.headers)?;
+    } else if caller.is_member && envelope.method.starts_with("tasks/") {
+        let own = mcp::mirrored_name(envelope);
+        headers::rename(
+            &mut call.headers,
+            own.as_deref().and_then(|id| naming(caller).own_id(id)),
+        );
+    }
+    if let Some(trace) = recorder.trace() {
+        trace.carry_on(&mut call.headers);
+    }
+    let target = std::mem::replace(&mut message.target, Target::Initialize);
+    terms.outgoing = Some(outgoing::of(
+        &mut terms,
+        target,
+        call,
+        &message.dialect,
+        Some(envelope),
+    ));
+    Ok(terms)
+}
+
+/// The bytes that the server is sent.
+#[inline]
+fn edited(
+    terms: &mut Terms,
+    message: &Message<'_>,
+    binding: &Binding,
+    counts_calls: bool,
+    recorder: &mut Recorder,
+) -> Result<Bytes, LocalReply> {
+    let envelope = message.envelope;
     let mut edits = Edits::of(envelope, terms.scan);
-    if opens {
+    if matches!(terms.kind, ExchangeKind::Initialize) {
         // A server that echoed a version without sessions would begin one that no version knows.
         let named = envelope.initialize_version();
         let version = mcp::session_version(named.as_deref());
-        message.dialect.session = Some(Session::new(version, Capabilities::of(envelope)));
-        recorder.dialect(era, message.dialect.session.as_ref());
+        terms.session = Some(Session::new(version, Capabilities::of(envelope)));
+        recorder.dialect(terms.era, terms.session.as_ref());
         if named.is_some_and(|named| named != version) {
             edits.apply(|message, bounds| {
                 Some(splice::with_initialize_version(
@@ -165,104 +307,55 @@ async fn check(
             });
         }
     }
-    edits.narrow(&terms, binding, admission.is_counted);
-    if let Some(session) = message
-        .dialect
-        .session
-        .as_ref()
-        .filter(|_| has_server_session)
-    {
-        edits.keep_ids_apart(&mut terms, session);
+    edits.narrow(terms, binding, counts_calls);
+    if terms.caller.is_member && !terms.calls_tool {
+        edits.unname(naming(&terms.caller));
+    }
+    if let Some(connection) = message.target.direct().filter(|_| !terms.is_translated) {
+        edits.keep_ids_apart(terms, connection.session_id().is_some());
     }
     if recorder.trace().is_some() {
-        edits.carry_trace(recorder, message.target.as_ref());
+        edits.carry_trace(recorder, &message.target);
     }
-    let body = edits.finish(bytes)?;
-    (terms.permits, terms.paid, terms.calls_tool) = (admission.permits, admission.paid, calls_tool);
-    terms.shares_tasks = shares_tasks && calls_tool && (era == Era::Modern || envelope.task);
-    terms.target = message.target.take();
-    if id.is_some() {
-        terms.cut = CutWatch::new(&view, envelope.name.as_deref().filter(|_| calls_tool));
+    if !terms.is_translated {
+        return edits.finish(message.bytes);
     }
-    let endless = terms.kind.is_endless();
-    let mut call = Call {
-        body,
-        expects: id.map(|id| ExpectedReply {
-            id,
-            progress_token: envelope.progress_token.map(part),
-            is_initialize: opens,
-            is_list: matches!(terms.kind, ExchangeKind::List),
-        }),
-        headers: headers::up(&context.headers, era, version, envelope.arguments),
-        deadline: (!endless).then_some(terms.deadline),
-        timeout: binding.server.timeout,
-        latest: terms.latest,
-    };
-    if let Some(trace) = recorder.trace() {
-        trace.carry_on(&mut call.headers);
-    }
-    terms.outgoing = Some(match requester(&terms, &message.dialect, Some(envelope)) {
-        Some(requester) => Outgoing::Bridged(Box::new((call, requester))),
-        None => Outgoing::Call(call),
-    });
-    terms.session = message.dialect.session.take();
-    Ok(Admitted(terms))
+    edits.translate(terms);
+    // This copy is kept for further rounds.
+    Ok(terms.caller.bytes.counted(edits.finish(message.bytes)?))
 }
 
-/// The request that stands for a session's own stream.
-const LISTEN: &str = "subscriptions/listen";
+fn naming(caller: &Caller) -> Naming<'_> {
+    Naming {
+        server: &caller.server,
+        in_requests: true,
+        in_result: true,
+    }
+}
 
-/// What the bridge must know of a client, if the message goes there. Without a message, the client opens its session's stream.
-fn requester(
-    terms: &Terms,
-    dialect: &Dialect,
-    message: Option<&Envelope<'_>>,
-) -> Option<Requester> {
-    let Some(Target::Server(Way {
-        link: Link::Bridge(bridge),
-        ..
-    })) = &terms.target
-    else {
-        return None;
+/// Whether the server may ask the client's user something while this request stays open.
+#[inline]
+fn may_be_asked(message: &Message<'_>) -> bool {
+    let is_asked = match &message.dialect.session {
+        Some(session) => session.capabilities.may_be_asked(),
+        None => {
+            let stays_open =
+                message.target.is_legacy_bridge() || matches!(message.target, Target::Waiting(_));
+            stays_open
+                && message
+                    .dialect
+                    .capabilities(Some(message.envelope))
+                    .may_be_asked()
+        }
     };
-    let (shared, caller) = (terms.shared.clone(), terms.caller.clone());
-    let capabilities = dialect.capabilities(message);
-    let is_asked =
-        |message: &&Envelope<'_>| capabilities.bits != 0 && bridge::may_ask(message.method);
-    let purpose = message
-        .filter(is_asked)
-        .map(|message| dialect.purpose(message))
-        .unwrap_or_default();
-    let log_level = match &dialect.session {
-        _ if caller.is_member => None,
-        Some(session) => shared
-            .sessions
-            .log_level(session)
-            .or((bridge.client.era() == Era::Modern).then_some(LogLevel::INFO)),
-        None => message.and_then(LogLevel::of),
-    };
-    Some(Requester {
-        method: message.map_or(LISTEN, |message| message.method).into(),
-        era: dialect.era,
-        capabilities,
-        log_level,
-        may_subscribe: terms
-            .policy
-            .as_ref()
-            .is_some_and(|policy| policy.check_method("resources/subscribe").is_ok()),
-        session: dialect.session.as_ref().map(|session| session.key),
-        asker: caller.is_member.then(|| caller.server.clone()),
-        waiting: shared.waiting.clone(),
-        permits: Box::new(()),
-        ticket: Box::new(move |key| {
-            let ticket = Ticket {
-                node: shared.peers.own(),
-                key,
-                server: caller.server.to_string(),
-            };
-            ticket.seal(shared.holder(&caller, clock::now()), &purpose)
-        }),
-    })
+    is_asked && bridge::may_ask(message.envelope.method)
+}
+
+/// Whether a message may be the answer to an elicitation or to sampling. Those to `ping` and `roots/list` are not.
+fn answers_user(message: &Envelope<'_>) -> bool {
+    message.method.is_empty()
+        && message.result != Some(b"{}")
+        && message.result_member("roots").is_none()
 }
 
 /// Decides about the opening of a session's stream (GET), or about its end (DELETE).
@@ -274,49 +367,46 @@ pub fn decide_stream(
     recorder: &mut Recorder,
 ) -> Result<Admitted, LocalReply> {
     decide_own(shared, context, recorder, None)?;
-    let (caller, view) = (&context.caller, active_view(shared)?);
+    let caller = &context.caller;
+    let view = active_view(shared)?;
     let (_, binding) = authorize(&view, caller, shared.freshness.expiry_ms(context.now))?;
-    let kind = if matches!(target, Target::End(_)) {
-        ExchangeKind::Close
-    } else {
-        ExchangeKind::Stream
+    let kind = match target {
+        Target::End(_) => ExchangeKind::Close,
+        Target::Server(_)
+        | Target::Initialize
+        | Target::Waiting(_)
+        | Target::Gateway(_)
+        | Target::Unavailable(_) => ExchangeKind::Stream,
     };
     let mut terms = Terms::new(shared, caller, kind, None, Era::Legacy, binding, &view);
+    terms.session.clone_from(&dialect.session);
     // The reply to a resumed call may be a task.
     terms.shares_tasks = target
         .direct()
         .is_some_and(|connection| !connection.is_held());
+    terms.names_in_result = true;
     if terms.kind.is_endless() {
         stopped::check_stream(shared, caller, recorder)?;
         terms.cut = CutWatch::new(&view, None);
-        terms.permits.push(
-            shared
-                .stream_permit(context)
-                .ok_or_else(|| error::STREAMS_GRANT.reply(None))?,
-        );
+        let permit = shared.stream_permit(context);
+        terms
+            .permits
+            .push(permit.ok_or_else(|| error::STREAMS_GRANT.reply(None))?);
     }
     let version = dialect.session.as_ref().map(|session| session.version);
-    let mut headers = headers::up(&context.headers, Era::Legacy, version, None);
+    let mut call = Call {
+        body: Bytes::new(),
+        expects: None,
+        headers: headers::up(&context.headers, Era::Legacy, version, None),
+        deadline: None,
+        timeout: binding.server.timeout,
+        latest: terms.latest,
+    };
     if matches!(&target, Target::Server(way) if way.is_restarted) {
         // That event was one of the lost session.
-        headers.remove(FieldName::LastEventId);
+        call.headers.remove(FieldName::LastEventId);
     }
-    terms.target = Some(target);
-    terms.outgoing = Some(match requester(&terms, &dialect, None) {
-        None => Outgoing::Stream(headers),
-        Some(requester) => {
-            let call = Call {
-                body: mcp::request("0", LISTEN, &bridge::all_list_changes()).into(),
-                expects: None,
-                headers,
-                deadline: None,
-                timeout: binding.server.timeout,
-                latest: terms.latest,
-            };
-            Outgoing::Bridged(Box::new((call, requester)))
-        }
-    });
-    terms.session = dialect.session;
+    terms.outgoing = Some(outgoing::of(&mut terms, target, call, &dialect, None));
     Ok(Admitted(terms))
 }
 

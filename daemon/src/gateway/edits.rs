@@ -1,15 +1,15 @@
 //! The few edits that an admitted message gets on its way to the server. Each scans its result again.
 
-use super::{error::LocalReply, exchange::Terms, record::Recorder, route::Target};
-use crate::{
-    credentials::stand_in,
-    sessions::{Link, Session},
-    view::Binding,
-};
+use super::{error::LocalReply, exchange::Terms, outgoing, record::Recorder, route::Target};
+use crate::{credentials::stand_in, view::Binding};
 use bytes::Bytes;
 use proto::{
     admit,
-    mcp::Era,
+    mcp::{
+        Capabilities, Era,
+        bridge::{self, LogLevel},
+        merged::Naming,
+    },
     scan::{self, Body, Envelope, Refusal, Sender, splice},
     tagged_id::tagged,
 };
@@ -64,13 +64,52 @@ impl<'a> Edits<'a> {
         }
     }
 
-    /// Gives a request an id that no other one of its session at an HTTP server has, and a cancellation that id.
-    pub fn keep_ids_apart(&mut self, terms: &mut Terms, session: &Session) {
-        let (shared, original) = (&terms.shared, self.original);
+    /// Takes the server's name off the ids that an endpoint for several servers has given its client.
+    #[inline]
+    pub fn unname(&mut self, naming: Naming<'_>) {
+        self.apply(|message, bounds| {
+            let edited = naming.for_server(message)?;
+            Some(
+                scan::read(&edited, bounds, Sender::Client)
+                    .map(drop)
+                    .map(|()| edited),
+            )
+        });
+    }
+
+    /// Makes a Legacy request a Modern one. This must be the last edit, since it may leave out the second scan.
+    pub fn translate(&mut self, terms: &Terms) {
+        let session = terms.session.as_ref();
+        let none = Capabilities::default();
+        let capabilities = session.map_or(&none, |session| &session.capabilities);
+        let level =
+            session.map(|session| outgoing::log_level(terms, session).unwrap_or(LogLevel::INFO));
+        self.apply(|message, bounds| {
+            Some(bridge::translated_request(
+                message,
+                capabilities,
+                level,
+                bounds,
+            ))
+        });
+    }
+
+    /// Notes a request on its session's own connection. At an HTTP server with sessions it gets an id that no other one of the
+    /// session has, and its cancellation gets that id.
+    pub fn keep_ids_apart(&mut self, terms: &mut Terms, has_server_session: bool) {
+        let Some(session) = &terms.session else {
+            return;
+        };
+        let shared = &terms.shared;
         let requests = &shared.sessions.requests;
-        if let Some(id) = original.request_id() {
-            let request = requests.begin(session, id, shared.peers.are_possible());
-            if let Some(id) = request.tag.map(|tag| tagged(id, tag)) {
+        let server = terms.caller.is_member.then(|| terms.caller.server.clone());
+        if let Some(id) = self.original.request_id() {
+            terms.in_session = match has_server_session {
+                true => Some(requests.begin(session, id, server, shared.peers.are_possible())),
+                false => server.map(|server| requests.begin_untagged(session, id, server)),
+            };
+            if let Some(tag) = terms.in_session.as_ref().and_then(|request| request.tag) {
+                let id = tagged(id, tag);
                 self.apply(|message, bounds| {
                     Some(splice::with_id_and_token(
                         message,
@@ -81,8 +120,7 @@ impl<'a> Edits<'a> {
                     ))
                 });
             }
-            terms.in_session = Some(request);
-        } else if let Some(id) = original.cancelled_request_id()
+        } else if let Some(id) = self.original.cancelled_request_id()
             && let Some(Some(tag)) = requests.tag_of(session, id)
         {
             let id = tagged(id, tag);
@@ -99,14 +137,11 @@ impl<'a> Edits<'a> {
 
     /// Makes the CLIENT span of a sampled request the parent in its `_meta`.
     #[inline(never)]
-    pub fn carry_trace(&mut self, recorder: &mut Recorder, target: Option<&Target>) {
+    pub fn carry_trace(&mut self, recorder: &mut Recorder, target: &Target) {
         let bridged = match target {
-            Some(Target::Server(way)) => match &way.link {
-                Link::Bridge(bridge) => Some(bridge.client.version),
-                Link::Direct(_) => None,
-            },
-            Some(Target::Initialize | Target::Waiting(_) | Target::Unavailable(_)) => None,
-            Some(Target::End(_) | Target::Gateway(_)) | None => return,
+            Target::Server(way) => way.version,
+            Target::Initialize | Target::Waiting(_) | Target::Unavailable(_) => None,
+            Target::End(_) | Target::Gateway(_) => return,
         };
         let (request, now_ns) = (recorder.request(), recorder.read_ns());
         let trace = recorder.trace();

@@ -20,6 +20,7 @@ const RPC_GATEWAY: i64 = -32000;
 const INVALID_REQUEST: i64 = -32600;
 const INVALID_PARAMS: i64 = -32602;
 const INTERNAL_ERROR: i64 = -32603;
+const HEADER_MISMATCH: i64 = -32020;
 
 /// One way in which a request is rejected or fails.
 #[derive(Clone, Copy, Debug)]
@@ -176,6 +177,7 @@ mod rows {
     pub const NO_SESSION: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "session_missing", "GET and DELETE need an Mcp-Session-Id. For HTTP+SSE, add /sse to this path"), "POST");
     pub const NOTHING_TO_END: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "nothing_to_end", "This session holds nothing that could be ended"), "POST, GET");
     pub const SSE_ONLY: Rejection = allowing(refuse(S::METHOD_NOT_ALLOWED, RPC_GATEWAY, "method", "This path is for HTTP+SSE, which begins with GET. For streamable HTTP, leave out /sse"), "GET");
+    pub const PARAM_HEADER: Rejection = refuse(S::BAD_REQUEST, HEADER_MISMATCH, "header_mismatch", "An Mcp-Param header is missing or differs from its argument");
     pub const LOG_LEVEL: Rejection = refuse(S::OK, INVALID_PARAMS, "log_level", "params.level is no log level");
     pub const REQUEST_STATE: Rejection = refuse(S::OK, INVALID_PARAMS, "request_state", "No call waits for this requestState: it was used, is too old, or belongs to another request");
     pub const UNKNOWN_TASK: Rejection = refuse(S::OK, INVALID_PARAMS, "unknown_task", "Task not found: it is another grant's, it was not used for a day, or the cluster did not answer");
@@ -405,7 +407,7 @@ impl LocalReply {
         }
     }
 
-    /// For a call that waits for a person by this rule. It has no message yet.
+    /// What the record says of a call that has waited for a person by this rule, and ends without running. It has no message.
     pub fn held(rule: &str) -> Self {
         Self::denied(&Denial::new(Code::Approval, rule, ""), true, Vec::new())
     }

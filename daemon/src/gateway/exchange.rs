@@ -1,37 +1,36 @@
-//! What lasts until the server is done with a message: permits, reserved quota, record, deadline.
+//! What lasts until the server is done with a message.
+//!
+//! `decide` writes the [`Terms`] of a message: who sends it, what its server is sent ([`Outgoing`]), and what it holds meanwhile.
+//! Together with the audit record they are an [`Exchange`], which `forward` and then `relay` own. Whatever becomes of the call,
+//! dropping the exchange settles its charges, writes its record and frees its permits.
+
+mod ending;
 
 use super::{
-    access::Caller,
-    error::LocalReply,
-    record::Recorder,
-    route::Target,
-    state::SharedState,
-    stopped::{self, CutWatch},
+    access::Caller, record::Recorder, rounds::Rounds, route::OwnMessage, state::SharedState,
+    stopped::CutWatch,
 };
 use crate::{
-    drain::{Drain, Phase},
+    drain::Phase,
     http_client::HttpClient,
     permit::Permit,
-    sessions::{Claims, RequestInFlight, Session},
+    sessions::{Claims, RequestInFlight, Session, Slot, Unavailable, Way},
     upstream::{
-        Call, Context, Upstreams,
-        bridge::Requester,
+        Call, Connection, Context, Upstreams,
+        bridge::{Bridge, Requester},
         client::Client,
-        duplex::{CANCEL_GRACE, message::cancel},
     },
     view::{Binding, View},
 };
 use bytes::Bytes;
 use proto::{
     admit::PaidCall,
+    held::ForwardedCall,
     http1::Fields,
-    id::ServerName,
-    limit::Outcome,
-    mcp::Era,
-    policy::{Code, Policy},
-    replies::{Asked, Awaited, outcome_of_status},
+    mcp::{Era, merged::Naming},
+    policy::Policy,
+    replies::{Awaited, RequestKind, outcome_of_status},
     scan::{Envelope, Kind, Value},
-    tagged_id::tagged,
 };
 use smallvec::SmallVec;
 use std::{
@@ -40,10 +39,9 @@ use std::{
     pin::Pin,
     rc::Rc,
     sync::Arc,
-    task::{self, Poll, ready},
+    task::Poll,
     time::{Duration, Instant},
 };
-use tokio::time::timeout;
 
 /// What kind of message it is, as far as the reply is concerned.
 #[derive(Debug)]
@@ -86,13 +84,6 @@ impl ExchangeKind {
             }
             (_, Kind::Request) => Self::Request,
             _ => Self::Other,
-        }
-    }
-    /// Whether a JSON reply is checked before any of it goes on.
-    pub fn is_read_whole(&self) -> bool {
-        match self {
-            Self::Initialize | Self::List | Self::Stream | Self::Listen { .. } => true,
-            Self::Close | Self::Request | Self::Other => false,
         }
     }
     /// Whether the reply has no end of its own.
@@ -146,22 +137,34 @@ pub struct Terms {
     pub outgoing: Option<Outgoing>,
     /// The server may have received some of it.
     pub sent: bool,
-    pub target: Option<Target>,
+    /// The connection of a session that gets the message directly, and its version.
+    pub client: Option<Client>,
+    /// See [`Way::first_call`].
+    pub first_call: Option<Arc<Slot>>,
     pub calls_tool: bool,
     /// What a question of the server would let its client continue.
     pub paid: Option<PaidCall>,
+    /// What follows if a Modern server asks for input.
+    pub continuation: Option<Box<Continuation>>,
     /// The reply may be a task, at a server where other grants could name it.
     pub shares_tasks: bool,
     pub session: Option<Session>,
-    /// Of a request in a session at an HTTP server, until it is answered.
+    /// Of a request on its session's own connection, until it is answered.
     pub in_session: Option<RequestInFlight>,
-    /// The connections over which such a request is cancelled.
+    /// The connections over which a request is cancelled or continued.
     pub http: Option<Rc<HttpClient>>,
     /// For the reply that begins a session.
     pub session_id: Option<Arc<str>>,
     pub policy: Option<Arc<Policy>>,
-    /// The server whose list of tools this is, if the policy names tools or needs the types that they declare.
-    pub declares: Option<ServerName>,
+    /// The reply is a list of tools that the catalog needs.
+    pub notes_tools: bool,
+    /// The client is Legacy and the server Modern.
+    pub is_translated: bool,
+    /// At an endpoint for several servers: see [`Naming`].
+    pub names_in_requests: bool,
+    pub names_in_result: bool,
+    /// The server may ask the user something while the call is open, so the gateway alone keeps its deadline.
+    pub may_be_asked: bool,
     /// The revision of the view that the exchange was last checked by.
     pub view: u64,
     pub scan: proto::scan::Bounds,
@@ -180,11 +183,29 @@ pub struct Terms {
     pub permits: SmallVec<[Permit; 4]>,
 }
 
+/// What `forward` does with a message.
 pub enum Outgoing {
-    Call(Call),
+    Call(Connection, Call),
     /// Opens the session's stream.
-    Stream(Fields),
-    Bridged(Box<(Call, Requester)>),
+    Stream(Connection, Fields),
+    Bridged(Box<(Arc<Bridge>, Call, Requester)>),
+    /// Begins a session.
+    Initialize(Call),
+    /// Ends a session, which may be lost already.
+    End(Option<Way>),
+    /// Brings an answer to the call that waits under this key.
+    Answer(u128, Call),
+    /// The gateway deals with this message itself.
+    Own(OwnMessage, Option<Bytes>),
+    Unavailable(Box<Unavailable>),
+}
+
+/// What the gateway does with a Modern server's request for input.
+pub enum Continuation {
+    /// It asks a Legacy client, and repeats the request with the answers.
+    Rounds(Rounds),
+    /// It gives a Modern client the means to answer once without another approval.
+    Approved(ForwardedCall),
 }
 
 /// What becomes of an exchange whose client has left.
@@ -211,10 +232,6 @@ impl Terms {
             true => view.bounds.session_life,
             false => binding.server.timeout,
         };
-        let needs_list = |policy: &Arc<Policy>| policy.reads_arguments() || policy.names_tools();
-        let declares = (matches!(kind, ExchangeKind::List)
-            && binding.policy.as_ref().is_some_and(needs_list))
-        .then(|| binding.server.name.clone());
         let now = Instant::now();
         Box::new(Self {
             shared: shared.clone(),
@@ -224,7 +241,9 @@ impl Terms {
             era,
             outgoing: None,
             sent: false,
-            target: None,
+            client: None,
+            first_call: None,
+            continuation: None,
             calls_tool: false,
             paid: None,
             shares_tasks: false,
@@ -232,7 +251,11 @@ impl Terms {
             in_session: None,
             http: None,
             session_id: None,
-            declares,
+            notes_tools: false,
+            is_translated: false,
+            names_in_requests: false,
+            names_in_result: false,
+            may_be_asked: false,
             policy: binding.policy.clone(),
             view: view.revision,
             scan: view.bounds.scan(),
@@ -260,16 +283,48 @@ impl Terms {
             .sessions
             .claims(&self.caller.grant.id, &self.caller.server)
     }
+    /// The name under which a task is claimed: its id as the client knows it.
+    pub fn task_name(&self, task: &str) -> String {
+        match self.caller.is_member {
+            true => format!("{}:{task}", self.caller.server),
+            false => task.to_owned(),
+        }
+    }
+
+    pub fn rounds(&mut self) -> Option<&mut Rounds> {
+        match self.continuation.as_deref_mut()? {
+            Continuation::Rounds(rounds) => Some(rounds),
+            Continuation::Approved(_) => None,
+        }
+    }
+
+    /// Resolves when its client cancels a translated request. Its server has no session that the notification could go to.
+    pub fn cancellation(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let session = self.session.as_ref().filter(|_| self.is_translated)?.key;
+        let id = self.id.clone()?;
+        let waiting = self.shared.waiting.clone();
+        Some(async move { waiting.cancellation(Some(session), &id).await })
+    }
+
+    /// What decides at the deadline whether the call goes on.
+    pub fn question_clock(&self) -> Option<QuestionClock> {
+        Some(QuestionClock {
+            session: self.session.as_ref().filter(|_| self.may_be_asked)?.key,
+            patience: self.patience,
+            latest: self.latest,
+        })
+    }
+
     /// For a message of the gateway's own to the server.
-    fn context(&self, http: Rc<HttpClient>) -> Context {
+    pub fn context(&self) -> Context {
         Context {
             upstreams: Upstreams {
-                http,
+                http: self.http.clone().unwrap_or_default(),
                 stdio: self.shared.stdio.clone(),
                 credentials: self.shared.credentials.clone(),
             },
             bounds: self.shared.bounds(),
-            share: None,
+            share: Some(self.caller.bytes.clone()),
         }
     }
     /// The server reports progress: it has its whole timeout again.
@@ -305,26 +360,57 @@ impl Terms {
     }
 }
 
+/// Keeps a call's timeout from running while its session has a question open at the server.
+#[derive(Clone, Copy)]
+pub struct QuestionClock {
+    session: u64,
+    patience: Duration,
+    latest: Instant,
+}
+
+impl QuestionClock {
+    /// The next deadline of a call whose deadline has come; `None`: its time is over. The server has its whole timeout again
+    /// after an answer.
+    pub async fn extended(self, shared: &SharedState, caller: &Caller) -> Option<Instant> {
+        let claims = shared.sessions.claims(&caller.grant.id, &caller.server);
+        let since = claims.since_last_question(self.session).await?;
+        let now = Instant::now();
+        let deadline = (now + self.patience.checked_sub(since)?).min(self.latest);
+        (deadline > now).then_some(deadline)
+    }
+}
+
 impl Exchange {
     /// What the server's messages are read against.
+    #[inline]
     pub fn awaited(&self) -> Awaited<'_> {
         let terms = &*self.terms;
         Awaited {
-            asked: match terms.kind {
-                ExchangeKind::Initialize => Asked::Initialize,
-                ExchangeKind::List => Asked::ToolList,
-                ExchangeKind::Stream => Asked::Stream,
+            request: match terms.kind {
+                ExchangeKind::Initialize => RequestKind::Initialize,
+                ExchangeKind::List => RequestKind::ToolList,
+                ExchangeKind::Stream => RequestKind::Stream,
                 ExchangeKind::Listen { .. }
                 | ExchangeKind::Close
                 | ExchangeKind::Request
-                | ExchangeKind::Other => Asked::Other,
+                | ExchangeKind::Other => RequestKind::Other,
             },
             id: terms.id.as_deref(),
             era: terms.era,
             policy: terms.policy.as_deref(),
-            has_failed: self.recorder.upstream_status() >= 400,
-            may_go_on: terms.shares_tasks || terms.paid.is_some(),
+            status: self.recorder.upstream_status(),
+            has_tags: terms.has_tags(),
+            notes_sequel: terms.shares_tasks || terms.paid.is_some(),
+            notes_tools: terms.notes_tools,
+            takes_question: terms.continuation.is_some(),
+            is_translated: terms.is_translated,
+            naming: terms.caller.is_member.then(|| Naming {
+                server: &terms.caller.server,
+                in_requests: terms.names_in_requests,
+                in_result: terms.names_in_result,
+            }),
             bounds: &terms.scan,
+            bytes_max: terms.reply_bytes,
         }
     }
     /// Settles if the server's HTTP status alone says what became of the call.
@@ -332,133 +418,5 @@ impl Exchange {
         if let Some(outcome) = outcome_of_status(self.recorder.upstream_status()) {
             self.recorder.settle(outcome);
         }
-    }
-    /// Ends with the gateway's own reply.
-    pub fn reject(mut self, reply: LocalReply) -> LocalReply {
-        let upstream = self.recorder.upstream_status();
-        self.recorder.answered(&reply);
-        if reply.label == Code::Stopped.as_str() {
-            self.recorder.cut();
-        }
-        self.recorder.status(reply.status.as_u16(), upstream);
-        reply
-    }
-    /// Ends with a whole reply.
-    pub fn finish(mut self, bytes: Bytes) -> Bytes {
-        self.recorder.sent(bytes.len());
-        self.end_whole();
-        bytes
-    }
-    /// The reply is over, whether its client still waits or not.
-    pub fn end_whole(mut self) {
-        match self.terms.left.get() {
-            true => self.recorder.client_left(),
-            false => self.recorder.complete(),
-        }
-    }
-    /// The client has left and the connection to the server is closed.
-    pub fn end_abandoned(mut self) {
-        self.recorder.client_left();
-        if !self.terms.sent {
-            self.recorder.settle(Outcome::Unsent);
-        } else if self.terms.after_client() == AfterClient::Cancelled {
-            self.keep_permits();
-        }
-    }
-    /// Ready once a stop has cut the exchange.
-    pub fn poll_cut(&mut self, cx: &task::Context<'_>) -> Poll<()> {
-        let Terms {
-            cut,
-            shared,
-            caller,
-            ..
-        } = &mut *self.terms;
-        ready!(cut.poll(cx, shared, caller));
-        self.cut();
-        Poll::Ready(())
-    }
-    /// A stop ends the call, and its server is told. Returns the reply for a client that has none yet.
-    #[cold]
-    pub fn cut(&mut self) -> LocalReply {
-        let terms = &*self.terms;
-        let (id, request) = (terms.id.as_deref(), self.recorder.request());
-        let reply = stopped::cut_reply(id, terms.calls_tool, terms.era, request);
-        if let (Some(id), Some(session)) = (id, &terms.session) {
-            let direct = terms.target.as_ref().and_then(Target::direct);
-            match (direct, &terms.caller.upstream) {
-                (Some(connection), Some((server, _))) if connection.is_held() => {
-                    let client = Client::new(connection.clone(), session.version, server);
-                    let (notice, context) = (cancel(id, "stopped"), terms.context(Rc::default()));
-                    tokio::task::spawn_local(async move {
-                        let _ = timeout(CANCEL_GRACE, client.tell(&notice, &context)).await;
-                    });
-                }
-                _ => terms.shared.waiting.cancel(session.key, id),
-            }
-        }
-        self.recorder.stopped();
-        match self.terms.sent {
-            true => self.time_out(),
-            false => self.recorder.settle(Outcome::Unsent),
-        }
-        reply
-    }
-    /// The call has missed its deadline. In a session a closed connection cancels nothing, so the server is told.
-    #[cold]
-    pub fn time_out(&mut self) {
-        let terms = &*self.terms;
-        if let (Some(request), Some(id), Some(session)) =
-            (&terms.in_session, &terms.id, &terms.session)
-            && let (Some(http), Some((server, _))) = (terms.http.clone(), &terms.caller.upstream)
-            && let Some(connection) = terms.target.as_ref().and_then(Target::direct)
-            && terms.shared.drain.phase() < Phase::Ended
-        {
-            let context = terms.context(http);
-            let id = request
-                .tag
-                .map_or_else(|| id.to_vec(), |tag| tagged(id, tag));
-            Client::new(connection.clone(), session.version, server).cancel(&id, &context);
-        }
-        self.keep_permits();
-    }
-    /// The gateway has ended a call that has no reply, at its deadline or with its session for example. The server may go on
-    /// all the same, so the permits stay taken for a while.
-    pub fn keep_permits(&mut self) {
-        let permits = (
-            std::mem::take(&mut self.terms.permits),
-            self.recorder.take_permits(),
-            self.terms.in_session.take(),
-        );
-        self.keep(permits, Instant::now() + CANCEL_GRACE);
-    }
-    /// The stream is over but the call is not: its client may fetch the reply from any node, or never. Limits on calls in flight
-    /// count it for as long as it may last.
-    pub fn detach(&mut self) {
-        let permits = self
-            .recorder
-            .take_permits()
-            .filter(|taken| !taken.is_empty());
-        let request = self
-            .terms
-            .in_session
-            .take()
-            .and_then(RequestInFlight::detached);
-        if permits.is_some() || request.is_some() {
-            self.keep((permits, request), self.terms.deadline);
-        }
-    }
-    fn keep(&self, permits: impl Sized + 'static, until: Instant) {
-        let shared = self.terms.shared.clone();
-        if shared.drain.phase() >= Phase::Stopping {
-            return;
-        }
-        tokio::task::spawn_local(async move {
-            let mut phases = shared.drain.subscribe();
-            tokio::select! {
-                () = tokio::time::sleep_until(until.into()) => {}
-                () = Drain::reached(&mut phases, Phase::Stopping) => {}
-            }
-            drop(permits);
-        });
     }
 }

@@ -5,8 +5,9 @@ use super::{
     error::{self, Failure, LocalReply},
     exchange::{Exchange, Outgoing, Terms, unless_abandoned},
     initialize::initialize,
+    outgoing,
     record::Recorder,
-    route::{OwnMessage, Target},
+    route::OwnMessage,
     state::Worker,
     unconnected,
 };
@@ -15,18 +16,20 @@ use crate::{
     metrics::Stage,
     sessions::{Access, Link, Owner, Way},
     upstream::{
-        Body, Connection, ErrorKind, Reply,
-        client::{Client, may_be_mismatch, may_be_sse},
+        Body, Connection, Error, ErrorKind, Reply,
+        client::{may_be_mismatch, may_be_sse},
         duplex, messages,
     },
 };
+use futures_util::future::OptionFuture;
 use http::StatusCode;
 use proto::{
+    http1::FieldName,
     limit::Outcome,
     mcp::{self, Era},
-    replies::outcome_of_status,
 };
 use std::{future::poll_fn, mem::take, pin::pin, sync::Arc};
+use tokio::{sync::mpsc, time::sleep_until};
 
 /// How an exchange goes on.
 pub enum Forwarded {
@@ -49,7 +52,12 @@ pub async fn forward(
     let (left, after) = (exchange.terms.left.clone(), exchange.terms.after_client());
     let (mut cut, caller) = (take(&mut exchange.terms.cut), exchange.terms.caller.clone());
     let sent = {
-        let mut sending = pin!(send(worker, &mut exchange, &bounds));
+        let mut sending = pin!(async {
+            match exchange.terms.may_be_asked || exchange.terms.is_translated {
+                true => Box::pin(send_watched(worker, &mut exchange, &bounds)).await,
+                false => send(worker, &mut exchange, &bounds).await,
+            }
+        });
         let sending = poll_fn(|cx| cut.unless_cut(cx, &worker.shared, &caller, sending.as_mut()));
         unless_abandoned(&left, after, pin!(sending)).await
     };
@@ -100,44 +108,87 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
     forwarded
 }
 
+/// Sends a request that its client can cancel here, or whose deadline moves while its user is asked something.
+async fn send_watched(
+    worker: &Worker,
+    exchange: &mut Exchange,
+    bounds: &Arc<Bounds>,
+) -> Result<Reply, Failure> {
+    let terms = &*exchange.terms;
+    let caller = terms.caller.clone();
+    let clock = terms.question_clock();
+    let mut deadline = terms.deadline;
+    let cancellation = OptionFuture::from(terms.cancellation());
+    let expiry = terms.may_be_asked.then_some(async {
+        loop {
+            sleep_until(deadline.into()).await;
+            deadline = Box::pin(clock?.extended(&worker.shared, &caller)).await?;
+        }
+    });
+    let sent = tokio::select! {
+    biased;
+    sent = send(worker, exchange, bounds) => Some(sent),
+    Some(()) = cancellation => {
+    // A stream without a response is the reply to a request that was cancelled.
+    let mut reply = Reply::new(Body::Channel(mpsc::channel(1).1));
+    reply.headers.insert(FieldName::ContentType, "text/event-stream");
+    Some(Ok(reply))
+    }
+    Some(None::<()>) = OptionFuture::from(expiry) => None,
+    };
+    exchange.terms.deadline = deadline;
+    let late = Error {
+        kind: ErrorKind::Timeout,
+        unsent: !exchange.terms.sent,
+        detail: String::new(),
+    };
+    sent.unwrap_or_else(|| {
+        Err(Error {
+            detail: "no reply before the deadline".into(),
+            ..late
+        }
+        .into())
+    })
+}
+
 async fn send(
     worker: &Worker,
     exchange: &mut Exchange,
     bounds: &Arc<Bounds>,
 ) -> Result<Reply, Failure> {
     let terms = &mut *exchange.terms;
-    if let Some(Target::Server(way)) = &terms.target
-        && let Some(slot) = way.first_call.as_ref().filter(|_| terms.calls_tool)
-        && !Box::pin(worker.shared.sessions.begin_call(slot, bounds.session_life)).await
+    if let Some(slot) = terms.first_call.take()
+        && !Box::pin(
+            worker
+                .shared
+                .sessions
+                .begin_call(&slot, bounds.session_life),
+        )
+        .await
     {
         return Err(LocalReply::restarted(terms.id.as_deref(), terms.era).into());
     }
-    let Some(Target::Server(Way {
-        link: Link::Direct(connection),
-        ..
-    })) = &terms.target
-    else {
-        return Box::pin(send_otherwise(worker, exchange, bounds)).await;
-    };
     let upstreams = &worker.upstreams;
-    if terms.in_session.is_some() {
+    if terms.session.is_some() || terms.is_translated {
         terms.http = Some(upstreams.http.clone());
     }
-    let reply = match terms.outgoing.take() {
-        Some(Outgoing::Call(call)) => {
-            connection
+    let (connection, reply) = match terms.outgoing.take() {
+        Some(Outgoing::Call(connection, call)) => {
+            let reply = connection
                 .call(upstreams, call, bounds, &mut terms.sent)
-                .await?
+                .await?;
+            (connection, reply)
         }
-        Some(Outgoing::Stream(headers)) => {
-            Box::pin(connection.stream(upstreams, headers, bounds)).await?
+        Some(Outgoing::Stream(connection, headers)) => {
+            let reply = Box::pin(connection.stream(upstreams, headers, bounds)).await?;
+            (connection, reply)
         }
-        Some(Outgoing::Bridged(_)) | None => return Err(error::INTERNAL.reply(None).into()),
+        other => return Box::pin(send_otherwise(worker, exchange, other, bounds)).await,
     };
     let status = reply.status;
     if (may_be_mismatch(status)
         || terms.session.is_none() && terms.id.is_some() && may_be_sse(status))
-        && Box::pin(is_mismatch(worker, terms, connection, status, bounds)).await
+        && Box::pin(is_mismatch(worker, terms, &connection, status, bounds)).await
     {
         return Err(Failure::Mismatch);
     }
@@ -155,7 +206,7 @@ async fn is_mismatch(
     let Some(access) = worker.access(&terms.caller, bounds) else {
         return false;
     };
-    let Some(session) = &terms.session else {
+    let (Some(session), Some(client)) = (&terms.session, &terms.client) else {
         if !may_be_mismatch(status) {
             // This status may come from a tool that has run, unless the URL is that of a stream of HTTP+SSE.
             if access.profile.learned().is_none() && connection.finds_transport() {
@@ -164,101 +215,91 @@ async fn is_mismatch(
             return access.profile.is_sse();
         }
         access.profile.probe(access.server, &access.context()).await;
-        return access
-            .profile
-            .learned()
-            .is_some_and(|learned| learned.rejects_modern == Some(status));
+        let learned = access.profile.learned();
+        let is_mismatch = learned.is_some_and(|learned| learned.rejects_modern == Some(status));
+        if !is_mismatch
+            && terms.is_translated
+            && terms.calls_tool
+            && status == StatusCode::BAD_REQUEST
+        {
+            // The tool may need other `Mcp-Param-*` headers now.
+            outgoing::learn_tools(worker, &terms.caller, connection, &access.context()).await;
+        }
+        return is_mismatch;
     };
-    let client = Client::new(connection.clone(), session.version, access.server);
     let is_lost =
         status != StatusCode::METHOD_NOT_ALLOWED && client.is_lost(status, &access.context()).await;
     if is_lost {
-        worker
-            .shared
-            .sessions
-            .lose(Owner::Session(session), &access, connection);
+        let owner = match session.location {
+            Some(_) => Owner::Session(session),
+            None => Owner::Member(session, &[]),
+        };
+        worker.shared.sessions.lose(owner, &access, connection);
     }
     is_lost
 }
 
-/// For every target but a server that gets the message as it is.
+/// For everything that does not go to a server over a connection of its own.
 async fn send_otherwise(
     worker: &Worker,
     exchange: &mut Exchange,
+    outgoing: Option<Outgoing>,
     bounds: &Arc<Bounds>,
 ) -> Result<Reply, Failure> {
-    let (shared, terms) = (&worker.shared, &mut *exchange.terms);
-    let (caller, id) = (terms.caller.clone(), terms.id.clone());
+    let shared = &worker.shared;
+    let terms = &mut *exchange.terms;
+    let caller = terms.caller.clone();
+    let id = terms.id.clone();
     let internal = || Failure::from(error::INTERNAL.reply(id.as_deref()));
     let access = worker.access(&caller, bounds).ok_or_else(internal)?;
-    match (
-        terms.target.take().ok_or_else(internal)?,
-        terms.outgoing.take(),
-    ) {
-        (
-            Target::Server(Way {
-                link: Link::Bridge(bridge),
-                permit,
-                ..
-            }),
-            Some(Outgoing::Bridged(bridged)),
-        ) => {
-            let (call, mut requester) = *bridged;
-            terms.permits.extend(permit);
-            // The server may work for longer than this exchange lasts, which ends when a Modern client is asked something.
-            requester.permits = Box::new((
-                std::mem::take(&mut terms.permits),
-                exchange.recorder.take_permits(),
-            ));
-            terms.sent = true;
-            let mut reply = bridge.call(call, requester, access.context()).await?;
-            if terms.era == Era::Legacy && id.is_some() && may_be_mismatch(reply.status) {
-                // The client would take this status for the end of its session. For the charges it counts all the same.
-                let outcome = outcome_of_status(reply.status.as_u16());
-                exchange.recorder.settle(outcome.unwrap_or(Outcome::Acted));
-                reply.status = StatusCode::OK;
+    match outgoing.ok_or_else(internal)? {
+        Outgoing::Bridged(bridged) => {
+            let (bridge, call, mut requester) = *bridged;
+            if !terms.is_translated && !terms.kind.is_endless() {
+                // The server may work for longer than this exchange lasts, which ends when a Modern client is asked something.
+                requester.permits =
+                    Box::new((take(&mut terms.permits), exchange.recorder.take_permits()));
             }
-            Ok(reply)
+            terms.sent = true;
+            Ok(bridge.call(call, requester, access.context()).await?)
         }
-        (Target::Waiting(key), Some(Outgoing::Call(call))) if terms.era == Era::Modern => {
+        Outgoing::Answer(key, call) if terms.era == Era::Modern => {
             let resumed = shared.waiting.resume(key, call, &access.context()).await;
             Ok(resumed.ok_or_else(|| error::REQUEST_STATE.reply(id.as_deref()))??)
         }
-        (Target::Waiting(key), Some(Outgoing::Call(call))) => {
+        Outgoing::Answer(key, call) => {
             shared.waiting.answer(key, call.body);
             Ok(acknowledge(None))
         }
-        (Target::Gateway(OwnMessage::AwaitConnection), outgoing) => {
-            let request = match &outgoing {
-                Some(Outgoing::Call(call)) => Some(&call.body[..]),
-                Some(Outgoing::Stream(_) | Outgoing::Bridged(_)) | None => None,
-            };
-            unconnected::changes(shared, &caller, request).ok_or_else(internal)
+        Outgoing::Own(OwnMessage::AwaitConnection, request) => {
+            unconnected::changes(shared, &caller, request.as_deref()).ok_or_else(internal)
         }
-        (Target::Gateway(message), _) => {
+        Outgoing::Own(message, _) => {
             match (message, &terms.session) {
                 (OwnMessage::Cancel(id), Some(session)) => shared.waiting.cancel(session.key, &id),
                 (OwnMessage::SetLevel(level), Some(session)) => {
-                    shared.sessions.set_log_level(session, &access, level)
+                    shared
+                        .sessions
+                        .set_log_level(session, caller.owner(), &caller.endpoint, level);
                 }
                 (OwnMessage::Other | OwnMessage::AwaitConnection, _) | (_, None) => {}
             }
             Ok(acknowledge(id.as_deref()))
         }
-        (Target::Initialize, Some(Outgoing::Call(call))) => {
+        Outgoing::Initialize(call) => {
             let began_ns = Some(exchange.recorder.arrived_ns());
             let access = Access { began_ns, ..access };
             Box::pin(initialize(shared, &access, terms, call)).await
         }
-        (Target::End(way), _) => {
+        Outgoing::End(way) => {
             let upstream = Box::pin(end(&access, terms, way)).await;
             exchange
                 .recorder
                 .status(0, upstream.map_or(0, |status| status.as_u16()));
             Err(LocalReply::session_ended().into())
         }
-        (Target::Unavailable(unavailable), _) => Err(Failure::of(*unavailable, id.as_deref())),
-        (Target::Server(_) | Target::Waiting(_) | Target::Initialize, _) => Err(internal()),
+        Outgoing::Unavailable(unavailable) => Err(Failure::of(*unavailable, id.as_deref())),
+        Outgoing::Call(..) | Outgoing::Stream(..) => Err(internal()),
     }
 }
 

@@ -210,10 +210,6 @@ impl Recorder {
     pub fn policy(&mut self, policy: &Policy) {
         self.record.policy = Some((policy.name.clone(), policy.revision.clone()));
     }
-    /// Notes who signed in.
-    pub fn person(&mut self, person: Arc<str>) {
-        self.record.person = Some(person);
-    }
     /// Notes the approval that the call waits for, or spends.
     pub fn approval(&mut self, id: ApprovalId) {
         self.record.approval = Some(id);

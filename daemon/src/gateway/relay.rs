@@ -1,24 +1,31 @@
-//! Stage 6: the reply, streamed through; held whole only where a list must be filtered or a session begins.
+//! Stage 6: the reply goes to the client through the reader of replies, as JSON (`body::json`) or as events (`stream`). This file
+//! decides what the head says, and when it is sent.
 
 use super::{
-    body::{JsonBody, ResponseBody, respond},
+    body::{Passing, ResponseBody, event_stream, respond},
     error::{self, Rejection},
-    exchange::{Exchange, ExchangeKind, Terms, unless_abandoned},
+    exchange::{Exchange, ExchangeKind, Terms},
     headers, inspect, stream, unconnected,
 };
 use crate::{
-    bounds::Bounds,
-    budget::HeldBytes,
     http_io::Response,
-    upstream::{self, Body, ErrorKind, decode::Decoder, http::credentials, messages::is_media},
+    timer::DeadlineTimer,
+    upstream::{
+        self, Body, ErrorKind, client::may_be_mismatch, decode::Decoder, http::credentials,
+        messages::is_media,
+    },
 };
 use bytes::Bytes;
 use http::StatusCode;
 use proto::{
     http1::{FieldName, Fields},
-    mcp,
+    mcp::{self, Era},
+    replies::Buffering,
 };
-use std::{future::poll_fn, pin::pin};
+use std::{
+    future::poll_fn,
+    task::{Poll, ready},
+};
 
 pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<ResponseBody> {
     let Response {
@@ -64,20 +71,16 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         );
     }
     let events = is_media(&theirs, "text/event-stream");
-    let filters = exchange.awaited().filters();
-    let inspected = match status.is_success() {
-        true => {
-            exchange.recorder.holds()
-                || filters
-                || terms.declares.is_some()
-                || terms.session_id.is_some()
-        }
-        // A list is a list under any status.
-        false => matches!(terms.kind, ExchangeKind::List) && filters,
-    };
+    let mut buffering = exchange.awaited().buffering();
     let decoder = match Decoder::of(&theirs) {
         Ok(decoder) => decoder,
-        Err(_) if !inspected && !events => None,
+        Err(_)
+            if buffering == Buffering::UntilId
+                && !events
+                && !(status.is_success() && exchange.recorder.holds()) =>
+        {
+            None
+        }
         Err(encoding) => {
             let detail = format!("reply in an encoding that was not requested: {encoding}");
             return refuse(exchange, &detail);
@@ -91,114 +94,149 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     if is_stream {
         head.insert(FieldName::XAccelBuffering, "no");
         head.insert(FieldName::CacheControl, "no-cache");
-        let phases = terms.shared.drain.subscribe();
-        let out = ResponseBody::relayed(phases, None, |out| {
-            stream::run(body, decoder, exchange, out)
-        });
-        return response(status, head, out);
+        return response(status, head, self::events(body, decoder, exchange));
     }
-    if body.is_end() {
+    if decoder.is_some() {
+        // The bound on what is held also bounds what a small body may decode to.
+        buffering = Buffering::Whole;
+        head.remove(FieldName::ContentEncoding);
+    }
+    let mut status = status;
+    if !status.is_success() {
+        status = failure_for_client(status, &mut head, &mut exchange);
+    }
+    if body.is_end() && !exchange.terms.is_translated {
         // HTTP would not read a body that was announced to be empty.
         exchange.finish(Bytes::new());
         return response(status, head, ResponseBody::full(Bytes::new()));
     }
-    if decoder.is_some() || inspected && terms.kind.is_read_whole() {
-        return Box::pin(hold(status, head, body, decoder, exchange)).await;
-    }
-    match JsonBody::begin(body, exchange).await {
-        Ok(body) => response(status, head, body),
-        Err((exchange, detail)) => refuse(exchange, &detail),
+
+    // What came together with the head is checked before anything is sent, so that an error can take its place.
+    let mut passing = Passing::new(body, decoder, buffering, exchange);
+    let first = match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
+        Poll::Ready(first) => first,
+        Poll::Pending if buffering == Buffering::UntilId => {
+            return response(status, head, passing.into_body(None));
+        }
+        Poll::Pending => match Box::pin(first_piece(&mut passing)).await {
+            Ok(first) => first,
+            Err(interruption) => return interrupted(passing.exchange, interruption),
+        },
+    };
+    match first.transpose() {
+        Ok(Some(first)) if !passing.body.is_end() => {
+            response(status, head, passing.into_body(Some(first)))
+        }
+        Ok(whole) => {
+            let mut exchange = passing.exchange;
+            if let Some(round) = inspect::next_round(&mut exchange.terms) {
+                return event_stream(self::events(round, None, exchange));
+            }
+            exchange.end_whole();
+            response(status, head, ResponseBody::Full(whole))
+        }
+        Err(_)
+            if buffering == Buffering::Whole
+                && passing.exchange.recorder.upstream_status() >= 400 =>
+        {
+            // The status is what matters; the body with it may be anything.
+            let mut exchange = passing.exchange;
+            exchange.recorder.failed(error::REPLY.label, "complete");
+            head.insert(FieldName::ContentType, "application/json");
+            let error = mcp::error(
+                exchange.terms.id.as_deref(),
+                -32603,
+                error::REPLY.message,
+                None,
+            );
+            response(
+                status,
+                head,
+                ResponseBody::full(exchange.finish(error.into())),
+            )
+        }
+        Err(detail) => refuse(passing.exchange, &detail),
     }
 }
 
-/// Holds a JSON reply whole, checks it, and only then lets it go.
-async fn hold(
+fn events(body: Body, decoder: Option<Decoder>, exchange: Exchange) -> ResponseBody {
+    let phases = exchange.terms.shared.drain.subscribe();
+    ResponseBody::relayed(phases, None, |out| {
+        stream::run(body, decoder, exchange, out)
+    })
+}
+
+/// The status that the client gets for a failure. On a connection that is not its own, a Legacy client would take some
+/// statuses for the end of its session. For the charges they count all the same.
+#[cold]
+fn failure_for_client(
     status: StatusCode,
-    mut head: Fields,
-    mut body: Body,
-    decoder: Option<Decoder>,
-    mut exchange: Exchange,
-) -> Response<ResponseBody> {
-    let deadline = tokio::time::Instant::from_std(exchange.terms.deadline);
-    let held = exchange.terms.caller.bytes.hold();
-    let bounds = exchange.terms.shared.bounds();
-    let (left, after) = (exchange.terms.left.clone(), exchange.terms.after_client());
-    let collected = {
-        let collecting = collect(&mut body, decoder, held, &bounds);
-        let mut collecting = pin!(tokio::time::timeout_at(deadline, collecting));
+    head: &mut Fields,
+    exchange: &mut Exchange,
+) -> StatusCode {
+    let terms = &exchange.terms;
+    if terms.is_translated {
+        head.insert(FieldName::ContentType, "application/json");
+    }
+    let is_foreign = terms.era == Era::Legacy && terms.client.is_none() && terms.sent;
+    let is_request = matches!(terms.kind, ExchangeKind::Request | ExchangeKind::List);
+    if !(is_foreign && is_request && may_be_mismatch(status)) {
+        return status;
+    }
+    exchange
+        .recorder
+        .status(StatusCode::OK.as_u16(), status.as_u16());
+    StatusCode::OK
+}
+
+/// Why a reply that is held back is not waited for any longer.
+enum Interruption {
+    ClientLeft,
+    Cut,
+    Deadline,
+}
+
+/// Waits until the reader lets something pass, or the reply has ended.
+async fn first_piece(passing: &mut Passing) -> Result<Option<Result<Bytes, String>>, Interruption> {
+    let mut timer = DeadlineTimer::default();
+    poll_fn(|cx| {
+        if passing.exchange.terms.is_abandoned() {
+            return Poll::Ready(Err(Interruption::ClientLeft));
+        }
+        if let Poll::Ready(first) = passing.poll(cx) {
+            return Poll::Ready(Ok(first));
+        }
         let Terms {
             cut,
             shared,
             caller,
+            deadline,
             ..
-        } = &mut *exchange.terms;
-        let collecting = poll_fn(|cx| cut.unless_cut(cx, shared, caller, collecting.as_mut()));
-        unless_abandoned(&left, after, pin!(collecting)).await
-    };
-    let bytes = match collected {
-        Some(Some(Ok(Ok(bytes)))) => bytes,
-        Some(Some(Ok(Err(detail)))) => return refuse(exchange, &detail),
-        Some(None) => {
-            let reply = exchange.cut();
-            return respond(exchange.reject(reply));
+        } = &mut *passing.exchange.terms;
+        if cut.poll(cx, shared, caller).is_ready() {
+            return Poll::Ready(Err(Interruption::Cut));
         }
-        Some(Some(Err(_))) => {
-            exchange.time_out();
-            return reject(exchange, error::TIMEOUT);
-        }
-        None => {
-            exchange.end_abandoned();
-            return respond(error::CLIENT_LEFT.reply(None));
-        }
-    };
-    if bytes.is_empty() {
-        exchange.finish(Bytes::new());
-        return response(status, head, ResponseBody::full(Bytes::new()));
-    }
-    let bytes = match inspect::message(&bytes, &mut exchange) {
-        Ok(Some(changed)) => changed,
-        Ok(None) => bytes,
-        Err(_) if !status.is_success() => {
-            // The status is what matters; the body with it may be anything.
-            body.close();
-            exchange.recorder.failed(error::REPLY.label, "complete");
-            head.insert(FieldName::ContentType, "application/json");
-            let id = exchange.terms.id.as_deref();
-            mcp::error(id, -32603, error::REPLY.message, None).into()
-        }
-        Err(detail) => {
-            body.close();
-            return refuse(exchange, &detail);
-        }
-    };
-    head.remove(FieldName::ContentEncoding);
-    response(status, head, ResponseBody::full(exchange.finish(bytes)))
+        ready!(passing.body.poll_deadline(cx, *deadline, &mut timer));
+        Poll::Ready(Err(Interruption::Deadline))
+    })
+    .await
 }
 
-async fn collect(
-    body: &mut Body,
-    mut decoder: Option<Decoder>,
-    mut held: HeldBytes,
-    bounds: &Bounds,
-) -> Result<Bytes, String> {
-    let max = bounds.reply_bytes;
-    let mut whole = Vec::new();
-    while let Some(chunk) = poll_fn(|cx| body.poll_data(cx)).await {
-        let chunk = chunk.map_err(|error| error.detail)?;
-        match &mut decoder {
-            Some(decoder) => decoder.push(&chunk, max - whole.len(), &mut whole)?,
-            None => whole.extend_from_slice(&chunk),
+fn interrupted(mut exchange: Exchange, interruption: Interruption) -> Response<ResponseBody> {
+    match interruption {
+        Interruption::ClientLeft => {
+            exchange.end_abandoned();
+            respond(error::CLIENT_LEFT.reply(None))
         }
-        if whole.len() > max {
-            return Err(format!("reply over {max} bytes (bounds.reply_bytes)"));
+        Interruption::Cut => {
+            let reply = exchange.cut();
+            respond(exchange.reject(reply))
         }
-        held.set(whole.capacity(), bounds)
-            .map_err(|exceeded| format!("no memory for the reply: {exceeded:?} budget exceeded"))?;
+        Interruption::Deadline => {
+            exchange.time_out();
+            reject(exchange, error::TIMEOUT)
+        }
     }
-    if let Some(decoder) = decoder {
-        decoder.finish(&mut whole)?;
-    }
-    Ok(held.with(whole.into()))
 }
 
 fn reject(exchange: Exchange, row: Rejection) -> Response<ResponseBody> {

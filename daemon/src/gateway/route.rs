@@ -1,5 +1,8 @@
-//! Stage 3: where does a message go? To its server as it is, through the bridge, to a call that waits for it, or to another
-//! node. Nothing of the message is sent here.
+//! Stage 3: where does a message go? Nothing of it is sent here.
+//!
+//! The [`Dialect`] of a request says whose connection it takes. A [`Route`] leads to another node, or to a [`Target`] on this one.
+//! A session has a connection of its own in its own era wherever the server speaks that. A Modern HTTP server needs no
+//! connection, whatever the client's era. Everything else shares one, through the bridge.
 
 mod dialect;
 
@@ -8,7 +11,7 @@ pub use dialect::{Dialect, dialect, session, stream_session};
 use super::{
     context::RequestContext,
     error::{self, LocalReply},
-    state::Worker,
+    state::{SharedState, Worker},
     unconnected,
 };
 use crate::{
@@ -20,9 +23,8 @@ use crate::{
 use dialect::is_listing;
 use http::Method;
 use proto::{
-    admit,
     id::NodeId,
-    mcp::{Capabilities, Era, bridge::LogLevel},
+    mcp::{Capabilities, Era, MODERN, bridge::LogLevel},
     scan::{Envelope, Kind},
 };
 use std::time::Duration;
@@ -57,7 +59,23 @@ impl Target {
         matches!(self, Self::Server(Way { link: Link::Bridge(bridge), .. }) if bridge.client.era() == Era::Legacy)
     }
 
-    /// The connection to a server that gets the message untranslated.
+    pub fn is_bridge(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(Way {
+                link: Link::Bridge(_),
+                ..
+            })
+        )
+    }
+
+    /// Whether a message of this era must be made a Modern one.
+    #[inline]
+    pub fn translates(&self, era: Era) -> bool {
+        era == Era::Legacy && matches!(self, Self::Server(way) if way.version == Some(MODERN[0]))
+    }
+
+    /// The connection to the server, unless the message goes through the bridge.
     pub fn direct(&self) -> Option<&Connection> {
         let Self::Server(Way {
             link: Link::Direct(connection),
@@ -104,40 +122,44 @@ fn known(
     dialect: &Dialect,
 ) -> Option<Route> {
     if dialect.era == Era::Legacy {
-        return match worker
-            .shared
-            .sessions
-            .known(Owner::Session(dialect.own_session()?), &access)?
-        {
+        dialect.session.as_ref()?;
+        let Some(owner) = dialect.own_connection(&context.caller, &access) else {
+            let is_for_server =
+                access.profile.is_modern() && matches!(own_message(message, Era::Legacy), Ok(None));
+            return modern(&access).filter(|_| is_for_server);
+        };
+        return match worker.shared.sessions.known(owner, &access)? {
             Found::Here(way) => Some(Route::Here(Target::Server(way))),
             Found::Node(_) | Found::Ended => None,
         };
     }
-    // A node that has just started may get the answer to another node's question.
-    let is_ordinary = message.method != "server/discover" && message.input_responses.is_none();
-    let is_plain = match context.caller.is_member {
-        true => {
-            // The bridge names the server in its questions and tasks, and makes the headers of a tool that `call_tool` calls.
-            let searches = context
-                .view
-                .endpoints
-                .get(&context.caller.endpoint)
-                .is_some_and(|endpoint| endpoint.search);
-            access.profile.is_modern()
-                && !searches
-                && !Capabilities::of(message).answers("elicitation/create")
-                && !admit::mentions_tasks(message)
-                && !message.method.starts_with("tasks/")
-        }
-        false => !access.profile.is_legacy() && (is_ordinary || access.profile.is_modern()),
-    };
-    as_it_is(&access).filter(|_| is_plain)
+    // A node that has just started may get the answer to another node's question. An endpoint for several servers must learn
+    // what each of them speaks.
+    let is_ordinary = message.method != "server/discover"
+        && message.input_responses.is_none()
+        && !context.caller.is_member;
+    let is_plain = access.profile.is_modern() || is_ordinary && !access.profile.is_legacy();
+    modern(&access).filter(|_| is_plain)
 }
 
-fn as_it_is(access: &Access<'_>) -> Option<Route> {
-    Some(Route::Here(Target::Server(
-        Connection::direct(access.server, None)?.into(),
-    )))
+/// The route to a Modern HTTP server.
+fn modern(access: &Access<'_>) -> Option<Route> {
+    let way = Way::direct(Connection::direct(access.server, None)?, Some(MODERN[0]));
+    Some(Route::Here(Target::Server(way)))
+}
+
+/// The route of a Legacy client's answer to a question that the gateway has asked: a call waits for it.
+pub fn of_answer(
+    shared: &SharedState,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+    dialect: &Dialect,
+) -> Option<Route> {
+    let ticket = dialect.ticket(shared, context, message)?;
+    (*ticket.server == *context.caller.server).then(|| match ticket.node == shared.peers.own() {
+        true => Route::Here(Target::Waiting(ticket.key)),
+        false => Route::Node(ticket.node, None),
+    })
 }
 
 /// All other routes of a message.
@@ -165,24 +187,23 @@ async fn route_message(
     {
         return Ok(route);
     }
-    if dialect.own_session().is_some() {
-        return find(worker, context, dialect, Some(message)).await;
+    if dialect.own_connection(&context.caller, &access).is_some() {
+        let route = find(worker, context, dialect, Some(message)).await?;
+        // The server may have turned out to have no sessions.
+        if dialect.own_connection(&context.caller, &access).is_some() {
+            return Ok(route);
+        }
     }
     if message.method == "initialize" {
         return Ok(Route::Here(Target::Initialize));
     }
-    if let Some(ticket) = dialect.ticket(shared, context, message)
-        && *ticket.server == *access.server.name
-    {
-        return Ok(match ticket.node == shared.peers.own() {
-            true => Route::Here(Target::Waiting(ticket.key)),
-            false => Route::Node(ticket.node, None),
-        });
+    if let Some(route) = of_answer(shared, context, message, dialect) {
+        return Ok(route);
     }
     if dialect.era == Era::Modern
         && !context.caller.is_member
         && !access.profile.is_legacy()
-        && let Some(route) = as_it_is(&access)
+        && let Some(route) = modern(&access)
     {
         if context.permit.is_some() {
             access.profile.probe(access.server, &access.context()).await;
@@ -366,7 +387,11 @@ async fn find(
                 }
                 Some(_) => {}
             }
-            Ok(Route::Here(Target::Server(way)))
+            // A request to a Modern HTTP server needs nothing of the connection that has found out its era.
+            let is_modern = message.is_some() && way.version == Some(MODERN[0]);
+            Ok(modern(&access)
+                .filter(|_| is_modern)
+                .unwrap_or(Route::Here(Target::Server(way))))
         }
         Ok(Found::Node(node)) => Ok(Route::Node(node, Some(capabilities))),
         Ok(Found::Ended) => {

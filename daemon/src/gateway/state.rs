@@ -227,6 +227,7 @@ impl Worker {
             is_listing: false,
             is_listening: false,
             began_ns: None,
+            last_key: &caller.recent.slot_key,
         })
     }
 }

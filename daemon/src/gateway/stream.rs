@@ -12,22 +12,19 @@ use super::{
 use crate::{
     budget::{BUDGET_POLL, HeldBytes, UNCOUNTED_BYTES},
     drain::{Drain, Phase},
-    upstream::{
-        Body, Error,
-        decode::Decoder,
-        messages::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE, event},
-    },
+    upstream::{Body, Error, decode::Decoder, messages::event},
 };
 use bytes::Bytes;
 use changes::{Reevaluation, graceful_end, reevaluate, reevaluate_if_stale};
 use end::End;
+use futures_util::{
+    FutureExt,
+    future::{LocalBoxFuture, OptionFuture},
+};
 use proto::{
     limit::Outcome,
-    mcp::{self, Era},
-    scan::{
-        IdSearch,
-        sse::{self, Event, EventSplitter},
-    },
+    mcp,
+    replies::{Reader, Reading},
 };
 use std::{
     future::{Future, poll_fn},
@@ -57,10 +54,10 @@ const EVENTS_AS_ONE_READ: usize = 4;
 const GONE: &str = "The grant or its access to this server ended before the answer";
 
 /// Relays an event stream to its end, whichever it is.
-pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, out: EventSender) {
+pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: EventSender) {
     let mut relay = Relay {
-        is_assembled: body.is_assembled(),
-        splitter: EventSplitter::new(exchange.terms.reply_bytes),
+        reader: Reader::events(&exchange.awaited()),
+        body,
         unfinished: exchange.terms.caller.bytes.hold(),
         decoder,
         exchange,
@@ -70,11 +67,11 @@ pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, o
     if terms.kind.is_endless() {
         recorder.lend_permit(&terms.shared.audit);
     }
-    let end = relay.pump(&mut body).await;
+    let end = relay.pump().await;
     if let End::Failed(..) = end {
-        body.close();
+        relay.body.close();
     }
-    drop(body);
+    drop(relay.body);
     let mut exchange = relay.exchange;
     let resumable = exchange.terms.resumable;
     let is_cut = matches!(end, End::Complete | End::Failed(_, "cut", _));
@@ -83,7 +80,13 @@ pub async fn run(mut body: Body, decoder: Option<Decoder>, exchange: Exchange, o
     }
     match end {
         End::Complete if !exchange.terms.left.get() => exchange.recorder.complete(),
-        End::Complete | End::Cancelled => exchange.recorder.client_left(),
+        End::Complete => exchange.recorder.client_left(),
+        End::Cancelled => {
+            exchange.recorder.client_left();
+            if exchange.terms.is_translated {
+                exchange.keep_permits();
+            }
+        }
         End::Left => return exchange.end_abandoned(),
         End::Stopped(why) => {
             exchange.recorder.cut();
@@ -130,6 +133,7 @@ async fn send_final_error(terms: &Terms, out: &EventSender, why: &str) {
 
 enum Interrupt {
     Left,
+    Cancelled,
     Deadline,
     Drained,
     NewView,
@@ -145,6 +149,8 @@ struct Interrupts {
     last_phase: Phase,
     views: watch::Receiver<u64>,
     keep_alive: Interval,
+    /// See [`Terms::cancellation`].
+    cancellation: Option<LocalBoxFuture<'static, ()>>,
 }
 
 impl Interrupts {
@@ -163,6 +169,7 @@ impl Interrupts {
             last_phase: terms.last_phase(),
             views,
             keep_alive,
+            cancellation: terms.cancellation().map(FutureExt::boxed_local),
         }
     }
 
@@ -177,6 +184,7 @@ impl Interrupts {
         tokio::select! {
             biased;
             () = left => Interrupt::Left,
+            Some(()) = OptionFuture::from(self.cancellation.as_mut()) => Interrupt::Cancelled,
             () = sleep_until(self.deadline) => Interrupt::Deadline,
             () = Drain::reached(phases, self.last_phase) => Interrupt::Drained,
             Ok(()) = self.views.changed() => Interrupt::NewView,
@@ -189,22 +197,22 @@ struct Relay {
     exchange: Exchange,
     out: EventSender,
     decoder: Option<Decoder>,
-    splitter: EventSplitter,
+    body: Body,
+    reader: Reader,
     /// For the event that is not complete yet.
     unfinished: HeldBytes,
-    is_assembled: bool,
 }
 
 impl Relay {
-    async fn pump(&mut self, body: &mut Body) -> End {
+    async fn pump(&mut self) -> End {
         // Many streams have come whole with their head, and need no timers.
         if !self.out.is_closed()
-            && let Poll::Ready(chunk) = poll_fn(|cx| Poll::Ready(body.poll_data(cx))).await
+            && let Poll::Ready(chunk) = poll_fn(|cx| Poll::Ready(self.body.poll_data(cx))).await
             && let Err(end) = self.pass(chunk).await
         {
             return end;
         }
-        if body.is_end()
+        if self.body.is_end()
             && let Err(end) = self.pass(None).await
         {
             return end;
@@ -216,7 +224,7 @@ impl Relay {
                 // Now, and then whenever the server sends nothing: an interrupt does not wait for silence.
                 match poll_fn(|cx| Poll::Ready(next.as_mut().poll(cx))).await {
                     Poll::Ready(interrupt) => interrupt,
-                    Poll::Pending => match self.pass_until(body, next).await {
+                    Poll::Pending => match self.pass_until(next).await {
                         Ok(interrupt) => interrupt,
                         Err(end) => return end,
                     },
@@ -233,16 +241,16 @@ impl Relay {
                     interrupts.out = None;
                     interrupts.last_phase = terms.last_phase();
                 }
-                // Progress may have moved the deadline meanwhile.
-                Interrupt::Deadline if std::time::Instant::now() < terms.deadline => {
-                    interrupts.deadline = Instant::from_std(terms.deadline);
-                }
-                Interrupt::Deadline if terms.kind.is_endless() => return End::Complete,
-                Interrupt::Deadline => return End::too_late(),
+                Interrupt::Cancelled => return End::Cancelled.if_waiting(terms),
+                Interrupt::Deadline => match is_late(terms).await {
+                    true if terms.kind.is_endless() => return End::Complete,
+                    true => return End::too_late(),
+                    false => interrupts.deadline = Instant::from_std(terms.deadline),
+                },
                 Interrupt::Drained => {
                     if let ExchangeKind::Listen { .. } = terms.kind {
                         let end = graceful_end(terms);
-                        let _ = timeout(FINAL_ERROR_WAIT, self.send(end)).await;
+                        let _ = timeout(FINAL_ERROR_WAIT, self.send(end.into())).await;
                     }
                     let terms = &self.exchange.terms;
                     return End::early(terms, "The gateway stopped before the answer");
@@ -252,7 +260,7 @@ impl Relay {
                     Reevaluation::Cut => return End::Cut.if_waiting(terms),
                     Reevaluation::Same => {}
                     Reevaluation::ListChanged(event) => {
-                        if let Err(end) = self.send(event).await {
+                        if let Err(end) = self.send(event.into()).await {
                             return end;
                         }
                     }
@@ -262,7 +270,7 @@ impl Relay {
                     Reevaluation::Gone => return End::early(terms, GONE),
                     Reevaluation::Cut => return End::Cut.if_waiting(terms),
                     Reevaluation::Same | Reevaluation::ListChanged(_) => {
-                        if let Err(end) = self.send(b": keep-alive\n\n".to_vec()).await {
+                        if let Err(end) = self.send(Bytes::from_static(b": keep-alive\n\n")).await {
                             return end;
                         }
                     }
@@ -274,14 +282,13 @@ impl Relay {
     /// Passes on what the server sends until an interrupt. A server that is never silent is interrupted too.
     async fn pass_until(
         &mut self,
-        body: &mut Body,
         mut interrupted: Pin<&mut impl Future<Output = Interrupt>>,
     ) -> Result<Interrupt, End> {
         let mut pieces = 0;
         loop {
             let chunk = poll_fn(|cx| {
                 if pieces < PIECES_MAX
-                    && let Poll::Ready(chunk) = body.poll_data(cx)
+                    && let Poll::Ready(chunk) = self.body.poll_data(cx)
                 {
                     pieces += 1;
                     return Poll::Ready(Ok(chunk));
@@ -290,7 +297,7 @@ impl Relay {
                 if let Poll::Ready(interrupt) = interrupted.as_mut().poll(cx) {
                     return Poll::Ready(Err(interrupt));
                 }
-                body.poll_data(cx).map(Ok)
+                self.body.poll_data(cx).map(Ok)
             })
             .await;
             match chunk {
@@ -312,7 +319,7 @@ impl Relay {
                 return Err(
                     match terms.id.is_some() && !answered && !terms.kind.is_endless() {
                         // The gateway ends such a reply itself, in an error for any other reason.
-                        true if self.is_assembled => End::Cancelled,
+                        true if self.body.is_assembled() => End::Cancelled,
                         true => End::broken("the stream ended without the reply".into()),
                         false => End::Complete,
                     },
@@ -322,94 +329,79 @@ impl Relay {
         let slice_bytes = match self.decoder {
             Some(_) => COMPRESSED_SLICE_BYTES,
             // Whole messages that are in memory already must not wait for room as unfinished ones.
-            None if self.is_assembled => usize::MAX,
+            None if self.body.is_assembled() => usize::MAX,
             None => UNCOUNTED_BYTES,
         };
         for slice in chunk.chunks(slice_bytes) {
             // The runtime counts reads, but one read may have thousands of events: other connections get their turn too.
-            for _ in 0..=self.pass_slice(slice).await? / EVENTS_AS_ONE_READ {
+            for _ in 0..=self.pass_slice(chunk.slice_ref(slice)).await? / EVENTS_AS_ONE_READ {
                 consume_budget().await;
+            }
+            if let Some(round) = inspect::next_round(&mut self.exchange.terms) {
+                self.body = round;
+                self.decoder = None;
+                self.reader = Reader::events(&self.exchange.awaited());
+                break;
             }
         }
         Ok(())
     }
 
     /// Returns how many events the slice has completed.
-    async fn pass_slice(&mut self, chunk: &[u8]) -> Result<usize, End> {
+    async fn pass_slice(&mut self, mut chunk: Bytes) -> Result<usize, End> {
         let terms = &mut self.exchange.terms;
-        if std::time::Instant::now() >= terms.deadline {
+        if is_late(terms).await {
             return Err(End::too_late());
         }
         match reevaluate_if_stale(terms) {
             Reevaluation::Gone => return Err(End::early(terms, GONE)),
             Reevaluation::Cut => return Err(End::Cut.if_waiting(terms)),
             Reevaluation::Same => {}
-            Reevaluation::ListChanged(event) => self.send(event).await?,
+            Reevaluation::ListChanged(event) => self.send(event.into()).await?,
         }
-        let mut decoded = Vec::new();
-        let bytes = match &mut self.decoder {
-            None => chunk,
-            Some(decoder) => {
-                let room = self.exchange.terms.reply_bytes;
-                decoder
-                    .push(chunk, room, &mut decoded)
-                    .map_err(End::broken)?;
-                &decoded[..]
-            }
-        };
-        let mut events = Vec::new();
-        let whole = self.splitter.push(bytes, |event| {
-            if events.len() < EVENTS_AT_ONCE_MAX {
-                events.push(event);
-            }
-        });
-        if events.len() == EVENTS_AT_ONCE_MAX {
-            return Err(End::broken("too many events at once".into()));
+        if let Some(decoder) = &mut self.decoder {
+            let mut decoded = Vec::new();
+            let room = self.exchange.terms.reply_bytes;
+            decoder
+                .push(&chunk, room, &mut decoded)
+                .map_err(End::broken)?;
+            chunk = decoded.into();
         }
-        let (count, answered) = (events.len(), self.exchange.terms.answered);
-        let (mut checked, mut refused) = (Vec::new(), None);
-        for event in events {
-            match check(event, &mut self.exchange) {
-                Ok(bytes) if checked.is_empty() => checked = bytes,
-                Ok(bytes) => checked.extend_from_slice(&bytes),
-                Err(detail) => {
-                    refused = Some(detail);
-                    break;
-                }
-            }
-        }
-        if !checked.is_empty()
-            && let Err(end) = self.send(checked).await
+        let answered = self.exchange.terms.answered;
+        let Reading {
+            passed,
+            refusal,
+            events,
+            ..
+        } = inspect::read(&mut self.reader, chunk, false, &mut self.exchange);
+        if !passed.is_empty()
+            && let Err(end) = self.send(passed).await
         {
             // A reply that could not be sent is none.
             self.exchange.terms.answered = answered;
             return Err(end);
         }
-        match (refused, whole) {
-            (Some(detail), _) => return Err(End::broken(detail)),
-            (None, Err(_)) => {
-                return Err(End::broken("an event over bounds.reply_bytes".into()));
-            }
-            (None, Ok(())) => {}
+        if let Some(detail) = refusal {
+            return Err(End::broken(detail));
         }
-        let unfinished = self.splitter.rest().len();
+        let unfinished = self.reader.withheld_bytes();
         if unfinished > UNCOUNTED_BYTES || !self.unfinished.is_empty() {
             hold(&self.exchange.terms, &mut self.unfinished, unfinished).await?;
         }
-        Ok(count)
+        Ok(events)
     }
 
     /// Sends on, unless the client has left or has read nothing for too long.
-    async fn send(&mut self, bytes: Vec<u8>) -> Result<(), End> {
+    async fn send(&mut self, mut bytes: Bytes) -> Result<(), End> {
         let terms = &self.exchange.terms;
         if terms.left.get() {
             return Ok(());
         }
         let length = bytes.len();
-        let mut bytes = Bytes::from(bytes);
+
         if length > UNCOUNTED_BYTES {
             let mut held = terms.caller.bytes.hold();
-            match self.is_assembled {
+            match self.body.is_assembled() {
                 // It is there already; its process waits until there is room.
                 true => held.count(length),
                 false => hold(terms, &mut held, length).await?,
@@ -460,35 +452,15 @@ async fn hold(terms: &Terms, held: &mut HeldBytes, bytes: usize) -> Result<(), E
     Ok(())
 }
 
-fn check(event: Event, exchange: &mut Exchange) -> Result<Vec<u8>, String> {
-    let terms = &mut exchange.terms;
-    if terms.era == Era::Legacy && !terms.resumable && event.has_id() {
-        terms.resumable = true;
+/// Whether the deadline has passed for good. Progress may have moved it, and so may a question to the user.
+async fn is_late(terms: &mut Terms) -> bool {
+    if std::time::Instant::now() < terms.deadline {
+        return false;
     }
-    let Some(data) = event.data.as_ref().filter(|data| !data.is_empty()) else {
-        return Ok(event.raw);
+    let Some(clock) = terms.question_clock() else {
+        return true;
     };
-    if event.event.as_deref().is_some_and(|name| name != "message") {
-        if event.event.as_deref() == Some("endpoint") && terms.id.is_some() && !terms.answered {
-            return Err(SPEAKS_SSE.into());
-        }
-        // No message of MCP; but some clients read it as one, so no list may pass under another name.
-        return Ok(match exchange.awaited().filters() {
-            true => Vec::new(),
-            false => event.raw,
-        });
-    }
-    match inspect::message(data, exchange) {
-        Ok(Some(changed)) => Ok(sse::with_data(&event, &changed)),
-        Ok(None) => Ok(event.raw),
-        // Some servers send events that are no message. On a session's stream nobody waits for a certain one.
-        Err(detail)
-            if matches!(exchange.terms.kind, ExchangeKind::Stream)
-                || IdSearch::of_reply(data).is_none() =>
-        {
-            tracing::debug!(detail, "skipped an event that is no message");
-            Ok(Vec::new())
-        }
-        Err(detail) => Err(detail),
-    }
+    let extended = Box::pin(clock.extended(&terms.shared, &terms.caller)).await;
+    terms.deadline = extended.unwrap_or(terms.deadline);
+    extended.is_none()
 }

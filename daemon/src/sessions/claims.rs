@@ -36,6 +36,13 @@ const QUESTION_BYTES: usize = 9;
 /// Most calls of one price that wait; the oldest make room.
 const QUESTIONS_MAX: usize = (LOCATION_BYTES_MAX - STAMP_BYTES) / QUESTION_BYTES;
 
+/// For how long a question that nobody answers keeps the timeouts of its session's calls from running.
+const ANSWER_WAIT_MS: u64 = 15 * 60_000;
+/// How long the time of a session's last answer is kept.
+const ANSWER_LIFE_MS: u64 = 4 * 3_600_000;
+/// Most changes of one session's open questions that wait for the ledger. A server can ask without end.
+const CHANGES_WAITING_MAX: usize = 16;
+
 /// A lock for each value that this node is changing, so that its own changes do not compete.
 pub(super) type Turns = DashMap<(u64, u64), Arc<Mutex<()>>>;
 
@@ -138,6 +145,38 @@ impl Claims {
         patiently(async || self.change(key, QUESTION_LIFE_MS, taken).await).await
     }
 
+    /// Notes in the background that a session has so many more open questions. A question, its answer and the call that waits for
+    /// them may each be on another node.
+    pub fn note_open_questions(&self, session: u64, more: i32) {
+        let key = self.key("open", &session.to_le_bytes());
+        let turn = self.turns.entry((key.owner, key.id)).or_default().clone();
+        if Arc::strong_count(&turn) > CHANGES_WAITING_MAX {
+            return;
+        }
+        let claims = self.clone();
+        tokio::spawn(async move {
+            let changed = |value: &[u8]| {
+                let now_ms = clock::now().unix_ms;
+                let open = OpenQuestions::read(value).map_or(0, |before| before.count_at(now_ms));
+                let count = (i32::from(open) + more).clamp(0, u8::MAX.into()) as u8;
+                (count != open).then(|| ([&now_ms.to_le_bytes()[..], &[count]].concat(), ()))
+            };
+            let _ = timeout(NOTE_WAIT, claims.change(key, ANSWER_LIFE_MS, changed)).await;
+            drop(turn);
+        });
+    }
+
+    /// How long ago a session last had an open question; zero if it has one now.
+    pub async fn since_last_question(&self, session: u64) -> Option<Duration> {
+        let noted = self
+            .peers
+            .location(self.key("open", &session.to_le_bytes()))
+            .await?;
+        let questions = OpenQuestions::read(noted.get(STAMP_BYTES..)?)?;
+        let since_ms = clock::now().unix_ms.saturating_sub(questions.until_ms());
+        Some(Duration::from_millis(since_ms))
+    }
+
     /// Replaces a value by what `change` makes of it. `None`: that has declined, or the ledger did not take it.
     async fn change<T>(
         &self,
@@ -166,6 +205,35 @@ impl Claims {
                 held if held == new => return Some(result),
                 held => expected = Some(held),
             }
+        }
+    }
+}
+
+/// The questions that a server has asked in a session, and that have no answer yet.
+struct OpenQuestions {
+    changed_ms: u64,
+    count: u8,
+}
+
+impl OpenQuestions {
+    fn read(value: &[u8]) -> Option<Self> {
+        let (changed_ms, count) = value.split_first_chunk()?;
+        Some(Self {
+            changed_ms: u64::from_le_bytes(*changed_ms),
+            count: *count.first()?,
+        })
+    }
+
+    /// When the last of them was answered, or is given up.
+    fn until_ms(&self) -> u64 {
+        self.changed_ms + if self.count > 0 { ANSWER_WAIT_MS } else { 0 }
+    }
+
+    fn count_at(&self, now_ms: u64) -> u8 {
+        if now_ms < self.until_ms() {
+            self.count
+        } else {
+            0
         }
     }
 }

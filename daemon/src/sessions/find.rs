@@ -1,4 +1,7 @@
-//! Finds the way to a session or a shared connection, and opens another one where it is lost.
+//! Finds the connection that a request takes, and opens another one where it is lost.
+//!
+//! An [`Owner`] says whose connection is wanted. What this node knows of that connection is in its [`Slot`], and the ledger has
+//! its [`Location`] for the other nodes. The answer is a [`Found`]: a [`Way`] from this node, or the node to pass the request to.
 
 use super::{
     Access, Owner, Sessions, Unavailable,
@@ -31,6 +34,8 @@ pub enum Found {
 
 pub struct Way {
     pub link: Link,
+    /// The version that the server speaks there, unless its client has negotiated that itself.
+    pub version: Option<&'static str>,
     /// Keeps it from counting as idle.
     pub permit: Option<Permit>,
     /// If a call of a tool changes what is known of it: see [`Sessions::begin_call`].
@@ -39,10 +44,21 @@ pub struct Way {
     pub is_restarted: bool,
 }
 
-impl From<Connection> for Way {
-    fn from(connection: Connection) -> Self {
+impl Way {
+    pub fn direct(connection: Connection, version: Option<&'static str>) -> Self {
         Self {
-            link: Link::Direct(connection),
+            version,
+            ..Self::over(Link::Direct(connection))
+        }
+    }
+
+    fn over(link: Link) -> Self {
+        Self {
+            version: match &link {
+                Link::Direct(_) => None,
+                Link::Bridge(bridge) => Some(bridge.client.version),
+            },
+            link,
             permit: None,
             first_call: None,
             is_restarted: false,
@@ -66,10 +82,13 @@ impl Sessions {
     }
 
     fn reach(&self, location: &Location, access: &Access<'_>) -> Option<Found> {
+        let at_server = |id: &Option<Arc<str>>, version| {
+            let connection = Connection::direct(access.server, id.clone())?;
+            Some(Found::Here(Way::direct(connection, version)))
+        };
         match location {
-            Location::Server(id) => Some(Found::Here(
-                Connection::direct(access.server, id.clone())?.into(),
-            )),
+            Location::Server(id) => at_server(id, None),
+            Location::Negotiated(_, version, id) => at_server(id, Some(version)),
             Location::Node(node, _) if *node != self.peers.own() => Some(Found::Node(*node)),
             Location::Node(..) | Location::Ledger => None,
             Location::Ended => Some(Found::Ended),
@@ -83,19 +102,19 @@ impl Sessions {
             state.presence = Presence::Unknown;
         }
         slot.confirm(&mut state, &self.peers, access.bounds.session_life);
-        let link = match &state.held {
-            Some(held) if !held.link.has_ended() => held.link.clone(),
+        let way = match &state.held {
+            Some(held) if !held.link.has_ended() => Way::over(held.link.clone()),
             _ => match self.reach(state.location().filter(|_| !state.is_lost)?, access)? {
-                Found::Here(way) => way.link,
+                Found::Here(way) => way,
                 other @ (Found::Node(_) | Found::Ended) => return Some(other),
             },
         };
         let is_noted = state.usage() == Usage::Used || state.confirm_at.is_none();
         Some(Found::Here(Way {
-            link,
             permit: slot.calls.try_take(usize::MAX),
             first_call: (!is_noted).then(|| slot.clone()),
             is_restarted: state.usage() == Usage::Restarted,
+            ..way
         }))
     }
 
@@ -132,6 +151,9 @@ impl Sessions {
                 self.open(&slot, owner, access).await?;
             }
             if let Some(found) = self.usable(&slot, access) {
+                if let Owner::Member(session, _) = owner.at(access) {
+                    self.connected(&slot, session);
+                }
                 return Ok(found);
             }
         }
@@ -159,12 +181,10 @@ impl Sessions {
             Owner::Session(_) | Owner::Grant(..) => None,
         };
         if let Some((session, token)) = member
-            && let Some(held) = self
-                .adopt(Owner::Grant(token, &session.capabilities), access)
-                .await
+            && let Some(held) = self.adopt(session, token, access).await
         {
             self.end_left(access).await;
-            let location = self.location_of(held.link.connection(), true);
+            let location = Location::Node(self.peers.own(), None);
             if slot
                 .write(
                     Located::new(location, usage.after_loss()),
@@ -176,23 +196,22 @@ impl Sessions {
                 let mut state = slot.state();
                 (state.is_lost, state.held) = (false, Some(held));
             }
-            self.connected(slot, session);
             return Ok(());
         }
         let mut context = access.context();
         let (version, capabilities) = match owner.at(access) {
-            Owner::Session(session) => (Some(session.version), session.capabilities.clone()),
-            Owner::Member(session, _) => (None, session.capabilities.without_roots()),
+            Owner::Session(session) | Owner::Member(session, _) => {
+                (Some(session.version), session.capabilities.clone())
+            }
             Owner::Grant(_, capabilities) if !slot.is_local => (None, capabilities.without_roots()),
             Owner::Grant(..) => {
                 context.share.take_if(|_| slot.grant.is_none());
                 (None, Capabilities::default())
             }
         };
-        let need = match member {
-            _ if slot.is_shared || access.holds_sessions() => Need::Scarce,
-            Some(_) => Need::Plain,
-            None => Need::Nothing,
+        let need = match slot.is_shared || access.holds_sessions() {
+            true => Need::Scarce,
+            false => Need::Nothing,
         };
         let opening =
             async || Client::open(access.server, version, capabilities.clone(), &context).await;
@@ -221,7 +240,16 @@ impl Sessions {
             _ if !has_state || access.server.state == State::None => Usage::Unused,
             Usage::Unused | Usage::Used | Usage::Restarted => usage.after_loss(),
         };
-        let location = self.location_of(&client.connection, version.is_none());
+        let location = match self.location_of(&client.connection, version.is_none()) {
+            Location::Server(id) if member.is_some() => {
+                Location::Negotiated(self.peers.own(), client.version, id)
+            }
+            location @ (Location::Server(_)
+            | Location::Node(..)
+            | Location::Negotiated(..)
+            | Location::Ledger
+            | Location::Ended) => location,
+        };
         let located = Located::new(location.clone(), usage);
         if slot.is_local || version.is_none() && !has_state {
             let mut state = slot.state();
@@ -237,9 +265,7 @@ impl Sessions {
             Some(_) => Link::Direct(client.connection),
             None => Link::Bridge(Bridge::start(greeted, slot.is_local, &context).await),
         };
-        if let (Link::Bridge(bridge), Some(_)) = (&link, member) {
-            bridge.make_private();
-        }
+
         {
             let mut state = slot.state();
             state.is_lost = false;
@@ -247,9 +273,7 @@ impl Sessions {
                 .filter(|_| matches!(location, Location::Node(..)))
                 .map(|room| held(link, room, access));
         }
-        if let Some((session, _)) = member {
-            self.connected(slot, session);
-        }
+
         if former.is_some() && !is_same && (!slot.is_shared || usage == Usage::Restarted) {
             tracing::info!(server = %slot.server, session = %slot.name, "a lost session was opened again");
         }
@@ -269,8 +293,7 @@ impl Sessions {
     pub fn lose(&self, owner: Owner<'_>, access: &Access<'_>, connection: &Connection) {
         let slot = self.slot(owner, access);
         let mut state = slot.state();
-        state.is_lost |=
-            state.location() == Some(&Location::Server(connection.session_id().cloned()));
+        state.is_lost |= matches!(state.location(), Some(Location::Server(id) | Location::Negotiated(_, _, id)) if id.as_ref() == connection.session_id());
     }
 
     /// The same for a node that is gone.

@@ -15,6 +15,10 @@ const FIXED_BYTES: usize = 18;
 /// In the place of a location: the client's extensions follow. A node that does not know it reads a session without either.
 const EXTENSIONS: u8 = 16;
 
+/// Begins the rest of a [`Location::Negotiated`]. It is no UTF-8, so a node that does not know it reads a [`Location::Node`]
+/// without an id, and passes its requests to the node that has opened the session.
+const NEGOTIATED: u8 = 0xFF;
+
 /// The content of an `Mcp-Session-Id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
@@ -59,6 +63,8 @@ pub enum Location {
     Server(Option<Arc<str>>),
     /// Behind a connection of this node. With the server's id, another node can take it over.
     Node(NodeId, Option<Arc<str>>),
+    /// Like `Server`, for a session that this node has begun in a client's name, and that has this version.
+    Negotiated(NodeId, &'static str, Option<Arc<str>>),
     /// Too long for a session id: the ledger has it.
     Ledger,
     Ended,
@@ -173,6 +179,11 @@ impl Location {
         let (mut bytes, id) = match self {
             Self::Server(id) => (vec![0], id),
             Self::Node(node, id) => ([&[1], &node.0.to_le_bytes()[..]].concat(), id),
+            Self::Negotiated(node, version, id) => {
+                let version = VERSIONS.iter().position(|known| known == version);
+                let marks = [NEGOTIATED, version.unwrap_or_default() as u8];
+                ([&[1], &node.0.to_le_bytes()[..], &marks].concat(), id)
+            }
             Self::Ledger => (vec![2], &None),
             Self::Ended => (vec![3], &None),
         };
@@ -191,7 +202,13 @@ impl Location {
             (0, rest) => Some(Self::Server(id(rest))),
             (1, rest) => {
                 let (node, rest) = rest.split_first_chunk()?;
-                Some(Self::Node(NodeId(u64::from_le_bytes(*node)), id(rest)))
+                let node = NodeId(u64::from_le_bytes(*node));
+                Some(match rest {
+                    [NEGOTIATED, version, rest @ ..] => {
+                        Self::Negotiated(node, VERSIONS.get(usize::from(*version))?, id(rest))
+                    }
+                    _ => Self::Node(node, id(rest)),
+                })
             }
             (2, _) => Some(Self::Ledger),
             (3, _) => Some(Self::Ended),
@@ -208,6 +225,10 @@ impl Located {
             usage,
             stamp,
         }
+    }
+
+    pub(super) fn ended() -> Self {
+        Self::new(Location::Ended, Usage::Used)
     }
 
     pub(super) fn encode(&self) -> Arc<[u8]> {

@@ -14,8 +14,9 @@ mod slot;
 pub use claims::Claims;
 pub use find::{Found, Way};
 pub use id::{Holder, Session, SessionName, Ticket};
+pub use members::LastKey;
 pub use requests::{RequestIds, RequestInFlight};
-pub use slot::Link;
+pub use slot::{Link, Slot};
 
 use crate::{
     attempts::Attempts,
@@ -34,10 +35,10 @@ use proto::{
     admin::SessionRow,
     id::{GrantId, ServerName},
     location::LocationKey,
-    mcp::{Capabilities, bridge::LogLevel},
+    mcp::Capabilities,
 };
 use room::Need;
-use slot::{Room, Slot, SlotState};
+use slot::{Room, SlotState};
 use std::{collections::HashMap, sync::Arc, time::Instant};
 use tokio::sync::{Semaphore, watch};
 
@@ -60,6 +61,8 @@ pub struct Access<'a> {
     pub is_listening: bool,
     /// When the client's request arrived, nanoseconds of the boot clock; `None`: just now. `bounds.session_wait` counts from then.
     pub began_ns: Option<u64>,
+    /// Spares a caller's next request the hash of its session and this server.
+    pub last_key: &'a LastKey,
 }
 
 impl Access<'_> {
@@ -98,11 +101,11 @@ pub enum Owner<'a> {
 }
 
 impl<'a> Owner<'a> {
-    /// At a server that cannot tell its clients apart, a connection of one's own would be of no use.
+    /// At a server that remembers nothing of its clients, a connection of one's own would be of no use.
     fn at(self, access: &Access<'_>) -> Self {
         match self {
             Self::Member(session, token)
-                if access.is_stateless() || access.profile.has_no_sessions() =>
+                if access.server.state == State::None || access.profile.is_modern_only() =>
             {
                 Self::Grant(token, &session.capabilities)
             }
@@ -111,7 +114,7 @@ impl<'a> Owner<'a> {
     }
 
     /// Whether several clients use its connection.
-    fn is_shared(self, access: &Access<'_>) -> bool {
+    pub fn is_shared(self, access: &Access<'_>) -> bool {
         matches!(self.at(access), Self::Grant(..))
     }
 
@@ -119,7 +122,7 @@ impl<'a> Owner<'a> {
         let server = || access.server.scope().as_bytes();
         match self.at(access) {
             Self::Session(session) => session.key,
-            Self::Member(session, _) => members::key(session, access.server.scope()),
+            Self::Member(session, _) => access.last_key.of(session, access.server.scope()),
             Self::Grant(..) if access.is_for_all() => hash(&[server()]),
             Self::Grant(..) if access.is_stateless() => hash(&[server(), access.grant.as_bytes()]),
             Self::Grant(token, capabilities) => {
@@ -239,26 +242,27 @@ impl Sessions {
     }
 
     fn slot(&self, owner: Owner<'_>, access: &Access<'_>) -> Arc<Slot> {
+        let owner = owner.at(access);
+        let id = owner.key(access);
+        self.slot_or(id, || {
+            let name = match owner {
+                Owner::Session(session) | Owner::Member(session, _) => session.name,
+                Owner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
+            };
+            Slot {
+                grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
+                is_shared: owner.is_shared(access),
+                is_local: owner.is_shared(access) && access.is_stateless(),
+                state: SlotState::new(owner.location().cloned()).into(),
+                ..Slot::new(id, name, access.grant, &access.server.name)
+            }
+        })
+    }
+
+    fn slot_or(&self, id: u64, new: impl FnOnce() -> Slot) -> Arc<Slot> {
         if self.slots.len() >= self.held.in_use() + REMEMBERED_MAX {
             self.forget();
         }
-        let owner = owner.at(access);
-        let id = owner.key(access);
-        let new = || Slot {
-            key: location_key(access.grant, id),
-            name: match owner {
-                Owner::Session(session) | Owner::Member(session, _) => session.name,
-                Owner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
-            },
-            grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
-            server: access.server.name.clone(),
-            is_shared: owner.is_shared(access),
-            is_local: owner.is_shared(access) && access.is_stateless(),
-            calls: Permits::default(),
-            streams: Permits::default(),
-            turn: tokio::sync::Mutex::default(),
-            state: SlotState::new(owner.location().cloned()).into(),
-        };
         self.slots.entry(id).or_insert_with(|| new().into()).clone()
     }
 
@@ -319,7 +323,7 @@ impl Sessions {
         let _turn = slot.turn.lock().await;
         let held = slot.state().held.take();
         let connection = held.map(|held| held.link.connection().clone());
-        let ended = Located::new(Location::Ended, Usage::Used);
+        let ended = Located::ended();
         if !slot.write(ended.clone(), &self.peers, life).await {
             slot.write(ended, &self.peers, life).await;
         }
@@ -329,15 +333,6 @@ impl Sessions {
                 .take_back(&(slot.grant.clone(), slot.server.clone()));
             connection.make_room().await;
         }
-    }
-
-    /// The level that a session on a shared connection has set.
-    pub fn log_level(&self, session: &Session) -> Option<LogLevel> {
-        self.slots.get(&session.key)?.state().log_level
-    }
-
-    pub fn set_log_level(&self, session: &Session, access: &Access<'_>, level: LogLevel) {
-        self.slot(Owner::Session(session), access).state().log_level = Some(level);
     }
 
     /// Closes what is idle, has ended, or belongs to a server or grant that has changed; forgets what is no longer used.
@@ -389,8 +384,10 @@ impl Sessions {
                 });
             }
         }
-        self.profiles
-            .retain(|server, _| view.servers.contains_key(server));
+        self.profiles.retain(|server, (_, profile)| {
+            profile.sweep();
+            view.servers.contains_key(server)
+        });
         self.list_turns
             .retain(|_, turns| Arc::strong_count(turns) > 1);
         self.held_by.sweep();

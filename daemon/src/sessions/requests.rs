@@ -1,11 +1,14 @@
-//! The requests that this node has in flight in sessions at HTTP servers, by their ids. Each holds a permit or is one of
-//! `DETACHED_MAX`, which bounds the table.
+//! The requests that this node has in flight on the connections of single sessions, by their ids. Each holds a permit or is one
+//! of `DETACHED_MAX`, which bounds the table.
 
 use super::Session;
 use crate::clock;
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
-use proto::tagged_id::{hash_id, looks_tagged};
+use proto::{
+    id::ServerName,
+    tagged_id::{hash_id, looks_tagged},
+};
 use smallvec::SmallVec;
 use std::{
     hash::{BuildHasher, Hasher},
@@ -18,8 +21,9 @@ use std::{
 /// A request whose stream has ended stays in the table only while that has fewer ids than this.
 const DETACHED_MAX: usize = 65_536;
 
-/// The tag of each request with an id, oldest first; `None`: the server has the client's own id.
-type Tags = SmallVec<[Option<u32>; 2]>;
+/// The requests with one id, oldest first. Each has its tag, unless the server has the client's own id, and at an endpoint for
+/// several servers the one that it went to.
+type Tags = SmallVec<[(Option<u32>, Option<ServerName>); 1]>;
 
 #[derive(Clone, Default)]
 pub struct RequestIds(Arc<Table>);
@@ -47,15 +51,40 @@ impl RequestIds {
         hasher.finish()
     }
 
-    /// Enters a request. Its id gets a tag unless it is certain to be unique, which it never is with `has_peers`: other nodes
-    /// send in the same session.
-    pub fn begin(&self, session: &Session, id: &[u8], has_peers: bool) -> RequestInFlight {
+    /// Enters a request to an HTTP server with sessions. Its id gets a tag unless it is certain to be unique, which it never is
+    /// with `has_peers`: other nodes send in the same session.
+    pub fn begin(
+        &self,
+        session: &Session,
+        id: &[u8],
+        server: Option<ServerName>,
+        has_peers: bool,
+    ) -> RequestInFlight {
+        let may_repeat = has_peers || looks_tagged(id) || self.0.has_forgotten.load(Relaxed);
+        self.enter(session, id, server, |is_first| may_repeat || !is_first)
+    }
+
+    /// Enters a request whose id needs no tag, so that its cancellation finds its server.
+    pub fn begin_untagged(
+        &self,
+        session: &Session,
+        id: &[u8],
+        server: ServerName,
+    ) -> RequestInFlight {
+        self.enter(session, id, Some(server), |_| false)
+    }
+
+    fn enter(
+        &self,
+        session: &Session,
+        id: &[u8],
+        server: Option<ServerName>,
+        needs_tag: impl FnOnce(bool) -> bool,
+    ) -> RequestInFlight {
         let key = self.key(session, id);
         let mut tags = self.0.ids.entry(key).or_default();
-        let needs_tag =
-            has_peers || !tags.is_empty() || looks_tagged(id) || self.0.has_forgotten.load(Relaxed);
-        let tag = needs_tag.then(|| clock::request_id().0 as u32);
-        tags.push(tag);
+        let tag = needs_tag(tags.is_empty()).then(|| clock::request_id().0 as u32);
+        tags.push((tag, server));
         RequestInFlight {
             table: self.clone(),
             key,
@@ -63,9 +92,14 @@ impl RequestIds {
         }
     }
 
+    /// The server of the newest request with this id, if that was sent at an endpoint for several.
+    pub fn server_of(&self, session: &Session, id: &[u8]) -> Option<ServerName> {
+        self.0.ids.get(&self.key(session, id))?.last()?.1.clone()
+    }
+
     /// The tag of the newest request with this id; `None`: this node has no such request.
     pub fn tag_of(&self, session: &Session, id: &[u8]) -> Option<Option<u32>> {
-        self.0.ids.get(&self.key(session, id))?.last().copied()
+        Some(self.0.ids.get(&self.key(session, id))?.last()?.0)
     }
 }
 
@@ -83,7 +117,10 @@ impl Drop for RequestInFlight {
         if let Entry::Occupied(mut tags) = self.table.0.ids.entry(self.key) {
             match tags.get().len() {
                 1 => drop(tags.remove()),
-                _ => tags.get_mut().retain(|tag| *tag != self.tag),
+                _ => {
+                    let own = tags.get().iter().position(|(tag, _)| *tag == self.tag);
+                    own.map(|at| tags.get_mut().remove(at));
+                }
             }
         }
     }

@@ -104,6 +104,8 @@ pub(super) struct SlotState {
     pub(super) used: Instant,
     pub(super) presence: Presence,
     pub(super) log_level: Option<LogLevel>,
+    /// A stream of its session on this node has asked the server for its own stream.
+    pub(super) is_followed: bool,
 }
 
 impl SlotState {
@@ -118,6 +120,7 @@ impl SlotState {
             used: Instant::now(),
             presence: Presence::Unknown,
             log_level: None,
+            is_followed: false,
         }
     }
 
@@ -153,6 +156,22 @@ impl SlotState {
 }
 
 impl Slot {
+    /// A slot of one session, without a connection.
+    pub(super) fn new(id: u64, name: SessionName, grant: &GrantId, server: &ServerName) -> Self {
+        Self {
+            key: super::location_key(grant, id),
+            name,
+            grant: Some(grant.clone()),
+            server: server.clone(),
+            is_shared: false,
+            is_local: false,
+            calls: Permits::default(),
+            streams: Permits::default(),
+            turn: tokio::sync::Mutex::default(),
+            state: SlotState::new(None).into(),
+        }
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, SlotState> {
         lock(&self.state)
     }

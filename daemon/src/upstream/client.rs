@@ -43,6 +43,8 @@ pub struct Greeted {
     pub description: Description,
     /// The status with which it rejected a Modern request.
     pub rejects_modern: Option<StatusCode>,
+    /// It has declined `initialize`.
+    pub rejects_legacy: bool,
 }
 
 /// A request that the server has answered without a result.
@@ -145,7 +147,12 @@ impl Client {
             }
         };
         let rejects_modern = match discovered {
-            Ok(Ok(greeted)) => return Ok(greeted),
+            Ok(Ok(greeted)) => {
+                return Ok(Greeted {
+                    rejects_legacy: true,
+                    ..greeted
+                });
+            }
             Ok(Err(declined)) => Some(declined.status),
             Err(_) => None,
         };
@@ -220,6 +227,7 @@ impl Client {
             client: self,
             description: Description::of(&result),
             rejects_modern: None,
+            rejects_legacy: false,
         }))
     }
 

@@ -1,4 +1,5 @@
-//! Where the gateway is a server's client itself: a message becomes a [`Call`], and a [`Reply`] becomes messages.
+//! Where the gateway is a server's client itself: a message becomes a [`Call`], and a [`Reply`] becomes messages. [`Messages`]
+//! only separates them. Whatever goes on to a client is read by [`proto::replies`] afterwards.
 
 use super::{Call, Error, ErrorKind, ExpectedReply, Reply, decode::Decoder};
 use crate::{bounds::Bounds, budget::HeldBytes};
@@ -10,9 +11,10 @@ use futures_util::{
 use proto::{
     http1::{FieldName, Fields},
     mcp,
+    replies::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE},
     scan::{
         Envelope, Object, repair,
-        sse::{self, Event, EventSplitter},
+        sse::{Event, EventSplitter},
     },
 };
 use std::{
@@ -21,12 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Most events in one piece of a stream. A compressed piece could have millions.
-pub const EVENTS_AT_ONCE_MAX: usize = 65_536;
-
-/// Why a POST that is answered with an `endpoint` event has failed.
-pub const SPEAKS_SSE: &str =
-    "it answers a POST with the stream of HTTP+SSE: set `transport: sse` (--transport sse)";
+pub use proto::scan::sse::event;
 
 /// The headers of every request in this protocol version.
 pub fn headers(version: Option<&str>) -> Fields {
@@ -66,13 +63,6 @@ pub fn call(message: &Envelope<'_>, negotiated: Option<&str>, timeout: Duration)
         timeout,
         latest,
     }
-}
-
-/// A message as a server-sent event.
-pub fn event(message: &[u8]) -> Vec<u8> {
-    let mut event = Vec::with_capacity(message.len() + 32);
-    sse::write_event(&mut event, b"", message);
-    event
 }
 
 pub fn is_media(headers: &Fields, kind: &str) -> bool {

@@ -37,7 +37,7 @@ use std::{
 };
 
 /// A message for a server that was checked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Call {
     /// The checked bytes.
     pub body: Bytes,

@@ -17,6 +17,8 @@ use std::{
 
 /// A server is asked again after this time at the earliest: clients can cause doubt as often as they like.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
+/// For how long an HTTP server that has declined `initialize` is not sent another by the gateway.
+const DECLINED_LIFE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub struct Learned {
@@ -30,7 +32,10 @@ pub struct Learned {
 #[derive(Debug, Default)]
 pub struct Profile {
     is_legacy: AtomicBool,
-    has_no_sessions: AtomicBool,
+    is_modern: AtomicBool,
+    is_modern_only: AtomicBool,
+    /// When an HTTP server has last declined `initialize`.
+    declined: Mutex<Option<Instant>>,
     learned: Mutex<Option<Arc<Learned>>>,
     probed: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -41,14 +46,24 @@ impl Profile {
         self.is_legacy.load(Relaxed)
     }
 
+    /// Whether it speaks the Modern era, perhaps beside the other.
     pub fn is_modern(&self) -> bool {
-        self.learned()
-            .is_some_and(|learned| learned.era == Era::Modern)
+        self.is_modern.load(Relaxed)
     }
 
-    /// Whether it has answered `initialize` or `server/discover` without anything by which it could tell clients apart.
-    pub fn has_no_sessions(&self) -> bool {
-        self.has_no_sessions.load(Relaxed)
+    /// Whether it has declined `initialize`, so that Legacy requests must be translated for it.
+    pub fn is_modern_only(&self) -> bool {
+        self.is_modern_only.load(Relaxed)
+    }
+
+    /// Lets the next Legacy client try `initialize` again after a while: the server may have declined it only for a fault.
+    pub fn sweep(&self) {
+        if lock(&self.declined)
+            .take_if(|at| at.elapsed() > DECLINED_LIFE)
+            .is_some()
+        {
+            self.is_modern_only.store(false, Relaxed);
+        }
     }
 
     pub fn is_sse(&self) -> bool {
@@ -62,8 +77,12 @@ impl Profile {
     pub fn learn(&self, greeted: &Greeted) {
         let (mut known, era) = (lock(&self.learned), greeted.client.era());
         self.is_legacy.store(era == Era::Legacy, Relaxed);
-        let has_state = greeted.client.has_state();
-        self.has_no_sessions.store(!has_state, Relaxed);
+        self.is_modern.store(era == Era::Modern, Relaxed);
+        if greeted.rejects_legacy || era == Era::Legacy {
+            self.is_modern_only.store(greeted.rejects_legacy, Relaxed);
+            let may_recover = greeted.rejects_legacy && !greeted.client.connection.is_held();
+            *lock(&self.declined) = may_recover.then(Instant::now);
+        }
         let mut description = greeted.description.clone();
         // All callers read the profile, and a server may write its instructions for one account.
         description

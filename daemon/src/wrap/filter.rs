@@ -21,7 +21,7 @@ use proto::{
     limit::{self, Charge},
     mcp::{self, Era},
     policy::{ArgumentTypes, Code, Denial, Hold, Loaded, Policy, Verdict},
-    replies::{Asked, is_same_id},
+    replies::{RequestKind, is_same_id},
     scan::{self, Body, Envelope, Sender, splice},
 };
 use std::{
@@ -67,7 +67,7 @@ struct PendingRequest {
     /// As the client wrote it.
     id: Vec<u8>,
     era: Era,
-    asked: Asked,
+    asked: RequestKind,
     charged: Charged,
     cancelled: Option<Instant>,
     approved: Option<Box<ApprovedCall>>,
@@ -135,8 +135,8 @@ impl Filter {
         recorder.approval(passage.approval);
         let failed = |why| mcp::error(id, INTERNAL_ERROR, why, None);
         let asked = match message.method {
-            "tools/call" => Some(Asked::Other),
-            "tools/list" => Some(Asked::ToolList),
+            "tools/call" => Some(RequestKind::Other),
+            "tools/list" => Some(RequestKind::ToolList),
             _ => None,
         };
         let is_over = |at: Instant| at.elapsed() >= CANCEL_GRACE;

@@ -230,6 +230,11 @@ impl Clearance {
         }
     }
 
+    /// Whether exactly the questions of this call were answered.
+    pub fn covers(&self, call: &HeldCall) -> bool {
+        self.cleared == call.fingerprints()
+    }
+
     /// Whether exactly the questions of this decision were answered. If not, the call is kept as the one that is held.
     pub fn lets_pass(&mut self, call: HeldCall) -> bool {
         let is_cleared = std::mem::take(&mut self.cleared) == call.fingerprints();

@@ -5,7 +5,8 @@ use super::{
     Capabilities, Description, META_CAPABILITIES, META_VERSION, MODERN,
     capabilities::{META_SERVER, own_info},
 };
-use crate::scan::{self, Envelope, Object};
+use crate::scan::{self, Envelope, Object, Refusal, Sender};
+use memchr::memmem::Finder;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -56,10 +57,15 @@ const LEVELS: [&str; 8] = [
 pub struct LogLevel(usize);
 
 impl LogLevel {
+    pub const DEBUG: Self = Self(0);
     pub const INFO: Self = Self(1);
 
     pub fn named(name: &str) -> Option<Self> {
         LEVELS.iter().position(|level| *level == name).map(Self)
+    }
+
+    pub fn name(self) -> &'static str {
+        LEVELS[self.0]
     }
 
     /// The level from which a Modern request wants messages.
@@ -107,18 +113,93 @@ pub fn make_legacy(params: &mut Object<'_>, has_tasks: bool) {
     });
 }
 
+/// The members that make the `_meta` of a request Modern, as JSON text without the braces.
+fn modern_members(out: &mut Vec<u8>, capabilities: &Capabilities, level: Option<LogLevel>) {
+    static FIXED: LazyLock<String> = LazyLock::new(|| {
+        let version = MODERN[0];
+        let client = own_info();
+        format!(r#""{META_VERSION}":"{version}","{META_CLIENT}":{client},"{META_CAPABILITIES}":"#)
+    });
+    out.extend_from_slice(FIXED.as_bytes());
+    out.extend_from_slice(capabilities.to_text().as_bytes());
+    if let Some(level) = level {
+        for part in [",\"", META_LOG_LEVEL, "\":\"", level.name(), "\""] {
+            out.extend_from_slice(part.as_bytes());
+        }
+    }
+}
+
 /// A Legacy request's parameters for a Modern server.
 pub fn make_modern(params: &mut Object<'_>, capabilities: &Capabilities, level: Option<LogLevel>) {
-    static CLIENT: LazyLock<String> = LazyLock::new(|| own_info().to_string());
+    let mut members = vec![b'{'];
+    modern_members(&mut members, capabilities, level);
+    members.push(b'}');
+    let members = Object::of_valid(&members).unwrap_or_default();
     params.remove("task");
     params.edit("_meta", |meta| {
-        meta.set_text(META_VERSION, MODERN[0]);
-        meta.set(META_CAPABILITIES, capabilities.to_json().to_string());
-        meta.set(META_CLIENT, CLIENT.as_bytes());
-        if let Some(level) = level {
-            meta.set_text(META_LOG_LEVEL, LEVELS[level.0]);
-        }
+        members
+            .members()
+            .for_each(|(key, value)| meta.set(key, value));
     });
+}
+
+/// A scanned Legacy request for a Modern server. An ordinary one only gains members, at a place where no other key can be
+/// taken for theirs, so it needs no second scan; a test holds that equal to the edit with one.
+pub fn translated_request(
+    request: &Envelope<'_>,
+    capabilities: &Capabilities,
+    level: Option<LogLevel>,
+    bounds: &scan::Bounds,
+) -> Result<Vec<u8>, Refusal> {
+    if let Some(inserted) = with_modern_members(request, capabilities, level) {
+        return Ok(inserted);
+    }
+    let edited = with_params(request.raw, |params| {
+        make_modern(params, capabilities, level)
+    });
+    scan::read(&edited, bounds, Sender::Client)?;
+    Ok(edited)
+}
+
+fn with_modern_members(
+    request: &Envelope<'_>,
+    capabilities: &Capabilities,
+    level: Option<LogLevel>,
+) -> Option<Vec<u8>> {
+    let params = request.params?;
+    let mut meta = None;
+    for (key, value) in scan::Value::new(params).members() {
+        match &*key {
+            "task" => return None,
+            "_meta" => meta = Some(value),
+            _ => {}
+        }
+    }
+    let is_plain = |key: &str| {
+        key.is_ascii()
+            && !key
+                .get(..META_PREFIX.len())
+                .is_some_and(|start| start.eq_ignore_ascii_case(META_PREFIX))
+    };
+    if meta.is_some_and(|meta| {
+        !meta.raw().starts_with(b"{") || !meta.members().all(|(key, _)| is_plain(&key))
+    }) {
+        return None;
+    }
+    let object = meta.map_or(params, |meta| meta.raw());
+    let (before, after) = request
+        .raw
+        .split_at_checked(request.raw.element_offset(object.first()?)? + 1)?;
+    let mut out = Vec::with_capacity(request.raw.len() + 384);
+    out.extend_from_slice(before);
+    if meta.is_none() {
+        out.extend_from_slice(br#""_meta":{"#);
+    }
+    modern_members(&mut out, capabilities, level);
+    out.extend(meta.is_none().then_some(b'}'));
+    out.extend((!after.trim_ascii_start().starts_with(b"}")).then_some(b','));
+    out.extend_from_slice(after);
+    Some(out)
 }
 
 /// A Legacy request for a Modern server.
@@ -169,9 +250,19 @@ pub fn modern_response(response: &[u8], method: &str, server: &Description) -> V
     })
 }
 
-/// A Modern server's response for a Legacy client.
-pub fn legacy_response(response: &[u8]) -> Vec<u8> {
-    Object::edited_valid(response, |response| {
+/// Whether a Modern server's response asks for input in the place of a result.
+pub fn asks_for_input(response: &[u8]) -> bool {
+    let response = Object::of_valid(response).unwrap_or_default();
+    response.child("result").text("resultType").as_deref() == Some("input_required")
+}
+
+/// A Modern server's response for a Legacy client; `None`: it needs no change.
+pub fn legacy_response(response: &[u8]) -> Option<Vec<u8>> {
+    static KEYS: LazyLock<[Finder<'static>; 3]> = LazyLock::new(|| {
+        [r#"structuredContent""#, r#"outputSchema""#, r#""error""#].map(Finder::new)
+    });
+    KEYS.iter().find_map(|key| key.find(response))?;
+    Object::changed(response, |response| {
         response.edit("result", |result| {
             if result
                 .get("structuredContent")
@@ -270,33 +361,6 @@ pub fn input_required(questions: &Object<'_>, state: Option<&str>) -> Vec<u8> {
     result.to_json()
 }
 
-/// Puts the server's name before the messages for people in a request or in the `inputRequests` of a response.
-pub fn with_asker(message: &[u8], server: &str) -> Vec<u8> {
-    let name = |question: &mut Object<'_>| {
-        question.edit("params", |params| {
-            if let Some(rest) = params
-                .get("message")
-                .and_then(|text| text.strip_prefix(b"\""))
-            {
-                // A server's name needs no escapes.
-                params.set("message", [b"\"", server.as_bytes(), b": ", rest].concat());
-            }
-        });
-    };
-    Object::edited_valid(message, |message| {
-        name(message);
-        message.edit("result", |result| {
-            result.edit("inputRequests", |questions| {
-                let mut named = Object::default();
-                for (key, question) in questions.members().take(QUESTIONS_MAX) {
-                    named.set(key, Object::edited_valid(question, name));
-                }
-                *questions = named;
-            });
-        });
-    })
-}
-
 /// A notification for the subscription with this id; without one, for a session's stream.
 pub fn for_subscription(notification: &[u8], id: Option<&[u8]>) -> Vec<u8> {
     with_params(notification, |params| {
@@ -372,9 +436,70 @@ mod tests {
     }
 
     #[test]
+    fn a_request_that_is_not_scanned_again_is_the_one_that_the_careful_edit_makes() {
+        let metas = [
+            "",
+            r#""_meta":{}"#,
+            r#""_meta": { "progressToken":1 }"#,
+            r#""_meta":null"#,
+            r#""_meta":{"io.modelcontextprotocol/logLevel":"debug"}"#,
+            r#""_meta":{"IO.modelcontextprotocol/clientInfo":1}"#,
+            r#""_meta":{"io.modelcontextprotocol\/logLevel":"debug"}"#,
+        ];
+        let others = [
+            "",
+            r#""name":"t""#,
+            r#""arguments":{"_meta":{"a":"}"}}"#,
+            r#""task":{}"#,
+            r#""task":null"#,
+        ];
+        let bounds = scan::Bounds::default();
+        let mut inserted = 0;
+        for (meta, other) in metas
+            .iter()
+            .flat_map(|meta| others.map(|other| (*meta, other)))
+        {
+            for (members, bits) in [([meta, other], 0), ([other, meta], 0b1001)] {
+                let members: Vec<_> = members
+                    .into_iter()
+                    .filter(|member| !member.is_empty())
+                    .collect();
+                let request = format!(
+                    r#"{{"jsonrpc":"2.0","params":{{ {} }},"id":1,"method":"m"}}"#,
+                    members.join(",")
+                );
+                let Ok(scan::Body::One(read)) =
+                    scan::read(request.as_bytes(), &bounds, Sender::Client)
+                else {
+                    continue;
+                };
+                let capabilities = Capabilities {
+                    bits,
+                    extensions: None,
+                };
+                let level = Some(LogLevel::INFO);
+                let Some(quick) = with_modern_members(&read, &capabilities, level) else {
+                    continue;
+                };
+                inserted += 1;
+                assert!(
+                    scan::read(&quick, &bounds, Sender::Client).is_ok(),
+                    "{request}"
+                );
+                let careful = modern_request(request.as_bytes(), capabilities, level);
+                let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap();
+                assert_eq!(parsed(&quick), parsed(&careful), "{request}");
+            }
+        }
+        assert_eq!(inserted, 18);
+    }
+
+    #[test]
     fn responses_get_the_members_and_codes_of_the_clients_era() {
         let server = Description::of(&json!({ "serverInfo": { "name": "s" } }));
         let modern = |response: &[u8]| modern_response(response, "resources/read", &server);
+        let legacy_response =
+            |response: &[u8]| legacy_response(response).unwrap_or(response.into());
         let error = |code: i64| json!({ "error": { "code": code } });
         let internal = |code: i64| json!({ "error": { "code": -32603, "data": { "code": code } } });
         let result = json!({
@@ -392,12 +517,11 @@ mod tests {
             json!({ "result": { "tools": tools, "structuredContent": [] } }),
             json!({ "result": { "tools": [{}, tools[1]] } }),
         );
-        let twice = with_asker(br#"{"params":{"message":0,"message":"t: Token?"}}"#, "s");
-        assert_eq!(twice, br#"{"params":{"message":"s: t: Token?"}}"#);
+
         let page = json!({ "mode": "url", "message": "Sign in", "elicitationId": "e" });
-        let question = json!({ "method": "elicitation/create", "params": { "mode": "url", "message": "s: Sign in" } });
+        let question = json!({ "method": "elicitation/create", "params": { "mode": "url", "message": "Sign in" } });
         check(
-            |response| with_asker(&modern(response), "s"),
+            modern,
             json!({ "error": { "code": -32042, "data": { "elicitations": [page] } } }),
             json!({ "result": { "resultType": "input_required", "inputRequests": { "r1": question } } }),
         );

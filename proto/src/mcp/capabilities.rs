@@ -3,7 +3,10 @@
 use super::MODERN;
 use crate::scan::{self, Envelope};
 use serde_json::{Map, Value, json};
-use std::sync::Arc;
+use std::{
+    borrow::Cow,
+    sync::{Arc, OnceLock},
+};
 
 pub(super) const META_SERVER: &str = "io.modelcontextprotocol/serverInfo";
 
@@ -107,6 +110,21 @@ impl Capabilities {
     pub fn shows_forms(&self) -> bool {
         let has = |mode: &str| self.paths().any(|path| path == ["elicitation", mode]);
         self.answers("elicitation/create") && (has("form") || !has("url"))
+    }
+
+    /// Whether a server may ask the client's user something, in a form or for sampling.
+    pub fn may_be_asked(&self) -> bool {
+        self.bits & 0b11_1111 != 0
+    }
+
+    /// [`Self::to_json`] as text. Every translated request needs it, so it is made once for each set of bits.
+    pub fn to_text(&self) -> Cow<'static, str> {
+        static TEXTS: [OnceLock<String>; 256] = [const { OnceLock::new() }; 256];
+        let text = || self.to_json().to_string();
+        match self.extensions {
+            None => Cow::Borrowed(TEXTS[usize::from(self.bits)].get_or_init(text)),
+            Some(_) => text().into(),
+        }
     }
 
     pub fn to_json(&self) -> Value {

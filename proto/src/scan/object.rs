@@ -55,6 +55,13 @@ impl<'a> Object<'a> {
         Object::of_valid(json).map_or_else(|| json.to_vec(), |object| object.with(change))
     }
 
+    /// Like [`Self::edited_valid`]; `None`: nothing has changed.
+    pub fn changed(json: &[u8], change: impl FnOnce(&mut Object<'_>)) -> Option<Vec<u8>> {
+        let mut object = Object::of_valid(json)?;
+        change(&mut object);
+        (!object.is_as_read).then(|| object.to_json())
+    }
+
     fn with(mut self, change: impl FnOnce(&mut Object<'_>)) -> Vec<u8> {
         change(&mut self);
         self.to_json()

@@ -18,7 +18,7 @@ use super::{
     routing::{Level, check_key, check_proto},
     simd::Simd,
 };
-pub use seen::Sequel;
+pub use seen::{LINKS_MAX, Sequel};
 use seen::{MessageSoFar, ValueRole};
 use smallvec::SmallVec;
 use std::{collections::HashSet, hash::BuildHasher};
@@ -121,6 +121,16 @@ impl Reply {
     /// What a complete reply leaves open.
     pub fn sequel(&mut self) -> Option<Sequel> {
         self.seen.sequel.take()
+    }
+
+    /// The URIs that its result links to.
+    pub fn links(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.seen.links)
+    }
+
+    /// How long the key is that is being read.
+    pub fn held_bytes(&self) -> usize {
+        self.held.len()
     }
 
     /// Ends the reply, and returns what it contained.
@@ -227,7 +237,13 @@ impl Reply {
     }
 
     fn close(&mut self) {
-        self.open.pop();
+        if self
+            .open
+            .pop()
+            .is_some_and(|open| open.what == ValueRole::Block)
+        {
+            self.seen.block_ended();
+        }
         self.value_ended();
     }
 
@@ -254,9 +270,13 @@ impl Reply {
                 // A longer value is never valid.
                 self.held.len() <= ID_BYTES_MAX
             }
-            (_, ValueRole::ResultType | ValueRole::TaskId) => {
-                self.held.len() <= seen::TASK_ID_BYTES_MAX
-            }
+            (
+                _,
+                ValueRole::ResultType
+                | ValueRole::TaskId
+                | ValueRole::BlockType
+                | ValueRole::BlockUri,
+            ) => self.held.len() <= seen::TASK_ID_BYTES_MAX,
             _ => false,
         };
         if wanted {

@@ -222,6 +222,25 @@ fn parse(raw: Vec<u8>) -> Event {
     }
 }
 
+/// A message as an event.
+pub fn event(message: &[u8]) -> Vec<u8> {
+    let mut event = Vec::with_capacity(message.len() + 32);
+    write_event(&mut event, b"", message);
+    event
+}
+
+/// An event with another id, or without one. The id must have no line break.
+pub fn with_id(event: &Event, id: Option<&str>) -> Vec<u8> {
+    let mut out = id
+        .map(|id| format!("id: {id}\n").into_bytes())
+        .unwrap_or_default();
+    for line in lines(&event.raw).filter(|line| field(line).0 != b"id") {
+        out.extend_from_slice(line);
+        out.push(b'\n');
+    }
+    out
+}
+
 /// Writes a `message` event with this data. `head` contains other lines, e.g. `id: 7\n`.
 pub fn write_event(out: &mut Vec<u8>, head: &[u8], data: &[u8]) {
     out.extend_from_slice(b"event: message\n");

@@ -1,20 +1,21 @@
 //! Calls that wait for a person (docs/src/approvals.md). A held call has no permit and no quota. It is routed and judged anew
 //! whenever it wakes, so all that has changed meanwhile applies to it.
 
-use super::{Next, Request, begin_request, exchange, pass_on, reject, sequel};
+use super::{Attempt, Next, Request, begin_request, exchange, pass_on, reject};
 use crate::{
     approvals::{GrantSeal, HELD_MAX, Settled, Waiter, Yes},
     clock,
     drain::{Drain, Phase},
     gateway::{
         body::{ResponseBody, event_stream, pipe},
+        checks::Need,
         context::RequestContext,
+        decide::Admitted,
         error::{self, LocalReply},
         record::Recorder,
-        route::{self, Dialect, Route, Target},
+        route::{self, Dialect},
         scan,
         state::{EventSender, SharedState, Worker},
-        stopped,
         stream::KEEP_ALIVE,
     },
     http_io::Response,
@@ -25,10 +26,10 @@ use crate::{
 use bytes::Bytes;
 use proto::{
     approval::ApprovalId,
-    held::{Clearance, ForwardedCall, HeldCall, Inquiry, Notice, Progress, WrongState},
+    held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
     mcp::{Era, bridge::legacy_question},
     policy::{Code, Denial},
-    scan::{Envelope, Object},
+    scan::Object,
 };
 use std::{cell::Cell, rc::Rc, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -37,39 +38,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 const HELD_GRANT_MAX: usize = 64;
 /// How often one request is routed and judged at most: before and after each yes, and for each route.
 const JUDGEMENTS_MAX: usize = 16;
-
-/// The route of a response, or of a request with a `requestState`: both may be meant for a held call.
-pub async fn route(
-    worker: &Worker,
-    context: &mut RequestContext,
-    message: &Envelope<'_>,
-    dialect: &Dialect,
-    direct: Option<Route>,
-    recorder: &Recorder,
-) -> Result<Route, LocalReply> {
-    let shared = &worker.shared;
-    if context.clearance.get().is_none() && Progress::is_in(message) {
-        context.clearance();
-        return Err(LocalReply::held("(gateway)"));
-    }
-    if dialect.era == Era::Legacy
-        && let Some(ticket) = dialect.ticket(shared, context, message)
-        && *ticket.server == *context.caller.server
-    {
-        return Ok(match ticket.node == shared.peers.own() {
-            true => Route::Here(Target::Waiting(ticket.key)),
-            false => Route::Node(ticket.node, None),
-        });
-    }
-    match direct {
-        Some(route) => Ok(route),
-        None => {
-            let call = (message, dialect.era);
-            stopped::check(shared, &context.view, &context.caller, call, recorder)?;
-            route::route(worker, context, message, dialect).await
-        }
-    }
-}
 
 /// Ends a call that this session has cancelled, if it is held here. Returns whether another node may hold it.
 #[cold]
@@ -85,6 +53,7 @@ pub async fn run(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
     body: Bytes,
+    need: Need,
     recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let mut request = match HeldRequest::read(worker, context, body) {
@@ -92,7 +61,11 @@ pub async fn run(
         Err(reply) => return reject(&worker.shared, context, recorder, reply),
     };
     request.recorder = Some(recorder);
-    match request.advance(context).await {
+    let held = match need {
+        Need::Approval(call) => Some(call),
+        Need::SealedState => None,
+    };
+    match request.advance(context, held).await {
         Step::Reply(response) => response,
         Step::Confirm(inquiry) => request.confirm_in_stream(context.another(), inquiry),
     }
@@ -174,40 +147,61 @@ impl HeldRequest {
         Some(recorder)
     }
 
-    /// Judges the call, gets what it needs, and judges it again, until it has a reply.
-    async fn advance(&mut self, context: &mut RequestContext) -> Step {
+    /// Gets what the call needs and judges it again, until it has a reply. `held` is the verdict so far, if there is one.
+    async fn advance(
+        &mut self,
+        context: &mut RequestContext,
+        mut held: Option<Box<HeldCall>>,
+    ) -> Step {
         let worker = self.worker.clone();
         let until = Instant::now() + context.view.approvals.hold;
-        let mut cleared: Option<(HeldCall, Option<Yes>)> = None;
+        let mut cleared: Option<(Box<HeldCall>, Option<Yes>)> = None;
         for _ in 0..JUDGEMENTS_MAX {
+            if let Some(call) = held.take() {
+                match Box::pin(self.wait(context, &call, until)).await {
+                    Ok(yes) => cleared = Some((call, yes)),
+                    Err(step) => return step,
+                }
+            }
             let Some(recorder) = &mut self.recorder else {
                 break;
             };
             let clearance = cleared.as_ref().map(|(call, _)| Clearance::of(call));
-            context.clearance().replace(clearance.unwrap_or_default());
+            context.clearance = Some(clearance.unwrap_or_default().into());
             let next = Box::pin(begin_request(&worker, context, &self.inner, recorder)).await;
-            let held = context.clearance().take().take_held();
+            context.clearance = None;
             let (call, mut yes) = cleared.take().unzip();
             if let Some(Some(yes)) = yes.take_if(|_| !matches!(next, Ok(Next::Forward(_)))) {
                 yes.release().await;
             }
-            let step = match (next, held) {
-                (Ok(next), _) => {
-                    let forwarded = call.map(|call| call.forwarded(&self.progress));
-                    let sending = self.send(context, next, forwarded, yes.flatten());
-                    Box::pin(sending).await.map(Step::Reply)
+            let attempt = match next {
+                Ok(Next::Wait(Need::Approval(call))) => {
+                    held = Some(call);
+                    continue;
                 }
-                (Err(reply), None) => Some(Step::Reply(self.reply(context, None, reply))),
-                (Err(_), Some(call)) => match Box::pin(self.wait(context, &call, until)).await {
-                    Ok(yes) => {
-                        cleared = Some((call, yes));
-                        None
+                Ok(Next::Wait(Need::SealedState)) => break,
+                Err(reply) => return Step::Reply(self.reply(context, None, reply)),
+                Ok(Next::Pass(to)) => match self.take_recorder() {
+                    Some(recorder) => {
+                        Box::pin(pass_on(&worker, context, &self.original, *to, recorder)).await
                     }
-                    Err(step) => Some(step),
+                    None => break,
                 },
+                Ok(Next::Forward(mut admitted)) => {
+                    if let Some(call) = call.filter(|_| self.dialect.era == Era::Modern) {
+                        admitted.approved(call.forwarded(&self.progress));
+                    }
+                    match self.take_recorder() {
+                        Some(recorder) => {
+                            Box::pin(send(&worker, admitted, recorder, yes.flatten())).await
+                        }
+                        None => break,
+                    }
+                }
             };
-            if let Some(step) = step {
-                return step;
+            match attempt {
+                Ok(response) => return Step::Reply(response),
+                Err(again) => self.recorder = Some(again.recorder),
             }
         }
         if let Some((_, Some(yes))) = cleared {
@@ -215,43 +209,6 @@ impl HeldRequest {
         }
         let gone = error::SESSION_GONE.reply(Some(&self.id));
         Step::Reply(self.reply(context, None, gone))
-    }
-
-    /// Forwards the call, or passes it on. `None`: nothing was executed, and it needs another route.
-    async fn send(
-        &mut self,
-        context: &mut RequestContext,
-        next: Next,
-        forwarded: Option<ForwardedCall>,
-        mut yes: Option<Yes>,
-    ) -> Option<Response<ResponseBody>> {
-        let (worker, recorder) = (self.worker.clone(), self.take_recorder()?);
-        let attempt = match next {
-            Next::Pass(to) => pass_on(&worker, context, &self.original, *to, recorder).await,
-            Next::Forward(admitted) => {
-                // The exchange may outlast this future. Whichever ends last drops a yes that was not used.
-                let unused = Rc::new(Cell::new(None));
-                let slot = unused.clone();
-                yes.iter_mut().for_each(|yes| yes.may_be_sent = true);
-                let on_unsent = move || {
-                    yes.iter_mut().for_each(|yes| yes.may_be_sent = false);
-                    slot.set(yes);
-                };
-                let attempt = exchange(&worker, admitted, recorder, on_unsent).await;
-                if let Some(yes) = unused.take() {
-                    yes.release().await;
-                }
-                match (attempt, forwarded) {
-                    (Ok(reply), Some(call)) if self.dialect.era == Era::Modern => {
-                        Ok(sequel::relay(&worker.shared, context, reply, call, &self.id).await)
-                    }
-                    (attempt, _) => attempt,
-                }
-            }
-        };
-        attempt
-            .map_err(|again| self.recorder = Some(again.recorder))
-            .ok()
     }
 
     /// Waits for the call's people. `Ok`: it may go on, with this yes.
@@ -301,7 +258,7 @@ impl HeldRequest {
         let (approval, inquiry, notice) = match settled {
             Settled::Cleared(yes) => return Ok(Some(yes)),
             Settled::Claim(claim)
-                if self.has_claim || sequel::take(&shared, context, claim).await =>
+                if self.has_claim || take_claim(&shared, context, claim).await =>
             {
                 self.has_claim = true;
                 return Ok(None);
@@ -356,7 +313,7 @@ impl HeldRequest {
                     if let Err(reply) = self.confirm(&context, &inquiry, &out).await {
                         return reply;
                     }
-                    match self.advance(&mut context).await {
+                    match self.advance(&mut context, None).await {
                         Step::Reply(reply) => return reply,
                         Step::Confirm(changed) => inquiry = changed,
                     }
@@ -461,6 +418,36 @@ impl HeldRequest {
         }
         reject(&self.worker.shared, context, recorder, reply)
     }
+}
+
+/// Forwards a call, and gives its approval back if the server has certainly not executed it.
+async fn send(
+    worker: &Rc<Worker>,
+    admitted: Admitted,
+    recorder: Box<Recorder>,
+    mut yes: Option<Yes>,
+) -> Attempt {
+    // The exchange may outlast this future. Whichever ends last drops an approval that was not used.
+    let unused = Rc::new(Cell::new(None));
+    let slot = unused.clone();
+    yes.iter_mut().for_each(|yes| yes.may_be_sent = true);
+    let on_unsent = move || {
+        yes.iter_mut().for_each(|yes| yes.may_be_sent = false);
+        slot.set(yes);
+    };
+    let attempt = exchange(worker, admitted, recorder, on_unsent).await;
+    if let Some(yes) = unused.take() {
+        yes.release().await;
+    }
+    attempt
+}
+
+/// Takes the claim of a server's question to an approved call. Of all nodes that try, one gets it.
+async fn take_claim(shared: &SharedState, context: &RequestContext, claim: u128) -> bool {
+    let claims = shared
+        .sessions
+        .claims(&context.caller.grant.id, &context.caller.server);
+    claims.take_question(claim).await.is_some()
 }
 
 /// A place among the calls that this node holds.

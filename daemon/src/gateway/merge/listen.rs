@@ -1,4 +1,9 @@
-//! One stream of the changes at all servers, for `subscriptions/listen` and for a session's GET.
+//! One stream for all servers, for `subscriptions/listen` and for a session's GET.
+//!
+//! A [`Subscription`] follows each server by itself. On a connection that the grant shares it listens for the changes that its
+//! client wants. Once a session has a connection of its own, everything on that server's own stream passes.
+
+mod cursor;
 
 use super::{
     members::{ClientInfo, Members},
@@ -9,35 +14,45 @@ use crate::{
     catalog::{LIST_WAIT, ListKind},
     gateway::{
         account,
-        body::ResponseBody,
+        body::{ResponseBody, messages},
+        call::Request,
         context::RequestContext,
-        identify, own_stream,
+        identify,
+        outgoing::LISTEN,
+        own_stream,
         record::Recorder,
         route::Dialect,
         state::{EventSender, Worker},
     },
     http_io::Response,
-    upstream::messages::event,
+    sessions::Session,
+    upstream::messages::{Messages, event},
     view::Binding,
 };
+use cursor::StreamCursor;
 use futures_util::{FutureExt, future::join_all};
+use http::{Method, StatusCode};
 use proto::{
+    http1::FieldName,
     mcp::{
         self,
         bridge::{self, ACKNOWLEDGED, LIST_CHANGES},
+        merged,
     },
-    scan::{Envelope, Object},
+    scan::{Envelope, Object, sse},
 };
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::{future::pending, rc::Rc, time::Duration};
 use tokio::{
     sync::{RwLock, RwLockReadGuard, SetOnce},
     time::{Instant, sleep, timeout},
 };
 
-const LISTEN: &str = "subscriptions/listen";
 /// The first and the longest pause before a server is asked again.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
+/// The shortest pause that a server can ask for before its stream is resumed.
+const RETRY_MIN: Duration = Duration::from_millis(100);
 /// A server's notifications make the gateway list its tools no more often than this.
 const RELIST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -53,6 +68,7 @@ struct Subscription {
     starting: RwLock<()>,
     /// Nothing may be sent before.
     acknowledged: SetOnce<()>,
+    cursor: RefCell<StreamCursor>,
 }
 
 pub fn open(
@@ -85,6 +101,13 @@ pub fn open(
             resources: Vec::new(),
             starting,
             acknowledged,
+            cursor: StreamCursor::read(
+                current
+                    .headers
+                    .get(FieldName::LastEventId)
+                    .unwrap_or_default(),
+            )
+            .into(),
         };
         if !uris.is_empty() {
             let members = Members::new(&worker, &current, &client);
@@ -106,6 +129,7 @@ pub fn open(
             );
             current = tokio::select! {
                 changed = next_change(members) => changed,
+                () = session_end(members) => return,
                 _ = async { tokio::join!(following, subscription.acknowledge(), pending::<()>()) } => return,
             };
             subscription.acknowledge().await;
@@ -143,6 +167,17 @@ async fn next_change(members: Members<'_>) -> Box<RequestContext> {
         let _ = views.changed().await;
     }
     context
+}
+
+async fn session_end(members: Members<'_>) {
+    let Some(session) = &members.client.session else {
+        return pending().await;
+    };
+    let sessions = &members.worker.shared.sessions;
+    let _ = sessions
+        .connections(session)
+        .wait_for(|()| sessions.has_ended(session))
+        .await;
 }
 
 impl Subscription {
@@ -190,21 +225,20 @@ impl Subscription {
         let mut starting = self.starting.try_read().ok();
         let listening = async move {
             let Some(session) = &members.client.session else {
-                return self.listen(members, binding, false, &mut starting).await;
+                return self.listen(members, binding, &mut starting).await;
             };
             let sessions = &members.worker.shared.sessions;
             let mut connections = sessions.connections(session);
             session::look_for_own(&members, binding).await;
-            // Once the session has a connection of its own, its stream must keep that one open, and hear its changes.
+            // Once the session has a connection of its own, its stream must keep that one open, and hear all that it sends.
             tokio::select! {
                 biased;
                 _ = connections.wait_for(|()| members.own(binding).is_some()) => {}
-                () = self.listen(members, binding, false, &mut starting).then(|()| pending()) => {}
+                () = self.listen(members, binding, &mut starting).then(|()| pending()) => {}
             }
             let _open =
                 sessions.keep_open(session, &account::scope(members.context, &binding.server));
-            self.listen(members, binding, true, &mut starting).await;
-            pending().await
+            Box::pin(self.pass_own_stream(members, binding, session)).await
         };
         async move {
             if members.lacks_session(binding) != Some(true) {
@@ -213,12 +247,79 @@ impl Subscription {
         }
     }
 
-    /// Listens to one server, and again whenever its stream ends.
+    /// Passes on the stream of the session's own connection, and resumes it whenever it ends.
+    async fn pass_own_stream(&self, members: Members<'_>, binding: &Binding, session: &Session) {
+        let server = &*binding.server.name;
+        let sessions = &members.worker.shared.sessions;
+        let mut connections = sessions.connections(session);
+        let mut pause = PAUSES[0];
+        while let Some(mut context) = members.context_at(server) {
+            let began = Instant::now();
+            context.headers.remove(FieldName::LastEventId);
+            if let Some(event) = self.cursor.borrow().last(server) {
+                context.headers.insert(FieldName::LastEventId, event);
+            }
+            let reply = members.send(context, Request::Stream(Method::GET)).await;
+            sessions.note_followed(session, &account::scope(members.context, &binding.server));
+            connections.mark_unchanged();
+            let mut retry = None;
+            match reply.status {
+                StatusCode::OK => {
+                    retry = self
+                        .pass_events(members, binding, messages(reply, members.context))
+                        .await
+                }
+                // The server has no such stream, or does not know that event any more.
+                StatusCode::METHOD_NOT_ALLOWED => break,
+                StatusCode::BAD_REQUEST => self.cursor.borrow_mut().set(server, None),
+                _ => {}
+            }
+            if began.elapsed() > PAUSES[0] {
+                pause = PAUSES[0];
+            }
+            let wait = retry.map_or(pause, |retry| retry.clamp(RETRY_MIN, PAUSES[1]));
+            let _ = timeout(wait, connections.changed()).await;
+            pause = PAUSES[1].min(pause * 2);
+        }
+        pending().await
+    }
+
+    /// Returns after which time the server wants its stream to be resumed, if it has said so.
+    async fn pass_events(
+        &self,
+        members: Members<'_>,
+        binding: &Binding,
+        mut events: Messages,
+    ) -> Option<Duration> {
+        let server = &*binding.server.name;
+        loop {
+            let message = events.next().await.ok().flatten();
+            if let Some((_, event)) = events
+                .resumption
+                .last_id
+                .as_deref()
+                .and_then(merged::split_id)
+            {
+                self.cursor.borrow_mut().set(server, Some(event));
+            }
+            let Some(message) = message else {
+                return events.resumption.retry;
+            };
+            let mut event = Vec::new();
+            sse::write_event(&mut event, self.cursor.borrow().line().as_bytes(), &message);
+            let _ = self
+                .out
+                .send(Ok(members.context.caller.bytes.counted(event.into())))
+                .await;
+        }
+    }
+
+    /// Listens to one server on the shared connection, and again whenever its stream ends.
     async fn listen(
         &self,
         members: Members<'_>,
         binding: &Binding,
-        is_own: bool,
+
         starting: &mut Option<RwLockReadGuard<'_, ()>>,
     ) {
         let (server, listings) = (&*binding.server.name, &members.worker.shared.listings);
@@ -228,7 +329,7 @@ impl Subscription {
         while Members::may(binding, LISTEN) {
             let (began, params) = (Instant::now(), self.params(Some(server)));
             let turn = listings.turn(&reader).await;
-            let mut messages = members.request(server, is_own, LISTEN, &params).await;
+            let mut messages = members.request(server, false, LISTEN, &params).await;
             drop(turn);
             while let Some(messages) = &mut messages
                 && let Ok(Some(message)) = messages.next().await

@@ -19,7 +19,7 @@ use std::collections::HashSet;
 /// Most entries of one page.
 const PAGE_ENTRIES: usize = 1_000;
 /// The key of `_meta` that says what a list lacks.
-const MISSING: &str = "dev.tollgate/missing";
+pub const MISSING: &str = "dev.tollgate/missing";
 /// Most sentences there, and most in a text for an agent.
 const MISSING_MAX: usize = 1_000;
 const TOLD_MAX: usize = 10;

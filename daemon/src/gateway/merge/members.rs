@@ -5,7 +5,7 @@ use crate::{
     drain::{Drain, Phase},
     gateway::{
         account,
-        body::messages,
+        body::{ResponseBody, messages},
         call::{self, Request},
         context::RequestContext,
         headers, identify,
@@ -14,6 +14,7 @@ use crate::{
         state::Worker,
     },
     hash::fingerprint,
+    http_io::Response,
     permit::Permits,
     sessions::{Claims, Session, Unavailable},
     upstream::{
@@ -31,6 +32,7 @@ use proto::{
     scan::{Envelope, Object, repair},
 };
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::{rc::Rc, sync::Arc};
 use tokio::time::sleep;
 
@@ -38,6 +40,14 @@ use tokio::time::sleep;
 const IDLE_PAGES_MAX: usize = 64;
 /// Most bytes of one server's instructions.
 const INSTRUCTIONS_BYTES: usize = 2 << 10;
+
+/// An id for a request of the gateway in a client's session. Clients count from zero, and integers below 2^20 stay integers when
+/// they are tagged.
+fn own_id() -> u32 {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    const FIRST: u32 = 1 << 19;
+    FIRST + NEXT.fetch_add(1, Relaxed) % FIRST
+}
 
 /// What the servers' lists depend on, beside the grant.
 #[derive(Clone, Default)]
@@ -175,11 +185,12 @@ impl<'a> Members<'a> {
         let changing = json!({ "listChanged": true });
         let mut capabilities = json!({
             "tools": changing, "prompts": changing, "resources": { "listChanged": true, "subscribe": true },
-            "completions": {}, "extensions": { APPS_EXTENSION: {} },
+            "completions": {},
+            "logging": {}, "extensions": { APPS_EXTENSION: {} },
         });
         if mcp::knows_method(version, "tasks/result") {
             capabilities["tasks"] =
-                json!({ "cancel": {}, "requests": { "tools": { "call": {} } } });
+                json!({ "list": {}, "cancel": {}, "requests": { "tools": { "call": {} } } });
         } else if mcp::knows_method(version, "tasks/get") {
             capabilities["extensions"][TASKS_EXTENSION] = json!({});
         }
@@ -215,8 +226,8 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// Sends a Modern request to one of them, on the session's own connection or else on the shared one. The caller holds a
-    /// turn of `Listings`.
+    /// Sends a request of the gateway to one of them: in the session on its own connection, or else as a Modern one on the shared
+    /// connection.
     pub async fn request(
         &self,
         server: &str,
@@ -224,27 +235,37 @@ impl<'a> Members<'a> {
         method: &'static str,
         params: &Value,
     ) -> Option<Messages> {
-        let (shared, mut context) = (&self.worker.shared, self.context_at(server)?);
-        if !is_own {
+        let mut context = self.context_at(server)?;
+        let request =
+            json!({ "jsonrpc": "2.0", "id": own_id(), "method": method, "params": params });
+        let mut request = request.to_string().into_bytes();
+        context.headers.remove(FieldName::LastEventId);
+        if is_own {
+            context.headers.remove(FieldName::McpMethod);
+            context.headers.remove(FieldName::McpName);
+        } else {
             context.headers.remove(FieldName::McpSessionId);
+            headers::make_modern(&mut context.headers, method);
+            request = bridge::modern_request(&request, self.client.capabilities.clone(), None);
         }
-        // The turn bounds these requests. They must neither fail for the grant's calls nor take their places.
+        let reply = self.send(context, Request::Message(request.into())).await;
+        Some(messages(reply, self.context))
+    }
+
+    /// Takes a request the ordinary way, with a context from [`Self::context_at`]. Whoever calls this bounds how many are under way.
+    pub async fn send(
+        &self,
+        mut context: Box<RequestContext>,
+        request: Request,
+    ) -> Response<ResponseBody> {
+        // These requests must neither fail for the grant's calls nor take their places.
         context.permit = Permits::default().try_take(1);
-        headers::make_modern(&mut context.headers, method);
-        let request = bridge::modern_request(
-            &mcp::request("0", method, params),
-            self.client.capabilities.clone(),
-            None,
-        );
-        let recorder = Recorder::begin(shared, &mut context, &Method::POST).await;
-        let reply = Box::pin(call::run(
-            self.worker,
-            &mut context,
-            Request::Message(request.into()),
-            recorder,
-        ))
-        .await;
-        Some(messages(reply, &context))
+        let verb = match &request {
+            Request::Message(_) => Method::POST,
+            Request::Stream(verb) => verb.clone(),
+        };
+        let recorder = Recorder::begin(&self.worker.shared, &mut context, &verb).await;
+        Box::pin(call::run(self.worker, &mut context, request, recorder)).await
     }
 
     /// Whether the policy allows the method. What it does not is not even tried, which would be recorded as a denial.

@@ -1,6 +1,11 @@
-//! One endpoint for several servers (docs/src/endpoints.md). A message for one of them is renamed and takes the ordinary way.
-//! Lists and streams are put together from ordinary requests to each, so policies apply to them as at the server's own path.
+//! One endpoint for several servers (docs/src/endpoints.md).
+//!
+//! The endpoint only routes. `choose` finds the one server that a message is for, and from there on (`single`) it is a request to
+//! that server like any other. What concerns all servers is answered here: `lists` and `listen` put lists and streams together,
+//! and `session` tells a session's servers of its log level and its end. They do that by ordinary requests to the caller's
+//! [`Members`], so policies apply to them as at each server's own path.
 
+mod choose;
 mod listen;
 mod lists;
 mod members;
@@ -17,11 +22,11 @@ use super::{
     context::RequestContext,
     decide,
     error::{self, LocalReply},
-    identify, pass,
+    pass,
     record::Recorder,
     route::{self, Dialect, OwnMessage},
     scan,
-    state::Worker,
+    state::{SharedState, Worker},
     stopped,
 };
 use crate::{budget::HeldBytes, catalog::ListKind, http_io::Response, sessions::Session};
@@ -30,22 +35,19 @@ use http::Method;
 use members::{ClientInfo, Members};
 use proto::{
     http1::FieldName,
-    id::ServerName,
-    mcp::{self, Capabilities, Era, bridge::with_params, merged},
-    scan::{Envelope, Object, unprefix::Unprefixing},
+    mcp::{self, Capabilities, Era},
+    scan::{Envelope, Object},
 };
-use single::Change;
 use std::rc::Rc;
 
-/// What becomes of a message.
-enum Plan {
-    /// The gateway has the result, JSON text.
+/// What the gateway does with a message that is for no single server.
+enum OwnAnswer {
+    /// It has the result, JSON text.
     Result(Vec<u8>),
-    /// The same, and it begins this session.
+    /// It has the result of `initialize`, which begins this session.
     Session(Vec<u8>, Session),
-    Server(ServerName, Change),
     Listen,
-    /// It came from another node, and is dealt with.
+    /// The message came from another node, and is dealt with.
     Heard,
 }
 
@@ -57,31 +59,49 @@ pub async fn run(
     recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let shared = &worker.shared;
-    match request {
+    let verb = match request {
         _ if !context.caller.is_merged() => {
-            Box::pin(call::run(worker, context, request, recorder)).await
+            return Box::pin(call::run(worker, context, request, recorder)).await;
         }
         Request::Message(body) => {
             let held = context.caller.bytes.hold();
-            Box::pin(message(worker, context, (body, held), recorder)).await
+            return Box::pin(message(worker, context, (body, held), recorder)).await;
         }
-        Request::Stream(verb) => match route::stream_session(shared, context) {
-            Ok(session) if verb == Method::GET => listen::open(
-                worker,
-                context,
-                &Dialect::of_stream(session),
-                None,
-                recorder,
-            ),
-            Ok(session) => {
-                Box::pin(end(worker, context, Dialect::of_stream(session), recorder)).await
-            }
-            Err(reply) => reject(shared, context, recorder, reply),
-        },
+        Request::Stream(verb) => verb,
+    };
+    let dialect = route::stream_session(shared, context).map(Dialect::of_stream);
+    let dialect = match dialect.and_then(|dialect| unless_ended(shared, dialect, None)) {
+        Ok(dialect) => dialect,
+        Err(reply) => return reject(shared, context, recorder, reply),
+    };
+    if verb != Method::GET {
+        return Box::pin(end(worker, context, dialect, recorder)).await;
+    }
+    match choose::resumed(context) {
+        Some((server, event)) => {
+            Box::pin(single::resume(worker, context, &server, &event, recorder)).await
+        }
+        None => listen::open(worker, context, &dialect, None, recorder),
     }
 }
 
-/// DELETE: ends what the session has at the servers.
+#[inline]
+fn unless_ended(
+    shared: &SharedState,
+    dialect: Dialect,
+    id: Option<&[u8]>,
+) -> Result<Dialect, LocalReply> {
+    match dialect
+        .session
+        .iter()
+        .any(|session| shared.sessions.has_ended(session))
+    {
+        true => Err(error::SESSION_UNKNOWN.reply(id)),
+        false => Ok(dialect),
+    }
+}
+
+/// DELETE: ends the session, and what it has at the servers.
 async fn end(
     worker: &Rc<Worker>,
     context: &RequestContext,
@@ -120,40 +140,63 @@ pub async fn message(
         Ok(message) => message,
         Err(reply) => return reject(shared, context, recorder, reply),
     };
-    let planned = async {
-        recorder.message(&message, context.batch_index);
-        identify::refresh(shared, context)?;
-        let dialect = route::dialect(shared, context, &message)?;
-        recorder.dialect(dialect.era, dialect.session.as_ref());
-        decide::decide_own(shared, context, &mut recorder, message.request_id())?;
-        let (view, caller) = (&context.view, &context.caller);
-        stopped::check(shared, view, caller, (&message, dialect.era), &recorder)?;
-        let client = ClientInfo::of(&dialect, Some(&message));
-        let plan = plan(
-            &Members::new(worker, context, &client),
-            &message,
-            &body,
-            &dialect,
-        )
-        .await?;
-        Ok((plan, dialect))
-    };
-    let (plan, dialect) = match planned.await {
-        Ok(planned) => planned,
-        Err(reply) => return reject(shared, context, recorder, reply),
-    };
-    let (mut result, session) = match plan {
-        Plan::Result(result) => (result, None),
-        Plan::Session(result, session) => (result, Some(session)),
-        Plan::Listen => return listen::open(worker, context, &dialect, Some(&message), recorder),
-        Plan::Heard => {
-            recorder.write_nothing();
-            (Vec::new(), None)
-        }
-        Plan::Server(server, change) => {
+    let dialect = call::dialect(shared, context, &message, &mut recorder);
+    let dialect =
+        match dialect.and_then(|dialect| unless_ended(shared, dialect, message.request_id())) {
+            Ok(dialect) => dialect,
+            Err(reply) => return reject(shared, context, recorder, reply),
+        };
+    let client = ClientInfo::of(&dialect, Some(&message));
+    let members = Members::new(worker, context, &client);
+    let unrouted = match choose::server(&members, &message, &body, &dialect).await {
+        Ok(Some(chosen)) => {
             drop(message);
-            let (to, body) = ((server, change), (body, held));
-            return single::send(worker, context, to, body, dialect, recorder).await;
+            return single::send(worker, context, chosen, (body, held), dialect, recorder).await;
+        }
+        unrouted => unrouted.map(drop),
+    };
+    Box::pin(answer(
+        &members, &message, &body, &dialect, unrouted, recorder,
+    ))
+    .await
+}
+
+/// Answers a message that goes to no single server. `unrouted` is the reason, if it should have gone to one.
+async fn answer(
+    members: &Members<'_>,
+    message: &Envelope<'_>,
+    body: &Bytes,
+    dialect: &Dialect,
+    unrouted: Result<(), LocalReply>,
+    mut recorder: Box<Recorder>,
+) -> Response<ResponseBody> {
+    let Members {
+        worker, context, ..
+    } = *members;
+    let shared = &worker.shared;
+    let answering = async {
+        decide::decide_own(shared, context, &mut recorder, message.request_id())?;
+        // A stop or a revocation may be why no server was found, so these are told first.
+        stopped::check(
+            shared,
+            &context.view,
+            &context.caller,
+            (message, dialect.era),
+            &recorder,
+        )?;
+        unrouted?;
+        own_answer(members, message, body, dialect).await
+    };
+    let (mut result, session) = match answering.await {
+        Err(reply) => return reject(shared, context, recorder, reply),
+        Ok(OwnAnswer::Listen) => {
+            return listen::open(worker, context, dialect, Some(message), recorder);
+        }
+        Ok(OwnAnswer::Result(result)) => (result, None),
+        Ok(OwnAnswer::Session(result, session)) => (result, Some(session)),
+        Ok(OwnAnswer::Heard) => {
+            recorder.write_nothing();
+            (b"{}".into(), None)
         }
     };
     if dialect.era == Era::Modern {
@@ -171,127 +214,59 @@ pub async fn message(
     response
 }
 
-async fn plan(
+async fn own_answer(
     members: &Members<'_>,
     message: &Envelope<'_>,
     body: &Bytes,
     dialect: &Dialect,
-) -> Result<Plan, LocalReply> {
-    let (shared, context, id) = (
-        &members.worker.shared,
-        members.context,
-        message.request_id(),
-    );
+) -> Result<OwnAnswer, LocalReply> {
+    let shared = &members.worker.shared;
+    let context = members.context;
+    let id = message.request_id();
     let text = |value: serde_json::Value| value.to_string().into_bytes();
-    if context.permit.is_none() {
-        return Err(error::CALLS_GRANT.reply(id));
+    if context.connection.via.is_some() && session::hear(members, message).await {
+        return Ok(OwnAnswer::Heard);
     }
-    if context.connection.via.is_some() && Box::pin(session::hear(members, message)).await {
-        return Ok(Plan::Heard);
-    }
-    let has_no_session =
-        dialect.session.is_none() && id.is_some() && message.method != "initialize";
-    if has_no_session && members.demand_session().await {
-        return Err(error::SESSIONS_ONLY.reply(id));
-    }
-    match (message.method, dialect.era) {
+    let result = match (message.method, dialect.era) {
         ("initialize", Era::Legacy) => {
             members
                 .count_session()
                 .map_err(|unavailable| LocalReply::unavailable(&unavailable, id))?;
             let version = mcp::session_version(message.initialize_version().as_deref());
-            let result = text(members.description(version).initialized(version));
-            Ok(Plan::Session(
-                result,
+            let mut result = members.description(version).initialized(version);
+            result["capabilities"]["resources"]["subscribe"] = true.into();
+            return Ok(OwnAnswer::Session(
+                text(result),
                 Session::new(version, Capabilities::of(message)),
-            ))
+            ));
         }
-        ("server/discover", Era::Modern) => Ok(Plan::Result(text(
-            members.description(mcp::MODERN[0]).discovered(),
-        ))),
-        ("subscriptions/listen", Era::Modern) => Ok(Plan::Listen),
-        ("tools/list", era) if members.searches() => Ok(Plan::Result(search::tools(era))),
-        ("tools/call", _)
-            if members.searches() && message.name.as_deref() == Some(search::FIND) =>
-        {
-            Ok(Plan::Result(Box::pin(search::find(members, message)).await))
-        }
-        ("tools/call", era)
-            if members.searches() && message.name.as_deref() == Some(search::CALL) =>
-        {
-            let (binding, own, unwrapped) = Box::pin(search::call(members, message, era)).await?;
-            let body = with_params(&unwrapped, |params| params.set_text("name", &own));
-            let change = Change::Rewritten(body, Some(own));
-            Ok(Plan::Server(binding.server.name.clone(), change))
-        }
-        (method @ ("tools/call" | "prompts/get"), _) => {
-            let kind = match method {
-                "tools/call" => ListKind::Tools,
-                _ => ListKind::Prompts,
-            };
-            let shown = message.name.as_deref().unwrap_or_default();
-            let found = names::resolve(members, kind, shown).await;
-            let (binding, own) = found.map_err(|row| row.reply(id))?;
-            let change = match Unprefixing::of(body, message, &own) {
-                Some(edit) => Change::Unprefix(edit),
-                None => Change::Rewritten(
-                    merged::renamed(message, &own).ok_or_else(|| error::UNKNOWN_NAME.reply(id))?,
-                    Some(own.into()),
-                ),
-            };
-            Ok(Plan::Server(binding.server.name.clone(), change))
-        }
-        ("tasks/get" | "tasks/result" | "tasks/update" | "tasks/cancel", _) => {
-            let task = message.param("taskId").and_then(|task| task.as_str());
-            let binding = task.and_then(|task| members.get(merged::task_server(&task)?));
-            let server = &binding.ok_or_else(|| error::UNKNOWN_TASK.reply(id))?.server;
-            Ok(Plan::Server(server.name.clone(), Change::None))
-        }
-        ("resources/read", _) => of_resource(members, message.uri.as_deref(), id).await,
-        ("completion/complete", _) => {
-            let reference = |key| message.param("ref")?.get(key)?.as_str();
-            if reference("type").as_deref() != Some("ref/prompt") {
-                return of_resource(members, reference("uri").as_deref(), id).await;
-            }
-            let shown = reference("name").unwrap_or_default();
-            let found = Box::pin(names::resolve(members, ListKind::Prompts, &shown)).await;
-            let (binding, own) = found.map_err(|row| row.reply(id))?;
-            let body = with_params(body, |params| {
-                params.edit("ref", |prompt| prompt.set_text("name", &own))
-            });
-            let change = Change::Rewritten(body, None);
-            Ok(Plan::Server(binding.server.name.clone(), change))
-        }
-        (method, era) => {
-            if let Some(kind) = ListKind::of(method) {
-                return Box::pin(lists::page(members, kind, message, era))
-                    .await
-                    .map(Plan::Result);
-            }
-            if let Some(ticket) = dialect.ticket(shared, context, message) {
-                return Ok(Plan::Server(ServerName::new(&ticket.server), Change::None));
-            }
-            match (route::own_message(message, era)?, &dialect.session) {
-                (Some(OwnMessage::Cancel(id)), Some(session)) => {
-                    shared.waiting.cancel(session.key, &id);
-                    Box::pin(pass::to_all_nodes(shared, context, body)).await;
+        ("subscriptions/listen", Era::Modern) => return Ok(OwnAnswer::Listen),
+        ("server/discover", Era::Modern) => text(members.description(mcp::MODERN[0]).discovered()),
+        ("tools/list", era) if members.searches() => search::tools(era),
+        ("tools/call", _) => search::find(members, message).await,
+        ("tasks/list", Era::Legacy) if dialect.session.is_some() => session::tasks(members).await,
+        (method, era) => match ListKind::of(method) {
+            Some(kind) => Box::pin(lists::page(members, kind, message, era)).await?,
+            None => {
+                match (route::own_message(message, era)?, &dialect.session) {
+                    (Some(OwnMessage::Cancel(id)), Some(session)) => {
+                        shared.waiting.cancel(session.key, &id);
+                        pass::to_all_nodes(shared, context, body).await;
+                    }
+                    (Some(OwnMessage::SetLevel(level)), _) => {
+                        session::set_log_level(members, level, body).await
+                    }
+                    _ if method == "notifications/roots/list_changed" => {
+                        session::tell_servers(members, body).await
+                    }
+                    (Some(OwnMessage::Cancel(_) | OwnMessage::Other), _) => {}
+                    (Some(OwnMessage::AwaitConnection) | None, _) => {
+                        return Err(LocalReply::unknown_method(id, era, method));
+                    }
                 }
-                (Some(OwnMessage::Cancel(_) | OwnMessage::Other), _) => {}
-                (Some(OwnMessage::SetLevel(_) | OwnMessage::AwaitConnection) | None, _) => {
-                    return Err(LocalReply::unknown_method(id, era, method));
-                }
+                b"{}".into()
             }
-            Ok(Plan::Result(b"{}".into()))
-        }
-    }
-}
-
-async fn of_resource(
-    members: &Members<'_>,
-    uri: Option<&str>,
-    id: Option<&[u8]>,
-) -> Result<Plan, LocalReply> {
-    let server = Box::pin(resources::owner(members, uri.unwrap_or_default())).await;
-    let server = server.ok_or_else(|| error::UNKNOWN_RESOURCE.reply(id))?;
-    Ok(Plan::Server(ServerName::new(&server), Change::None))
+        },
+    };
+    Ok(OwnAnswer::Result(result))
 }

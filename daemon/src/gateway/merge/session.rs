@@ -1,39 +1,40 @@
-//! A session's own connections at an endpoint for several servers. Its calls, its stream and its DELETE may each come to
-//! another node, so the nodes tell each other with two notifications of their own.
+//! What a session at an endpoint for several servers tells all servers that it has called: its log level, a change of its roots,
+//! a request for its tasks, and its end. Its calls, its stream and its DELETE may each come to another node, so the nodes tell
+//! each other with two notifications of their own.
 
-use super::members::Members;
+use super::{
+    lists::{MISSING, Missing},
+    members::{ClientInfo, Members},
+};
 use crate::{
-    gateway::{context::RequestContext, pass, state::Worker},
+    catalog::LIST_WAIT,
+    gateway::{call::Request, context::RequestContext, pass, state::Worker},
+    sessions::Session,
+    upstream::pages::Pages,
     view::Binding,
 };
+use bytes::Bytes;
 use futures_util::future::join_all;
-use proto::{mcp, scan::Envelope};
+use proto::{
+    mcp::{self, bridge::LogLevel},
+    printable,
+    scan::{self, Envelope, Object},
+};
 use serde_json::{Value, json};
 use std::rc::Rc;
-use tokio::task::spawn_local;
+use tokio::{task::spawn_local, time::timeout};
 
 /// The session has got a connection to `params.server`.
 const CONNECTED: &str = "notifications/tollgate/connected";
 /// Its client has ended it.
 const ENDED: &str = "notifications/tollgate/ended";
+const SET_LEVEL: &str = "logging/setLevel";
 
-async fn tell_nodes(worker: &Worker, context: &RequestContext, method: &str, params: &Value) {
-    if worker.shared.peers.are_possible() {
-        pass::to_all_nodes(
-            &worker.shared,
-            context,
-            &mcp::notification(method, params).into(),
-        )
-        .await;
+async fn tell_nodes(members: &Members<'_>, message: &Bytes) {
+    let shared = &members.worker.shared;
+    if shared.peers.are_possible() {
+        pass::to_all_nodes(shared, members.context, message).await;
     }
-}
-
-/// Tells the other nodes in the background. `context` is that of the endpoint.
-pub fn announce(worker: &Rc<Worker>, context: Box<RequestContext>, server: String) {
-    let worker = worker.clone();
-    spawn_local(async move {
-        tell_nodes(&worker, &context, CONNECTED, &json!({ "server": server })).await
-    });
 }
 
 /// Acts on a notification of another node; `false`: the message is none.
@@ -43,18 +44,72 @@ pub async fn hear(members: &Members<'_>, message: &Envelope<'_>) -> bool {
             let server = message.param("server").and_then(|server| server.as_str());
             if let Some(binding) = server.and_then(|server| members.get(&server)) {
                 look_for_own(members, binding).await;
+                until_followed(members, binding).await;
             }
         }
-        ENDED => end_here(members).await,
+        ENDED => end_here(members, false).await,
+        SET_LEVEL => {
+            let level = message
+                .param("level")
+                .and_then(|level| LogLevel::named(&level.as_str()?));
+            level
+                .into_iter()
+                .for_each(|level| note_log_level(members, level));
+        }
         _ => return false,
     }
     true
 }
 
-/// Finds out whether the session has a connection to this server on another node.
+/// Makes a new connection of the session ready for its first request: the session's stream hears it, on whichever node that is,
+/// and it has the session's log level. `endpoint` is the context before the server was chosen.
+pub async fn prepare(
+    worker: &Rc<Worker>,
+    endpoint: &RequestContext,
+    session: &Session,
+    server: &str,
+) {
+    let client = ClientInfo {
+        capabilities: session.capabilities.clone(),
+        session: Some(session.clone()),
+    };
+    let members = Members::new(worker, endpoint, &client);
+    let Some(binding) = members
+        .get(server)
+        .filter(|binding| members.own(binding).is_some())
+    else {
+        return;
+    };
+    let connected = mcp::notification(CONNECTED, &json!({ "server": server })).into();
+    let level = async {
+        if let Some(level) = worker.shared.sessions.log_level(session) {
+            send_log_level(&members, binding, level).await;
+        }
+    };
+    tokio::join!(
+        tell_nodes(&members, &connected),
+        until_followed(&members, binding),
+        level
+    );
+}
+
+async fn until_followed(members: &Members<'_>, binding: &Binding) {
+    if let Some(session) = members.own(binding)
+        && let Some(context) = members.context_at(&binding.server.name)
+        && let Some(access) = members.worker.access(&context.caller, &context.view.bounds)
+    {
+        members
+            .worker
+            .shared
+            .sessions
+            .until_followed(session, &access)
+            .await;
+    }
+}
+
+/// Finds out whether the session has a connection to this server that this node does not know.
 pub async fn look_for_own(members: &Members<'_>, binding: &Binding) {
     if let Some(session) = &members.client.session
-        && members.worker.shared.peers.are_possible()
         && let Some(context) = members.context_at(&binding.server.name)
         && let Some(access) = members.worker.access(&context.caller, &context.view.bounds)
     {
@@ -67,28 +122,164 @@ pub async fn look_for_own(members: &Members<'_>, binding: &Binding) {
     }
 }
 
-/// Ends the session's connections on all nodes.
-pub async fn end(members: &Members<'_>) {
-    let params = json!({});
-    tokio::join!(
-        end_here(members),
-        tell_nodes(members.worker, members.context, ENDED, &params)
-    );
+/// The servers to which the session has connections of its own.
+async fn called<'a>(members: &Members<'a>) -> Vec<&'a Binding> {
+    let mut all = members.all();
+    join_all(all.iter().map(|binding| look_for_own(members, binding))).await;
+    all.retain(|binding| members.own(binding).is_some());
+    all
 }
 
-async fn end_here(members: &Members<'_>) {
+/// Sends a notification of the client to each of them.
+pub async fn tell_servers(members: &Members<'_>, notification: &Bytes) {
+    let told = called(members).await.into_iter().map(async |binding| {
+        let context = members.context_at(&binding.server.name)?;
+        Some(
+            members
+                .send(context, Request::Message(notification.clone()))
+                .await,
+        )
+    });
+    let _ = timeout(LIST_WAIT, join_all(told)).await;
+}
+
+/// Sets the level at the servers that the session has called. The nodes keep it for the others. `request` is the client's.
+pub async fn set_log_level(members: &Members<'_>, level: LogLevel, request: &Bytes) {
+    note_log_level(members, level);
+    let at_servers = async {
+        let called = called(members).await.into_iter();
+        join_all(called.map(|binding| send_log_level(members, binding, level))).await;
+    };
+    tokio::join!(tell_nodes(members, request), at_servers);
+}
+
+fn note_log_level(members: &Members<'_>, level: LogLevel) {
+    let caller = &members.context.caller;
+    if let Some(session) = &members.client.session {
+        members.worker.shared.sessions.set_log_level(
+            session,
+            caller.owner(),
+            &caller.endpoint,
+            level,
+        );
+    }
+}
+
+/// A server without log messages answers with an error, which the client need not see.
+async fn send_log_level(members: &Members<'_>, binding: &Binding, level: LogLevel) {
+    let params = json!({ "level": level.name() });
+    let setting = async {
+        let mut reply = members
+            .request(&binding.server.name, true, SET_LEVEL, &params)
+            .await?;
+        reply.response().await.ok()
+    };
+    if Members::may(binding, SET_LEVEL) {
+        let _ = timeout(LIST_WAIT, setting).await;
+    }
+}
+
+/// The result of `tasks/list`: all tasks that the session has at its servers, and the servers that have not listed theirs.
+pub async fn tasks(members: &Members<'_>) -> Vec<u8> {
+    let called = called(members).await;
+    let wait = members.context.view.bounds.list_wait;
+    let bytes_max = members.context.view.bounds.reply_bytes / called.len().max(1);
+    let listed = called.iter().map(async |binding| {
+        let mut tasks = Vec::new();
+        let listed = timeout(wait, tasks_at(members, binding, &mut tasks, bytes_max)).await;
+        let listed =
+            listed.unwrap_or_else(|_| Err("it has not answered yet (bounds.list_wait)".into()));
+        let server = binding.server.name.to_string();
+        (tasks, listed.err().map(|reason| Missing { server, reason }))
+    });
+    let (tasks, missing): (Vec<_>, Vec<_>) = join_all(listed).await.into_iter().unzip();
+    let missing: Vec<_> = missing.into_iter().flatten().collect();
+    let mut result = Object::default();
+    result.set(
+        "tasks",
+        [b"[", &tasks.concat().join(&b',')[..], b"]"].concat(),
+    );
+    if !missing.is_empty() {
+        result.set("_meta", json!({ MISSING: missing }).to_string());
+    }
+    result.to_json()
+}
+
+/// Adds the tasks on all pages of one server. An error says why the rest is missing.
+async fn tasks_at(
+    members: &Members<'_>,
+    binding: &Binding,
+    tasks: &mut Vec<Vec<u8>>,
+    mut room: usize,
+) -> Result<(), String> {
+    let too_long = || "its list is cut at bounds.reply_bytes".to_owned();
+    let mut pages = Pages::default();
+    let mut params: Option<Value> = Some(json!({}));
+    while let Some(asked) = params {
+        let reply = members
+            .request(&binding.server.name, true, "tasks/list", &asked)
+            .await;
+        let response = reply.ok_or("the grant no longer has it")?.response().await;
+        let response = response.map_err(|error| error.detail)?.unwrap_or_default();
+        let response = Object::read(&response).unwrap_or_default();
+        let page = response.child("result");
+        let error = response.child("error");
+        let Some(listed) = page.get("tasks") else {
+            if pages.may_have_ended() || error.get("code") == Some(b"-32601") {
+                return Ok(());
+            }
+            let why = error
+                .text("message")
+                .unwrap_or_else(|| "its reply cannot be read".into());
+            return Err(printable::line(&format!("{why:.300}")).into_owned());
+        };
+        room = room.checked_sub(listed.len()).ok_or_else(too_long)?;
+        tasks.extend(
+            scan::Value::new(listed)
+                .elements()
+                .map(|task| task.raw().to_vec()),
+        );
+        params = pages
+            .next(page.text("nextCursor"))
+            .map_err(|_| too_long())?;
+    }
+    Ok(())
+}
+
+/// Ends the session and its connections, on all nodes.
+pub async fn end(members: &Members<'_>) {
+    called(members).await;
+    let ended = mcp::notification(ENDED, &json!({})).into();
+    tokio::join!(end_here(members, true), tell_nodes(members, &ended));
+}
+
+/// `is_first`: the client has told this node, which tells the ledger and the HTTP servers.
+async fn end_here(members: &Members<'_>, is_first: bool) {
+    let Some(session) = &members.client.session else {
+        return;
+    };
     let ending = members.bindings().filter_map(|binding| {
         let session = members.own(binding)?.clone();
-        let (worker, context) = (
-            members.worker.clone(),
-            members.context_at(&binding.server.name)?,
-        );
+        let worker = members.worker.clone();
+        let context = members.context_at(&binding.server.name)?;
         // In a task of its own it goes on if the client, or the node that has told this one, stops waiting.
         Some(spawn_local(async move {
             if let Some(access) = worker.access(&context.caller, &context.view.bounds) {
-                worker.shared.sessions.end_own(&session, &access).await;
+                worker
+                    .shared
+                    .sessions
+                    .end_own(&session, &access, is_first)
+                    .await;
             }
         }))
     });
-    join_all(ending).await;
+    let RequestContext { caller, view, .. } = members.context;
+    let life = is_first.then_some(view.bounds.session_life);
+    let noting =
+        members
+            .worker
+            .shared
+            .sessions
+            .note_end(session, caller.owner(), &caller.endpoint, life);
+    tokio::join!(noting, join_all(ending));
 }

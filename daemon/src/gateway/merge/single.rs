@@ -1,24 +1,29 @@
 //! A message for one of an endpoint's servers gets that server's own name, and takes the ordinary way.
 
-use super::session;
+use super::{choose::Choice, session};
 use crate::{
     budget::HeldBytes,
     clock,
     gateway::{
-        account,
         body::ResponseBody,
-        call::{self, Request, reject},
+        call::{self, Next, Request, reject},
         context::RequestContext,
-        headers, identify,
+        error::{self, LocalReply},
+        headers, identify, outgoing,
         record::Recorder,
         route::Dialect,
+        scan,
         state::Worker,
     },
     http_io::Response,
     sessions::Session,
 };
 use bytes::{Buf, Bytes, BytesMut};
-use proto::{id::ServerName, scan::unprefix::Unprefixing};
+use http::Method;
+use proto::{
+    http1::FieldName,
+    scan::{Envelope, unprefix::Unprefixing},
+};
 use std::rc::Rc;
 
 /// What the server is sent.
@@ -30,28 +35,30 @@ pub enum Change {
     None,
     /// The client's message without the prefix of its name.
     Unprefix(Unprefixing),
-    /// Another body, with this name of a tool or prompt.
-    Rewritten(Vec<u8>, Option<String>),
+    /// Another body.
+    Rewritten(Vec<u8>),
+    /// The call that `call_tool` stands for.
+    Unwrapped(Vec<u8>),
 }
 
 /// `held` counts the memory of `body`.
 pub async fn send(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
-    (server, change): (ServerName, Change),
+    (server, change): Choice,
     (body, mut held): (Bytes, HeldBytes),
     dialect: Dialect,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let shared = &worker.shared;
-    let opening = (dialect.session.as_ref())
-        .filter(|_| shared.peers.are_possible())
-        .and_then(|session| Opening::of(worker, context, session, &server));
+    let at_endpoint = context.caller.clone();
     if let Err(reply) = identify::choose_and_keep_member(shared, context, &server) {
         return reject(shared, context, recorder, reply);
     }
     recorder.server(&context.caller);
-    let response = match change {
+    let is_unwrapped = matches!(change, Change::Unwrapped(_));
+    let (body, edit) = match change {
+        Change::None => (body, None),
         Change::Unprefix(edit) => {
             // This copies only a body that has other owners, as in a batch.
             let mut buffer = BytesMut::from(body);
@@ -62,63 +69,102 @@ pub async fn send(
             if held.is_empty() {
                 held.count(buffer.len());
             }
-            let body = held.with(buffer.freeze());
-            let message = edit.read(&body);
-            headers::rename(&mut context.headers, message.name.as_deref());
-            recorder.renamed(&message);
-            context.set_now(clock::now());
-            let next = call::decide(worker, context, &message, &body, dialect, &mut recorder).await;
-            drop(message);
-            call::finish(worker, context, Request::Message(body), next, recorder).await
+            (buffer.freeze(), Some(edit))
         }
-        Change::Rewritten(rewritten, name) => {
+        Change::Rewritten(rewritten) | Change::Unwrapped(rewritten) => {
             // A large body is not kept twice.
             drop(body);
             held.count(rewritten.len());
-            headers::rename(&mut context.headers, name.as_deref());
-            let request = Request::Message(held.with(rewritten.into()));
-            Box::pin(call::run(worker, context, request, recorder)).await
-        }
-        Change::None => {
-            let request = Request::Message(held.with(body));
-            Box::pin(call::run(worker, context, request, recorder)).await
+            (rewritten.into(), None)
         }
     };
-    if let Some(opening) = opening.filter(|opening| opening.has_opened(worker)) {
-        session::announce(worker, opening.endpoint, server.to_string());
+    let body = held.with(body);
+    let message = match &edit {
+        Some(edit) => edit.read(&body),
+        None => match scan::read_one(shared, context, &body) {
+            Ok(message) => message,
+            Err(reply) => return reject(shared, context, recorder, reply),
+        },
+    };
+    headers::rename(&mut context.headers, message.name.as_deref());
+    if is_unwrapped {
+        recorder.message(&message, context.batch_index);
+        outgoing::add_param_headers(shared, &context.caller, &message, &mut context.headers);
     }
-    response
+    recorder.renamed(&message);
+    context.set_now(clock::now());
+    let connecting = dialect
+        .session
+        .as_ref()
+        .filter(|session| may_connect(worker, context, session));
+    let next = match connecting.cloned() {
+        None => call::decide(worker, context, &message, &body, dialect, &mut recorder).await,
+        Some(session) => {
+            let mut endpoint = context.another();
+            endpoint.caller = at_endpoint;
+            let first = FirstCall { endpoint, session };
+            Box::pin(first.decide(worker, context, (&message, &body), dialect, &mut recorder)).await
+        }
+    };
+    drop(message);
+    call::finish(worker, context, Request::Message(body), next, recorder).await
 }
 
-/// A request that may give its session a connection to the server, of which the other nodes are to hear.
-struct Opening {
-    session: Session,
-    /// The server's name, or the scope of the caller's copy of it.
-    scope: String,
+#[inline]
+fn may_connect(worker: &Worker, context: &RequestContext, session: &Session) -> bool {
+    let access = worker.access(&context.caller, &context.view.bounds);
+    access.is_some_and(|access| worker.shared.sessions.may_connect(session, &access))
+}
+
+/// A request that may give its session a connection of its own to the server.
+struct FirstCall {
+    /// The request's context before its server was chosen.
     endpoint: Box<RequestContext>,
+    session: Session,
 }
 
-impl Opening {
-    fn of(
-        worker: &Worker,
-        context: &RequestContext,
-        session: &Session,
-        server: &str,
-    ) -> Option<Box<Self>> {
-        let binding = context.caller.grant.servers.get(server);
-        let scope = binding.map_or(server.into(), |binding| {
-            account::scope(context, &binding.server)
-        });
-        (!worker.shared.sessions.has_own(session, &scope)).then(|| {
-            Box::new(Self {
-                session: session.clone(),
-                scope: scope.into_owned(),
-                endpoint: context.another(),
-            })
-        })
+impl FirstCall {
+    async fn decide(
+        self,
+        worker: &Rc<Worker>,
+        context: &mut RequestContext,
+        (message, body): (&Envelope<'_>, &Bytes),
+        dialect: Dialect,
+        recorder: &mut Recorder,
+    ) -> Result<Next, LocalReply> {
+        let caller = &self.endpoint.caller;
+        let sessions = &worker.shared.sessions;
+        if sessions
+            .has_ended_anywhere(&self.session, caller.owner(), &caller.endpoint)
+            .await
+        {
+            return Err(error::SESSION_UNKNOWN.reply(message.request_id()));
+        }
+        let next = call::decide(worker, context, message, body, dialect, recorder).await;
+        // Whatever is decided about this request, the next one finds the connection as the session needs it.
+        session::prepare(
+            worker,
+            &self.endpoint,
+            &self.session,
+            &context.caller.server,
+        )
+        .await;
+        next
     }
+}
 
-    fn has_opened(&self, worker: &Worker) -> bool {
-        worker.shared.sessions.has_own(&self.session, &self.scope)
+/// A GET that resumes the stream of one server after its event with this id.
+pub async fn resume(
+    worker: &Rc<Worker>,
+    context: &mut RequestContext,
+    server: &str,
+    event: &str,
+    mut recorder: Box<Recorder>,
+) -> Response<ResponseBody> {
+    if let Err(reply) = identify::choose_member(&worker.shared, context, server) {
+        return reject(&worker.shared, context, recorder, reply);
     }
+    recorder.server(&context.caller);
+    context.headers.insert(FieldName::LastEventId, event);
+    call::run(worker, context, Request::Stream(Method::GET), recorder).await
 }

@@ -2,6 +2,7 @@
 
 use crate::{
     gateway::{
+        access::Caller,
         context::RequestContext,
         error::{self, LocalReply},
         headers,
@@ -9,7 +10,7 @@ use crate::{
         unconnected,
     },
     hash::sha256,
-    sessions::{Owner, Session, Ticket},
+    sessions::{Access, Owner, Session, Ticket},
 };
 use proto::{
     http1::FieldName,
@@ -21,8 +22,6 @@ use proto::{
 pub struct Dialect {
     pub era: Era,
     pub session: Option<Session>,
-    /// The session whose connection is to answer, where an endpoint for several servers asks one for a list or its changes.
-    pub on_behalf: Option<Box<Session>>,
 }
 
 /// The session that the request names; `Err`: it is none of this grant at this endpoint.
@@ -61,13 +60,7 @@ pub fn dialect(
     let era = mcp::check_message(message, &headers::for_rules(&context.headers), version)
         .map_err(|violation| LocalReply::violation(&violation, id))?;
     let session = if era == Era::Legacy { named? } else { None };
-    let is_own_request = context.caller.is_member && era == Era::Modern && is_listing(message);
-    let on_behalf = is_own_request.then(|| self::session(shared, context, id).ok()?.map(Box::new));
-    Ok(Dialect {
-        era,
-        session,
-        on_behalf: on_behalf.flatten(),
-    })
+    Ok(Dialect { era, session })
 }
 
 /// Whether an endpoint for several servers puts its reply together from those of all.
@@ -100,7 +93,6 @@ impl Dialect {
         Self {
             era: Era::Legacy,
             session: Some(session),
-            on_behalf: None,
         }
     }
 
@@ -112,11 +104,22 @@ impl Dialect {
         }
     }
 
-    /// The session, if it has a connection of its own.
-    pub(super) fn own_session(&self) -> Option<&Session> {
-        self.session
-            .as_ref()
-            .filter(|session| session.location.is_some())
+    /// The owner of the session's own connection to the caller's server; `None`: it shares one there, or there is no session.
+    #[inline]
+    pub(super) fn own_connection(&self, caller: &Caller, access: &Access<'_>) -> Option<Owner<'_>> {
+        let owner = self.session_owner(caller, &[])?;
+        (!owner.is_shared(access)).then_some(owner)
+    }
+
+    #[inline]
+    fn session_owner<'a>(&'a self, caller: &Caller, token: &'a [u8]) -> Option<Owner<'a>> {
+        let session = self.session.as_ref()?;
+        if session.location.is_some() {
+            return Some(Owner::Session(session));
+        }
+        // A session that began before its server was connected gets its connection later, too.
+        (caller.is_member || unconnected::is_personal(caller))
+            .then_some(Owner::Member(session, token))
     }
 
     pub fn owner<'a>(
@@ -124,17 +127,9 @@ impl Dialect {
         context: &'a RequestContext,
         capabilities: &'a Capabilities,
     ) -> Owner<'a> {
-        let token = || headers::bearer(&context.headers).unwrap_or_default();
-        match self.session.as_ref().or(self.on_behalf.as_deref()) {
-            Some(session) if session.location.is_some() => Owner::Session(session),
-            // A session that began before its server was connected gets its connection later, too.
-            Some(session)
-                if context.caller.is_member || unconnected::is_personal(&context.caller) =>
-            {
-                Owner::Member(session, token())
-            }
-            Some(_) | None => Owner::Grant(token(), capabilities),
-        }
+        let token = headers::bearer(&context.headers).unwrap_or_default();
+        self.session_owner(&context.caller, token)
+            .unwrap_or(Owner::Grant(token, capabilities))
     }
 
     /// What an answer must have in common with the request that led to the question.

@@ -19,8 +19,7 @@ use http::StatusCode;
 use proto::{
     mcp::{
         self, Era,
-        bridge::{self, LogLevel, QUESTION, QUESTIONS_MAX},
-        merged,
+        bridge::{self, LogLevel, QUESTION},
     },
     replies::is_same_id,
     scan::{
@@ -29,13 +28,7 @@ use proto::{
     },
 };
 use serde_json::json;
-use std::{
-    cell::Cell,
-    collections::VecDeque,
-    pin::pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{cell::Cell, collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -43,10 +36,6 @@ use tokio::{
 
 /// How long a call stays open for a Modern client's answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(5 * 60);
-/// Most requests to a Modern server for one of a Legacy client.
-const ROUNDS_MAX: usize = 10;
-/// Before a request is repeated whose server asked nothing.
-const ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// How long a response waits for log messages that it may have overtaken, since they travel on another stream.
 const LOG_WAIT: Duration = Duration::from_millis(20);
 
@@ -151,37 +140,23 @@ impl BridgedCall {
 
     /// The status and the response for the client.
     async fn respond(&mut self) -> Result<(StatusCode, Vec<u8>), Stop> {
-        let request = self.for_server(self.call.body.to_vec());
-        if self.requester.method == "tools/call"
-            && self.requester.era == Era::Modern
-            && self.requester.asker.is_none()
-            && let Some(error) = self.bridge.check_params(&self.call, &self.context)
-        {
-            return Ok((StatusCode::BAD_REQUEST, error));
-        }
-        let eras = (self.requester.era, self.bridge.client.era());
-        if eras.1 == Era::Legacy && self.requester.log_level.is_some() {
+        let server_era = self.bridge.client.era();
+        if server_era == Era::Legacy && self.requester.log_level.is_some() {
             Box::pin(self.request_logs()).await;
         }
         let Response {
             status,
             message,
             kind,
-            may_go_on,
-        } = match eras {
-            (Era::Legacy, Era::Modern) => self.rounds(request).await?,
-            _ => self.round(&request).await?,
-        };
-        let response = match eras {
-            (Era::Legacy, Era::Modern) => bridge::legacy_response(&message),
+        } = self.exchange().await?;
+        let response = match (self.requester.era, server_era) {
             (Era::Modern, Era::Legacy) => {
                 bridge::modern_response(&message, &self.requester.method, &self.bridge.description)
             }
-            (Era::Legacy, Era::Legacy) | (Era::Modern, Era::Modern) => message,
+            (Era::Legacy | Era::Modern, _) => message,
         };
         // A translation can change an error's code or make a question of it, but a result stays one.
-        let is_result = kind == Kind::Result;
-        let kind = match is_result {
+        let kind = match kind == Kind::Result {
             true => Some(kind),
             false => loose::read(&response).map(|read| read.kind),
         };
@@ -195,26 +170,7 @@ impl BridgedCall {
             (Era::Modern, Some(Kind::Error(-32022..=-32020))) => StatusCode::BAD_REQUEST,
             (Era::Modern | Era::Legacy, _) => status,
         };
-        Ok((status, self.for_client(response, may_go_on || !is_result)))
-    }
-
-    /// Names the server in the ids of its tasks, and in its questions if the message `may_ask` any.
-    fn for_client(&self, message: Vec<u8>, may_ask: bool) -> Vec<u8> {
-        let Some(server) = &self.requester.asker else {
-            return message;
-        };
-        let message = match may_ask {
-            true => bridge::with_asker(&message, server),
-            false => message,
-        };
-        merged::with_task_server(message, server)
-    }
-
-    fn for_server(&self, message: Vec<u8>) -> Vec<u8> {
-        match &self.requester.asker {
-            Some(server) => merged::without_task_server(message, server),
-            None => message,
-        }
+        Ok((status, response))
     }
 
     /// A Legacy server has one log level for all, so it is asked for everything.
@@ -238,69 +194,12 @@ impl BridgedCall {
         }
     }
 
-    /// Repeats a Legacy client's request with its answers until the Modern server has a result.
-    async fn rounds(&mut self, mut request: Vec<u8>) -> Result<Response, Stop> {
-        let failed = |why: &str| Ok(Response::failure(StatusCode::OK, why));
-        for round in 0..ROUNDS_MAX {
-            let response = self.round(&request).await.map_err(|stop| match stop {
-                Stop::Failed(error) if round > 0 => Error::broken(error.detail).into(),
-                Stop::Failed(_) | Stop::Abandoned => stop,
-            })?;
-            if !response.may_go_on {
-                return Ok(response);
-            }
-            let read = Object::of_valid(&response.message).unwrap_or_default();
-            let result = read.child("result");
-            if result.text("resultType").as_deref() != Some("input_required") {
-                return Ok(response);
-            }
-            let mut answers = Object::default();
-            for (key, question) in result.child("inputRequests").members().take(QUESTIONS_MAX) {
-                let method = Object::read(question).and_then(|question| question.text("method"));
-                let method = method.unwrap_or_default();
-                if !self.requester.capabilities.answers(&method) {
-                    return failed(&format!(
-                        "The server needs {method:.64}, which this client does not offer"
-                    ));
-                }
-                let answer = Box::pin(self.ask(question)).await?;
-                match Object::read(&answer).unwrap_or_default().get("result") {
-                    Some(answer) => answers.set(key, answer),
-                    None => return failed(&format!("The client answered {method} with an error")),
-                }
-                if answers
-                    .members()
-                    .map(|(_, answer)| answer.len())
-                    .sum::<usize>()
-                    > self.context.bounds.body_bytes
-                {
-                    return failed("The answers are too large (bounds.body_bytes)");
-                }
-            }
-            let has_answers = answers.members().next().is_some();
-            request = bridge::with_params(&request, |params| {
-                params.retain(|key| !matches!(key, "inputResponses" | "requestState"));
-                if has_answers {
-                    params.set("inputResponses", answers.to_json());
-                }
-                if let Some(state) = result.get("requestState") {
-                    params.set("requestState", state);
-                }
-            });
-            if !has_answers {
-                sleep(ROUND_PAUSE).await;
-            }
-        }
-        failed(&format!(
-            "The server asked for input {ROUNDS_MAX} times without a result"
-        ))
-    }
-
-    /// Sends a request under a new id, and passes on what the server sends before its response.
-    async fn round(&mut self, request: &[u8]) -> Result<Response, Stop> {
+    /// Sends the request under an id of the gateway, and passes on what the server sends before its response.
+    async fn exchange(&mut self) -> Result<Response, Stop> {
         let mut inbox = self.register();
         let (bridge, context) = (self.bridge.clone(), self.context.clone());
-        let (call, retry_after) = (self.prepare(request).await?, Cell::new(None));
+        let call = self.prepare()?;
+        let retry_after = Cell::new(None);
         let replied = Replies::to(call, &bridge, &context).map_ok(|mut replies| {
             retry_after.set(replies.retry_after.take());
             stream::try_unfold(replies, |mut replies| async move {
@@ -321,19 +220,14 @@ impl BridgedCall {
                 Some(reply) = replies.next() => reply?,
             };
             match loose::read(&message) {
-                Some(LooseReply {
-                    id,
-                    kind,
-                    may_go_on,
-                    ..
-                }) if is_same_id(id, self.id.as_bytes())
-                    || kind != Kind::Result && id == b"null" =>
+                Some(LooseReply { id, kind, .. })
+                    if is_same_id(id, self.id.as_bytes())
+                        || kind != Kind::Result && id == b"null" =>
                 {
                     break Response {
                         status,
                         message,
                         kind,
-                        may_go_on,
                     };
                 }
                 _ if !status.is_success() => {
@@ -367,19 +261,13 @@ impl BridgedCall {
                 Box::pin(self.pass(&message)).await?;
             }
         }
-        bridge.note_params(
-            &self.requester.method,
-            response.status,
-            &response.message,
-            &context,
-        );
+
         Ok(response)
     }
 
-    /// Takes a new id. Returns what the server's own stream has for this call.
+    /// Takes its id. Returns what the server's own stream has for this call.
     fn register(&mut self) -> mpsc::Receiver<Bytes> {
         let (mut calls, (sender, inbox)) = (lock(&self.bridge.calls), mpsc::channel(INBOX_MAX));
-        calls.remove(&self.id);
         self.id = clock::message_id().to_string();
         if bridge::may_ask(&self.requester.method) {
             calls.insert(self.id.clone(), sender);
@@ -387,40 +275,23 @@ impl BridgedCall {
         inbox
     }
 
-    fn translate(&self, params: &mut Object<'_>) {
-        let from = &self.requester;
-        match (from.era, self.bridge.client.era()) {
-            (Era::Modern, Era::Modern) => {}
-            (Era::Legacy, Era::Modern) => {
-                bridge::make_modern(params, &from.capabilities, from.log_level);
+    fn prepare(&self) -> Result<Call, Error> {
+        let client = &self.bridge.client;
+        let request = bridge::with_id(&self.call.body, self.id.as_bytes(), |params| {
+            if client.era() == Era::Legacy {
+                bridge::make_legacy(params, self.requester.has_tasks);
             }
-            (era, Era::Legacy) => {
-                bridge::make_legacy(params, era == Era::Legacy && from.asker.is_some());
-            }
-        }
-    }
-
-    async fn prepare(&self, request: &[u8]) -> Result<Call, Error> {
-        let (client, original) = (&self.bridge.client, &self.call);
-        let request = bridge::with_id(request, self.id.as_bytes(), |params| self.translate(params));
-        let message = Client::scan(&request, &self.context)?;
-        let mut call = client.call_of(&message);
-        call.deadline = Some(original.latest.min(Instant::now() + original.timeout));
-        (call.timeout, call.latest) = (original.timeout, original.latest);
-        for field in original.headers.iter() {
-            let is_param = field.name().starts_with("mcp-param-") && client.era() == Era::Modern;
-            if is_param || field.name().starts_with("trace") {
-                call.headers.append(field);
-            }
-        }
-        // Behind `call_tool` a Modern client cannot know them either.
-        if self.requester.method == "tools/call"
-            && (self.requester.era == Era::Legacy || self.requester.asker.is_some())
-        {
-            self.bridge
-                .add_params(&message, &mut call.headers, &self.context)
-                .await;
-        }
+        });
+        let mut call = client.call_of(&Client::scan(&request, &self.context)?);
+        call.deadline = self.call.deadline;
+        call.timeout = self.call.timeout;
+        call.latest = self.call.latest;
+        let traces = self
+            .call
+            .headers
+            .iter()
+            .filter(|field| field.name().starts_with("trace"));
+        traces.for_each(|field| call.headers.append(field));
         Ok(call)
     }
 
@@ -438,7 +309,7 @@ impl BridgedCall {
                 let answer = match bridge::may_ask(&self.requester.method) && is_offered {
                     true => {
                         let answer = self.ask(message).await?;
-                        Object::edited(&self.for_server(answer), |answer| answer.set("id", id))
+                        Object::edited(&answer, |answer| answer.set("id", id))
                     }
                     false => own_answer(&method, id),
                 };
@@ -455,7 +326,10 @@ impl BridgedCall {
                     responder.send(message).await;
                 }
             }
-            (_, None) => self.bridge.announce(&method, message),
+            // The client knows the server's questions by other ids.
+            ("notifications/cancelled", None) => {}
+            (_, None) if self.bridge.announce(&method, message) => {}
+            (_, None) => responder.send(message).await,
         }
         Ok(())
     }
@@ -464,11 +338,11 @@ impl BridgedCall {
     async fn ask(&mut self, question: &[u8]) -> Result<Vec<u8>, Stop> {
         let (key, waiting) = (clock::request_id().0, self.requester.waiting.clone());
         let (answer, ticket) = (waiting.answer_to(key), (self.requester.ticket)(key));
-        let question = self.for_client(question.to_vec(), true);
+
         if self.requester.era == Era::Legacy {
             let responder = self.responder.as_mut().ok_or(Stop::Abandoned)?;
             responder
-                .send(&bridge::legacy_question(&question, &ticket))
+                .send(&bridge::legacy_question(question, &ticket))
                 .await;
             return tokio::select! {
                 answer = answer => Ok(answer.message.into()),
@@ -476,7 +350,7 @@ impl BridgedCall {
             };
         }
         let mut questions = Object::default();
-        questions.set(QUESTION, bridge::modern_question(&question));
+        questions.set(QUESTION, bridge::modern_question(question));
         let asking = mcp::result(b"0", bridge::input_required(&questions, Some(&ticket)));
         let responder = self.responder.take().ok_or(Stop::Abandoned)?;
         responder.finish(StatusCode::OK, &asking).await;

@@ -1,4 +1,6 @@
-//! A connection that the gateway has opened for one client or several, whatever their era and the server's (docs/src/protocol.md#the-bridge).
+//! A connection that several clients share (docs/src/protocol.md#the-bridge). Each request gets an id of the gateway and a task,
+//! which gives the server's messages back to the [`Requester`] that they are for. A Modern client of a Legacy server is
+//! translated here too, because that server's questions must wait for another request of the client.
 //!
 //! ```text
 //! request ─► a task for each: `call` or `listen` ─► the server
@@ -10,7 +12,7 @@
 mod call;
 mod health;
 mod listen;
-mod params;
+
 mod replies;
 mod responder;
 mod waiting;
@@ -18,15 +20,13 @@ mod waiting;
 pub use waiting::{Answer, WaitingCalls};
 
 use super::{
-    Call, Context, Error, Reply,
+    Call, Connection, Context, Error, Reply,
     client::{Client, Greeted, may_be_mismatch},
     messages::{self, Messages},
-    params::ParamHeaders,
 };
 use crate::lock;
 use bytes::Bytes;
 use proto::{
-    id::ServerName,
     mcp::{
         self, Capabilities, Description, Era,
         bridge::{LIST_CHANGES, LogLevel},
@@ -69,8 +69,8 @@ pub struct Requester {
     pub may_subscribe: bool,
     /// The key of its session, in which it can cancel the request.
     pub session: Option<u64>,
-    /// The name to put before the server's questions and the ids of its tasks, where the client cannot tell whose they are.
-    pub asker: Option<ServerName>,
+    /// Its client can fetch the result of a task.
+    pub has_tasks: bool,
     /// Makes the text by which an answer finds the call with this key in `waiting`, from any node.
     pub ticket: Box<dyn Fn(u128) -> String>,
     pub waiting: Arc<WaitingCalls>,
@@ -83,8 +83,7 @@ pub struct Bridge {
     pub description: Description,
     /// Clients of several grants use it: what the server does not address to a request reaches none of them.
     is_common: bool,
-    /// One client alone uses it.
-    is_private: AtomicBool,
+
     /// A client has asked it for more than lists, so the server may remember something of that client.
     has_served: AtomicBool,
     health: health::Health,
@@ -93,7 +92,7 @@ pub struct Bridge {
     changes: broadcast::Sender<Bytes>,
     /// How many listen for each resource. Locked while the server is told.
     subscriptions: tokio::sync::Mutex<HashMap<String, usize>>,
-    params: Mutex<ParamHeaders>,
+
     /// Set once a Legacy server was asked for its log messages.
     logs: OnceCell<()>,
     ended: watch::Sender<bool>,
@@ -106,13 +105,13 @@ impl Bridge {
             client: greeted.client,
             description: greeted.description,
             is_common,
-            is_private: AtomicBool::new(false),
+
             has_served: AtomicBool::new(false),
             health: health::Health::default(),
             calls: Mutex::default(),
             changes: broadcast::Sender::new(CHANGES_MAX),
             subscriptions: tokio::sync::Mutex::default(),
-            params: Mutex::default(),
+
             logs: OnceCell::new(),
             ended,
         });
@@ -170,15 +169,17 @@ impl Bridge {
         reply.await
     }
 
-    /// Gives it to one client. `false`: another one has used it, or listens to its resources.
-    pub fn make_private(&self) -> bool {
+    /// Gives its connection up for one client's own use. `None`: a client has used it, or listens to its resources.
+    pub fn hand_over(&self) -> Option<Connection> {
         let is_free = !self.has_served.load(Relaxed)
             && self
                 .subscriptions
                 .try_lock()
                 .is_ok_and(|all| all.is_empty());
-        self.is_private.store(is_free, Relaxed);
-        is_free
+        is_free.then(|| {
+            self.ended.send_replace(true);
+            self.client.connection.clone()
+        })
     }
 
     pub fn has_ended(&self) -> bool {
@@ -191,17 +192,18 @@ impl Bridge {
         self.client.connection.release();
     }
 
-    /// Tells those who listen, if this notification is about a change.
-    fn announce(&self, method: &str, notification: &[u8]) {
+    /// Tells those who listen, if this notification is about a change. Returns whether it is.
+    fn announce(&self, method: &str, notification: &[u8]) -> bool {
         let is_change =
             method == RESOURCE_UPDATED || LIST_CHANGES.iter().any(|change| change.2 == method);
         if is_change && notification.len() <= CHANGE_BYTES_MAX {
             let _ = self.changes.send(Bytes::copy_from_slice(notification));
         }
+        is_change
     }
 
     /// Brings a message of the server's own stream to its call. A question or a log message has one only if a single call is
-    /// under way, or all are of one client: an answer must never be taken for that of another.
+    /// under way: an answer must never be taken for that of another.
     async fn dispatch(&self, message: Bytes, context: &Context) {
         let read = Object::read(&message).unwrap_or_default();
         let Some(method) = read.text("method") else {
@@ -217,11 +219,14 @@ impl Bridge {
                     .cloned()
             }
             ("notifications/message", None, calls) | (_, Some(_), calls) => {
-                let is_clear = calls.len() == 1 && !self.is_common || self.is_private.load(Relaxed);
+                let is_clear = calls.len() == 1 && !self.is_common;
                 let only = calls.values().find(|call| is_clear && !call.is_closed());
                 only.filter(|_| method != "ping").cloned()
             }
-            (_, None, _) => return self.announce(&method, &message),
+            (_, None, _) => {
+                self.announce(&method, &message);
+                None
+            }
         };
         if call.is_none_or(|call| call.try_send(message.clone()).is_err())
             && let Some(id) = read.get("id")

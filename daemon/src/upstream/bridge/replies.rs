@@ -29,13 +29,11 @@ const RESUME_PAUSES: [Duration; 3] = [
 /// Most messages of the server that wait for one call.
 pub(super) const INBOX_MAX: usize = 32;
 
-/// The message that ends a request, with the kind and the flag that reading it has given.
+/// The message that ends a request.
 pub(super) struct Response {
     pub status: StatusCode,
     pub message: Vec<u8>,
     pub kind: Kind,
-    /// Whether its result may be a question or a task.
-    pub may_go_on: bool,
 }
 
 impl Response {
@@ -45,7 +43,6 @@ impl Response {
             status,
             message: mcp::error(None, -32603, why, None),
             kind: Kind::Error(-32603),
-            may_go_on: false,
         }
     }
 }

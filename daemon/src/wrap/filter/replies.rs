@@ -11,8 +11,8 @@ use proto::{
     limit::Outcome,
     mcp::Era,
     policy::report,
-    replies::{Asked, Awaited},
-    scan::{IdSearch, Value, loose, repair, reply::Sequel},
+    replies::{Awaited, Buffering, Reader, RequestKind},
+    scan::{IdSearch, Value, loose, reply::Sequel},
 };
 use std::{borrow::Cow, io};
 
@@ -39,31 +39,34 @@ impl Filter {
         };
         request.recorder.replied(message, outcome);
         let awaited = Awaited {
-            asked: request.asked,
+            request: request.asked,
             id: Some(reply.id),
             era: request.era,
             policy: Some(&self.policy),
-            has_failed: false,
-            may_go_on: request.era == Era::Modern,
+            status: 200,
+            has_tags: false,
+            notes_sequel: request.era == Era::Modern,
+            notes_tools: request.asked == RequestKind::ToolList,
+            takes_question: false,
+            is_translated: false,
+            naming: None,
             bounds: &self.bounds,
+            bytes_max: usize::MAX,
         };
-        let read = awaited.read(message);
-        let repaired = read.as_ref().err().and_then(|why| {
-            let repaired = repair::message(message, &self.bounds)?;
-            if repaired.left_out > 0 {
-                log(format_args!(
-                    "{} tools are left out of a list: {why}",
-                    repaired.left_out
-                ));
-            }
-            Some(repaired.bytes)
-        });
-        let message = repaired.as_deref().unwrap_or(message);
-        let passed = match read.or_else(|_| awaited.read(message)) {
-            Ok(passed) => passed,
-            Err(why) => return Some(refused(&request.id, &why).into()),
-        };
-        let outcome = outcome.or(passed.outcome).unwrap_or(Outcome::Acted);
+        let passed = Reader::json(Buffering::Whole).push(message.to_vec().into(), true, &awaited);
+        if let Some(why) = &passed.refusal {
+            return Some(refused(&request.id, why).into());
+        }
+        if passed.left_out > 0 {
+            log(format_args!(
+                "{} tools are left out of a list",
+                passed.left_out
+            ));
+        }
+        let message = &passed.passed[..];
+        let outcome = outcome
+            .or(passed.answer.map(|(outcome, _)| outcome))
+            .unwrap_or(Outcome::Acted);
         if let Err(error) = self.refund(request.charged.receipts, outcome, &request.recorder) {
             log(format_args!(
                 "a call stays charged, because {} cannot be used: {error}",
@@ -75,7 +78,7 @@ impl Filter {
                 .drain(..self.questions.len().saturating_sub(REQUESTS_MAX));
             self.questions.push(paid);
         }
-        if let (Asked::ToolList, Some(list)) = (request.asked, passed.result.map(Value::new)) {
+        if let Some(list) = passed.tools.as_deref().map(Value::new) {
             self.catalog.note(&self.server, list);
             self.warn_of_unmatched_names(list);
         }
@@ -87,8 +90,8 @@ impl Filter {
                 .as_ref()?
                 .with_sequel(&approved.call, message)
         });
-        let edited = question.or(passed.edited);
-        let reply = loose::with_id(edited.as_deref().unwrap_or(message), &request.id);
+
+        let reply = loose::with_id(question.as_deref().unwrap_or(message), &request.id);
         let reply = reply.unwrap_or_else(|refusal| refused(&request.id, refusal.reason.text()));
         Some(reply.into())
     }

@@ -8,6 +8,9 @@ use super::{
 /// Longest id of a task, bytes. A server may keep the task's state in it.
 pub(super) const TASK_ID_BYTES_MAX: usize = 64 << 10;
 
+/// Most links that are read from one result.
+pub const LINKS_MAX: usize = 64;
+
 /// What a result leaves open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sequel {
@@ -28,6 +31,15 @@ pub(super) enum ValueRole {
     /// `result.task`, where 2025-11-25 has what 2026-07-28 has in `result`.
     Task,
     TaskId,
+    /// `result.content` of a tool.
+    Blocks,
+    /// `result.messages` of a prompt, and one of them.
+    PromptMessages,
+    PromptMessage,
+    /// A block of content, which may link to a resource.
+    Block,
+    BlockType,
+    BlockUri,
     Error,
     Code,
     /// The result of a tool: it may contain any key.
@@ -42,6 +54,8 @@ impl ValueRole {
         match array {
             // The elements of a result that is not an object are checked like unknown values.
             Some(Self::Unknown | Self::Version | Self::Result) => Self::Unknown,
+            Some(Self::Blocks) => Self::Block,
+            Some(Self::PromptMessages) => Self::PromptMessage,
             _ => Self::Data,
         }
     }
@@ -56,6 +70,10 @@ pub(super) struct MessageSoFar {
     code: Option<i64>,
     is_tool_error: bool,
     pub(super) sequel: Option<Sequel>,
+    /// What the present block of content has said so far.
+    is_link: bool,
+    uri: Option<String>,
+    pub(super) links: Vec<String>,
 }
 
 impl MessageSoFar {
@@ -77,6 +95,11 @@ impl MessageSoFar {
             (ValueRole::Result, b"resultType") => ValueRole::ResultType,
             (ValueRole::Result, b"task") => ValueRole::Task,
             (ValueRole::Result | ValueRole::Task, b"taskId") => ValueRole::TaskId,
+            (ValueRole::Result, b"content") => ValueRole::Blocks,
+            (ValueRole::Result, b"messages") => ValueRole::PromptMessages,
+            (ValueRole::PromptMessage, b"content") => ValueRole::Block,
+            (ValueRole::Block, b"type") => ValueRole::BlockType,
+            (ValueRole::Block, b"uri") => ValueRole::BlockUri,
             (ValueRole::Error, b"code") => ValueRole::Code,
             (ValueRole::Message | ValueRole::Unknown | ValueRole::Version, _) => ValueRole::Unknown,
             _ => ValueRole::Data,
@@ -115,9 +138,21 @@ impl MessageSoFar {
                 let id = str::from_utf8(&held).ok().and_then(text::unescape);
                 self.sequel = self.sequel.take().or(id.map(|id| Sequel::Task(id.into())));
             }
+            ValueRole::BlockType => self.is_link = held == b"resource_link",
+            ValueRole::BlockUri if string && held.len() <= TASK_ID_BYTES_MAX => {
+                self.uri = str::from_utf8(&held)
+                    .ok()
+                    .and_then(text::unescape)
+                    .map(Into::into);
+            }
             _ => {}
         }
         Ok(())
+    }
+
+    pub(super) fn block_ended(&mut self) {
+        let is_link = std::mem::take(&mut self.is_link) && self.links.len() < LINKS_MAX;
+        self.links.extend(self.uri.take().filter(|_| is_link));
     }
 
     pub(super) fn summary(self) -> Result<ReplySummary, Reason> {

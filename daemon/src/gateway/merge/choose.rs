@@ -1,0 +1,145 @@
+//! Finds the one server that a message is for: by the name or URI that it has, or by an id that begins with the server's name.
+
+use super::{members::Members, names, resources, search, single::Change};
+use crate::{
+    catalog::ListKind,
+    gateway::{
+        context::RequestContext,
+        error::{self, LocalReply},
+        route::Dialect,
+    },
+    view::Binding,
+};
+use bytes::Bytes;
+use proto::{
+    http1::FieldName,
+    id::ServerName,
+    mcp::{bridge::with_params, merged},
+    scan::{Envelope, unprefix::Unprefixing},
+};
+
+/// A server, and how the message must change for it.
+pub type Choice = (ServerName, Change);
+
+/// `None`: the message is for the gateway, or for all servers.
+pub async fn server(
+    members: &Members<'_>,
+    message: &Envelope<'_>,
+    body: &Bytes,
+    dialect: &Dialect,
+) -> Result<Option<Choice>, LocalReply> {
+    let id = message.request_id();
+    if members.context.permit.is_none() {
+        return Err(error::CALLS_GRANT.reply(id));
+    }
+    let has_no_session =
+        dialect.session.is_none() && id.is_some() && message.method != "initialize";
+    if has_no_session && members.demand_session().await {
+        return Err(error::SESSIONS_ONLY.reply(id));
+    }
+    let name = message.name.as_deref().unwrap_or_default();
+    let kind = match message.method {
+        "tools/call" if name == search::FIND && members.searches() => return Ok(None),
+        "tools/call" if name == search::CALL && members.searches() => {
+            let (binding, own, unwrapped) =
+                Box::pin(search::call(members, message, dialect.era)).await?;
+            let body = with_params(&unwrapped, |params| params.set_text("name", &own));
+            return Ok(Some((binding.server.name.clone(), Change::Unwrapped(body))));
+        }
+        "tools/call" => ListKind::Tools,
+        "prompts/get" => ListKind::Prompts,
+        _ => return Box::pin(without_name(members, message, body, dialect)).await,
+    };
+    let found = names::resolve(members, kind, name).await;
+    let (binding, own) = found.map_err(|row| row.reply(id))?;
+    let change = match Unprefixing::of(body, message, &own) {
+        Some(edit) => Change::Unprefix(edit),
+        None => Change::Rewritten(
+            merged::renamed(message, &own).ok_or_else(|| error::UNKNOWN_NAME.reply(id))?,
+        ),
+    };
+    Ok(Some((binding.server.name.clone(), change)))
+}
+
+/// The server of a message that calls neither a tool nor a prompt.
+async fn without_name(
+    members: &Members<'_>,
+    message: &Envelope<'_>,
+    body: &Bytes,
+    dialect: &Dialect,
+) -> Result<Option<Choice>, LocalReply> {
+    let shared = &members.worker.shared;
+    let id = message.request_id();
+    let of_task = || {
+        let task = message.param("taskId")?.as_str()?;
+        members.get(merged::split_id(&task)?.0)
+    };
+    let of_resource = async |uri: Option<&str>| {
+        let server = resources::owner(members, uri.unwrap_or_default()).await;
+        let binding = server.and_then(|server| members.get(&server));
+        binding.ok_or_else(|| error::UNKNOWN_RESOURCE.reply(id))
+    };
+    let reference = |key| message.param("ref")?.get(key)?.as_str();
+    let binding = match message.method {
+        "tasks/get" | "tasks/result" | "tasks/update" | "tasks/cancel" => {
+            Some(of_task().ok_or_else(|| error::UNKNOWN_TASK.reply(id))?)
+        }
+        "resources/read" | "resources/subscribe" | "resources/unsubscribe" => {
+            Some(of_resource(message.uri.as_deref()).await?)
+        }
+        "completion/complete" if reference("type").as_deref() == Some("ref/prompt") => {
+            let shown = reference("name").unwrap_or_default();
+            let found = names::resolve(members, ListKind::Prompts, &shown).await;
+            let (binding, own) = found.map_err(|row| row.reply(id))?;
+            let body = with_params(body, |params| {
+                params.edit("ref", |prompt| prompt.set_text("name", &own))
+            });
+            return Ok(Some((binding.server.name.clone(), Change::Rewritten(body))));
+        }
+        "completion/complete" => Some(of_resource(reference("uri").as_deref()).await?),
+        // If every policy denies it, the first server's says so.
+        method @ "logging/setLevel" => {
+            let is_allowed = members
+                .bindings()
+                .any(|binding| Members::may(binding, method));
+            members.all().first().copied().filter(|_| !is_allowed)
+        }
+        "notifications/cancelled" => {
+            let request = dialect.session.as_ref().zip(message.cancelled_request_id());
+            let server =
+                request.and_then(|(session, id)| shared.sessions.requests.server_of(session, id));
+            server.and_then(|server| members.get(&server))
+        }
+        "" | "notifications/progress" => {
+            let asker = dialect
+                .ticket(shared, members.context, message)
+                .map(|ticket| ticket.server);
+            let asker = asker.or_else(|| merged::server_of_answer(message));
+            asker.and_then(|server| members.get(&server))
+        }
+        method => of_extra_method(members, method),
+    };
+    Ok(binding.map(|binding| (binding.server.name.clone(), Change::None)))
+}
+
+/// The only server that has a vendor's method among its `extra_methods`.
+fn of_extra_method<'a>(members: &Members<'a>, method: &str) -> Option<&'a Binding> {
+    let has_it = |binding: &&Binding| {
+        binding
+            .server
+            .extra_methods
+            .iter()
+            .any(|extra| extra == method)
+    };
+    let mut having = members.bindings().filter(has_it);
+    having
+        .next()
+        .filter(|_| having.next().is_none() && proto::mcp::known_method(method).is_none())
+}
+
+/// The server whose stream a GET resumes, and that server's id of the last event.
+pub fn resumed(context: &RequestContext) -> Option<(String, String)> {
+    let (server, event) = merged::split_id(context.headers.get(FieldName::LastEventId)?)?;
+    let is_known = context.caller.grant.servers.contains_key(server);
+    is_known.then(|| (server.to_owned(), event.to_owned()))
+}

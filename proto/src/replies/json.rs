@@ -1,0 +1,249 @@
+//! A reply that is one JSON message, whole or in pieces. None of it passes before it is known to answer this request and no
+//! other: a server that answers once too often does so on a connection that the next grant uses.
+
+use super::{
+    Awaited, Buffering, Reading, RequestKind,
+    meaning::is_transport_error,
+    message::{self, Treatment},
+};
+use crate::{
+    mcp::{self, bridge},
+    scan::{IdSearch, Object, loose, reply::Reply},
+    tagged_id,
+};
+use bytes::Bytes;
+
+/// A longer reply is taken for neither a question nor a task, and passes as it comes.
+pub(super) const SHORT_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Debug)]
+pub(super) enum JsonReader {
+    NotBegun(Buffering),
+    Withholding(Box<Withheld>),
+    /// Its pieces pass, and are scanned on their way.
+    Scanning(Box<Reply>),
+    /// The rest is of no consequence.
+    Passing,
+}
+
+/// The beginning of a reply that may not pass yet.
+#[derive(Debug)]
+pub(super) struct Withheld {
+    bytes: Vec<u8>,
+    buffering: Buffering,
+    search: IdSearch,
+}
+
+impl JsonReader {
+    pub(super) fn withheld_bytes(&self) -> usize {
+        match self {
+            Self::Withholding(withheld) => withheld.bytes.len(),
+            Self::NotBegun(_) | Self::Scanning(_) | Self::Passing => 0,
+        }
+    }
+
+    #[inline]
+    pub(super) fn push(
+        &mut self,
+        piece: Bytes,
+        is_last: bool,
+        awaited: &Awaited<'_>,
+        reading: &mut Reading,
+    ) -> Result<(), String> {
+        let withheld = match std::mem::replace(self, Self::Passing) {
+            Self::Withholding(withheld) => withheld,
+            Self::Scanning(reply) => return self.scan(reply, piece, awaited, reading),
+            Self::Passing => {
+                reading.passed = piece;
+                return Ok(());
+            }
+            // A session's stream has a new connection, on which nobody else was answered.
+            Self::NotBegun(Buffering::UntilId) if awaited.request == RequestKind::Stream => {
+                reading.passed = piece;
+                return Ok(());
+            }
+            Self::NotBegun(buffering) => {
+                // Most replies come in one piece, and are read as fast as a request is.
+                let may_be_whole = awaited.status < 300
+                    && (is_last || buffering != Buffering::Whole)
+                    && piece.trim_ascii_end().ends_with(b"}");
+                if may_be_whole {
+                    let treatment = message::read(&piece, awaited, reading)?;
+                    if reading.answer.is_some() || reading.question.is_some() {
+                        pass(piece, treatment, reading);
+                        return Ok(());
+                    }
+                }
+                Box::new(Withheld {
+                    bytes: Vec::new(),
+                    buffering,
+                    search: IdSearch::default(),
+                })
+            }
+        };
+        self.withhold(withheld, piece, is_last, awaited, reading)
+    }
+
+    /// Adds a piece to what is withheld, and releases all of it if that is possible now.
+    fn withhold(
+        &mut self,
+        mut withheld: Box<Withheld>,
+        piece: Bytes,
+        is_last: bool,
+        awaited: &Awaited<'_>,
+        reading: &mut Reading,
+    ) -> Result<(), String> {
+        withheld.bytes.extend_from_slice(&piece);
+        let length = withheld.bytes.len();
+        if withheld.buffering == Buffering::IfShort
+            && length > SHORT_BYTES_MAX.min(awaited.bytes_max)
+        {
+            withheld.buffering = Buffering::UntilId;
+        }
+        let too_long = |what| format!("{what} {} bytes (bounds.reply_bytes)", awaited.bytes_max);
+        if withheld.buffering == Buffering::Whole && length > awaited.bytes_max {
+            return Err(too_long("reply over"));
+        }
+        if is_last {
+            return whole(withheld.bytes.into(), withheld.buffering, awaited, reading);
+        }
+        // The body of an error is read whole: it may be no JSON-RPC at all, and have an `id` that means something else.
+        if withheld.buffering == Buffering::UntilId && !awaited.has_failed() {
+            let id = withheld.search.next(&withheld.bytes);
+            if id.is_some() || withheld.search.is_over() {
+                let beginning = attributed(withheld.bytes.into(), id, awaited, reading)?;
+                if awaited.status >= 300 {
+                    reading.passed = beginning;
+                    return Ok(());
+                }
+                let reply = Reply::new(awaited.bounds).into();
+                return self.scan(reply, beginning, awaited, reading);
+            }
+        }
+        if length > awaited.bytes_max {
+            return Err(too_long("no id within"));
+        }
+        *self = Self::Withholding(withheld);
+        Ok(())
+    }
+
+    /// Passes a piece on, and learns from it how the call has ended.
+    fn scan(
+        &mut self,
+        mut reply: Box<Reply>,
+        piece: Bytes,
+        awaited: &Awaited<'_>,
+        reading: &mut Reading,
+    ) -> Result<(), String> {
+        // A call whose reply the scanner refuses stays charged.
+        let is_readable = reply.push(&piece).is_ok() && reply.held_bytes() <= awaited.bytes_max;
+        if is_readable && !reply.is_whole() {
+            *self = Self::Scanning(reply);
+        } else if is_readable {
+            reading.sequel = reply.sequel();
+            if awaited.naming.is_some() {
+                reading.links = reply.links();
+            }
+            if let Ok(read) = reply.finish() {
+                reading.answer =
+                    awaited.answer(read.kind, read.id.as_deref(), read.is_tool_error)?;
+            }
+        }
+        reading.passed = piece;
+        Ok(())
+    }
+}
+
+fn pass(message: Bytes, treatment: Treatment, reading: &mut Reading) {
+    reading.passed = match treatment {
+        Treatment::Pass => message,
+        Treatment::Replace(changed) => changed.into(),
+        Treatment::Withhold => Bytes::new(),
+    };
+}
+
+/// A reply that has been withheld up to its end.
+fn whole(
+    bytes: Bytes,
+    buffering: Buffering,
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<(), String> {
+    let bytes = match buffering {
+        Buffering::Whole => {
+            reading.is_attributed = awaited.status >= 300;
+            bytes
+        }
+        Buffering::UntilId | Buffering::IfShort => {
+            let id = IdSearch::default().next(&bytes);
+            attributed(bytes, id, awaited, reading)?
+        }
+    };
+    let is_failure = awaited.status >= 300 || reading.is_attributed && is_error_to_nobody(&bytes);
+    if awaited.is_translated && awaited.id.is_some() && is_failure && !has_result(&bytes) {
+        reading.passed = failure_for_legacy(&bytes, awaited).into();
+    } else if bytes.is_empty() || awaited.status >= 300 && buffering != Buffering::Whole {
+        reading.passed = bytes;
+    } else {
+        // The tag of an id that was attributed is gone.
+        let awaited = Awaited {
+            has_tags: awaited.has_tags && buffering == Buffering::Whole,
+            ..*awaited
+        };
+        let treatment = message::read(&bytes, &awaited, reading)?;
+        pass(bytes, treatment, reading);
+    }
+    Ok(())
+}
+
+/// Checks the id at this place of a reply or of its beginning, and gives it back its client's spelling.
+fn attributed(
+    bytes: Bytes,
+    id: Option<std::ops::Range<usize>>,
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<Bytes, String> {
+    let parts = id.and_then(|id| {
+        Some((
+            bytes.get(..id.start)?,
+            bytes.get(id.clone())?,
+            bytes.get(id.end..)?,
+        ))
+    });
+    let Some((before, written, after)) = parts else {
+        reading.is_attributed = true;
+        return Ok(bytes);
+    };
+    let own = awaited
+        .has_tags
+        .then(|| tagged_id::untagged(written))
+        .flatten();
+    let id = own.as_deref().unwrap_or(written);
+    if !(awaited.has_failed() && is_transport_error(&bytes, id)) {
+        awaited.is_answered_by(id)?;
+    }
+    reading.is_attributed = true;
+    Ok(match own {
+        Some(own) => [before, &own, after].concat().into(),
+        None => bytes,
+    })
+}
+
+fn is_error_to_nobody(bytes: &[u8]) -> bool {
+    IdSearch::of_reply(bytes).is_some_and(|id| bytes.get(id) == Some(b"null"))
+}
+
+fn has_result(bytes: &[u8]) -> bool {
+    Object::read(bytes).is_some_and(|message| message.get("result").is_some())
+}
+
+/// A Modern server's failure as an error for the request of a Legacy client, which may not see the status.
+fn failure_for_legacy(bytes: &[u8], awaited: &Awaited<'_>) -> Vec<u8> {
+    match awaited.id.and_then(|id| loose::with_id(bytes, id).ok()) {
+        Some(error) => bridge::legacy_response(&error).unwrap_or(error),
+        None => {
+            let why = format!("The server behind the gateway answered {}", awaited.status);
+            mcp::error(awaited.id, -32603, &why, None)
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! What an id, a status or an error code in a reply means.
+
+use crate::{
+    limit::Outcome,
+    mcp::Era,
+    scan::{Kind, Value},
+};
+
+/// Whether the body of an HTTP error comes from something in front of the server, or from its transport, although it has this
+/// id: it is no JSON-RPC, or it is an error with the id 0, which some servers give in the place of `null`.
+pub(super) fn is_transport_error(body: &[u8], id: &[u8]) -> bool {
+    let has = |key: &[u8]| memchr::memmem::find(body, key).is_some();
+    !has(br#""result""#) && (id == b"0" || !has(br#""jsonrpc""#))
+}
+
+/// The result in the place of a tool call that was not executed, because the server has lost its session.
+pub fn restarted(era: Era) -> String {
+    let text = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \
+                Nothing was executed. Call again to go on.";
+    let mut result =
+        serde_json::json!({ "content": [{ "type": "text", "text": text }], "isError": true });
+    if era == Era::Modern {
+        result["resultType"] = "complete".into();
+    }
+    result.to_string()
+}
+
+/// The outcome that follows from the HTTP status alone; `None` where the body decides.
+#[inline]
+pub fn outcome_of_status(status: u16) -> Option<Outcome> {
+    match status {
+        401 | 403 | 404 | 405 | 413 | 415 | 429 => Some(Outcome::Rejected),
+        400 | 422 => Some(Outcome::InvalidParams),
+        500..=599 => Some(Outcome::Http5xx),
+        200..=299 => None,
+        _ => Some(Outcome::Acted),
+    }
+}
+
+/// The outcome that a message means for the call that it answers.
+#[inline]
+pub fn outcome_of(kind: Kind, is_tool_error: bool) -> Outcome {
+    match kind {
+        Kind::Error(-32700 | -32601 | -32022..=-32020) => Outcome::Rejected,
+        // Tools use both for their own errors, after they have run.
+        Kind::Error(-32600 | -32602) => Outcome::InvalidParams,
+        Kind::Error(_) => Outcome::RpcError,
+        Kind::Result if is_tool_error => Outcome::ToolError,
+        Kind::Result | Kind::Request | Kind::Notification => Outcome::Acted,
+    }
+}
+
+/// By value, as clients compare them: `1`, `1.0` and `"1"` are the same.
+#[inline]
+pub fn is_same_id(a: &[u8], b: &[u8]) -> bool {
+    let text = |id| Value::new(id).as_str();
+    let number = |id| std::str::from_utf8(id).ok()?.parse::<f64>().ok();
+    a == b
+        || match (text(a), text(b)) {
+            (Some(a), Some(b)) => a == b,
+            (Some(a), None) => a.as_bytes() == b,
+            (None, Some(b)) => a == b.as_bytes(),
+            (None, None) => number(a).is_some_and(|a| Some(a) == number(b)),
+        }
+}

@@ -1,0 +1,209 @@
+//! Reads one whole message of a server: whom it answers, what it means, and what its client receives.
+
+use super::{Awaited, Reading, RequestKind};
+use crate::{
+    mcp::{Era, bridge, merged},
+    scan::{
+        self, Body, Envelope, IdSearch, Refusal, Sender, Value, loose,
+        repair::{self, Repaired},
+        reply::{Reply, Sequel},
+        tools,
+    },
+    tagged_id,
+};
+
+/// What becomes of a message that is not refused.
+pub(super) enum Treatment {
+    Pass,
+    Replace(Vec<u8>),
+    /// It is a [`Reading::question`].
+    Withhold,
+}
+
+/// An error says why the message must not reach the client.
+#[inline]
+pub(super) fn read(
+    bytes: &[u8],
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<Treatment, String> {
+    let restored = awaited.has_tags.then(|| tagged_id::restored(bytes));
+    match restored.flatten() {
+        None => read_or_repair(bytes, awaited, reading),
+        Some(restored) => Ok(read_or_repair(&restored, awaited, reading)?.or_replace(restored)),
+    }
+}
+
+impl Treatment {
+    /// For a message that was read in this changed form.
+    fn or_replace(self, changed: Vec<u8>) -> Self {
+        match self {
+            Self::Pass => Self::Replace(changed),
+            Self::Replace(_) | Self::Withhold => self,
+        }
+    }
+}
+
+fn read_or_repair(
+    bytes: &[u8],
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<Treatment, String> {
+    read_as_it_is(bytes, awaited, reading).or_else(|why| {
+        let Repaired { bytes, left_out } = repair::message(bytes, awaited.bounds).ok_or(why)?;
+        reading.left_out += left_out;
+        Ok(read_as_it_is(&bytes, awaited, reading)?.or_replace(bytes))
+    })
+}
+
+fn read_as_it_is(
+    bytes: &[u8],
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<Treatment, String> {
+    // Strictness is for what a decision depends on. What a tool's result holds is for its caller to read.
+    let is_strict = awaited.request == RequestKind::Initialize || awaited.filters();
+    let needs_no_name = || awaited.naming.is_none() || !merged::may_have_ids(bytes);
+    if !is_strict && loose::begins_as_progress(bytes) && needs_no_name() {
+        reading.has_progress = true;
+        return Ok(Treatment::Pass);
+    }
+    match &scan::read(bytes, awaited.bounds, Sender::Server) {
+        Ok(Body::One(message)) if message.method.is_empty() => response(message, awaited, reading),
+        Ok(Body::One(message)) => Ok(initiative(bytes, message.method, awaited, reading)),
+        _ if !is_strict => odd(bytes, awaited, reading),
+        Ok(Body::Batch(_)) => Err("a batch".into()),
+        Err(refusal) => Err(unreadable(*refusal)),
+    }
+}
+
+fn unreadable(refusal: Refusal) -> String {
+    format!("{} at byte {}", refusal.reason.label(), refusal.at)
+}
+
+/// A result or an error.
+#[inline]
+fn response(
+    message: &Envelope<'_>,
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Result<Treatment, String> {
+    let answer = awaited.answer(message.kind, message.id, message.is_tool_error)?;
+    let mut edited = None;
+    if let Some(result) = message.result {
+        if awaited.filters() {
+            edited = filtered(message.raw, result, awaited)?;
+        }
+        if awaited.notes_tools {
+            reading.tools = Some(result.to_vec());
+        }
+        if awaited.naming.is_some() {
+            reading.links.extend(merged::links(result));
+        }
+    }
+    reading.answer = answer.or(reading.answer);
+    if awaited.notes_sequel && message.may_go_on {
+        let mut reply = Reply::new(awaited.bounds);
+        reading.sequel = reply.push(message.raw).ok().and_then(|()| reply.sequel());
+    }
+    let response = Response {
+        bytes: message.raw,
+        may_go_on: message.may_go_on,
+    };
+    Ok(for_client(response, edited, awaited, reading))
+}
+
+/// A list without the tools that the policy hides; `None`: it has none of those.
+fn filtered(bytes: &[u8], result: &[u8], awaited: &Awaited<'_>) -> Result<Option<Vec<u8>>, String> {
+    if awaited.request != RequestKind::ToolList && Value::new(result).get("tools").is_none() {
+        return Ok(None);
+    }
+    let shows = |tool: &str| awaited.policy.is_some_and(|policy| policy.lists(tool));
+    let filtered = tools::filter(bytes, awaited.bounds, awaited.era == Era::Modern, shows);
+    Ok(match filtered.map_err(unreadable)? {
+        tools::Filtered::Spliced { bytes, .. } => Some(bytes),
+        tools::Filtered::Unchanged => None,
+    })
+}
+
+/// A response that is valid JSON.
+struct Response<'m> {
+    bytes: &'m [u8],
+    /// Its result may be a question or a task.
+    may_go_on: bool,
+}
+
+/// Translates a response and names its server in it, where the client needs that. `edited` is what it has become so far.
+#[inline]
+fn for_client(
+    response: Response<'_>,
+    mut edited: Option<Vec<u8>>,
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Treatment {
+    let is_question = response.may_go_on
+        && (awaited.takes_question || awaited.is_translated)
+        && bridge::asks_for_input(response.bytes);
+    if awaited.is_translated && is_question {
+        // The call goes on. Its questions come through here again, one by one, as requests to the client.
+        reading.answer = None;
+        reading.question = Some(response.bytes.to_vec());
+        return Treatment::Withhold;
+    }
+    if awaited.is_translated {
+        let message = edited.as_deref().unwrap_or(response.bytes);
+        edited = bridge::legacy_response(message).or(edited);
+    }
+    if let Some(naming) = awaited.naming.filter(|naming| naming.in_result) {
+        let message = edited.as_deref().unwrap_or(response.bytes);
+        edited = naming.for_client(message).or(edited);
+    }
+    if is_question {
+        reading.sequel = reading.sequel.take().or(Some(Sequel::Question));
+        reading.question = Some(edited.unwrap_or_else(|| response.bytes.to_vec()));
+        return Treatment::Withhold;
+    }
+    edited.map_or(Treatment::Pass, Treatment::Replace)
+}
+
+/// A request or a notification of the server.
+fn initiative(
+    bytes: &[u8],
+    method: &str,
+    awaited: &Awaited<'_>,
+    reading: &mut Reading,
+) -> Treatment {
+    match method {
+        "notifications/progress" => reading.has_progress = true,
+        "elicitation/create" | "sampling/createMessage" => reading.questions_opened += 1,
+        "notifications/cancelled" => reading.questions_opened -= 1,
+        _ => {}
+    }
+    let named = awaited.naming.and_then(|naming| naming.for_client(bytes));
+    named.map_or(Treatment::Pass, Treatment::Replace)
+}
+
+/// A message that the scanner refuses and a client may read all the same, for half an emoji or a key that comes twice.
+#[cold]
+fn odd(bytes: &[u8], awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Treatment, String> {
+    let decoded = repair::encoding(bytes);
+    let decoded = decoded.as_deref().unwrap_or(bytes);
+    if let Some(reply) = loose::read(decoded) {
+        let answer = awaited.answer(reply.kind, Some(reply.id), reply.is_tool_error)?;
+        reading.answer = answer.or(reading.answer);
+        let response = Response {
+            bytes: decoded,
+            may_go_on: reply.may_go_on,
+        };
+        return Ok(for_client(response, None, awaited, reading));
+    }
+    if let Some(id) = IdSearch::of_reply(bytes).and_then(|id| bytes.get(id)) {
+        awaited.is_answered_by(id)?;
+        return Ok(Treatment::Pass);
+    }
+    let method = scan::Object::read(decoded).and_then(|message| message.text("method"));
+    Ok(match method {
+        Some(method) => initiative(decoded, &method, awaited, reading),
+        None => Treatment::Pass,
+    })
+}
