@@ -7,7 +7,7 @@
 //!
 //! - `held`: what does a call that waits for a person need next, and what is its agent told?
 //! - `admit`: may this caller send this message, and what does it cost?
-//! - `replies`: which request does a reply answer, what may its client see, and what does it mean for the charges?
+//! - `replies`: where does a server's message end, which request does it answer, what may its client see, and what does it mean for the charges?
 //! - `tagged_id`: how is the id of a request made unique, and restored?
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?

@@ -55,6 +55,7 @@ mod manual;
 mod merged;
 mod merged_features;
 mod merged_lists;
+mod merged_sessions;
 mod neighbours;
 mod nodes;
 mod odd;

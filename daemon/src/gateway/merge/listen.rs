@@ -195,29 +195,29 @@ impl Subscription {
         json!({ "notifications": wanted })
     }
 
-    async fn write(&self, method: &str, params: &Value) {
-        let notification =
-            bridge::for_subscription(&mcp::notification(method, params), self.id.as_deref());
+    async fn write(&self, notification: &[u8]) {
+        let notification = bridge::for_subscription(notification, self.id.as_deref());
         let _ = self.out.send(Ok(event(&notification).into())).await;
     }
 
-    async fn notify(&self, method: &str, params: Value) {
+    async fn notify(&self, notification: &[u8]) {
         self.acknowledged.wait().await;
-        self.write(method, &params).await;
+        self.write(notification).await;
     }
 
     /// Once, when the servers listen or are late.
     async fn acknowledge(&self) {
         if self.id.is_some() && !self.acknowledged.initialized() {
             let _ = timeout(LIST_WAIT, self.starting.write()).await;
-            self.write(ACKNOWLEDGED, &self.params(None)).await;
+            self.write(&mcp::notification(ACKNOWLEDGED, &self.params(None)))
+                .await;
         }
         let _ = self.acknowledged.set(());
     }
 
     async fn all_changed(&self) {
         for (_, _, method) in &self.changes {
-            self.notify(method, json!({})).await;
+            self.notify(&mcp::notification(method, &json!({}))).await;
         }
     }
 
@@ -362,7 +362,7 @@ impl Subscription {
     ) {
         let uri = notification.child("params").text("uri").unwrap_or_default();
         if self.changes.iter().any(|change| change.2 == method) {
-            self.notify(method, json!({})).await;
+            self.notify(&mcp::notification(method, &json!({}))).await;
             let asked = members
                 .worker
                 .shared
@@ -376,7 +376,7 @@ impl Subscription {
                 *binding.server.name == **server && bridge::is_within(&uri, subscribed)
             })
         {
-            self.notify(method, json!({ "uri": uri })).await;
+            self.notify(&notification.to_json()).await;
         }
     }
 

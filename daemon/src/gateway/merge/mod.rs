@@ -75,6 +75,7 @@ pub async fn run(
         Err(reply) => return reject(shared, context, recorder, reply),
     };
     if verb != Method::GET {
+        context.take_permit();
         return Box::pin(end(worker, context, dialect, recorder)).await;
     }
     match choose::resumed(context) {

@@ -202,7 +202,7 @@ impl Bridge {
         is_change
     }
 
-    /// Brings a message of the server's own stream to its call. A question or a log message has one only if a single call is
+    /// Brings a message of the server's own stream to its call. Apart from progress, it has one only if a single call is
     /// under way: an answer must never be taken for that of another.
     async fn dispatch(&self, message: Bytes, context: &Context) {
         let read = Object::read(&message).unwrap_or_default();
@@ -218,14 +218,11 @@ impl Bridge {
                     .and_then(|token| calls.get(token.trim_matches('"')))
                     .cloned()
             }
-            ("notifications/message", None, calls) | (_, Some(_), calls) => {
+            (_, None, _) if self.announce(&method, &message) => None,
+            (_, _, calls) => {
                 let is_clear = calls.len() == 1 && !self.is_common;
                 let only = calls.values().find(|call| is_clear && !call.is_closed());
                 only.filter(|_| method != "ping").cloned()
-            }
-            (_, None, _) => {
-                self.announce(&method, &message);
-                None
             }
         };
         if call.is_none_or(|call| call.try_send(message.clone()).is_err())

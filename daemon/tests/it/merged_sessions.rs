@@ -1,0 +1,261 @@
+//! A session at an endpoint for several servers is a session at each server that it calls (docs/src/endpoints.md).
+
+use crate::{
+    bridge::{Open, askable, config, text},
+    control_cluster::four,
+    harness::*,
+    merged_lists::gate,
+    nodes::at,
+    played::{Played, played},
+    review::{Scripted, reply},
+};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{
+    io::{BufReader, Write},
+    net::TcpStream,
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed, mpsc},
+    time::Duration,
+};
+
+const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
+
+/// A server that asks on the session's own stream, and answers a call as JSON once it has the client's answer.
+fn asking_on_its_stream() -> Played {
+    let stream = Mutex::new(None::<TcpStream>);
+    let (answers, answered) = mpsc::channel::<Value>();
+    let answered = Mutex::new(answered);
+    played(false, move |asked| match asked.method {
+        "GET" if asked.head.starts_with("post") => {
+            answers.send(asked.message.clone()).unwrap();
+            reply(asked.stream, "202 Accepted", "text/plain", "");
+        }
+        "GET" => {
+            *stream.lock().unwrap() = Some(asked.stream.try_clone().unwrap());
+            asked.raw(EVENTS, ": open\n\n");
+            std::thread::sleep(Duration::from_secs(30));
+        }
+        "tools/call" => {
+            let question = json!({ "jsonrpc": "2.0", "id": 0, "method": "elicitation/create", "params": { "message": "Sure?" } });
+            let mut stream = stream
+                .lock()
+                .unwrap()
+                .as_ref()
+                .expect("its stream is open")
+                .try_clone()
+                .unwrap();
+            write!(stream, "data: {question}\n\n").unwrap();
+            let answer = answered.lock().unwrap().recv().unwrap();
+            if asked.params["name"] == "hang" {
+                std::thread::sleep(Duration::from_secs(30));
+            }
+            asked.text(format!("{} {}", answer["id"], answer["result"]["action"]));
+        }
+        _ => asked.error(-32601),
+    })
+}
+
+/// The next request on a session's stream.
+fn question(stream: &mut Open) -> Value {
+    std::iter::repeat_with(|| stream.next())
+        .find(|message| message.get("id").is_some())
+        .unwrap()
+}
+
+fn accept(client: &Client, question: &Value) {
+    let answer =
+        json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept" } });
+    assert_eq!(client.post(answer.to_string().as_bytes()).status, 202);
+}
+
+#[test]
+fn a_question_its_answer_and_its_call_may_each_be_on_another_node_and_the_timeout_waits_for_them() {
+    let server = asking_on_its_stream();
+    let mut entry = server.entry();
+    entry["timeout"] = json!("3s");
+    let token = new_token();
+    let nodes = four(&config(&json!({ "s": entry }), &json!({}), &[&token]));
+    let client = askable(nodes[0].gate().client("", &token));
+    // The first call opens the session at the server, which the stream on another node must then follow.
+    let mut stream = Open::new(&at(&nodes[1], &client), "GET", &[], "");
+    stream.begin();
+    at(&nodes[2], &client).legacy("prompts/get", json!({ "name": "s_none" }));
+    for (tool, pause_s) in [("s_slow", 4), ("s_hang", 0)] {
+        let calling = at(&nodes[2], &client);
+        let call = std::thread::spawn(move || calling.legacy_call(tool, json!({})));
+        let question = question(&mut stream);
+        assert_eq!(question["params"]["message"], "s: Sure?");
+        std::thread::sleep(Duration::from_secs(pause_s));
+        accept(&at(&nodes[3], &client), &question);
+        let called = call.join().unwrap();
+        match tool {
+            "s_slow" => assert_eq!(text(&called.message()), r#"0 "accept""#),
+            _ => assert_eq!(
+                called.status, 504,
+                "the timeout runs again after the answer"
+            ),
+        }
+    }
+    assert_eq!(
+        at(&nodes[0], &client).request("DELETE", &[], b"").status,
+        204
+    );
+    assert_eq!(server.ended.load(Relaxed), 1);
+    for node in &nodes {
+        assert_eq!(at(node, &client).legacy("ping", json!({})).status, 404);
+    }
+    while stream.data().is_some() {}
+}
+
+#[test]
+fn a_timeout_stands_still_while_the_user_is_asked_whatever_the_server_is() {
+    let legacy = crate::bridge::only(test_server::Eras::Legacy);
+    let modern = crate::bridge::only(test_server::Eras::Modern);
+    let mut servers = json!({ "old": { "url": legacy.url() }, "new": { "url": modern.url() }, "command": crate::bridge::command() });
+    for server in ["old", "new", "command"] {
+        servers[server]["timeout"] = json!("2s");
+    }
+    let (gate, token) = gate(&servers, "");
+    let mut open = Vec::new();
+    for server in ["old", "new", "command"] {
+        for (endpoint, tool) in [(server, "ask".to_owned()), ("", format!("{server}_ask"))] {
+            let client = askable(gate.client(endpoint, &token));
+            let mut call = Open::call(&client, &tool, json!({ "question": "Sure?" }));
+            open.push((call.next(), call, client, tool));
+        }
+    }
+    std::thread::sleep(Duration::from_secs(3));
+    for (question, mut call, client, tool) in open {
+        accept(&client, &question);
+        assert!(
+            text(&call.next()).contains("accept"),
+            "{tool} at {}",
+            client.path
+        );
+    }
+}
+
+#[test]
+fn a_server_gets_the_version_that_it_has_chosen_and_the_level_that_was_set_before_its_first_call() {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let noted = seen.clone();
+    let server = Scripted::start(move |head, message, stream| {
+        let head = head.to_lowercase();
+        let method = message["method"].as_str().unwrap_or("GET");
+        let is_own = head.contains("mcp-session-id: own");
+        if is_own && message.get("id").is_some() {
+            let has_version = head.contains("mcp-protocol-version: 2025-03-26");
+            noted.lock().unwrap().push(format!(
+                "{method} {} {has_version}",
+                message["params"]["level"]
+            ));
+        }
+        let result = json!({ "protocolVersion": "2025-03-26", "capabilities": {}, "content": [] });
+        let response =
+            json!({ "jsonrpc": "2.0", "id": message["id"], "result": result }).to_string();
+        match (method, &message["params"]["protocolVersion"]) {
+            ("initialize", version) if version == "2025-06-18" => {
+                reply(
+                    stream,
+                    "200 OK\r\nmcp-session-id: own",
+                    "application/json",
+                    response,
+                );
+            }
+            _ if is_own => reply(stream, "200 OK", "application/json", response),
+            _ => reply(stream, "404 Not Found", "text/plain", ""),
+        }
+    });
+    let (gate, token) = gate(
+        &json!({ "s": { "url": format!("http://{}/mcp", server.address) } }),
+        "",
+    );
+    let mut client = gate.client("", &token);
+    client.initialize("2025-06-18");
+    let set_level = |level| {
+        client
+            .legacy("logging/setLevel", json!({ "level": level }))
+            .message()
+    };
+    assert_eq!(set_level("error")["result"], json!({}));
+    client.legacy_call("s_t", json!({}));
+    set_level("debug");
+    let expected = [
+        r#"logging/setLevel "error" true"#,
+        "tools/call null true",
+        r#"logging/setLevel "debug" true"#,
+    ];
+    assert_eq!(*seen.lock().unwrap(), expected);
+}
+
+#[test]
+fn the_stream_of_a_session_is_resumed_at_each_server_after_its_own_last_event_also_after_a_restart()
+{
+    let server = played(false, |asked| match asked.method {
+        "GET" => {
+            let last = asked
+                .head
+                .lines()
+                .find_map(|line| line.strip_prefix("last-event-id: "));
+            let next = last.map_or(1, |last| last.parse::<u32>().unwrap() + 1);
+            let path = asked.head.split(' ').nth(1).unwrap();
+            let notification = json!({ "jsonrpc": "2.0", "method": "acme/tick", "params": { "at": format!("{path} {next}") } });
+            asked.raw(EVENTS, &format!("id: {next}\ndata: {notification}\n\n"));
+            std::thread::sleep(Duration::from_secs(30));
+        }
+        "tools/list" => asked.result(json!({ "tools": [] })),
+        _ => asked.text("served"),
+    });
+    let (gate, token) = gate(&json!({ "a": server.at("a"), "b": server.at("b") }), "");
+    let mut client = askable(gate.client("", &token));
+    for tool in ["a_t", "b_t"] {
+        client.legacy_call(tool, json!({}));
+    }
+    let ticks = |client: &Client, headers: &[(&str, &str)]| {
+        let mut stream = open(client.address);
+        stream
+            .write_all(&client.bytes("GET", headers, b""))
+            .unwrap();
+        let mut reader = BufReader::new(stream);
+        assert_eq!(read_head(&mut reader).unwrap().status, 200);
+        let mut events = String::new();
+        while events.matches("acme/tick").count() < 2 {
+            events += str::from_utf8(&read_chunk(&mut reader).unwrap()).unwrap();
+        }
+        events
+    };
+    let first = ticks(&client, &[]);
+    assert!(first.contains("/a 1") && first.contains("/b 1"), "{first}");
+    let last_id = first
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("id: "))
+        .unwrap();
+    let gate = gate.restart(Signal::TERM);
+    client.address = gate.address;
+    let resumed = ticks(&client, &[("Last-Event-ID", last_id)]);
+    assert!(
+        resumed.contains("/a 2") && resumed.contains("/b 2"),
+        "{resumed}"
+    );
+}
+
+#[test]
+fn a_session_that_has_ended_calls_nothing_after_a_restart() {
+    let server = played(false, |asked| asked.text("served"));
+    let (gate, token) = gate(&json!({ "a": server.at("a"), "b": server.at("b") }), "");
+    let mut client = askable(gate.client("", &token));
+    assert_eq!(
+        text(&client.legacy_call("a_t", json!({})).message()),
+        "served"
+    );
+    let gate = gate.restart(Signal::TERM);
+    client.address = gate.address;
+    assert_eq!(client.request("DELETE", &[], b"").status, 204);
+    assert_eq!(server.ended.load(Relaxed), 1);
+    let gate = gate.restart(Signal::TERM);
+    client.address = gate.address;
+    for tool in ["b_t", "a_t"] {
+        assert_eq!(client.legacy_call(tool, json!({})).status, 404);
+    }
+}
