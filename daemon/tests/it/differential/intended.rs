@@ -124,7 +124,8 @@ fn large_messages(step: &mut Comparison<'_>) {
         step.script.framing,
         Framing::Events | Framing::NumberedEvents
     );
-    let is_held_whole = step.case.is_command || is_event || step.script.is_id_last;
+    let is_sse = matches!(step.way, Way::Sse | Way::MergedSse);
+    let is_held_whole = step.case.is_command || is_event || is_sse || step.script.is_id_last;
     if is_held_whole && step.script.bytes > step.case.reply_bytes && step.way != Way::Wrap {
         step.expect_error();
     }

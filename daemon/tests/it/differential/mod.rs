@@ -47,7 +47,16 @@ fn every_way_in_equals_a_direct_connection() {
     let work = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Relaxed));
         let cases = seeds.take_while(|seed| *seed < end).map(Case::generate);
-        cases.flat_map(|case| compare(&case)).collect::<Vec<_>>()
+        let show = |case: &Case| {
+            // A replay shows the whole visit, since a fault may begin in an earlier step.
+            for step in case.steps.iter().filter(|_| end == first + 1) {
+                println!("{} {}", step.method, step.params);
+            }
+        };
+        cases
+            .inspect(show)
+            .flat_map(|case| compare(&case))
+            .collect::<Vec<_>>()
     };
     let outcomes: Vec<_> = std::thread::scope(|scope| {
         let threads = [(); THREADS].map(|()| scope.spawn(work));

@@ -127,8 +127,10 @@ fn spell(message: &Value, script: &Script) -> String {
     if let Some(odd) = script.odd_value {
         text = text.replace(&json!(ODD_VALUE).to_string(), &odd_text(odd));
     }
-    // Sixteen bytes, so that cuts fall inside of characters and escapes.
-    text.replace(LONG_TEXT, &r"é😀\n\\ data:".repeat(script.bytes / 16))
+    // Cuts fall inside of these characters and escapes. The rest is plain, which a debug build reads faster.
+    let varied = r"é😀\n\\ data:".repeat(script.bytes.min(20_000) / 16);
+    let plain = "x".repeat(script.bytes - varied.len());
+    text.replace(LONG_TEXT, &(varied + &plain))
 }
 
 /// An odd value as it is sent, between marks by which the client finds it.
