@@ -10,7 +10,7 @@ use crate::{
     clock,
     credentials::stand_in,
     sessions::{Access, Found, Link, Owner, Session, Way},
-    upstream::{Call, Error, ErrorKind, Reply, client::rejects_post, duplex, messages::Messages},
+    upstream::{Call, Error, ErrorKind, Reply, client::is_outage, duplex, messages::Messages},
     view::State,
 };
 use http::StatusCode;
@@ -72,7 +72,7 @@ pub async fn initialize(
         };
         // A server of both eras that fails for a moment has not stopped offering sessions.
         let is_outage = match &tried {
-            Ok(reply) => reply.status != StatusCode::OK && !rejects_post(reply.status),
+            Ok(reply) => is_outage(reply.status),
             Err(Failure::Server(error)) => error.kind == ErrorKind::Protocol && !was_sse,
             Err(_) => false,
         };

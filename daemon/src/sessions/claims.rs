@@ -40,6 +40,9 @@ const QUESTIONS_MAX: usize = (LOCATION_BYTES_MAX - STAMP_BYTES) / QUESTION_BYTES
 const ANSWER_WAIT_MS: u64 = 15 * 60_000;
 /// How long the time of a session's last answer is kept.
 const ANSWER_LIFE_MS: u64 = 4 * 3_600_000;
+/// How many answers may be noted before their questions, and for how long they then count.
+const EARLY_ANSWERS_MAX: i32 = 8;
+const EARLY_ANSWER_LIFE_MS: u64 = 5_000;
 /// Most changes of one session's open questions that wait for the ledger. A server can ask without end.
 const CHANGES_WAITING_MAX: usize = 16;
 
@@ -158,8 +161,18 @@ impl Claims {
             let changed = |value: &[u8]| {
                 let now_ms = clock::now().unix_ms;
                 let open = OpenQuestions::read(value).map_or(0, |before| before.count_at(now_ms));
-                let count = (i32::from(open) + more).clamp(0, u8::MAX.into()) as u8;
-                (count != open).then(|| ([&now_ms.to_le_bytes()[..], &[count]].concat(), ()))
+                let least = if claims.peers.are_possible() {
+                    -EARLY_ANSWERS_MAX
+                } else {
+                    0
+                };
+                let count = (i32::from(open) + more).clamp(least, i8::MAX.into()) as i8;
+                (count != open).then(|| {
+                    (
+                        [&now_ms.to_le_bytes()[..], &count.to_le_bytes()].concat(),
+                        (),
+                    )
+                })
             };
             let _ = timeout(NOTE_WAIT, claims.change(key, ANSWER_LIFE_MS, changed)).await;
             drop(turn);
@@ -172,7 +185,8 @@ impl Claims {
             .peers
             .location(self.key("open", &session.to_le_bytes()))
             .await?;
-        let questions = OpenQuestions::read(noted.get(STAMP_BYTES..)?)?;
+        let questions =
+            OpenQuestions::read(noted.get(STAMP_BYTES..)?).filter(|read| read.count >= 0)?;
         let since_ms = clock::now().unix_ms.saturating_sub(questions.until_ms());
         Some(Duration::from_millis(since_ms))
     }
@@ -212,7 +226,8 @@ impl Claims {
 /// The questions that a server has asked in a session, and that have no answer yet.
 struct OpenQuestions {
     changed_ms: u64,
-    count: u8,
+    /// Below zero where an answer was noted before its question, by another node.
+    count: i8,
 }
 
 impl OpenQuestions {
@@ -220,16 +235,21 @@ impl OpenQuestions {
         let (changed_ms, count) = value.split_first_chunk()?;
         Some(Self {
             changed_ms: u64::from_le_bytes(*changed_ms),
-            count: *count.first()?,
+            count: count.first()?.cast_signed(),
         })
     }
 
     /// When the last of them was answered, or is given up.
     fn until_ms(&self) -> u64 {
-        self.changed_ms + if self.count > 0 { ANSWER_WAIT_MS } else { 0 }
+        self.changed_ms
+            + match self.count {
+                1.. => ANSWER_WAIT_MS,
+                0 => 0,
+                ..0 => EARLY_ANSWER_LIFE_MS,
+            }
     }
 
-    fn count_at(&self, now_ms: u64) -> u8 {
+    fn count_at(&self, now_ms: u64) -> i8 {
         if now_ms < self.until_ms() {
             self.count
         } else {

@@ -20,7 +20,7 @@ use crate::{
 };
 use proto::{
     id::NodeId,
-    mcp::{Capabilities, Era},
+    mcp::{Capabilities, Era, LEGACY},
 };
 use serde_json::json;
 use std::sync::Arc;
@@ -213,8 +213,32 @@ impl Sessions {
             true => Need::Scarce,
             false => Need::Nothing,
         };
-        let opening =
-            async || Client::open(access.server, version, capabilities.clone(), &context).await;
+        let opening = async || {
+            let greeted =
+                Client::open(access.server, version, capabilities.clone(), &context).await?;
+            // What one client has declared must not make all others lose their sessions at a server of both eras.
+            let plain = Capabilities {
+                extensions: None,
+                ..capabilities.clone()
+            };
+            let is_unusual = version != Some(LEGACY[0]) || plain != capabilities;
+            match member.is_some()
+                && greeted.rejects_legacy
+                && is_unusual
+                && !access.holds_sessions()
+            {
+                true => {
+                    Box::pin(Client::open(
+                        access.server,
+                        Some(LEGACY[0]),
+                        plain,
+                        &context,
+                    ))
+                    .await
+                }
+                false => Ok(greeted),
+            }
+        };
         let (mut greeted, room) = self
             .with_room(need, slot.grant.as_ref(), access, opening)
             .await?;

@@ -307,6 +307,13 @@ mod tests {
     }
 
     #[test]
+    fn a_negotiated_location_keeps_its_bytes_and_is_a_node_without_an_id_for_earlier_releases() {
+        let bytes = Location::Negotiated(NodeId(7), VERSIONS[1], Some("id".into())).encode();
+        assert_eq!(bytes, b"\x01\x07\0\0\0\0\0\0\0\xff\x01id");
+        assert!(str::from_utf8(&bytes[9..]).is_err());
+    }
+
+    #[test]
     fn every_location_survives_an_id_and_the_ledger() {
         let sealer = &Sealer::new(&HashKey([1; 16]));
         let holder = Holder {
@@ -321,6 +328,8 @@ mod tests {
             Location::Server(None),
             Location::Server(longest),
             Location::Node(NodeId(7), Some("id".into())),
+            Location::Negotiated(NodeId(7), "2025-03-26", Some("id".into())),
+            Location::Negotiated(NodeId(7), "2025-11-25", None),
             Location::Ledger,
             Location::Ended,
         ] {

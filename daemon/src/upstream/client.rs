@@ -73,8 +73,13 @@ pub fn may_be_sse(status: StatusCode) -> bool {
     status != StatusCode::OK
 }
 
+/// Whether the status of a reply without a result tells of the server's own trouble.
+pub fn is_outage(status: StatusCode) -> bool {
+    status != StatusCode::OK && !rejects_post(status)
+}
+
 /// Whether the status says that a POST is out of place at this URL. Any other more likely tells of the server's own trouble.
-pub fn rejects_post(status: StatusCode) -> bool {
+fn rejects_post(status: StatusCode) -> bool {
     matches!(status.as_u16(), 400 | 403..=406 | 415 | 422 | 501)
 }
 
@@ -148,10 +153,20 @@ impl Client {
         };
         let rejects_modern = match discovered {
             Ok(Ok(greeted)) => {
-                return Ok(Greeted {
-                    rejects_legacy: true,
-                    ..greeted
-                });
+                return match initialized {
+                    // A server of both eras that fails for a moment has not stopped offering sessions.
+                    Err(failure)
+                        if version.is_some()
+                            && !connection.is_held()
+                            && is_outage(failure.status) =>
+                    {
+                        Err(failure.into())
+                    }
+                    Ok(_) | Err(_) => Ok(Greeted {
+                        rejects_legacy: true,
+                        ..greeted
+                    }),
+                };
             }
             Ok(Err(declined)) => Some(declined.status),
             Err(_) => None,

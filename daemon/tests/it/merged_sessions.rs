@@ -241,6 +241,38 @@ fn the_stream_of_a_session_is_resumed_at_each_server_after_its_own_last_event_al
 }
 
 #[test]
+fn a_server_of_both_eras_that_declines_one_session_keeps_the_others() {
+    let server = Scripted::start(|head, message, stream| {
+        let has_session = head.to_lowercase().contains("mcp-session-id: own");
+        let result = json!({
+        "protocolVersion": "2025-11-25", "supportedVersions": ["2026-07-28"], "content": [{ "text": has_session.to_string() }],
+        });
+        let status = match message["params"]["protocolVersion"].as_str() {
+            Some("2025-03-26") => "400 Bad Request",
+            Some("2025-06-18") => "503 Busy",
+            Some(_) => "200 OK\r\nmcp-session-id: own",
+            None => "200 OK",
+        };
+        let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+        reply(stream, status, "application/json", response.to_string());
+    });
+    let (gate, token) = gate(
+        &json!({ "s": { "url": format!("http://{}/mcp", server.address) } }),
+        "",
+    );
+    let [first, old, unlucky] = ["2025-11-25", "2025-03-26", "2025-06-18"].map(|version| {
+        let mut client = gate.client("", &token);
+        client.initialize(version);
+        client
+    });
+    let call = |client: &Client| client.legacy_call("s_t", json!({}));
+    assert_eq!(text(&call(&first).message()), "true");
+    assert_eq!(text(&call(&old).message()), "true");
+    assert_eq!(call(&unlucky).status, 502);
+    assert_eq!(text(&call(&first).message()), "true");
+}
+
+#[test]
 fn a_session_that_has_ended_calls_nothing_after_a_restart() {
     let server = played(false, |asked| asked.text("served"));
     let (gate, token) = gate(&json!({ "a": server.at("a"), "b": server.at("b") }), "");

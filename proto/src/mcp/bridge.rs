@@ -250,12 +250,6 @@ pub fn modern_response(response: &[u8], method: &str, server: &Description) -> V
     })
 }
 
-/// Whether a Modern server's response asks for input in the place of a result.
-pub fn asks_for_input(response: &[u8]) -> bool {
-    let response = Object::of_valid(response).unwrap_or_default();
-    response.child("result").text("resultType").as_deref() == Some("input_required")
-}
-
 /// A Modern server's response for a Legacy client; `None`: it needs no change.
 pub fn legacy_response(response: &[u8]) -> Option<Vec<u8>> {
     static KEYS: LazyLock<[Finder<'static>; 3]> = LazyLock::new(|| {

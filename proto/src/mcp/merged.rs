@@ -192,7 +192,7 @@ fn change_task_ids(
     }
 }
 
-/// The URIs that the result of a tool or a prompt links to. The result was scanned.
+/// The URIs that the result of a tool or a prompt links to. The result must be valid JSON.
 pub fn links(result: &[u8]) -> Vec<String> {
     static LINK: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("resource_link"));
     if LINK.find(result).is_none() {

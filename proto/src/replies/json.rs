@@ -14,7 +14,8 @@ use crate::{
 use bytes::Bytes;
 
 /// A longer reply is taken for neither a question nor a task, and passes as it comes.
-pub(super) const SHORT_BYTES_MAX: usize = 4 << 20;
+const SHORT_BYTES_MAX: usize = 4 << 20;
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Debug)]
 pub(super) enum JsonReader {
@@ -116,7 +117,7 @@ impl JsonReader {
                     reading.passed = beginning;
                     return Ok(());
                 }
-                let reply = Reply::new(awaited.bounds).into();
+                let reply = Reply::lenient(awaited.bounds).into();
                 return self.scan(reply, beginning, awaited, reading);
             }
         }
@@ -136,7 +137,11 @@ impl JsonReader {
         reading: &mut Reading,
     ) -> Result<(), String> {
         // A call whose reply the scanner refuses stays charged.
-        let is_readable = reply.push(&piece).is_ok() && reply.held_bytes() <= awaited.bytes_max;
+        let unmarked = piece
+            .strip_prefix(BYTE_ORDER_MARK)
+            .filter(|_| reply.position() == 0);
+        let is_readable = reply.push(unmarked.unwrap_or(&piece)).is_ok()
+            && reply.held_bytes() <= awaited.bytes_max;
         if is_readable && !reply.is_whole() {
             *self = Self::Scanning(reply);
         } else if is_readable {

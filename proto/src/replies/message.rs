@@ -4,9 +4,9 @@ use super::{Awaited, Reading, RequestKind};
 use crate::{
     mcp::{Era, bridge, merged},
     scan::{
-        self, Body, Envelope, IdSearch, Refusal, Sender, Value, loose,
+        self, Body, Envelope, IdSearch, Object, Refusal, Sender, Value, loose,
         repair::{self, Repaired},
-        reply::{Reply, Sequel},
+        reply::Sequel,
         tools,
     },
     tagged_id,
@@ -97,17 +97,11 @@ fn response(
         if awaited.notes_tools {
             reading.tools = Some(result.to_vec());
         }
-        if awaited.naming.is_some() {
-            reading.links.extend(merged::links(result));
-        }
     }
     reading.answer = answer.or(reading.answer);
-    if awaited.notes_sequel && message.may_go_on {
-        let mut reply = Reply::new(awaited.bounds);
-        reading.sequel = reply.push(message.raw).ok().and_then(|()| reply.sequel());
-    }
     let response = Response {
         bytes: message.raw,
+        result: message.result,
         may_go_on: message.may_go_on,
     };
     Ok(for_client(response, edited, awaited, reading))
@@ -129,11 +123,12 @@ fn filtered(bytes: &[u8], result: &[u8], awaited: &Awaited<'_>) -> Result<Option
 /// A response that is valid JSON.
 struct Response<'m> {
     bytes: &'m [u8],
+    result: Option<&'m [u8]>,
     /// Its result may be a question or a task.
     may_go_on: bool,
 }
 
-/// Translates a response and names its server in it, where the client needs that. `edited` is what it has become so far.
+/// Notes what a response leaves open, translates it and names its server in it, as far as each is needed. `edited` is what it has become so far.
 #[inline]
 fn for_client(
     response: Response<'_>,
@@ -141,15 +136,24 @@ fn for_client(
     awaited: &Awaited<'_>,
     reading: &mut Reading,
 ) -> Treatment {
-    let is_question = response.may_go_on
-        && (awaited.takes_question || awaited.is_translated)
-        && bridge::asks_for_input(response.bytes);
+    let wants_question = awaited.takes_question || awaited.is_translated;
+    let mut sequel = None;
+    if let Some(result) = response.result {
+        if response.may_go_on && (awaited.notes_sequel || wants_question) {
+            sequel = sequel_of(result);
+        }
+        if awaited.naming.is_some() {
+            reading.links.extend(merged::links(result));
+        }
+    }
+    let is_question = wants_question && sequel == Some(Sequel::Question);
     if awaited.is_translated && is_question {
         // The call goes on. Its questions come through here again, one by one, as requests to the client.
         reading.answer = None;
         reading.question = Some(response.bytes.to_vec());
         return Treatment::Withhold;
     }
+    reading.sequel = sequel.or(reading.sequel.take());
     if awaited.is_translated {
         let message = edited.as_deref().unwrap_or(response.bytes);
         edited = bridge::legacy_response(message).or(edited);
@@ -159,11 +163,22 @@ fn for_client(
         edited = naming.for_client(message).or(edited);
     }
     if is_question {
-        reading.sequel = reading.sequel.take().or(Some(Sequel::Question));
         reading.question = Some(edited.unwrap_or_else(|| response.bytes.to_vec()));
         return Treatment::Withhold;
     }
     edited.map_or(Treatment::Pass, Treatment::Replace)
+}
+
+#[inline(never)]
+fn sequel_of(result: &[u8]) -> Option<Sequel> {
+    let result = Object::of_valid(result)?;
+    if result.text("resultType").as_deref() == Some("input_required") {
+        return Some(Sequel::Question);
+    }
+    let task = result
+        .text("taskId")
+        .or_else(|| result.child("task").text("taskId"));
+    task.map(Sequel::Task)
 }
 
 /// A request or a notification of the server.
@@ -191,8 +206,10 @@ fn odd(bytes: &[u8], awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Tre
     if let Some(reply) = loose::read(decoded) {
         let answer = awaited.answer(reply.kind, Some(reply.id), reply.is_tool_error)?;
         reading.answer = answer.or(reading.answer);
+        let members = Object::of_valid(decoded).unwrap_or_default();
         let response = Response {
             bytes: decoded,
+            result: members.get("result"),
             may_go_on: reply.may_go_on,
         };
         return Ok(for_client(response, None, awaited, reading));
@@ -201,7 +218,7 @@ fn odd(bytes: &[u8], awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Tre
         awaited.is_answered_by(id)?;
         return Ok(Treatment::Pass);
     }
-    let method = scan::Object::read(decoded).and_then(|message| message.text("method"));
+    let method = Object::read(decoded).and_then(|message| message.text("method"));
     Ok(match method {
         Some(method) => initiative(decoded, &method, awaited, reading),
         None => Treatment::Pass,

@@ -137,6 +137,24 @@ fn a_long_result_passes_before_its_end_also_where_a_short_one_is_edited() {
 }
 
 #[test]
+fn half_an_emoji_or_a_byte_order_mark_loses_neither_links_nor_tasks() {
+    let result = r#"{"content":[{"text":"\ud83d"},{"type":"resource_link","uri":"a:\u00e9"}],"task":{"taskId":"1"}}"#;
+    let awaited = Awaited {
+        naming: Some(NAMING),
+        ..awaited()
+    };
+    for (mark, piece_bytes) in [("", 7), ("", 999), ("\u{feff}", 7), ("\u{feff}", 999)] {
+        let body = format!(r#"{mark}{{"jsonrpc":"2.0","id":7,"result":{result}}}"#);
+        let reading = json_in_pieces(body.as_bytes(), piece_bytes, &awaited);
+        assert!(reading.passed == body.as_bytes() && reading.answer.is_some());
+        assert_eq!(
+            (reading.links, reading.sequel),
+            (vec!["a:é".into()], Some(Sequel::Task("1".into())))
+        );
+    }
+}
+
+#[test]
 fn a_list_is_filtered_in_every_form_and_refused_if_it_is_too_long_for_that() {
     let site = policy::compile::Site {
         server: "s",

@@ -39,6 +39,8 @@ pub struct Reply {
     held: Vec<u8>,
     keys: Keys,
     seen: MessageSoFar,
+    /// The escapes in values are not checked.
+    is_lenient: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,6 +82,15 @@ impl Reply {
             held: Vec::new(),
             keys: Keys::default(),
             seen: MessageSoFar::default(),
+            is_lenient: false,
+        }
+    }
+
+    /// A reader that also takes half an emoji in a value, as clients do.
+    pub fn lenient(bounds: &Bounds) -> Self {
+        Self {
+            is_lenient: true,
+            ..Self::new(bounds)
         }
     }
 
@@ -290,7 +301,7 @@ impl Reply {
             let byte = rest.first().copied().unwrap_or_default();
             // The second half of a surrogate pair may be missing: the next byte shows it.
             self.escape.push(byte);
-            if escape(&self.escape)? {
+            if self.is_lenient && !key || escape(&self.escape)? {
                 let whole = std::mem::take(&mut self.escape);
                 self.hold(&whole);
             }
