@@ -152,7 +152,7 @@ impl Case {
             let subject = SUBJECTS[(seed * 5 + turn) as usize % SUBJECTS.len()];
             subject(&mut generator);
         }
-        if matches!(seed % 64, 0 | 1) {
+        if matches!(seed % 64, 0 | 25) {
             generator.call(Script {
                 bytes: 20 << 20,
                 ..Script::default()
