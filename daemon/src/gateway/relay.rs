@@ -115,7 +115,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     let mut passing = Passing::new(body, decoder, buffering, exchange);
     let first = match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
         Poll::Ready(first) => first,
-        Poll::Pending if buffering == Buffering::UntilId => {
+        Poll::Pending if buffering == Buffering::UntilId && !may_be_too_long(&passing) => {
             return response(status, head, passing.into_body(None));
         }
         Poll::Pending => match Box::pin(first_piece(&mut passing)).await {
@@ -157,6 +157,15 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         }
         Err(detail) => refuse(passing.exchange, &detail),
     }
+}
+
+/// Whether the reply is refused should its id come last. Its head then waits for the id, so that an error can take its place.
+fn may_be_too_long(passing: &Passing) -> bool {
+    let bytes_max = passing.exchange.terms.reply_bytes as u64;
+    passing
+        .body
+        .remaining()
+        .is_some_and(|rest| rest > bytes_max)
 }
 
 fn events(body: Body, decoder: Option<Decoder>, exchange: Exchange) -> ResponseBody {

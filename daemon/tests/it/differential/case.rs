@@ -137,11 +137,12 @@ impl Case {
     /// Eras, transports and subjects take turns, so that a few seeds cover all of them. The rest is random.
     pub fn generate(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
+        let (is_modern, is_command) = (seed % 3 == 1, seed % 4 == 3);
         let case = Self {
             seed,
-            is_modern: seed % 3 == 1,
-            is_command: seed % 4 == 3,
-            has_both_eras: rng.below(2) == 0,
+            is_modern,
+            is_command,
+            has_both_eras: rng.below(2) == 0 && !(is_modern && is_command),
             hears_roots: rng.below(2) == 0,
             reply_bytes: [1 << 20, REPLY_BYTES][rng.below(2) as usize],
             steps: Vec::new(),
@@ -220,6 +221,12 @@ impl Generator {
         };
         let first = 2 * usize::from(acts.iter().any(needs_events));
         let last = 3 - usize::from(self.case.is_modern);
+        // A command's line with an escaped key is one of the odd lines that the book lists.
+        let escaped = if self.case.is_command {
+            Compact
+        } else {
+            Escaped
+        };
         let framing = match acts.iter().any(|act| matches!(act, Act::Disconnect)) {
             true => NumberedEvents,
             false => self.pick(&[Json, ChunkedJson, Events, NumberedEvents][first..=last]),
@@ -230,7 +237,7 @@ impl Generator {
             bytes: self.pick(&[0, 0, 200, 20_000]),
             cuts: self.pick(&[0, 0, 1, 7]),
             is_id_last: self.one_in(2),
-            spelling: self.pick(&[Compact, Compact, Compact, Spaced, Escaped, Decorated]),
+            spelling: self.pick(&[Compact, Compact, Compact, Spaced, escaped, Decorated]),
             ..Script::default()
         }
     }

@@ -182,7 +182,7 @@ impl<'a> Visitor<'a> {
         let mut heard = Instant::now();
         while !exchanges
             .iter()
-            .all(|exchange| exchange.is_complete(self.way))
+            .all(|exchange| exchange.is_complete(self.case, self.way))
             && !is_overdue(heard + allowance)
         {
             if let Ok(arrival) = self.link.arrivals.recv_timeout(Duration::from_millis(2)) {
@@ -270,9 +270,14 @@ impl<'a> Visitor<'a> {
 
 impl Exchange {
     /// Whether the step is over, and all that the server has sent has arrived.
-    fn is_complete(&self, way: Way) -> bool {
+    fn is_complete(&self, case: &Case, way: Way) -> bool {
         let journal = self.server.journal.lock().unwrap();
-        let is_passed_on = |method: &&String| !(way.is_merged() && is_about_lists(&json!(method)));
+        let is_shared =
+            case.is_modern && case.is_command && !matches!(way, Way::Direct | Way::Wrap);
+        let is_passed_on = |method: &&String| match is_shared {
+            true => method.ends_with("/progress") || method.ends_with("/updated"),
+            false => !(way.is_merged() && is_about_lists(&json!(method))),
+        };
         let messages = self
             .transcript
             .received

@@ -3,7 +3,7 @@
 //! Each entry changes the two transcripts of a step just enough that its difference disappears.
 
 use super::{
-    case::{Case, Framing, Outcome, Script},
+    case::{Case, Framing, ODD_VALUES, Outcome, Script},
     client::{Transcript, is_about_lists},
     server::is_request,
     ways::Way,
@@ -24,13 +24,16 @@ pub struct Comparison<'a> {
 type Allowance = fn(&mut Comparison<'_>);
 
 /// By their names in the book.
-pub const EVERYWHERE: [(&str, Allowance); 6] = [
+pub const EVERYWHERE: [(&str, Allowance); 8] = [
     ("Ids of requests", request_ids),
     ("Roots", roots),
     ("Large messages", large_messages),
     ("Rejected credentials", rejected_credentials),
     ("Statuses and event ids", statuses_and_event_ids),
     ("A command's streams", streams_of_a_command),
+    ("A command's odd lines", odd_lines),
+    // The generator gives a Modern client no such command.
+    ("A command of both eras", |_| {}),
 ];
 
 pub const AT_MCP: [(&str, Allowance); 5] = [
@@ -54,9 +57,10 @@ impl Comparison<'_> {
         change(&mut self.through);
     }
 
-    /// Accepts any error in the place of the server's response.
+    /// Accepts any error, or a reply that is cut before its first byte, in the place of the server's response.
     fn expect_error(&mut self) {
-        let is_error = |response: &&mut Value| response["error"].is_object();
+        let is_error =
+            |response: &&mut Value| response["error"].is_object() || response["unreadable"] == "";
         let wanted = self.direct.received.last_mut();
         if let (Some(wanted), Some(found)) =
             (wanted, self.through.received.last_mut().filter(is_error))
@@ -116,6 +120,15 @@ fn roots(step: &mut Comparison<'_>) {
                 roots.as_array_mut().map(Vec::clear).unwrap_or_default()
             });
         }
+        if step.case.is_command {
+            step.both(|transcript| {
+                for entry in &mut transcript.executed {
+                    if let Some(roots) = entry.pointer_mut("/session/capabilities/2") {
+                        *roots = "any".into();
+                    }
+                }
+            });
+        }
     }
 }
 
@@ -156,14 +169,30 @@ fn streams_of_a_command(step: &mut Comparison<'_>) {
     if !step.case.is_command || step.way == Way::Wrap {
         return;
     }
+    let is_shared = step.case.is_modern;
     step.both(|transcript| {
         let has_no_call = |message: &mut Value| {
-            message["method"].is_string() && message["method"] != "notifications/progress"
+            let subscription =
+                &message["params"]["_meta"]["io.modelcontextprotocol/subscriptionId"];
+            message["method"].is_string()
+                && message["method"] != "notifications/progress"
+                && subscription.is_null()
         };
         let mut others: Vec<_> = transcript.received.extract_if(.., has_no_call).collect();
         others.append(&mut transcript.announced);
-        transcript.announced = others;
+        transcript.announced = if is_shared { Vec::new() } else { others };
     });
+}
+
+fn odd_lines(step: &mut Comparison<'_>) {
+    if step.case.is_command
+        && step
+            .script
+            .odd_value
+            .is_some_and(|at| ODD_VALUES[at] == "NaN")
+    {
+        step.expect_error();
+    }
 }
 
 fn lists(step: &mut Comparison<'_>) {
