@@ -209,7 +209,8 @@ async fn is_mismatch(
     let (Some(session), Some(client)) = (&terms.session, &terms.client) else {
         if !may_be_mismatch(status) {
             // This status may come from a tool that has run, unless the URL is that of a stream of HTTP+SSE.
-            if access.profile.learned().is_none() && connection.finds_transport() {
+            let has_answered = terms.caller.metrics.health.read().0.is_some();
+            if !has_answered && access.profile.learned().is_none() && connection.finds_transport() {
                 access.profile.probe(access.server, &access.context()).await;
             }
             return access.profile.is_sse();

@@ -6,7 +6,7 @@
 use super::{
     Access, Owner, Sessions, Unavailable,
     id::{Located, Location, Usage},
-    room::Need,
+    room::ConnectionCost,
     slot::{Held, Link, Presence, Room, Slot},
 };
 use crate::{
@@ -209,9 +209,9 @@ impl Sessions {
                 (None, Capabilities::default())
             }
         };
-        let need = match slot.is_shared || access.holds_sessions() {
-            true => Need::Scarce,
-            false => Need::Nothing,
+        let cost = match slot.is_shared || access.holds_sessions() {
+            true => ConnectionCost::Bounded,
+            false => ConnectionCost::Nothing,
         };
         let opening = async || {
             let greeted =
@@ -240,7 +240,7 @@ impl Sessions {
             }
         };
         let (mut greeted, room) = self
-            .with_room(need, slot.grant.as_ref(), access, opening)
+            .with_room(cost, slot.grant.as_ref(), access, opening)
             .await?;
         let is_modern = greeted.client.era() == Era::Modern;
         if version.is_none() || is_modern || greeted.client.connection.is_held() {

@@ -157,7 +157,7 @@ impl Sessions {
 
     async fn take_unused(&self, key: u64) -> Option<Held> {
         let slot = self.slots.get(&key)?.clone();
-        let _turn = slot.turn.lock().await;
+        let _turn = self.turn_unless_stuck(&slot).await?;
         for _ in 0..ADOPTION_TRIES {
             {
                 let mut state = slot.state();

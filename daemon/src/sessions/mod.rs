@@ -19,12 +19,10 @@ pub use requests::{RequestIds, RequestInFlight};
 pub use slot::{Link, Slot};
 
 use crate::{
-    attempts::Attempts,
     bounds::{Bound, Bounds},
     budget::ByteShare,
     hash::sha256,
     peers::Peers,
-    permit::{Permits, PermitsBy},
     upstream::{Connection, Context, Error, Profile, Upstreams},
     view::{Server, State, View},
 };
@@ -37,10 +35,10 @@ use proto::{
     location::LocationKey,
     mcp::Capabilities,
 };
-use room::Need;
+use room::{ConnectionCost, Occupancy};
 use slot::{Room, SlotState};
 use std::{collections::HashMap, sync::Arc, time::Instant};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 /// Most slots that hold nothing. Beyond them some are forgotten, and read from the ledger again when they are needed.
 const REMEMBERED_MAX: usize = 16_384;
@@ -191,15 +189,7 @@ pub struct Sessions {
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
     profiles: DashMap<ServerName, (Arc<Server>, Arc<Profile>)>,
-    held: Permits,
-    held_by: PermitsBy<Account>,
-    /// The same for the connections of [`Need::Plain`].
-    bridged_by: PermitsBy<Account>,
-    opened: Attempts<Account>,
-    /// By server, the turns to start a process for a list.
-    list_turns: DashMap<ServerName, Arc<Semaphore>>,
-    /// New sessions that have counters of their own.
-    counted: Attempts<Account>,
+    occupancy: Occupancy,
     /// By its key, the streams of each session at an endpoint for several servers: see [`Sessions::connections`].
     listeners: DashMap<u64, watch::Sender<()>>,
 }
@@ -212,12 +202,7 @@ impl Sessions {
             peers,
             slots: DashMap::default(),
             profiles: DashMap::new(),
-            held: Permits::default(),
-            held_by: PermitsBy::default(),
-            bridged_by: PermitsBy::default(),
-            opened: Attempts::default(),
-            list_turns: DashMap::new(),
-            counted: Attempts::default(),
+            occupancy: Occupancy::default(),
             listeners: DashMap::new(),
         }
     }
@@ -260,7 +245,7 @@ impl Sessions {
     }
 
     fn slot_or(&self, id: u64, new: impl FnOnce() -> Slot) -> Arc<Slot> {
-        if self.slots.len() >= self.held.in_use() + REMEMBERED_MAX {
+        if self.slots.len() >= self.occupancy.held.in_use() + REMEMBERED_MAX {
             self.forget();
         }
         self.slots.entry(id).or_insert_with(|| new().into()).clone()
@@ -285,12 +270,12 @@ impl Sessions {
             true => Connection::open_sse(access.server, &context).await,
             false => Connection::open(access.server, &context).await,
         };
-        let need = match is_sse || access.holds_sessions() {
-            true => Need::Scarce,
-            false => Need::Nothing,
+        let cost = match is_sse || access.holds_sessions() {
+            true => ConnectionCost::Bounded,
+            false => ConnectionCost::Nothing,
         };
         let (connection, room) = self
-            .with_room(need, Some(access.grant), access, opening)
+            .with_room(cost, Some(access.grant), access, opening)
             .await?;
         Ok(Opening { connection, room })
     }
@@ -329,7 +314,8 @@ impl Sessions {
         }
         if let Some(connection) = connection.filter(Connection::is_held) {
             // A client that begins a session for each call leaves nothing behind.
-            self.opened
+            self.occupancy
+                .opened
                 .take_back(&(slot.grant.clone(), slot.server.clone()));
             connection.make_room().await;
         }
@@ -388,10 +374,7 @@ impl Sessions {
             profile.sweep();
             view.servers.contains_key(server)
         });
-        self.list_turns
-            .retain(|_, turns| Arc::strong_count(turns) > 1);
-        self.held_by.sweep();
-        self.bridged_by.sweep();
+        self.occupancy.sweep();
         self.listeners.retain(|_, streams| !streams.is_closed());
         self.claim_turns
             .retain(|_, turn| Arc::strong_count(turn) > 1);
@@ -403,7 +386,7 @@ impl Sessions {
 
     /// How many hold a process or a connection on this node.
     pub fn count_held(&self) -> usize {
-        self.held.in_use()
+        self.occupancy.held.in_use()
     }
 
     /// Those, by server and grant.
@@ -438,6 +421,7 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::permit::Permits;
     use std::{path::Path, time::Duration};
 
     #[test]

@@ -1,8 +1,9 @@
 //! The bounds on what sessions hold, and who makes room for a new one.
 //!
-//! [`Sessions::with_room`] opens every connection that this node holds. At a bound it closes another one, if that frees what is
-//! lacking. A *spare* connection has served no call, and goes for anybody. An idle one that has served calls goes only for its
-//! own grant, and not for a list. A request that only listens closes nothing: otherwise two listeners would take turns for ever.
+//! [`Sessions::with_room`] opens every connection that this node holds, and [`Occupancy`] counts them. At a bound it closes
+//! another one, if that frees what is lacking. A *spare* connection has served no call, and goes for anybody. An idle one that
+//! has served calls goes only for its own grant, and not for a list. A request that only listens closes nothing: otherwise two
+//! listeners would close each other's connections for ever.
 
 use super::{
     Access, Account, Sessions, Unavailable,
@@ -12,10 +13,13 @@ use super::{
 use crate::{
     attempts::Attempts,
     bounds::{Bound, Bounds},
-    clock, sys,
+    clock,
+    permit::{Permits, PermitsBy},
+    sys,
     upstream::{Connection, Error, ErrorKind},
     view::Transport,
 };
+use dashmap::{DashMap, DashSet};
 use futures_util::future::join_all;
 use proto::id::{GrantId, ServerName};
 use std::{
@@ -23,7 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{MutexGuard, OwnedSemaphorePermit, Semaphore},
     time::{sleep, sleep_until, timeout_at},
 };
 
@@ -40,87 +44,118 @@ const SPARE_PROCESSES_SERVER_MAX: usize = 32;
 const SPARE_PROCESSES_MAX: usize = 256;
 /// The descriptors that a process takes beyond the one of any connection: its three pipes.
 const PROCESS_FILES: usize = 3;
+/// A full node closes one in so many of its connections at once, because finding the spare ones takes a look at every slot.
+const CLOSED_ONE_IN: usize = 64;
 
-/// What a new connection takes.
+/// What a new connection takes of this node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum ConnectionCost {
+    /// A session at a streamable HTTP server, which is only an id.
     Nothing,
-    /// A session's own connection to an HTTP server. A grant may have as many at a server as it may have calls.
-    Plain,
     /// A process, a stream of HTTP+SSE, or a shared connection.
-    Scarce,
+    Bounded,
 }
 
-impl Need {
-    fn of(slot: &Slot, held: &Held) -> Self {
-        match slot.is_shared || held.link.connection().is_held() {
-            true => Self::Scarce,
-            false => Self::Plain,
-        }
+/// What is counted against the bounds on sessions, and who waits for room.
+#[derive(Default)]
+pub(super) struct Occupancy {
+    pub(super) held: Permits,
+    held_by: PermitsBy<Account>,
+    pub(super) opened: Attempts<Account>,
+    /// New sessions that have counters of their own.
+    counted: Attempts<Account>,
+    /// Requests that wait for room, or for a turn to list.
+    waiting: PermitsBy<Account>,
+    /// The turns to start a process for a list.
+    list_turns: DashMap<ServerName, Arc<Semaphore>>,
+    /// The commands that were found to have enough spare processes since the last sweep. Thousands of streams may ask.
+    crowded: DashSet<ServerName>,
+}
+
+impl Occupancy {
+    pub(super) fn sweep(&self) {
+        self.held_by.sweep();
+        self.waiting.sweep();
+        self.list_turns
+            .retain(|_, turns| Arc::strong_count(turns) > 1);
+        self.crowded.clear();
     }
-}
 
-fn is_within_rate(
-    table: &Attempts<Account>,
-    account: &Account,
-    bounds: &Bounds,
-) -> Result<(), Unavailable> {
-    let blocked = table.blocked(account, bounds.sessions_new_minute, clock::now());
-    blocked.map_or(Ok(()), |seconds| Err(Unavailable::Rate(seconds)))
-}
+    /// One attempt, which closes nothing and waits for no room.
+    async fn try_open<T>(
+        &self,
+        account: &Account,
+        access: &Access<'_>,
+        open: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<(T, Room), Unavailable> {
+        let bounds = access.bounds;
+        let of_account = self.held_by.of(account).try_take(bounds.sessions_grant);
+        let of_account = of_account.ok_or(Unavailable::Grant)?;
+        let of_all = self
+            .held
+            .try_take(bounds.sessions)
+            .ok_or(Unavailable::All)?;
+        count(&self.opened, account, bounds)?;
+        let error = match open().await {
+            Ok(opened) => return Ok((opened, [of_all, of_account])),
+            Err(error) => error,
+        };
+        // Otherwise an outage of the server would last until the end of the minute.
+        self.opened.take_back(account);
+        Err(match &access.server.transport {
+            Transport::Stdio(target) if error.kind == ErrorKind::Overloaded => {
+                let pool = &access.upstreams.stdio;
+                Unavailable::Processes(pool.bound_reached(&access.server.name, target, bounds))
+            }
+            Transport::Stdio(_) | Transport::Http(_) => error.into(),
+        })
+    }
 
-fn count(table: &Attempts<Account>, account: &Account, bounds: &Bounds) -> Result<(), Unavailable> {
-    is_within_rate(table, account, bounds)?;
-    table.count(account, clock::now());
-    Ok(())
+    fn list_turns(&self, server: &ServerName) -> Arc<Semaphore> {
+        let new = || Semaphore::new(LIST_STARTS_MAX).into();
+        self.list_turns
+            .entry(server.clone())
+            .or_insert_with(new)
+            .clone()
+    }
+
+    /// Lets the lists of a command start their processes a few at a time, so that a crowd that arrives together does not get a
+    /// process each. A list that has waited until its deadline goes on without a turn.
+    async fn turn_to_list(
+        &self,
+        account: &Account,
+        deadline: Instant,
+    ) -> Option<OwnedSemaphorePermit> {
+        let _waiting = self.waiting.of(account).try_take(usize::MAX);
+        let turn = self.list_turns(&account.1).acquire_owned();
+        timeout_at(deadline.into(), turn).await.ok()?.ok()
+    }
+
+    /// How many more connections fit into `bounds.sessions` and into half of the descriptors. The other half is for clients
+    /// and their calls.
+    fn left(&self, access: &Access<'_>) -> usize {
+        let held = self.held.in_use();
+        let files = held + PROCESS_FILES * access.upstreams.stdio.processes();
+        let files_max = sys::file_limit().map_or(usize::MAX, |limit| limit as usize / 2);
+        files_max
+            .saturating_sub(files)
+            .min(access.bounds.sessions.saturating_sub(held))
+    }
 }
 
 impl Access<'_> {
     /// When the request stops waiting for room, however many servers and routes it has tried.
-    pub(super) fn room_deadline(&self) -> Instant {
+    fn room_deadline(&self) -> Instant {
         let waited_ns = self
             .began_ns
             .map_or(0, |began_ns| clock::boot_ns().saturating_sub(began_ns));
-        Instant::now()
-            + self
-                .bounds
-                .session_wait
-                .saturating_sub(Duration::from_nanos(waited_ns))
+        let waited = Duration::from_nanos(waited_ns);
+        Instant::now() + self.bounds.session_wait.saturating_sub(waited)
     }
 
-    fn starts_process_to_list(&self) -> bool {
-        self.is_listing && matches!(self.server.transport, Transport::Stdio(_))
+    fn is_command(&self) -> bool {
+        matches!(self.server.transport, Transport::Stdio(_))
     }
-}
-
-/// Whether no client loses anything with this connection. Those who listen on a shared one are told of its end and listen again,
-/// whereas a session with its own stream open would take another connection at once.
-fn is_spare(slot: &Slot, state: &SlotState, held: &Held) -> bool {
-    let is_unused = state.usage() != Usage::Used && (slot.is_shared || slot.streams.in_use() == 0);
-    slot.calls.in_use() == 0 && (is_unused || held.link.has_ended())
-}
-
-/// Whether its next request is likely on the way. A grant's shared connection that has only listed awaits none.
-fn is_between_requests(slot: &Slot, state: &SlotState, held: &Held) -> bool {
-    let has_only_listed = slot.is_shared && slot.grant.is_some() && state.usage() != Usage::Used;
-    !has_only_listed && state.used.elapsed() < IDLE_MIN && !held.link.has_ended()
-}
-
-fn is_process(held: &Held) -> bool {
-    matches!(held.link.connection(), Connection::Stdio(_))
-}
-
-/// Closes the slot's connection if it may still go. A request that has just opened it keeps the slot's turn until it uses it.
-fn close_if(slot: &Slot, may_go: impl Fn(&Slot, &SlotState, &Held) -> bool) -> Option<Connection> {
-    let _turn = slot.turn.try_lock().ok()?;
-    let mut state = slot.state();
-    let held = state
-        .held
-        .as_ref()
-        .filter(|held| may_go(slot, &state, held))?;
-    let connection = held.link.connection().clone();
-    state.held = None;
-    Some(connection)
 }
 
 impl Sessions {
@@ -131,50 +166,90 @@ impl Sessions {
         server: &ServerName,
         bounds: &Bounds,
     ) -> Result<(), Unavailable> {
-        count(
-            &self.counted,
-            &(Some(grant.clone()), server.clone()),
-            bounds,
-        )
+        let account = (Some(grant.clone()), server.clone());
+        count(&self.occupancy.counted, &account, bounds)
     }
 
-    /// Opens something within the bounds. Many clients never end their sessions, so at a bound an idle connection makes room. If
-    /// all are in use, the request waits for one until `bounds.session_wait` after its arrival.
+    /// Opens something within the bounds.
     pub(super) async fn with_room<T>(
         &self,
-        need: Need,
+        cost: ConnectionCost,
         grant: Option<&GrantId>,
         access: &Access<'_>,
         open: impl AsyncFn() -> Result<T, Error>,
     ) -> Result<(T, Option<Room>), Unavailable> {
-        if need == Need::Nothing {
-            return Ok((open().await?, None));
-        }
         let account = (grant.cloned(), access.server.name.clone());
-        let refused = |why| match access.is_listening {
-            true => Unavailable::NoSpareRoom,
-            false => why,
+        let (opened, room) = match cost {
+            ConnectionCost::Nothing => return Ok((open().await?, None)),
+            ConnectionCost::Bounded if access.is_listening => {
+                self.open_to_listen(&account, access, open).await?
+            }
+            ConnectionCost::Bounded => self.open_making_room(&account, access, open).await?,
         };
-        // Nobody makes room for a session that would be rejected all the same.
-        if need == Need::Scarce {
-            is_within_rate(&self.opened, &account, access.bounds).map_err(refused)?;
+        Ok((opened, Some(room)))
+    }
+
+    /// Opens a connection only if there is room to spare.
+    async fn open_to_listen<T>(
+        &self,
+        account: &Account,
+        access: &Access<'_>,
+        open: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<(T, Room), Unavailable> {
+        let (occupancy, server) = (&self.occupancy, &access.server.name);
+        // Listeners must not fill the room that was just made by closing their connections.
+        let reserved = 2 * (occupancy.held.in_use() / CLOSED_ONE_IN);
+        if occupancy.left(access) <= reserved || occupancy.crowded.contains(server) {
+            return Err(Unavailable::NoSpareRoom);
         }
-        let deadline = access.room_deadline();
+        let mut _turn = None;
+        if access.is_command() {
+            let turn = occupancy.list_turns(server).try_acquire_owned();
+            _turn = Some(turn.map_err(|_| Unavailable::NoSpareRoom)?);
+            if !self.surplus_processes(access).is_empty() {
+                occupancy.crowded.insert(server.clone());
+                return Err(Unavailable::NoSpareRoom);
+            }
+        }
         self.end_left(access).await;
-        let _turn = self.turn_to_list(access, deadline).await?;
-        self.trim_spares(access)?;
+        match occupancy.try_open(account, access, open).await {
+            opened @ (Ok(_) | Err(Unavailable::Server(_))) => opened,
+            Err(_) => Err(Unavailable::NoSpareRoom),
+        }
+    }
+
+    /// Many clients never end their sessions, so at a bound an idle connection makes room. If all are in use, the request waits
+    /// for one until `bounds.session_wait` after its arrival.
+    async fn open_making_room<T>(
+        &self,
+        account: &Account,
+        access: &Access<'_>,
+        open: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<(T, Room), Unavailable> {
+        let (occupancy, deadline) = (&self.occupancy, access.room_deadline());
+        // Nobody makes room for a session that would be rejected all the same.
+        is_within_rate(&occupancy.opened, account, access.bounds)?;
+        self.end_left(access).await;
+        let (mut turn, mut surplus) = (None, Vec::new());
+        if access.is_listing && access.is_command() {
+            turn = occupancy.turn_to_list(account, deadline).await;
+            surplus = self.surplus_processes(access);
+        }
+        if occupancy.left(access) == 0 {
+            let closed_max = (occupancy.held.in_use() / CLOSED_ONE_IN).max(1);
+            surplus.extend(self.closable(is_resting_spare).into_iter().take(closed_max));
+        }
+        for slot in surplus {
+            close_if(&slot, is_resting_spare);
+        }
         loop {
-            let full = match self.try_open(need, &account, access, &open).await {
-                Ok((opened, room)) => return Ok((opened, Some(room))),
-                Err(failure @ Unavailable::Server(_)) => return Err(failure),
-                Err(rate @ Unavailable::Rate(_)) => return Err(refused(rate)),
-                Err(_) if access.is_listening => return Err(Unavailable::NoSpareRoom),
+            let full = match occupancy.try_open(account, access, &open).await {
+                done @ (Ok(_) | Err(Unavailable::Server(_) | Unavailable::Rate(_))) => return done,
                 Err(full) => full,
             };
             let is_late = Instant::now() >= deadline;
-            let closed = self.close_one(|slot, state, held| {
-                let is_own = (&slot.grant, &slot.server) == (&account.0, &account.1)
-                    && Need::of(slot, held) == need;
+            let may_go = |slot: &Slot, state: &SlotState, held: &Held| {
+                let is_own = (&slot.grant, &slot.server) == (&account.0, &account.1);
                 let frees_room = match full {
                     Unavailable::All => true,
                     Unavailable::Processes(Bound::Processes) => is_process(held),
@@ -184,136 +259,64 @@ impl Sessions {
                     | Unavailable::Rate(_)
                     | Unavailable::Server(_) => is_own,
                 };
-                // What a client has built up goes only for a call of its own grant.
-                let may_go = is_spare(slot, state, held)
-                    || is_own && !access.is_listing && slot.in_flight() == 0;
-                frees_room && may_go && (is_late || !is_between_requests(slot, state, held))
-            });
-            match closed {
+                // What a client has built up goes only for its own grant, and not for a list.
+                let is_given_up = is_own && !access.is_listing && slot.in_flight() == 0;
+                frees_room
+                    && (is_given_up || is_spare(slot, state, held))
+                    && (is_late || !is_between_requests(slot, state, held))
+            };
+            match self
+                .closable(may_go)
+                .iter()
+                .find_map(|slot| close_if(slot, may_go))
+            {
                 Some(closed) => closed.make_room().await,
                 None if is_late => return Err(full),
-                None => sleep(ROOM_POLL).await,
+                None => {
+                    // Other grants' lists must not queue behind one that waits at its own grant's bound.
+                    drop(turn.take());
+                    let _waiting = occupancy.waiting.of(account).try_take(usize::MAX);
+                    sleep(ROOM_POLL).await;
+                }
             }
         }
     }
 
-    /// One attempt, which closes nothing and waits for no room.
-    async fn try_open<T>(
-        &self,
-        need: Need,
-        account: &Account,
-        access: &Access<'_>,
-        open: impl AsyncFn() -> Result<T, Error>,
-    ) -> Result<(T, Room), Unavailable> {
-        let bounds = access.bounds;
-        let of_account = match need {
-            Need::Plain => self.bridged_by.of(account).try_take(bounds.calls_grant),
-            Need::Nothing | Need::Scarce => {
-                self.held_by.of(account).try_take(bounds.sessions_grant)
+    /// Takes the turn of a shared connection, unless the request that has it is waiting for room. A call need not wait behind a
+    /// list, since more connections make room for a call.
+    pub(super) async fn turn_unless_stuck<'s>(&self, slot: &'s Slot) -> Option<MutexGuard<'s, ()>> {
+        let waiting = self
+            .occupancy
+            .waiting
+            .of(&(slot.grant.clone(), slot.server.clone()));
+        let stuck = async {
+            while waiting.in_use() == 0 {
+                sleep(ROOM_POLL).await;
             }
         };
-        let of_account = of_account.ok_or(Unavailable::Grant)?;
-        let of_all = self
-            .held
-            .try_take(bounds.sessions)
-            .ok_or(Unavailable::All)?;
-        if need == Need::Scarce {
-            count(&self.opened, account, bounds)?;
+        tokio::select! {
+            biased;
+            turn = slot.turn.lock() => Some(turn),
+            () = stuck => None,
         }
-        let error = match open().await {
-            Ok(opened) => return Ok((opened, [of_all, of_account])),
-            Err(error) => error,
-        };
-        if need == Need::Scarce {
-            // Otherwise an outage of the server would last until the end of the minute.
-            self.opened.take_back(account);
-        }
-        Err(match &access.server.transport {
-            Transport::Stdio(target) if error.kind == ErrorKind::Overloaded => {
-                Unavailable::Processes(
-                    access
-                        .upstreams
-                        .stdio
-                        .bound_reached(&account.1, target, bounds),
-                )
-            }
-            Transport::Stdio(_) | Transport::Http(_) => error.into(),
-        })
     }
 
-    /// Lets the lists of a command start their processes a few at a time, so that a crowd that arrives together does not get a
-    /// process each. A list that has waited until its deadline goes on without a turn.
-    async fn turn_to_list(
-        &self,
-        access: &Access<'_>,
-        deadline: Instant,
-    ) -> Result<Option<OwnedSemaphorePermit>, Unavailable> {
-        if !access.starts_process_to_list() {
-            return Ok(None);
+    /// The spare processes that must end before another is started for a list. Without this, those who only list would take the
+    /// machine's memory long before a bound is reached.
+    fn surplus_processes(&self, access: &Access<'_>) -> Vec<Arc<Slot>> {
+        if access.upstreams.stdio.processes() < SPARE_PROCESSES_SERVER_MAX {
+            return Vec::new();
         }
-        let new = || Semaphore::new(LIST_STARTS_MAX).into();
-        let turns = self
-            .list_turns
-            .entry(access.server.name.clone())
-            .or_insert_with(new)
-            .clone();
-        if access.is_listening {
-            return turns
-                .try_acquire_owned()
-                .map(Some)
-                .map_err(|_| Unavailable::NoSpareRoom);
-        }
-        let turn = timeout_at(deadline.into(), turns.acquire_owned()).await;
-        Ok(turn.ok().and_then(Result::ok))
-    }
-
-    /// Keeps spare connections from taking the machine's memory and descriptors long before a bound is reached.
-    fn trim_spares(&self, access: &Access<'_>) -> Result<(), Unavailable> {
-        let processes = access.upstreams.stdio.processes();
-        // The other half of the descriptors is for clients and their calls.
-        let files = (self.held.in_use() + PROCESS_FILES * processes) as u64;
-        if sys::file_limit().is_some_and(|limit| files >= limit / 2) {
-            self.keep_spares(access, 0, 1, |_, _| true)?;
-        }
-        if access.starts_process_to_list() && processes >= SPARE_PROCESSES_SERVER_MAX {
-            let of_server = |slot: &Slot, _: &Held| slot.server == access.server.name;
-            self.keep_spares(access, SPARE_PROCESSES_SERVER_MAX, usize::MAX, of_server)?;
-            self.keep_spares(access, SPARE_PROCESSES_MAX, usize::MAX, |_, held| {
-                is_process(held)
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Closes spare connections of one kind until another fits among `max` of them, but no more than `closed_max`.
-    fn keep_spares(
-        &self,
-        access: &Access<'_>,
-        max: usize,
-        closed_max: usize,
-        is_of_kind: impl Fn(&Slot, &Held) -> bool,
-    ) -> Result<(), Unavailable> {
-        let may_go = |slot: &Slot, state: &SlotState, held: &Held| {
-            is_of_kind(slot, held)
-                && is_spare(slot, state, held)
-                && !is_between_requests(slot, state, held)
-        };
-        let spares = self.closable(may_go);
-        let surplus = (spares.len() + 1).saturating_sub(max);
-        if access.is_listening && surplus > 0 {
-            return Err(Unavailable::NoSpareRoom);
-        }
-        for slot in spares.iter().take(surplus.min(closed_max)) {
-            close_if(slot, may_go);
-        }
-        Ok(())
-    }
-
-    /// Closes the first of the connections that may go, and returns it.
-    fn close_one(&self, may_go: impl Fn(&Slot, &SlotState, &Held) -> bool) -> Option<Connection> {
-        self.closable(&may_go)
-            .iter()
-            .find_map(|slot| close_if(slot, &may_go))
+        let all = self
+            .closable(|slot, state, held| is_process(held) && is_resting_spare(slot, state, held));
+        let (mut of_server, mut others): (Vec<_>, Vec<_>) = all
+            .into_iter()
+            .partition(|slot| slot.server == access.server.name);
+        let kept = of_server.len().min(SPARE_PROCESSES_SERVER_MAX - 1);
+        of_server.truncate(of_server.len() - kept);
+        others.truncate(others.len().saturating_sub(SPARE_PROCESSES_MAX - 1 - kept));
+        of_server.append(&mut others);
+        of_server
     }
 
     /// The slots whose connections may go, in the order of the harm that this does: those that have ended, those that have served
@@ -342,7 +345,7 @@ impl Sessions {
 
     /// Ends the processes of a command whose clients have left. One may keep a lock that the next needs, such as a browser's.
     pub(super) async fn end_left(&self, access: &Access<'_>) {
-        if !matches!(access.server.transport, Transport::Stdio(_)) {
+        if !access.is_command() {
             return;
         }
         let left = self.slots.iter().filter_map(|slot| {
@@ -366,4 +369,53 @@ async fn end_unless_back(slot: Arc<Slot>, left_at: Instant) {
     if let Some(connection) = connection {
         connection.make_room().await;
     }
+}
+
+/// Whether no client loses anything with this connection. Those who listen on a shared one are told of its end and listen again,
+/// whereas a session with its own stream open would take another connection at once.
+fn is_spare(slot: &Slot, state: &SlotState, held: &Held) -> bool {
+    let is_unused = state.usage() != Usage::Used && (slot.is_shared || slot.streams.in_use() == 0);
+    slot.calls.in_use() == 0 && (is_unused || held.link.has_ended())
+}
+
+/// Whether its next request is likely on the way. A grant's shared connection that has only listed awaits none.
+fn is_between_requests(slot: &Slot, state: &SlotState, held: &Held) -> bool {
+    let has_only_listed = slot.is_shared && slot.grant.is_some() && state.usage() != Usage::Used;
+    !has_only_listed && state.used.elapsed() < IDLE_MIN && !held.link.has_ended()
+}
+
+fn is_resting_spare(slot: &Slot, state: &SlotState, held: &Held) -> bool {
+    is_spare(slot, state, held) && !is_between_requests(slot, state, held)
+}
+
+fn is_process(held: &Held) -> bool {
+    matches!(held.link.connection(), Connection::Stdio(_))
+}
+
+/// Closes the slot's connection if it may still go. A request that has just opened it keeps the slot's turn until it uses it.
+fn close_if(slot: &Slot, may_go: impl Fn(&Slot, &SlotState, &Held) -> bool) -> Option<Connection> {
+    let _turn = slot.turn.try_lock().ok()?;
+    let mut state = slot.state();
+    let held = state
+        .held
+        .as_ref()
+        .filter(|held| may_go(slot, &state, held))?;
+    let connection = held.link.connection().clone();
+    state.held = None;
+    Some(connection)
+}
+
+fn is_within_rate(
+    table: &Attempts<Account>,
+    account: &Account,
+    bounds: &Bounds,
+) -> Result<(), Unavailable> {
+    let blocked = table.blocked(account, bounds.sessions_new_minute, clock::now());
+    blocked.map_or(Ok(()), |seconds| Err(Unavailable::Rate(seconds)))
+}
+
+fn count(table: &Attempts<Account>, account: &Account, bounds: &Bounds) -> Result<(), Unavailable> {
+    is_within_rate(table, account, bounds)?;
+    table.count(account, clock::now());
+    Ok(())
 }

@@ -342,3 +342,18 @@ fn check_looks_for_a_command_in_the_path_that_it_will_get_and_warns_of_names_tha
     let said = check(json!({ "21st": { "url": "http://127.0.0.1:9/mcp", "prefix": "magic" } }));
     assert!(!said.contains("digit"), "{said}");
 }
+
+#[test]
+fn a_call_does_not_wait_behind_a_list_for_which_nothing_makes_room() {
+    let (servers, _dir) = commands(1);
+    let (gate, tokens) = gate(
+        &servers,
+        1,
+        "sessions_grant: 1, session_wait: 1m, list_wait: 100ms",
+    );
+    let first = process(&session(&gate, "s0", &tokens[0]), "who", json!({}));
+    let second = session(&gate, "", &tokens[0]);
+    // The request for the list goes on waiting after this reply.
+    assert!(!list(&second).contains("s0_who"));
+    assert_ne!(process(&second, "s0_who", json!({})), first);
+}

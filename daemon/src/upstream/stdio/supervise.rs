@@ -82,9 +82,10 @@ pub async fn supervise(mut s: Supervised) {
     let (mut read, mut written) = (false, false);
     let cause = tokio::select! {
         biased;
-        () = s.group.leader_ended() => Cause::Exited,
+        // This comes first because a process may exit at once when its input closes, which is no failed start.
         // An error means that the handle was dropped.
         _ = s.ending.wait_for(|end| *end) => Cause::SessionEnded,
+        () = s.group.leader_ended() => Cause::Exited,
         _ = closing.wait_for(|closing| *closing) => Cause::DaemonEnds,
         _ = &mut s.reader => {
             read = true;
