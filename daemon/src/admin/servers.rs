@@ -9,7 +9,7 @@ use super::{
     remembered::Remembered,
 };
 use crate::{
-    catalog::{Described, Descriptions, describe},
+    catalog::{AssessedTools, describe},
     clock,
     control::ViewRequest,
     upstream::{Context, Upstreams, stdio},
@@ -43,7 +43,6 @@ const REFRESH_PAUSE: Duration = Duration::from_secs(1);
 /// The admin plane's way to servers, and what it remembers of them.
 pub struct Servers {
     stdio: Arc<stdio::Pool>,
-    tools: Arc<Descriptions>,
     others: Remembered<GetHealth>,
 }
 
@@ -51,15 +50,8 @@ impl Servers {
     pub fn new(stdio: Arc<stdio::Pool>) -> Self {
         Self {
             stdio,
-            tools: Arc::default(),
             others: Remembered::default(),
         }
-    }
-
-    /// The names in the last list of a server. It asks nobody.
-    pub(super) fn known_tools(&self, server: &str) -> Option<std::collections::BTreeSet<String>> {
-        let tools = self.tools.known(&ServerName::new(server))?;
-        Some(tools.iter().map(|tool| tool.name.clone()).collect())
     }
 }
 
@@ -106,6 +98,7 @@ pub(super) async fn health(
 fn own_health(state: &AdminState, name: &ServerName) -> Health {
     let (success_ms, error) = state.metrics.health(name).unwrap_or_default();
     let counts = state.figures.own.recent(name);
+    let assessed = state.catalog.last_assessed(name);
     let listed = || state.catalog.tools(name)?.count();
     Health {
         server: name.to_string(),
@@ -115,7 +108,7 @@ fn own_health(state: &AdminState, name: &ServerName) -> Health {
         calls: counts.calls.saturating_sub(counts.denials.values().sum()),
         errors: counts.errors,
         latency: counts.latency.into(),
-        tools: state.servers.tools.count(name).or_else(listed),
+        tools: assessed.map(|list| list.tools.len()).or_else(listed),
         ..Health::default()
     }
 }
@@ -153,9 +146,9 @@ pub(super) async fn test(
     document: &[u8],
 ) -> Result<Tested, AdminError> {
     let (view, began) = (active(state)?, Instant::now());
-    let tested = |described: Described| Tested {
-        tools: described.as_ref().map_or(0, |tools| tools.len()),
-        error: described.err(),
+    let tested = |described: Result<Arc<AssessedTools>, Arc<str>>| Tested {
+        tools: described.as_ref().map_or(0, |list| list.tools.len()),
+        error: described.err().map(|why| why.to_string()),
         took_ms: began.elapsed().as_millis() as u64,
     };
     if document.trim_ascii().is_empty() {
@@ -169,10 +162,8 @@ pub(super) async fn test(
         let server = read(state, &request.name, document).await;
         let server = server.map_err(ChangeError::refused)?;
         let described = describe(server.into(), context(state, &view)).await;
-        let described = described.map_err(|error| error.advice);
-        Ok(ChangeResult::plain(tested(
-            described.map(|list| list.tools),
-        )))
+        let described = described.map_err(|error| error.advice.into());
+        Ok(ChangeResult::plain(tested(described.map(Arc::new))))
     };
     audited(state, caller, "server.test", Some(&request.name), attempt).await
 }
@@ -215,7 +206,7 @@ pub(super) async fn tools(
         (StatusCode::BAD_GATEWAY, why)
     })?;
     let search = request.search.unwrap_or_default().trim().to_lowercase();
-    let matching = all.iter();
+    let matching = all.tools.iter();
     let matching: Vec<_> = matching
         .filter(|tool| search.is_empty() || tool.name.to_lowercase().contains(&search))
         .collect();
@@ -232,11 +223,11 @@ async fn listed(
     view: &View,
     server: &Arc<Server>,
     age_max: Option<Duration>,
-) -> Described {
-    let (known, metrics) = (&state.servers.tools, state.metrics.server(&server.name));
-    known.retain(|name| view.servers.contains_key(name));
-    known
-        .tools(server, context(state, view), metrics, age_max)
+) -> Result<Arc<AssessedTools>, Arc<str>> {
+    let metrics = state.metrics.server(&server.name);
+    let catalog = &state.catalog;
+    catalog
+        .assessed(server, context(state, view), metrics, age_max)
         .await
 }
 

@@ -253,7 +253,13 @@ async fn must_exist(state: &AdminState, kind: Kind, name: &str) -> Result<(), Ad
 /// A server may have tools that it did not list, so only a name that is near a listed one, or is one at `/mcp`, is refused.
 fn check_tools(state: &AdminState, server: &str, tools: &str) -> Result<Vec<String>, AdminError> {
     let listed = state.catalog.names().remove(server);
-    let Some(listed) = listed.or_else(|| state.servers.known_tools(server)) else {
+    let assessed = || {
+        let list = state
+            .catalog
+            .last_assessed(&proto::id::ServerName::new(server))?;
+        Some(list.tools.iter().map(|tool| tool.name.clone()).collect())
+    };
+    let Some(listed) = listed.or_else(assessed) else {
         return Ok(vec![format!(
             "this node has not seen the tools of `{server}`, so `{tools}` was not checked: `tollgate server test {server}` reads them"
         )]);

@@ -3,25 +3,21 @@
 use super::{
     Assessment, ToolDefinition,
     list::{definitions, pages},
+    store::{Catalog, List, ListFailure, ListKey},
 };
 use crate::{
-    clock, lock,
+    clock,
     metrics::{ServerMetrics, reason},
     upstream::{Context, Error, ErrorKind},
     view::{Server, Transport},
 };
 use proto::{admin::servers::Tool, id::ServerName};
 use std::{
-    cmp::Reverse,
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    hash::{Hash, Hasher},
+    sync::Arc,
+    time::Duration,
 };
-use tokio::{
-    sync::watch,
-    task::{spawn_blocking, spawn_local},
-    time::timeout,
-};
+use tokio::{task::spawn_blocking, time::timeout};
 
 /// How long a server may take to start and to list its tools.
 const LIST_WAIT: Duration = Duration::from_secs(30);
@@ -31,15 +27,12 @@ const FRESH: Duration = Duration::from_secs(300);
 const FAILURE_FRESH: Duration = Duration::from_secs(3);
 /// How long a page waits for a server that failed the last time.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
-/// Bytes of JSON that all lists together had, beyond which the oldest are forgotten.
-const BYTES_MAX: usize = 32 << 20;
 
-/// A server's tools in the order of their names, or why there are none and what to do.
-pub type Described = Result<Arc<[Tool]>, String>;
-
-#[derive(Clone)]
-pub struct ToolList {
-    pub tools: Arc<[Tool]>,
+/// A server's tools in the order of their names, each with its class and risk.
+#[derive(Debug, PartialEq)]
+pub struct AssessedTools {
+    pub tools: Vec<Tool>,
+    /// The length of their JSON.
     bytes: usize,
 }
 
@@ -49,146 +42,95 @@ pub struct ListError {
     cause: Error,
 }
 
-#[derive(Default)]
-pub struct Descriptions(Mutex<HashMap<ServerName, Entry>>);
-
-struct Entry {
-    server: Arc<Server>,
-    /// The last list that it gave. A failure leaves it, so that a policy can be edited while its server is down.
-    list: Option<ToolList>,
-    /// When it was last asked, and why that failed if it did.
-    asked: Option<(Instant, Option<String>)>,
-    /// Set while the server is asked: everybody waits for the same reply.
-    asking: Option<watch::Receiver<Option<Described>>>,
-}
-
-impl Descriptions {
-    /// How many tools a server had when it was last asked.
-    pub fn count(&self, server: &ServerName) -> Option<usize> {
-        Some(lock(&self.0).get(server)?.list.as_ref()?.tools.len())
+impl Catalog {
+    /// The tools that a server had when an operator last asked for them.
+    pub fn last_assessed(&self, server: &ServerName) -> Option<Arc<AssessedTools>> {
+        self.last(&key(server))
     }
 
-    /// The tools that a server had when it was last asked.
-    pub fn known(&self, server: &ServerName) -> Option<Arc<[Tool]>> {
-        Some(lock(&self.0).get(server)?.list.as_ref()?.tools.clone())
-    }
-
-    /// Forgets servers that are gone.
-    pub fn retain(&self, is_there: impl Fn(&ServerName) -> bool) {
-        lock(&self.0).retain(|server, _| is_there(server));
-    }
-
-    /// A server's tools. Without `age_max` any list that is known will do. What the server is asked counts for its health.
-    pub async fn tools(
+    /// A server's tools, or why there are none and what to do. Without `age_max` any list that is known will do, so that a
+    /// policy can be edited while its server is down.
+    pub async fn assessed(
         self: &Arc<Self>,
         server: &Arc<Server>,
         context: Context,
         metrics: Arc<ServerMetrics>,
         age_max: Option<Duration>,
-    ) -> Described {
-        let (mut asking, failure) = {
-            let mut entries = lock(&self.0);
-            let new = || Entry {
-                server: server.clone(),
-                list: None,
-                asked: None,
-                asking: None,
-            };
-            let entry = entries.entry(server.name.clone()).or_insert_with(new);
-            if entry.server != *server {
-                *entry = new();
+    ) -> Result<Arc<AssessedTools>, Arc<str>> {
+        let key = key(&server.name);
+        self.forget_if_changed(&key, server);
+        let last = self.last_request(&key);
+        let last =
+            last.filter(|last| !last.failure.as_ref().is_some_and(|why| why.awaits_operator));
+        let failure = last
+            .as_ref()
+            .and_then(|last| Some(last.failure.clone()?.why));
+        let usual_age = failure.as_ref().map_or(FRESH, |_| FAILURE_FRESH);
+        let is_fresh = last.is_some_and(|last| last.at.elapsed() < age_max.unwrap_or(usual_age));
+        let pending =
+            (!is_fresh).then(|| self.request(&key, ask(server.clone(), context, metrics)));
+        match (self.last(&key), pending, failure) {
+            (Some(list), ..) if age_max.is_none() => Ok(list),
+            (Some(list), None, None) => Ok(list),
+            (_, None, failure) => Err(failure.unwrap_or_default()),
+            (_, Some(mut pending), Some(failure)) if age_max.is_none() => {
+                timeout(RETRY_WAIT, pending.reply())
+                    .await
+                    .unwrap_or(Err(failure))
             }
-            let asking = (!entry.is_fresh(age_max)).then(|| {
-                let ask = || self.clone().ask(server.clone(), context, metrics);
-                entry.asking.get_or_insert_with(ask).clone()
-            });
-            let failure = entry
-                .asked
-                .as_ref()
-                .and_then(|(_, failure)| failure.clone());
-            match (&entry.list, asking, failure) {
-                (Some(list), ..) if age_max.is_none() => return Ok(list.tools.clone()),
-                (_, Some(asking), failure) => (asking, failure.filter(|_| age_max.is_none())),
-                (Some(list), None, None) => return Ok(list.tools.clone()),
-                (_, None, failure) => return Err(failure.unwrap_or_default()),
-            }
-        };
-        let replied = async {
-            let replied = asking.wait_for(Option::is_some).await;
-            let described = replied.ok().and_then(|described| described.clone());
-            described.unwrap_or_else(|| Err("the gateway is stopping".into()))
-        };
-        match failure {
-            Some(failure) => timeout(RETRY_WAIT, replied).await.unwrap_or(Err(failure)),
-            None => replied.await,
-        }
-    }
-
-    /// Asks in a task of its own, which goes on when the operator leaves.
-    fn ask(
-        self: Arc<Self>,
-        server: Arc<Server>,
-        context: Context,
-        metrics: Arc<ServerMetrics>,
-    ) -> watch::Receiver<Option<Described>> {
-        let (reply, replied) = watch::channel(None);
-        spawn_local(async move {
-            let listed = describe(server.clone(), context).await;
-            let (health, now_ms) = (&metrics.health, clock::now().unix_ms);
-            match &listed {
-                Ok(_) => health.succeeded(now_ms),
-                // The gateway's own bounds say nothing about the server.
-                Err(error) if error.cause.kind.label() == ErrorKind::Overloaded.label() => {}
-                // Nor does the lack of a caller at a server that is called as each person.
-                Err(error) if error.cause.kind == ErrorKind::NotConnected => {}
-                Err(ListError { cause, .. }) => {
-                    health.explain(cause.kind.label(), &cause.detail);
-                    health.failed(cause.kind.label(), now_ms);
-                }
-            }
-            self.note(&server, &listed);
-            let described = listed.map(|list| list.tools).map_err(|error| error.advice);
-            reply.send_replace(Some(described));
-        });
-        replied
-    }
-
-    fn note(&self, server: &Arc<Server>, listed: &Result<ToolList, ListError>) {
-        let mut entries = lock(&self.0);
-        let entry = entries.get_mut(&server.name);
-        if let Some(entry) = entry.filter(|entry| entry.server == *server) {
-            entry.list = listed.as_ref().ok().cloned().or(entry.list.take());
-            entry.asked = match listed {
-                Ok(_) => Some((Instant::now(), None)),
-                // The operator may connect the server at any moment, and must not be told to do so afterwards.
-                Err(error) if error.cause.kind == ErrorKind::OAuth => None,
-                Err(error) => Some((Instant::now(), Some(error.advice.clone()))),
-            };
-            entry.asking = None;
-        }
-        let mut all: Vec<_> = entries.values_mut().collect();
-        all.sort_by_key(|entry| Reverse(entry.asked.as_ref().map(|(at, _)| *at)));
-        let mut newer_bytes = 0;
-        for entry in all {
-            if newer_bytes > BYTES_MAX {
-                (entry.list, entry.asked) = (None, None);
-            }
-            newer_bytes += entry.list.as_ref().map_or(0, |list| list.bytes);
+            (_, Some(mut pending), _) => pending.reply().await,
         }
     }
 }
 
-impl Entry {
-    fn is_fresh(&self, age_max: Option<Duration>) -> bool {
-        self.asked.as_ref().is_some_and(|(at, failure)| {
-            let usual = failure.as_ref().map_or(FRESH, |_| FAILURE_FRESH);
-            at.elapsed() < age_max.unwrap_or(usual)
-        })
+fn key(server: &ServerName) -> ListKey {
+    ListKey {
+        server: server.clone(),
+        reader: "operators".into(),
+        is_of_session: false,
+    }
+}
+
+/// Lists a server's tools. The outcome counts for its health.
+async fn ask(
+    server: Arc<Server>,
+    context: Context,
+    metrics: Arc<ServerMetrics>,
+) -> Result<AssessedTools, ListFailure> {
+    let listed = describe(server, context).await;
+    let now_ms = clock::now().unix_ms;
+    match &listed {
+        Ok(_) => metrics.health.succeeded(now_ms),
+        // The gateway's own bounds say nothing about the server.
+        Err(error) if error.cause.kind.label() == ErrorKind::Overloaded.label() => {}
+        // Nor does the lack of a caller at a server that is called as each person.
+        Err(error) if error.cause.kind == ErrorKind::NotConnected => {}
+        Err(ListError { cause, .. }) => {
+            metrics.health.explain(cause.kind.label(), &cause.detail);
+            metrics.health.failed(cause.kind.label(), now_ms);
+        }
+    }
+    listed.map_err(|error| ListFailure {
+        why: error.advice.into(),
+        awaits_operator: error.cause.kind == ErrorKind::OAuth,
+    })
+}
+
+impl List for AssessedTools {
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Hash for AssessedTools {
+    /// A server has only one such list, so the length is enough to tell it from its predecessor in most cases.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes.hash(state);
     }
 }
 
 /// Connects to a server and lists its tools.
-pub async fn describe(server: Arc<Server>, context: Context) -> Result<ToolList, ListError> {
+pub async fn describe(server: Arc<Server>, context: Context) -> Result<AssessedTools, ListError> {
     let listed = timeout(LIST_WAIT, Box::pin(pages(&server, &context))).await;
     let late = |_| Error::unsent(ErrorKind::Timeout, format!("nothing within {LIST_WAIT:?}"));
     let failed = |cause: Error| ListError {
@@ -200,7 +142,7 @@ pub async fn describe(server: Arc<Server>, context: Context) -> Result<ToolList,
     let read = spawn_blocking(move || {
         let tools = definitions(&pages)?.into_iter().map(Tool::from).collect();
         let bytes = pages.iter().map(Vec::len).sum();
-        Ok(ToolList { tools, bytes })
+        Ok(AssessedTools { tools, bytes })
     });
     let read: anyhow::Result<_> = read.await.unwrap_or_else(|error| Err(error.into()));
     read.map_err(|error| failed(Error::broken(format!("{error:#}"))))

@@ -13,6 +13,9 @@ use serde_json::{Value, value::RawValue};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
+/// Deepest nesting of a definition. Reading and dropping one are recursive.
+const DEPTH_MAX: usize = 64;
+
 /// A tool as its server describes it.
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -29,9 +32,10 @@ pub struct ToolDefinition {
 }
 
 impl ToolDefinition {
-    /// Reads an entry of a list that was scanned, which bounds its depth.
+    /// Reads an entry of a list of tools.
     pub fn read(json: &[u8]) -> Result<Self, simd_json::Error> {
-        simd_json::serde::from_slice(&mut json.to_vec())
+        let mut buffers = simd_json::Buffers::with_max_depth(json.len(), DEPTH_MAX);
+        simd_json::serde::from_slice_with_buffers(&mut json.to_vec(), &mut buffers)
     }
 }
 
@@ -99,13 +103,17 @@ struct Page<'a> {
     tools: Vec<&'a RawValue>,
 }
 
-/// The reader bounds the depth. An entry without a name is called by its number.
+/// An entry without a name is called by its number.
 fn read_entry(json: &str, number: usize) -> ToolDefinition {
     #[derive(Deserialize)]
     struct Named {
         name: String,
     }
     let is_object = json.starts_with('{');
+    if is_object && let Ok(tool) = ToolDefinition::read(json.as_bytes()) {
+        return tool;
+    }
+    // An odd entry is read again by serde_json, which bounds the depth too, and whose errors an operator can understand.
     let named = serde_json::from_str::<Named>(json).ok();
     let Some(Named { name }) = named.filter(|_| is_object) else {
         return faulty(format!("(entry {number})"), "it has no name".into());

@@ -1,29 +1,28 @@
-//! The last good list of each server behind an endpoint for several, and the requests for newer ones.
+//! The requests for lists that an endpoint for several servers makes, and how long its clients wait for them.
+//!
+//! [`Listings::fetch`] starts a request in the [`Catalog`], which goes on when the client stops waiting, and returns a
+//! [`FetchedList`]. What requests show about a server that hangs holds for all callers: one of them waits, and the others do not.
 
 use super::{
-    merged::{Listing, OVERHEAD_BYTES},
+    merged::{ListKind, Listing},
     names::NameOwners,
+    store::{Catalog, List, ListFailure, ListKey},
 };
-use crate::hash::fingerprint;
+use crate::{hash::fingerprint, view::Server};
 use dashmap::DashMap;
-use proto::printable;
-use std::{sync::Arc, time::Duration};
+use proto::{id::ServerName, printable};
+use std::{hash::Hash, sync::Arc, time::Duration};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::spawn_local,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout, timeout_at},
 };
 
-/// How long a client waits for a server whose last list can stand in, or that has kept one waiting before.
+/// How long a client waits for a server whose last list can stand in, or that has kept it waiting before.
 pub const LIST_WAIT: Duration = Duration::from_millis(2_500);
-/// What the key of a list begins with that came over a session's own connection.
-pub const OWN_LIST: &str = "session ";
-/// Such a list is of no use to the next session, so it is kept for this long only.
-const OWN_LIST_LIFE: Duration = Duration::from_secs(600);
+/// How long a new request is awaited at a server that is known to hang. A server that has recovered needs no more.
+const RECOVERY_WAIT: Duration = Duration::from_millis(250);
 /// How long the gateway goes on waiting, for the next client.
 const FETCH_MAX: Duration = Duration::from_secs(90);
-/// Most memory for lists, bytes. Those that were not used for longest make room.
-const BYTES_MAX: usize = 128 << 20;
 /// Most servers that are asked at once for one reader.
 const ASKED_MAX: usize = 64;
 /// The same warning is logged again after this time, and at most so many different ones within it.
@@ -31,55 +30,53 @@ const WARNING_PAUSE: Duration = Duration::from_secs(600);
 const WARNINGS_MAX: usize = 4_096;
 
 /// A list, and whether it is the server's present one.
-#[derive(Clone, Default)]
-pub struct Fetched {
-    pub listing: Option<Arc<Listing>>,
+pub struct FetchedList<T = Listing> {
+    pub listing: Option<Arc<T>>,
     pub is_current: bool,
     /// Why the last request has failed.
     pub failure: Option<Arc<str>>,
-    /// That request took longer than a client waits.
-    was_late: bool,
 }
 
-impl Fetched {
-    pub fn earlier(listing: Arc<Listing>) -> Self {
+impl<T> FetchedList<T> {
+    pub fn current(listing: Arc<T>) -> Self {
         Self {
-            listing: Some(listing),
-            ..Self::default()
+            is_current: true,
+            ..Self::earlier(Some(listing), None)
         }
     }
 
-    pub fn failed(why: &str) -> Self {
+    pub fn earlier(listing: Option<Arc<T>>, failure: Option<Arc<str>>) -> Self {
         Self {
-            failure: Some(why.into()),
-            ..Self::default()
+            listing,
+            is_current: false,
+            failure,
         }
     }
 }
 
-struct Kept {
-    /// Its sender exists while the server is asked.
-    fetched: watch::Receiver<Fetched>,
-    asked: Instant,
-}
-
-#[derive(Default)]
 pub struct Listings {
-    /// By a key that contains everything that a list depends on.
-    kept: DashMap<String, Kept>,
+    catalog: Arc<Catalog>,
+    /// By server and method: the server as it was configured, and the time from which it counts as hanging unless it answers.
+    unanswered: DashMap<(ServerName, &'static str), (Arc<Server>, Instant)>,
     turns: DashMap<Arc<str>, Arc<Semaphore>>,
     warned: DashMap<String, Instant>,
     pub names: NameOwners,
 }
 
 impl Listings {
-    pub fn last(&self, key: &str) -> Option<Arc<Listing>> {
-        self.kept.get(key)?.fetched.borrow().listing.clone()
+    pub fn new(catalog: Arc<Catalog>) -> Self {
+        Self {
+            catalog,
+            unanswered: DashMap::new(),
+            turns: DashMap::new(),
+            warned: DashMap::new(),
+            names: NameOwners::default(),
+        }
     }
 
     /// When the server was last asked.
-    pub fn asked(&self, key: &str) -> Option<Instant> {
-        Some(self.kept.get(key)?.asked)
+    pub fn asked(&self, key: &ListKey) -> Option<Instant> {
+        self.catalog.requested_at(key)
     }
 
     /// Waits until another server may be asked for this reader.
@@ -91,57 +88,75 @@ impl Listings {
 
     /// Runs `fetch`, unless one is running. A server that is late holds up only those who came within its time, which is
     /// `first_wait` while nothing is known of it: it may be starting.
-    pub async fn fetch(
+    pub async fn fetch<T: List + Hash + PartialEq>(
         &self,
-        key: String,
+        key: &ListKey,
+        (server, method): (&Server, &'static str),
         first_wait: Duration,
-        fetch: impl Future<Output = Result<Listing, String>> + 'static,
-    ) -> Fetched {
-        let (mut fetched, asked) = {
-            let mut kept = self.kept.entry(key).or_insert_with(|| Kept {
-                fetched: watch::channel(Fetched::default()).1,
-                asked: Instant::now(),
-            });
-            if kept.fetched.has_changed().is_err() {
-                let before = Fetched {
-                    is_current: false,
-                    ..kept.fetched.borrow().clone()
-                };
-                let ((sender, fetched), asked) = (watch::channel(before), Instant::now());
-                *kept = Kept { fetched, asked };
-                spawn_local(async move {
-                    let late = |_| Err("it did not answer in time".to_owned());
-                    let listing = timeout(FETCH_MAX, fetch).await.unwrap_or_else(late);
-                    sender.send_modify(|fetched| {
-                        (fetched.is_current, fetched.was_late) =
-                            (listing.is_ok(), asked.elapsed() > LIST_WAIT);
-                        match listing {
-                            Ok(listing) => {
-                                (fetched.listing, fetched.failure) =
-                                    (Some(listing.finished().into()), None)
-                            }
-                            Err(why) => fetched.failure = Some(why.into()),
-                        }
-                    });
-                });
+        fetch: impl Future<Output = Result<T, String>> + 'static,
+    ) -> FetchedList<T> {
+        let before = self.catalog.last_request(key);
+        let was_late = before
+            .as_ref()
+            .is_some_and(|before| before.took > LIST_WAIT);
+        let mut pending = self.catalog.request(key, async {
+            let late = |_| Err("it did not answer in time".to_owned());
+            let fetched = timeout(FETCH_MAX, fetch).await.unwrap_or_else(late);
+            fetched.map_err(|why| ListFailure {
+                why: why.into(),
+                awaits_operator: false,
+            })
+        });
+        let earliest = pending.began + RECOVERY_WAIT;
+        let latest = pending.began + if was_late { LIST_WAIT } else { first_wait };
+        // The server may answer another caller meanwhile, which moves the deadline back.
+        let deadline = || {
+            let hangs_from = self.hangs_from(server, method);
+            hangs_from.map_or(latest, |from| from.max(earliest).min(latest))
+        };
+        let failure = loop {
+            match timeout_at(deadline(), pending.reply()).await {
+                Ok(Ok(listing)) => return FetchedList::current(listing),
+                Ok(Err(why)) => break Some(why),
+                Err(_) if Instant::now() < deadline() => {}
+                Err(_) => break before.and_then(|before| Some(before.failure?.why)),
             }
-            (kept.fetched.clone(), kept.asked)
         };
-        let is_unknown = {
-            let before = fetched.borrow();
-            before.listing.is_none() && !before.was_late
-        };
-        let wait = if is_unknown { first_wait } else { LIST_WAIT };
-        let _ = timeout_at(asked + wait, fetched.changed()).await;
-        fetched.borrow().clone()
+        FetchedList::earlier(self.catalog.last(key), failure)
     }
 
     /// Waits until the server is no longer being asked, and returns whether it has replied.
-    pub async fn settled(&self, key: &str) -> bool {
-        let Some(mut fetched) = self.kept.get(key).map(|kept| kept.fetched.clone()) else {
-            return false;
+    pub async fn settled(&self, key: &ListKey) -> bool {
+        match self.catalog.pending(key) {
+            Some(mut pending) => pending.reply::<Listing>().await.is_ok(),
+            None => (self.catalog.last_request(key)).is_some_and(|last| last.failure.is_none()),
+        }
+    }
+
+    /// Notes that a server hangs from this time on, unless it answers a request with this method.
+    pub fn expect_answer(&self, server: &Arc<Server>, method: &'static str, by: Instant) {
+        let entry = self.unanswered.entry((server.name.clone(), method));
+        let mut entry = entry.or_insert_with(|| (server.clone(), by));
+        if entry.0.transport != server.transport || by < entry.1 {
+            *entry = (server.clone(), by);
+        }
+    }
+
+    pub fn note_answer(&self, server: &Server, method: &'static str) {
+        self.unanswered.remove(&(server.name.clone(), method));
+    }
+
+    /// From when a server counts as hanging for this method. One that does not list its tools is not expected to answer
+    /// anything else, but a server may ignore another method and still list its tools.
+    pub fn hangs_from(&self, server: &Server, method: &'static str) -> Option<Instant> {
+        let since = |method| {
+            let entry = self.unanswered.get(&(server.name.clone(), method))?;
+            (entry.0.transport == server.transport).then_some(entry.1)
         };
-        fetched.wait_for(|fetched| fetched.is_current).await.is_ok()
+        [method, ListKind::Tools.method()]
+            .into_iter()
+            .filter_map(since)
+            .min()
     }
 
     /// Logs what a list lacks, unless that was logged lately.
@@ -160,25 +175,10 @@ impl Listings {
         }
     }
 
-    pub fn sweep(&self) {
+    pub fn sweep(&self, has_server: impl Fn(&ServerName) -> bool) {
+        self.unanswered.retain(|(server, _), _| has_server(server));
         self.turns.retain(|_, turns| Arc::strong_count(turns) > 1);
         self.warned.retain(|_, at| at.elapsed() < WARNING_PAUSE);
         self.names.sweep();
-        self.kept
-            .retain(|key, kept| !key.starts_with(OWN_LIST) || kept.asked.elapsed() < OWN_LIST_LIFE);
-        let bytes = |kept: &Kept| {
-            let fetched = kept.fetched.borrow();
-            OVERHEAD_BYTES + fetched.listing.as_ref().map_or(0, |listing| listing.bytes)
-        };
-        let sizes = self.kept.iter().map(|kept| (kept.asked, bytes(&kept)));
-        let mut sizes: Vec<_> = sizes.collect();
-        sizes.sort_unstable();
-        let mut total = 0;
-        if let Some((newest_dropped, _)) = sizes.into_iter().rfind(|(_, bytes)| {
-            total += bytes;
-            total > BYTES_MAX
-        }) {
-            self.kept.retain(|_, kept| kept.asked > newest_dropped);
-        }
     }
 }

@@ -1,13 +1,17 @@
 //! The lists of single servers as an endpoint for several shows them: their entries, and their names there.
 
-use super::rank::Terms;
+use super::{rank::Terms, store::List};
 use crate::{bounds::Bounds, hash::fingerprint};
 use proto::{
     mcp, printable,
     scan::{self, Object, Sender, Value, value::Type},
 };
 use serde_json::value::RawValue;
-use std::{collections::HashSet, sync::OnceLock};
+use std::{
+    collections::HashSet,
+    hash::{Hash, Hasher},
+    sync::OnceLock,
+};
 
 /// Longest name. Clients put up to 16 characters before it, and model APIs accept 64.
 const NAME_MAX: usize = 48;
@@ -15,7 +19,7 @@ const NAME_MAX: usize = 48;
 const KEPT: usize = 40;
 const DIGITS: usize = 7;
 /// What a list and each of its entries take beside their text, roughly.
-pub(super) const OVERHEAD_BYTES: usize = 256;
+const OVERHEAD_BYTES: usize = 256;
 /// Most sentences about what a list lacks.
 const FLAWS_MAX: usize = 8;
 
@@ -147,7 +151,8 @@ fn elements(array: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     Some(all.into_iter().map(|one| one.get().as_bytes()))
 }
 
-pub struct Listed {
+#[derive(Debug)]
+pub struct ListEntry {
     /// Its name at the server, or its URI.
     pub own: String,
     /// Its name at the endpoint; `None`: it has a URI, which stays.
@@ -157,7 +162,7 @@ pub struct Listed {
     pub(super) terms: OnceLock<Terms>,
 }
 
-impl Listed {
+impl ListEntry {
     /// The URI of a tool's interface (MCP Apps).
     pub fn interface(&self) -> Option<String> {
         let meta = Value::new(&self.json).get("_meta")?;
@@ -166,13 +171,23 @@ impl Listed {
     }
 }
 
+/// What a server tells its clients about its use, if anything.
+#[derive(Debug, Hash, PartialEq)]
+pub struct Instructions(pub Option<String>);
+
+impl List for Instructions {
+    fn bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.0.as_ref().map_or(0, String::len)
+    }
+}
+
 /// All pages of one list of one server.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Listing {
-    pub entries: Vec<Listed>,
+    pub entries: Vec<ListEntry>,
     /// The shortest time for which a page may be cached; `None`: the server has no such list.
     pub ttl_ms: Option<u64>,
-    pub bytes: usize,
+    bytes: usize,
     /// What is left out and why, a sentence each.
     pub flaws: Vec<String>,
     /// The hashes of the entries' own names, while pages are added.
@@ -221,7 +236,7 @@ impl Listing {
                 ));
                 continue;
             }
-            self.entries.push(Listed {
+            self.entries.push(ListEntry {
                 own,
                 shown,
                 json,
@@ -246,11 +261,35 @@ impl Listing {
     }
 
     /// Frees what only further pages would need.
-    pub(super) fn finished(self) -> Self {
+    pub fn finished(self) -> Self {
         Self {
             seen: HashSet::new(),
             ..self
         }
+    }
+
+    /// What equal lists have in common. The rest is derived from it.
+    fn content(&self) -> impl Hash + PartialEq {
+        let entries = self.entries.iter().map(|entry| (&entry.own, &entry.json));
+        (Vec::from_iter(entries), self.ttl_ms, &self.flaws)
+    }
+}
+
+impl List for Listing {
+    fn bytes(&self) -> usize {
+        OVERHEAD_BYTES + self.bytes
+    }
+}
+
+impl Hash for Listing {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.content().hash(state);
+    }
+}
+
+impl PartialEq for Listing {
+    fn eq(&self, other: &Self) -> bool {
+        self.content() == other.content()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Ranks tools for a query by BM25F: a word counts more the fewer tools have it, and more in a name than in a description.
 
-use super::merged::Listed;
+use super::merged::ListEntry;
 use foldhash::fast::FixedState;
 use proto::scan::Value;
 use rust_stemmers::{Algorithm, Stemmer};
@@ -32,6 +32,7 @@ const SYNONYMS: &str = include_str!("rank/synonyms.txt");
 type Term = u64;
 
 /// How often a tool has each term, weighted by field and length.
+#[derive(Debug)]
 pub(super) struct Terms(Vec<(Term, f32)>);
 
 /// The words of a text or a name, as terms. A capital letter after a small one begins a word too.
@@ -54,7 +55,7 @@ fn terms(text: &str) -> Vec<Term> {
 }
 
 impl Terms {
-    fn of(tool: &Listed) -> Self {
+    fn of(tool: &ListEntry) -> Self {
         let json = Value::new(&tool.json);
         let text = |value: Option<Value<'_>>| {
             value
@@ -130,7 +131,7 @@ fn query_terms(query: &str) -> Vec<Term> {
 }
 
 /// The tools that match a query, best first. A query without any telling word matches all.
-pub fn ranked<'t>(tools: &[&'t Listed], query: &str) -> Vec<&'t Listed> {
+pub fn ranked<'t>(tools: &[&'t ListEntry], query: &str) -> Vec<&'t ListEntry> {
     static GROUPS: LazyLock<Vec<Vec<Term>>> =
         LazyLock::new(|| SYNONYMS.lines().map(terms).collect());
     let known = tools
@@ -160,7 +161,7 @@ pub fn ranked<'t>(tools: &[&'t Listed], query: &str) -> Vec<&'t Listed> {
             *score += each.fold(0.0, f32::max);
         }
     }
-    let is_named = |tool: &Listed| {
+    let is_named = |tool: &ListEntry| {
         let mut names = tool.shown.iter().chain([&tool.own]);
         names.any(|name| name.eq_ignore_ascii_case(query.trim()))
     };

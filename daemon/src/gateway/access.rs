@@ -3,6 +3,7 @@
 use super::error::{self, LocalReply, Rejection};
 use crate::{
     budget::ByteShare,
+    catalog::ListReader,
     identity::Person,
     metrics::ServerMetrics,
     permit::Permits,
@@ -134,6 +135,19 @@ impl Caller {
             grant: &self.grant.id,
             label: self.grant.label.as_deref(),
             person: self.person.as_ref().map(|person| &*person.subject),
+        }
+    }
+
+    /// Whose list of tools judges its calls.
+    #[inline]
+    pub fn list_reader(&self) -> ListReader<'_> {
+        let account = self
+            .upstream
+            .as_ref()
+            .and_then(|(server, _)| server.account());
+        ListReader {
+            grant: &self.grant.id,
+            account: account.map(|account| &*account.scope),
         }
     }
 

@@ -98,7 +98,7 @@ impl Checks<'_> {
             .and_then(|_| {
                 self.shared
                     .catalog
-                    .tools_for(&binding.server.name, &self.context.caller.grant.id)
+                    .tools_for(&binding.server.name, self.context.caller.list_reader())
             });
         let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session = session.map(|session| session.name.text());

@@ -55,7 +55,7 @@ fn note(reader: &Reader, reading: &mut Reading, terms: &mut Terms) {
     if let Some(result) = &reading.tools {
         shared
             .catalog
-            .note_for(&caller.server, &caller.grant.id, Value::new(result));
+            .note_for(&caller.server, caller.list_reader(), Value::new(result));
     }
     if !reading.links.is_empty() {
         // A resource that a result links to need not be in any list, so the endpoint must remember whose it is.

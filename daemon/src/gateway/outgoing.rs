@@ -203,7 +203,9 @@ fn with_declared<T>(
     call: &Envelope<'_>,
     each: impl FnOnce(&[ParamHeader]) -> T,
 ) -> Option<T> {
-    let tools = shared.catalog.tools_for(&caller.server, &caller.grant.id)?;
+    let tools = shared
+        .catalog
+        .tools_for(&caller.server, caller.list_reader())?;
     tools.param_headers(call.name.as_deref()?).map(each)
 }
 
@@ -258,7 +260,7 @@ pub async fn learn_tools(
             worker
                 .shared
                 .catalog
-                .note_for(&caller.server, &caller.grant.id, Value::new(&page));
+                .note_for(&caller.server, caller.list_reader(), Value::new(&page));
         }
     };
     let _ = Client::new(connection.clone(), MODERN[0], server)

@@ -109,6 +109,7 @@ impl SharedState {
         sealer: Sealer,
     ) -> Self {
         let (peers, views) = (Arc::new(peers), Arc::<ActiveView>::default());
+        let catalog = Arc::<Catalog>::default();
         Self {
             credentials: Credentials::of_node(peers.clone(), views.clone()),
             views,
@@ -124,8 +125,8 @@ impl SharedState {
             sealer,
             waiting: Arc::default(),
             sse_clients: DashMap::new(),
-            catalog: Arc::default(),
-            listings: Listings::default(),
+            listings: Listings::new(catalog.clone()),
+            catalog,
             stdio,
             drain: Drain::default(),
             in_flight: InFlight::default(),
@@ -194,10 +195,9 @@ impl SharedState {
         };
         self.sessions
             .sweep(&view, |grant, server| has_access(grant, server));
-        self.listings.sweep();
-        self.catalog
-            .retain(|server| view.servers.contains_key(server));
-        self.catalog.retain_readers(has_access);
+        let has_server = |server: &ServerName| view.servers.contains_key(server);
+        self.listings.sweep(has_server);
+        self.catalog.sweep(has_server, has_access);
         self.in_flight.calls_of_grants.sweep();
         self.in_flight.calls_to_servers.sweep();
         self.in_flight.held_of_grants.sweep();

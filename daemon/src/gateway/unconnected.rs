@@ -143,7 +143,9 @@ pub async fn answer(
         });
     };
     let is_stale = || {
-        let listed = shared.catalog.tools_for(&caller.server, &caller.grant.id);
+        let listed = shared
+            .catalog
+            .tools_for(&caller.server, caller.list_reader());
         clock::now().unix_ms.saturating_sub(since_ms) < STALE_LIST_MS
             && listed.is_none_or(|tools| tools.types(CONNECT).is_none())
     };

@@ -5,7 +5,7 @@ use super::{
     trace::{Finished, ReplyError},
 };
 use crate::{
-    catalog::Catalog,
+    catalog::{Catalog, ListReader},
     clock,
     settings::TelemetrySettings,
     view::{Server, Transport},
@@ -155,7 +155,12 @@ impl SpanBuilder {
             return method.to_owned();
         };
         let key = (record.server.clone(), tool.clone());
-        let listed = self.catalog.tools_for(&record.server, &record.grant);
+        let reader = ListReader {
+            grant: &record.grant,
+            account: None,
+        };
+        let listed = self.catalog.tools_for(&record.server, reader);
+        let listed = listed.or_else(|| self.catalog.tools(&record.server));
         let exists = listed.is_some_and(|tools| tools.has(tool))
             || self.called.contains(&key)
             || !has_failed

@@ -1,6 +1,10 @@
 //! tools/list is filtered on JSON, SSE and compressed replies, page by page, and fails closed.
 
-use crate::harness::*;
+use crate::{
+    bridge::{config, text},
+    harness::*,
+    played::played,
+};
 use serde_json::{Value, json};
 use test_server::{Encoding, Fault, Options, Reply as Form, Running, Upstream};
 
@@ -132,5 +136,62 @@ fn an_argument_that_a_rule_reads_has_the_type_that_the_list_declares() {
         let wanted = "args.amount is a string, but the tool's schema declares a number";
         assert!(text.contains(wanted), "{text}");
         assert_eq!(call(json!(5)).denial(), None);
+    }
+}
+
+#[test]
+fn no_caller_is_judged_by_the_schema_of_another_account() {
+    let server = played(true, |asked| {
+        let kind = if asked.head.contains("x-tenant: alice") {
+            "string"
+        } else {
+            "number"
+        };
+        let schema = json!({ "type": "object", "properties": { "amount": { "type": kind } } });
+        match asked.method {
+            "tools/list" => {
+                asked.result(json!({ "tools": [{ "name": "pay", "inputSchema": schema }] }))
+            }
+            _ => asked.text("paid"),
+        }
+    });
+    let mut entry = server.entry();
+    entry["forward_headers"] = json!(["X-Tenant"]);
+    let condition = json!({ "path": "args.amount", "op": "exists", "value": true });
+    let rules = json!({ "pay": { "require": [{ "conditions": [condition] }] } });
+    let tokens = [new_token(), new_token()];
+    for (endpoint, tool) in [("s", "pay"), ("", "s_pay")] {
+        let gate = Gate::start(&config(
+            &json!({ "s": entry }),
+            &rules,
+            &[&tokens[0], &tokens[1]],
+        ));
+        let send = |token, tenant, method, params| {
+            let mut headers = vec![
+                ("MCP-Protocol-Version", "2026-07-28"),
+                ("Mcp-Method", method),
+                ("X-Tenant", tenant),
+            ];
+            headers.extend((method == "tools/call").then_some(("Mcp-Name", tool)));
+            let body = Client::modern_body(method, params).to_string();
+            gate.client(endpoint, token)
+                .request("POST", &headers, body.as_bytes())
+        };
+        let pay = |token, tenant, amount: Value| {
+            let reply = send(
+                token,
+                tenant,
+                "tools/call",
+                json!({ "name": tool, "arguments": { "amount": amount } }),
+            );
+            reply.denial().unwrap_or_else(|| text(&reply.message()))
+        };
+        send(&tokens[0], "alice", "tools/list", json!({}));
+        assert_eq!(pay(&tokens[0], "alice", json!(5)), "rule");
+        assert_eq!(pay(&tokens[0], "erin", json!(5)), "paid");
+        assert_eq!(pay(&tokens[1], "erin", json!(5)), "paid");
+        send(&tokens[0], "erin", "tools/list", json!({}));
+        assert_eq!(pay(&tokens[0], "erin", json!("5")), "rule");
+        assert_eq!(pay(&tokens[0], "alice", json!("5")), "paid");
     }
 }

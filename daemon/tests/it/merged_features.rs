@@ -301,8 +301,9 @@ fn sessions_at_an_http_server_are_apart_beyond_the_bound_on_processes_and_are_en
             .each_ref()
             .map(|client| text(&client.legacy_call("s_who", json!({})).message()))
     };
-    assert_eq!(sessions(), ["0", "1", "2"]);
-    assert_eq!(sessions(), ["0", "1", "2"]);
+    // Session 0 is the grant's shared one, on which the server was asked for its instructions.
+    assert_eq!(sessions(), ["1", "2", "3"]);
+    assert_eq!(sessions(), ["1", "2", "3"]);
     assert_eq!(clients[1].request("DELETE", &[], b"").status, 204);
     assert_eq!(server.ended.load(Relaxed), 1);
     eventually("the idle connections are closed", || {

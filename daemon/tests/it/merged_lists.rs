@@ -6,7 +6,7 @@ use crate::{
     merged::names,
     own_process::{listening, stateful},
     played::{played, tools},
-    review::reply,
+    review::{Scripted, reply},
 };
 use serde_json::{Value, json};
 use std::sync::{
@@ -328,4 +328,209 @@ fn a_slip_in_call_tool_is_a_result_and_a_sentence_finds_its_tool() {
             "{query}"
         );
     }
+}
+
+/// The grant `g` has `open`, `closed`, whose policy denies lists of tools, and `bare` without a policy.
+fn with_denied_lists(server: &Value) -> (Gate, Token) {
+    let token = new_token();
+    let open = json!({ "version": "1", "default": "allow", "hide": ["secret"] });
+    let closed =
+        json!({ "version": "1", "default": "allow", "methods": { "deny": ["tools/list"] } });
+    let config = json!({
+        "servers": { "open": server, "closed": server, "bare": server },
+        "policies": { "open": { "inline": open }, "closed": { "inline": closed } },
+        "grants": [{ "id": "g", "token_sha256": token.sha256, "servers": { "open": "open", "closed": "closed", "bare": null } }],
+        "endpoints": { "denied": { "servers": ["closed", "bare"] }, "all": { "search": true } },
+    });
+    let sections = config.as_object().unwrap().iter();
+    let config: String = sections
+        .map(|(key, value)| format!("{key}: {value}\n"))
+        .collect();
+    (Gate::start(&config), token)
+}
+
+#[test]
+fn a_denied_list_is_said_and_recorded_as_at_its_servers_path() {
+    let server = played(true, |asked| asked.result(tools(["echo", "secret"])));
+    let (gate, token) = with_denied_lists(&server.entry());
+    let list = |endpoint| {
+        gate.client(endpoint, &token)
+            .modern("tools/list", json!({}))
+    };
+    let merged = list("");
+    assert_eq!(names(&merged), ["open_echo"]);
+    assert_eq!(
+        missing(&merged),
+        [
+            "bare: its list is denied: This grant has no policy for this server, so every call is denied",
+            "closed: its list is denied: The policy does not allow the method \"tools/list\"",
+        ]
+    );
+    assert!(!merged.text().contains("secret"));
+    for server in ["bare", "closed"] {
+        list(server);
+        let lines = gate.audit(2, |line| line["server"] == server);
+        assert_eq!(lines[0]["decision"], "deny");
+        for field in [
+            "decision", "code", "rule", "policy", "method", "grant", "status",
+        ] {
+            assert_eq!(lines[0][field], lines[1][field], "{field} at {server}");
+        }
+    }
+    let [all_denied, at_path] =
+        ["denied", "bare"].map(|endpoint| list(endpoint).message()["error"].take());
+    assert_eq!(all_denied["code"], -32010);
+    assert_eq!(all_denied["message"], at_path["message"]);
+}
+
+#[test]
+fn the_lists_that_the_gateway_fetches_for_itself_record_no_denial() {
+    let server = played(true, |asked| match asked.method {
+        "tools/list" => asked.result(tools(["echo"])),
+        "tools/call" => asked.text("done"),
+        _ => asked.error(-32601),
+    });
+    let (gate, token) = with_denied_lists(&server.entry());
+    let session = askable(gate.client("", &token));
+    let _stream = listening(&session);
+    session.legacy("resources/read", json!({ "uri": "demo://nowhere" }));
+    let found = gate
+        .client("all", &token)
+        .call("find_tools", json!({ "query": "echo" }));
+    assert!(
+        found.text().contains("closed: its list is denied"),
+        "{}",
+        found.text()
+    );
+    session.legacy_call("open_echo", json!({}));
+    gate.audit(1, |line| line["tool"] == "echo");
+    assert_eq!(
+        gate.audit(0, |line| line["decision"] == "deny"),
+        [] as [Value; 0]
+    );
+}
+
+/// A Modern server with one tool, whose instructions name the caller's `X-Tenant`. It answers nothing while `hangs` is set.
+fn with_instructions(hangs: Arc<AtomicBool>) -> (Scripted, Value) {
+    let server = Scripted::start(move |head, message, stream| {
+        while hangs.load(Relaxed) {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        let tenant = head
+            .lines()
+            .find_map(|line| line.strip_prefix("x-tenant: "));
+        let instructions = format!("Serve {}.", tenant.unwrap_or("anybody"));
+        let result = match message["method"].as_str() {
+            Some("server/discover") => {
+                json!({ "supportedVersions": ["2026-07-28"], "instructions": instructions })
+            }
+            _ => tools(["echo"]),
+        };
+        let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+        reply(stream, "200 OK", "application/json", response.to_string());
+    });
+    let entry = json!({ "url": format!("http://{}/mcp", server.address) });
+    (server, entry)
+}
+
+#[test]
+fn a_server_that_is_known_to_hang_holds_up_no_later_caller_and_comes_back() {
+    let hangs = Arc::new(AtomicBool::new(true));
+    let (_hung, hung) = with_instructions(hangs.clone());
+    let (_fine, fine) = with_instructions(Arc::default());
+    let tokens = [new_token(), new_token()];
+    let mut servers = json!({ "fine": fine, "hung": hung });
+    servers["hung"]["timeout"] = json!("10m");
+    let config = config(&servers, &json!({}), &[&tokens[0], &tokens[1]]);
+    let gate = Gate::start(&format!("{config}bounds: {{ list_wait: 1s }}\n"));
+    let list = |token| gate.client("", token).modern("tools/list", json!({}));
+    assert!(
+        missing(&list(&tokens[0]))
+            .iter()
+            .any(|line| line.starts_with("hung: "))
+    );
+
+    // A caller that waited for all of this would outlast the test's patience.
+    let endpoint = "endpoints: { reloaded: { servers: [fine] } }";
+    gate.rewrite(&format!(
+        "{config}bounds: {{ list_wait: 1m }}\n{endpoint}\n"
+    ));
+    eventually("the longer wait is active", || {
+        gate.client("reloaded", &tokens[1])
+            .modern("tools/list", json!({}))
+            .status
+            == 200
+    });
+    let later = list(&tokens[1]);
+    assert_eq!(names(&later), ["fine_echo"]);
+    assert_eq!(
+        missing(&later),
+        ["hung: it has not answered yet (bounds.list_wait)"]
+    );
+    let prompts = gate
+        .client("", &tokens[1])
+        .modern("prompts/list", json!({}));
+    assert_eq!(missing(&prompts).len(), 1);
+
+    hangs.store(false, Relaxed);
+    eventually("the server is back", || {
+        names(&list(&tokens[1])) == ["fine_echo", "hung_echo"]
+    });
+}
+
+#[test]
+fn the_first_client_gets_the_instructions_of_the_servers_that_answer() {
+    let hangs = Arc::new(AtomicBool::new(true));
+    let (_hung, hung) = with_instructions(hangs.clone());
+    let (_fine, fine) = with_instructions(Arc::default());
+    for (is_modern, state) in [(true, "grant"), (false, "grant"), (false, "session")] {
+        let mut servers = json!({ "fine": fine, "hung": hung });
+        servers["fine"]["state"] = json!(state);
+        let (gate, token) = gate(&servers, "");
+        let mut client = gate.client("", &token);
+        let greeted = match is_modern {
+            true => client.modern("server/discover", json!({})),
+            false => client.initialize("2025-11-25"),
+        };
+        assert_eq!(
+            greeted.message()["result"]["instructions"],
+            "# fine\n\nServe anybody."
+        );
+    }
+    hangs.store(false, Relaxed);
+}
+
+#[test]
+fn each_account_gets_its_own_instructions() {
+    let (_server, mut entry) = with_instructions(Arc::default());
+    entry["forward_headers"] = json!(["X-Tenant"]);
+    let (gate, token) = gate(&json!({ "s": entry }), "");
+    let hello = json!({ "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": { "protocolVersion": "2025-11-25" } });
+    for tenant in ["ann", "bob", "ann"] {
+        let client = gate.client("", &token);
+        let greeted = client.request(
+            "POST",
+            &[("X-Tenant", tenant)],
+            hello.to_string().as_bytes(),
+        );
+        assert_eq!(
+            greeted.message()["result"]["instructions"],
+            format!("# s\n\nServe {tenant}.")
+        );
+    }
+}
+
+#[test]
+fn the_first_list_uses_the_process_that_was_asked_for_its_instructions() {
+    let (gate, token) = gate(
+        &json!({ "s": stateful(json!({})) }),
+        "endpoints: { all: { search: true } }",
+    );
+    askable(gate.client("all", &token));
+    assert!(gate.commands().is_empty());
+    let session = askable(gate.client("", &token));
+    eventually("the process runs", || gate.commands().len() == 1);
+    let started = gate.commands();
+    assert!(names(&session.legacy("tools/list", json!({}))).contains(&"s_who".into()));
+    assert_eq!(gate.commands(), started);
 }

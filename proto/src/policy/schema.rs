@@ -6,7 +6,7 @@ use crate::scan::{Value, value::Type};
 const DEPTH_MAX: usize = 8;
 
 /// The types that a schema allows for a value and for what is in it. Where it leaves them open, every type is allowed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ArgumentTypes {
     allowed: Types,
     /// Sorted by name.
@@ -15,7 +15,7 @@ pub struct ArgumentTypes {
 }
 
 /// A set of types: a bit for each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Types(u8);
 
 impl Types {

@@ -387,14 +387,17 @@ impl Subscription {
             &members.worker.shared.listings,
             members.key(binding, ListKind::Tools),
         );
-        while !members.fetch(binding, ListKind::Tools).await.is_current
-            && !listings.settled(&key).await
-        {
+        let mut was_missed = false;
+        while !members.fetch(binding, ListKind::Tools).await.is_current {
+            was_missed = true;
+            if listings.settled(&key).await {
+                break;
+            }
             sleep(pause).await;
             pause = PAUSES[1].min(pause * 2);
         }
         let asked = listings.asked(&key).map_or(began, |asked| asked.min(began));
-        if asked.elapsed() >= PAUSES[0] {
+        if was_missed || asked.elapsed() >= PAUSES[0] {
             self.all_changed().await;
         }
     }

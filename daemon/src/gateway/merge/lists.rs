@@ -2,19 +2,23 @@
 
 use super::{members::Members, owners::Prefixes};
 use crate::{
-    catalog::{Fetched, ListKind, Listed},
-    gateway::error::{self, LocalReply},
+    catalog::{FetchedList, ListEntry, ListKind},
+    gateway::{
+        error::{self, LocalReply},
+        record::Recorder,
+    },
     hash::fingerprint,
     view::Binding,
 };
 use futures_util::future::join_all;
+use http::Method;
 use proto::{
     mcp::{Era, bridge::legacy_tool},
     scan::{Envelope, Object},
 };
 use serde::Serialize;
 use serde_json::json;
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 /// Most entries of one page.
 const PAGE_ENTRIES: usize = 1_000;
@@ -25,7 +29,7 @@ const MISSING_MAX: usize = 1_000;
 const TOLD_MAX: usize = 10;
 
 /// The lists of several servers.
-pub struct Lists<'a>(pub Vec<(&'a Binding, Fetched)>);
+pub struct Lists<'a>(pub Vec<(&'a Binding, FetchedList)>);
 
 /// Something that a list lacks.
 #[derive(Serialize)]
@@ -35,12 +39,12 @@ pub struct Missing {
 }
 
 /// What a client gets of the lists.
-pub struct Shown<'l> {
-    pub entries: Vec<&'l Listed>,
+pub struct MergedList<'l> {
+    pub entries: Vec<&'l ListEntry>,
     pub missing: Vec<Missing>,
 }
 
-impl Shown<'_> {
+impl MergedList<'_> {
     /// What is missing, as a text.
     pub fn lacks(&self) -> Option<String> {
         let told = self.missing.iter().take(TOLD_MAX);
@@ -62,14 +66,21 @@ impl<'a> Lists<'a> {
         kind: ListKind,
         recent: bool,
     ) -> Self {
-        let refused =
-            || Fetched::failed("it serves only clients with a session (`state: session`)");
+        let refused = || {
+            FetchedList::earlier(
+                None,
+                Some("it serves only clients with a session (`state: session`)".into()),
+            )
+        };
         let one = async |binding| {
+            if !Members::may(binding, kind.method()) {
+                return (binding, FetchedList::current(Arc::default()));
+            }
             if members.lacks_session(binding) == Some(true) {
                 return (binding, refused());
             }
             let fetched = match members.last(binding, kind).filter(|_| recent) {
-                Some(listing) => Fetched::earlier(listing),
+                Some(listing) => FetchedList::earlier(Some(listing), None),
                 None => Box::pin(members.fetch(binding, kind)).await,
             };
             match members.lacks_session(binding) {
@@ -81,7 +92,7 @@ impl<'a> Lists<'a> {
         Self(join_all(servers.into_iter().map(one)).await)
     }
 
-    pub fn all(&self) -> impl Iterator<Item = (&'a Binding, &Listed)> {
+    pub fn all(&self) -> impl Iterator<Item = (&'a Binding, &ListEntry)> {
         self.0.iter().flat_map(|(binding, fetched)| {
             fetched
                 .listing
@@ -92,8 +103,16 @@ impl<'a> Lists<'a> {
     }
 
     /// Without names that lead to another server or come twice: no server can describe another's tool.
-    pub async fn shown(&self, members: &Members<'a>, kind: ListKind) -> Shown<'_> {
-        let mut missing = Vec::new();
+    pub async fn shown(&self, members: &Members<'a>, kind: ListKind) -> MergedList<'_> {
+        // A denial is what the operator wants, so it is not logged as a fault.
+        let denied = self.0.iter().filter_map(|(binding, _)| {
+            let denial = Members::denial(binding, kind.method())?;
+            Some(Missing {
+                server: binding.server.name.to_string(),
+                reason: format!("its list is denied: {}", denial.message),
+            })
+        });
+        let mut missing = Vec::from_iter(denied.take(MISSING_MAX));
         let mut lacks = |binding: &Binding, reason: String| {
             let server = binding.server.name.to_string();
             members
@@ -145,7 +164,7 @@ impl<'a> Lists<'a> {
                 Some(Some(_)) | None => entries.extend(seen.insert(name(entry)).then_some(entry)),
             }
         }
-        Shown { entries, missing }
+        MergedList { entries, missing }
     }
 
     /// A list with a part that is old or missing is not to be cached.
@@ -161,13 +180,13 @@ impl<'a> Lists<'a> {
     }
 }
 
-fn name(entry: &Listed) -> &str {
+fn name(entry: &ListEntry) -> &str {
     entry.shown.as_ref().unwrap_or(&entry.own)
 }
 
 /// A JSON array of these entries.
-pub fn array<'e>(entries: impl IntoIterator<Item = &'e Listed>, era: Era) -> Vec<u8> {
-    let json = |entry: &Listed| match era {
+pub fn array<'e>(entries: impl IntoIterator<Item = &'e ListEntry>, era: Era) -> Vec<u8> {
+    let json = |entry: &ListEntry| match era {
         Era::Legacy => legacy_tool(&entry.json),
         Era::Modern => entry.json.clone(),
     };
@@ -196,16 +215,20 @@ pub async fn page(
         request.param("cursor").and_then(|cursor| cursor.as_str()),
         members.context,
     );
+    if cursor.is_none() {
+        record_denials(members, request, era).await?;
+    }
     // A further page goes on in the lists that the first has fetched.
     let lists = Lists::fetch(members, kind, cursor.is_some()).await;
     if context.caller.bytes.is_exceeded(&context.view.bounds) {
         return Err(error::BUFFERS_GRANT.reply(request.id));
     }
     let shown = lists.shown(members, kind).await;
-    let is_unknown = |(binding, fetched): &(&Binding, Fetched)| {
+    let mut allowed = (lists.0.iter()).filter(|(binding, _)| Members::may(binding, kind.method()));
+    let is_unknown = |(binding, fetched): &(&Binding, FetchedList)| {
         fetched.listing.is_none() && members.lacks_session(binding) != Some(true)
     };
-    if let Some(lacks) = shown.lacks().filter(|_| lists.0.iter().all(is_unknown)) {
+    if let Some(lacks) = shown.lacks().filter(|_| allowed.all(is_unknown)) {
         let why = format!("{}. {lacks}", error::NO_LIST.message);
         return Err(error::NO_LIST.explain(request.id, &why));
     }
@@ -237,4 +260,36 @@ pub async fn page(
         result.set("_meta", json!({ MISSING: shown.missing }).to_string());
     }
     Ok(result.to_json())
+}
+
+/// Records a denial for each server whose policy denies the client's request, as that server's path would. If all of them do,
+/// the client gets the first one's error. The lists that the gateway fetches for itself do not come here.
+async fn record_denials(
+    members: &Members<'_>,
+    request: &Envelope<'_>,
+    era: Era,
+) -> Result<(), LocalReply> {
+    let mut first = None;
+    let mut is_any_allowed = false;
+    for binding in members.all() {
+        let Some(denial) = Members::denial(binding, request.method) else {
+            is_any_allowed = true;
+            continue;
+        };
+        let Some(mut context) = members.context_at(&binding.server.name) else {
+            continue;
+        };
+        let mut recorder =
+            Recorder::begin(&members.worker.shared, &mut context, &Method::POST).await;
+        recorder.message(request, members.context.batch_index);
+        recorder.dialect(era, members.client.session.as_ref());
+        if let Some(policy) = &binding.policy {
+            recorder.policy(policy);
+        }
+        let error = denial.to_error(request.request_id(), recorder.request());
+        let reply = LocalReply::denied(&denial, true, error);
+        recorder.answered(&reply);
+        first.get_or_insert(reply);
+    }
+    first.filter(|_| !is_any_allowed).map_or(Ok(()), Err)
 }

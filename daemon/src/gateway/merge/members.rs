@@ -1,14 +1,15 @@
 //! The servers that a caller has at an endpoint, and requests to them in its name.
 
+use super::instructions;
 use crate::{
-    catalog::{Fetched, LIST_WAIT, ListKind, Listing, OWN_LIST},
+    catalog::{FetchedList, LIST_WAIT, ListKey, ListKind, Listing},
     drain::{Drain, Phase},
     gateway::{
         account,
         body::{ResponseBody, messages},
         call::{self, Request},
         context::RequestContext,
-        headers, identify,
+        error, headers, identify,
         record::Recorder,
         route::Dialect,
         state::Worker,
@@ -28,18 +29,17 @@ use http::Method;
 use proto::{
     http1::FieldName,
     mcp::{self, APPS_EXTENSION, Capabilities, Description, Era, TASKS_EXTENSION, bridge},
+    policy::Denial,
     printable,
     scan::{Envelope, Object, repair},
 };
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::{rc::Rc, sync::Arc};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// A list ends after so many pages in a row without a new entry: its server makes up cursors.
 const IDLE_PAGES_MAX: usize = 64;
-/// Most bytes of one server's instructions.
-const INSTRUCTIONS_BYTES: usize = 2 << 10;
 
 /// An id for a request of the gateway in a client's session. Clients count from zero, and integers below 2^20 stay integers when
 /// they are tagged.
@@ -164,24 +164,9 @@ impl<'a> Members<'a> {
                 .await
     }
 
-    /// For a client of this version, with the instructions of the servers that this node has heard from.
-    pub fn description(&self, version: &str) -> Description {
-        let instructions = self.all().into_iter().filter_map(|binding| {
-            let learned = self
-                .worker
-                .shared
-                .sessions
-                .profile(&binding.server)
-                .learned()?;
-            let text = learned.description.instructions.as_ref()?;
-            Some(format!(
-                "# {}\n\n{}",
-                Some(&*binding.server.prefix)
-                    .filter(|prefix| !prefix.is_empty())
-                    .unwrap_or(&binding.server.name),
-                &text[..text.floor_char_boundary(INSTRUCTIONS_BYTES)]
-            ))
-        });
+    /// The reply to the `initialize` or `server/discover` of a client of this version.
+    pub async fn description(&self, version: &str, greeting: &Envelope<'_>) -> Description {
+        let instructions = Box::pin(instructions::of_all(self, greeting)).await;
         let changing = json!({ "listChanged": true });
         let mut capabilities = json!({
             "tools": changing, "prompts": changing, "resources": { "listChanged": true, "subscribe": true },
@@ -197,7 +182,7 @@ impl<'a> Members<'a> {
         Description {
             capabilities,
             info: mcp::own_info(),
-            instructions: instructions.reduce(|all, one| all + "\n\n" + &one),
+            instructions,
         }
     }
 
@@ -268,82 +253,135 @@ impl<'a> Members<'a> {
         Box::pin(call::run(self.worker, &mut context, request, recorder)).await
     }
 
-    /// Whether the policy allows the method. What it does not is not even tried, which would be recorded as a denial.
+    /// Whether the policy allows the method. The gateway sends no other for itself, so that no denial is recorded.
     pub fn may(binding: &Binding, method: &str) -> bool {
-        binding
-            .policy
-            .as_ref()
-            .is_some_and(|policy| policy.check_method(method).is_ok())
+        Self::denial(binding, method).is_none()
+    }
+
+    pub fn denial<'b>(binding: &'b Binding, method: &str) -> Option<Denial<'b>> {
+        match &binding.policy {
+            Some(policy) => policy.check_method(method).err(),
+            None => Some(Denial::no_policy()),
+        }
     }
 
     /// Everything that a list on a shared connection depends on.
-    pub fn shared_key(&self, binding: &Binding, kind: ListKind) -> String {
+    pub fn shared_key(&self, binding: &Binding, kind: ListKind) -> ListKey {
         let (grant, server) = (&self.context.caller.grant.id, &binding.server);
         let policy = binding.policy.as_ref().map(|policy| &policy.revision);
         let Capabilities { bits, extensions } = &self.client.capabilities;
         let extensions = extensions.as_deref().map(fingerprint);
-        // A space comes first, so that no grant's key begins with `OWN_LIST`.
-        format!(
-            " {grant} {} {} {kind:?} {policy:?} {bits} {extensions:?}",
-            account::scope(self.context, server),
-            server.prefix
-        )
-    }
-
-    /// The key of the list that this client gets.
-    pub fn key(&self, binding: &Binding, kind: ListKind) -> String {
-        let shared = self.shared_key(binding, kind);
-        match self.own(binding) {
-            Some(session) => format!("{OWN_LIST}{}{shared}", session.name),
-            None => shared,
+        let scope = account::scope(self.context, server);
+        let prefix = &server.prefix;
+        ListKey {
+            server: server.name.clone(),
+            reader: format!("{kind:?} {grant} {scope} {prefix} {policy:?} {bits} {extensions:?}"),
+            is_of_session: false,
         }
     }
 
-    pub fn last(&self, binding: &Binding, kind: ListKind) -> Option<Arc<Listing>> {
-        let listings = &self.worker.shared.listings;
-        let last = listings.last(&self.key(binding, kind));
-        last.or_else(|| listings.last(&self.shared_key(binding, kind)))
+    /// The key of the list that this client gets.
+    pub fn key(&self, binding: &Binding, kind: ListKind) -> ListKey {
+        let mut key = self.shared_key(binding, kind);
+        if let Some(session) = self.own(binding) {
+            key.reader = format!("session {} {}", session.name, key.reader);
+            key.is_of_session = true;
+        }
+        key
     }
 
-    pub async fn fetch(&self, binding: &Binding, kind: ListKind) -> Fetched {
-        let (worker, context, client) = (
-            self.worker.clone(),
-            self.context.another(),
-            self.client.clone(),
-        );
-        let (key, asked) = (self.key(binding, kind), binding.clone());
-        let (is_own, last) = (key.starts_with(OWN_LIST), self.last(binding, kind));
+    pub fn last(&self, binding: &Binding, kind: ListKind) -> Option<Arc<Listing>> {
+        let catalog = &self.worker.shared.catalog;
+        let last = catalog.last(&self.key(binding, kind));
+        last.or_else(|| catalog.last(&self.shared_key(binding, kind)))
+    }
+
+    /// Asks a server for its list. A list that the policy denies is empty.
+    pub async fn fetch(&self, binding: &Binding, kind: ListKind) -> FetchedList {
+        if !Self::may(binding, kind.method()) {
+            return FetchedList::current(Arc::default());
+        }
+        let key = self.key(binding, kind);
+        let last = self.last(binding, kind);
         let has_whole = last.as_ref().is_some_and(|last| last.flaws.is_empty());
-        let fetch = async move {
-            let (shared, members) = (&worker.shared, Members::new(&worker, &context, &client));
-            let mut phases = shared.drain.subscribe();
-            // A shutdown does not wait for a list that no client waits for.
-            let stopping = Drain::reached(&mut phases, Phase::Stopping).then(|()| sleep(LIST_WAIT));
+        let is_own = key.is_of_session;
+        let asked = binding.clone();
+        let fetch = self.in_background(async move |members| {
             let mut listing = Listing::default();
-            let read = tokio::select! {
-                read = members.pages(&asked, is_own, kind, &mut listing) => read,
-                () = stopping => return Err("the gateway is stopping".to_owned()),
-            };
-            match read {
+            match members.pages(&asked, is_own, kind, &mut listing).await {
                 // A whole list that is a little older is better than a part of the present one.
                 Err(why) if has_whole || listing.entries.is_empty() => return Err(why),
                 Err(why) => listing.note_flaw(format!("its list breaks off: {why}")),
                 Ok(()) => {}
             }
-            Ok(listing)
-        };
+            Ok(listing.finished())
+        });
         let wait = match last {
             Some(_) => LIST_WAIT,
             None => self.context.view.bounds.list_wait,
         };
-        let mut fetched = self
-            .worker
-            .shared
-            .listings
-            .fetch(key, wait, Box::pin(fetch))
-            .await;
-        fetched.listing = fetched.listing.take().or(last);
+        let listings = &self.worker.shared.listings;
+        let request = (&*binding.server, kind.method());
+        let mut fetched = listings.fetch(&key, request, wait, fetch).await;
+        fetched.listing = fetched.listing.or(last);
         fetched
+    }
+
+    /// Makes requests to one server that may outlast the client's request. They get a turn of `Listings` first.
+    pub fn in_background<T, F: AsyncFnOnce(Members<'_>) -> Result<T, String>>(
+        &self,
+        requests: F,
+    ) -> impl Future<Output = Result<T, String>> + use<T, F> {
+        let worker = self.worker.clone();
+        let context = self.context.another();
+        let client = self.client.clone();
+        Box::pin(async move {
+            let mut phases = worker.shared.drain.subscribe();
+            // A shutdown does not wait for a list that no client waits for.
+            let stopping = Drain::reached(&mut phases, Phase::Stopping).then(|()| sleep(LIST_WAIT));
+            let in_turn = async {
+                let _turn = worker.shared.listings.turn(&context.caller.grant.id).await;
+                requests(Members::new(&worker, &context, &client)).await
+            };
+            tokio::select! {
+                result = in_turn => result,
+                () = stopping => Err("the gateway is stopping".to_owned()),
+            }
+        })
+    }
+
+    /// Sends a request and returns the response. `Listings` learns from it whether the server hangs.
+    pub async fn response(
+        &self,
+        binding: &Binding,
+        is_own: bool,
+        method: &'static str,
+        params: &Value,
+    ) -> Result<Vec<u8>, String> {
+        let listings = &self.worker.shared.listings;
+        let server = &binding.server;
+        let list_wait = self.context.view.bounds.list_wait;
+        let began = Instant::now();
+        // A session's own process may only be busy with that session's call, which says nothing to other callers.
+        if !is_own {
+            listings.expect_answer(server, method, began + list_wait);
+        }
+        let response = match self.request(&server.name, is_own, method, params).await {
+            Some(mut messages) => messages.response().await.map_err(|error| error.detail),
+            None => Err("the grant no longer has it".into()),
+        };
+        let response = response.map(Option::unwrap_or_default);
+        let took = began.elapsed();
+        let read = || Object::read(response.as_deref().unwrap_or_default()).unwrap_or_default();
+        let has_timed_out = took >= list_wait.min(server.timeout) && read().get("result").is_none();
+        let is_unreachable = took > LIST_WAIT
+            && read().child("error").text("message").as_deref() == Some(error::CONNECT.message);
+        if !has_timed_out && !is_unreachable {
+            listings.note_answer(server, method);
+        } else if !is_own {
+            listings.expect_answer(server, method, Instant::now());
+        }
+        response.map(|response| repair::text(&response).unwrap_or(response))
     }
 
     /// Adds all pages to the listing. An error says why the rest is missing.
@@ -359,23 +397,13 @@ impl<'a> Members<'a> {
             &binding.server,
             &self.context.view.bounds,
         );
-        if !Self::may(binding, kind.method()) {
-            return Ok(());
-        }
-        let _turn = shared.listings.turn(&self.context.caller.grant.id).await;
         let is_filtered =
             kind == ListKind::Tools && binding.policy.iter().any(|policy| policy.filters_lists());
         let (mut pages, mut params, mut idle) = (Pages::default(), json!({}), 0);
         loop {
-            let messages = self
-                .request(&server.name, is_own, kind.method(), &params)
-                .await;
-            let response = messages
-                .ok_or("the grant no longer has it")?
-                .response()
-                .await;
-            let response = response.map_err(|error| error.detail)?.unwrap_or_default();
-            let response = repair::text(&response).unwrap_or(response);
+            let response = self
+                .response(binding, is_own, kind.method(), &params)
+                .await?;
             let response = Object::read(&response).unwrap_or_default();
             let (page, error) = (response.child("result"), response.child("error"));
             if response.get("result").is_none() {

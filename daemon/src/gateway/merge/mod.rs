@@ -6,6 +6,7 @@
 //! [`Members`], so policies apply to them as at each server's own path.
 
 mod choose;
+mod instructions;
 mod listen;
 mod lists;
 mod members;
@@ -234,7 +235,10 @@ async fn own_answer(
                 .count_session()
                 .map_err(|unavailable| LocalReply::unavailable(&unavailable, id))?;
             let version = mcp::session_version(message.initialize_version().as_deref());
-            let mut result = members.description(version).initialized(version);
+            let mut result = members
+                .description(version, message)
+                .await
+                .initialized(version);
             result["capabilities"]["resources"]["subscribe"] = true.into();
             return Ok(OwnAnswer::Session(
                 text(result),
@@ -242,7 +246,12 @@ async fn own_answer(
             ));
         }
         ("subscriptions/listen", Era::Modern) => return Ok(OwnAnswer::Listen),
-        ("server/discover", Era::Modern) => text(members.description(mcp::MODERN[0]).discovered()),
+        ("server/discover", Era::Modern) => text(
+            members
+                .description(mcp::MODERN[0], message)
+                .await
+                .discovered(),
+        ),
         ("tools/list", era) if members.searches() => search::tools(era),
         ("tools/call", _) => search::find(members, message).await,
         ("tasks/list", Era::Legacy) if dialect.session.is_some() => session::tasks(members).await,

@@ -2,7 +2,7 @@
 
 use super::members::Members;
 use crate::{
-    catalog::{ListKind, Listed, may_be_shortened},
+    catalog::{ListEntry, ListKind, may_be_shortened},
     view::Binding,
 };
 use futures_util::future::join_all;
@@ -118,7 +118,7 @@ impl<'a, 'l> Prefixes<'a, 'l> {
         &mut self,
         members: &Members<'a>,
         kind: ListKind,
-        entries: Vec<(&'a Binding, &'l Listed)>,
+        entries: Vec<(&'a Binding, &'l ListEntry)>,
         unheard: &HashSet<&str>,
     ) {
         if !self.servers.contains_key("") {

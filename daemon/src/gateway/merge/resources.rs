@@ -3,7 +3,7 @@
 
 use super::{lists::Lists, members::Members};
 use crate::{
-    catalog::{ListKind, Listed},
+    catalog::{ListEntry, ListKind},
     view::Binding,
 };
 
@@ -58,7 +58,7 @@ impl<'a> Owners<'a> {
 
     fn by_lists(&self, uri: &str) -> Option<String> {
         let [resources, templates, tools] = &self.0;
-        let having = |lists: &Lists<'a>, claims: &dyn Fn(&Listed) -> bool| {
+        let having = |lists: &Lists<'a>, claims: &dyn Fn(&ListEntry) -> bool| {
             let entries = lists.all().filter(|(_, entry)| claims(entry));
             only(entries.map(|(binding, _)| binding)).transpose()
         };
@@ -71,7 +71,7 @@ impl<'a> Owners<'a> {
     }
 
     /// The only server that has a list of resources or templates with such entries. One whose list is missing may have them too.
-    fn only_one(&self, has: impl Fn(&[Listed]) -> bool) -> Option<String> {
+    fn only_one(&self, has: impl Fn(&[ListEntry]) -> bool) -> Option<String> {
         let lists = self.0[..2].iter().flat_map(|lists| &lists.0);
         let is_whole = self.0[0].0.iter().all(|(binding, fetched)| {
             fetched.is_current && Members::may(binding, ListKind::Resources.method())

@@ -65,7 +65,8 @@ pub fn dialect(
 
 /// Whether an endpoint for several servers puts its reply together from those of all.
 pub(super) fn is_listing(message: &Envelope<'_>) -> bool {
-    message.method.ends_with("/list") || message.method == "subscriptions/listen"
+    message.method.ends_with("/list")
+        || matches!(message.method, "subscriptions/listen" | "server/discover")
 }
 
 /// The session of a GET or DELETE.

@@ -1,0 +1,88 @@
+//! The servers' instructions, for `initialize` and `server/discover` at an endpoint for several.
+//!
+//! A server's profile has its instructions once the node has reached it. Until then the server is asked, on the connection
+//! that the client's first list will use. A server that tells callers apart is asked for every client, since it may write its
+//! instructions for one account.
+
+use super::members::{ClientInfo, Members};
+use crate::{
+    catalog::{Instructions, LIST_WAIT, ListKey, ListKind},
+    gateway::account,
+    view::Binding,
+};
+use futures_util::future::join_all;
+use proto::{
+    mcp::Capabilities,
+    scan::{Envelope, Object},
+};
+use serde_json::json;
+use tokio::time::Instant;
+
+const DISCOVER: &str = "server/discover";
+/// Most bytes of one server's instructions.
+const INSTRUCTIONS_BYTES: usize = 2 << 10;
+
+/// The instructions of all servers, each below its prefix. `greeting` is the client's `initialize` or `server/discover`.
+pub async fn of_all(members: &Members<'_>, greeting: &Envelope<'_>) -> Option<String> {
+    // Shared connections are kept apart by capabilities, and the session that will have these has not begun.
+    let client = ClientInfo {
+        capabilities: Capabilities::of(greeting),
+        session: None,
+    };
+    let members = Members::new(members.worker, members.context, &client);
+    let section = async |binding: &Binding| {
+        let text = of_server(&members, binding, greeting.method == DISCOVER).await?;
+        let prefix = Some(&*binding.server.prefix).filter(|prefix| !prefix.is_empty());
+        Some(format!(
+            "# {}\n\n{text}",
+            prefix.unwrap_or(&binding.server.name)
+        ))
+    };
+    let sections = join_all(members.all().into_iter().map(section)).await;
+    sections
+        .into_iter()
+        .flatten()
+        .reduce(|all, one| all + "\n\n" + &one)
+}
+
+async fn of_server(members: &Members<'_>, binding: &Binding, is_modern: bool) -> Option<String> {
+    let shared = &members.worker.shared;
+    let server = &binding.server;
+    let scope = account::scope(members.context, server);
+    if *scope == *server.name
+        && let Some(learned) = shared.sessions.profile(server).learned()
+    {
+        return learned.description.instructions.as_deref().map(cut);
+    }
+    let key = ListKey {
+        server: server.name.clone(),
+        reader: format!("{DISCOVER} {scope}"),
+        is_of_session: false,
+    };
+    // No process is started that the client's first list would not start. With `search`, that list starts none.
+    let is_listed = Members::may(binding, ListKind::Tools.method())
+        && !(is_modern && members.lacks_session(binding) == Some(true))
+        && !(members.searches() && server.http().is_none());
+    let hangs_from = shared.listings.hangs_from(server, DISCOVER);
+    let hangs = hangs_from.is_some_and(|from| from <= Instant::now());
+    if !is_listed || hangs || !Members::may(binding, DISCOVER) {
+        return shared.catalog.last::<Instructions>(&key)?.0.clone();
+    }
+    let asked = binding.clone();
+    let fetch = members.in_background(async move |members| {
+        let response = members
+            .response(&asked, false, DISCOVER, &json!({}))
+            .await?;
+        let response = Object::read(&response).unwrap_or_default();
+        response.get("result").ok_or("it did not describe itself")?;
+        let text = response.child("result").text("instructions");
+        Ok(Instructions(text.as_deref().map(cut)))
+    });
+    let wait = LIST_WAIT.min(members.context.view.bounds.list_wait);
+    let fetched = shared.listings.fetch(&key, (server, DISCOVER), wait, fetch);
+    fetched.await.listing?.0.clone()
+}
+
+fn cut(text: &str) -> String {
+    text[..text.floor_char_boundary(INSTRUCTIONS_BYTES)].to_owned()
+}
