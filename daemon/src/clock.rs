@@ -78,3 +78,8 @@ pub fn request_id() -> RequestId {
 pub fn message_id() -> u64 {
     1 << 52 | request_id().0 as u64 >> 12
 }
+
+/// Whether [`message_id`] could have returned this number.
+pub fn is_message_id(id: u64) -> bool {
+    id >> 52 == 1
+}

@@ -21,8 +21,9 @@ pub fn bytes(path: &Path, most: u64) -> io::Result<Vec<u8>> {
 
 /// A file that a running gateway reads again. Opening a pipe would wait for its writer.
 pub fn regular(path: &Path, most: u64) -> io::Result<Vec<u8>> {
-    match fs::metadata(path)?.is_file() {
-        true => bytes(path, most),
+    let found = fs::metadata(path)?;
+    match found.is_file() {
+        true => bounded_expecting(File::open(path)?, most, found.len()),
         false => Err(io::Error::other("not a regular file")),
     }
 }
@@ -71,7 +72,12 @@ fn decoded(bytes: &[u8]) -> io::Result<String> {
 }
 
 fn bounded(from: impl Read, most: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    bounded_expecting(from, most, 0)
+}
+
+/// With room for the `expected` bytes, one system call reads them all.
+fn bounded_expecting(from: impl Read, most: u64, expected: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(expected.min(most) as usize + 1);
     from.take(most + 1).read_to_end(&mut bytes)?;
     match bytes.len() as u64 > most {
         true => Err(io::Error::new(

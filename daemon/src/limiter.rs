@@ -9,8 +9,12 @@
 //!
 //! A counter is *active* (with a bucket and a holder) while it has quota or something to send. Then it is *idle*: a few
 //! dozen bytes that are kept until the ledger has passed the counter's window.
+//!
+//! `tollgate wrap` has no ledger. Its limiter takes quota from a `directory` instead.
 
 mod counter;
+mod counter_file;
+mod directory;
 mod idle;
 mod metrics;
 mod rate;
@@ -31,14 +35,16 @@ pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
 use crate::{lock, metrics::Ledger};
 use cluster::handle::{Clock, Error, Handle};
 use counter::{ChargeError, State};
+use directory::DirectoryQuota;
 use proto::{
     limit::{Charge, CounterKey, Kind, Limit, OnUnreachable},
-    policy::{Code, Usage},
+    policy::{Code, Policy, Usage},
     time::Now,
 };
 use reservation::{HeldCharge, PartialReservation};
 use state::LimiterState;
 use std::{
+    path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -50,12 +56,14 @@ const CLOSE: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Limiter {
     shared: Arc<LimiterState>,
+    /// Takes the place of the ledger and of the counters in `shared`.
+    directory: Option<Box<DirectoryQuota>>,
 }
 
 /// Why a call's charges could not be taken. All charges taken before were given back.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReserveError {
-    /// Index of the refused charge in the caller's list.
+    /// Index of the refused charge in the caller's list. It is beyond the list if no single charge is the reason.
     pub index: usize,
     /// `limit`, `unreachable`, `overloaded` (too many counters) or `rule` (too many distinct keys).
     pub code: Code,
@@ -64,11 +72,32 @@ pub struct ReserveError {
     pub retry_after_ms: Option<u64>,
 }
 
+impl ReserveError {
+    fn of(code: Code) -> Self {
+        Self {
+            index: usize::MAX,
+            code,
+            remaining: 0,
+            retry_after_ms: None,
+        }
+    }
+}
+
 impl Limiter {
     /// `counters_max`: beyond it, calls that need another counter are refused as overloaded. `clock` is the gateway's.
     pub fn new(handle: Handle, counters_max: usize, clock: Clock) -> Self {
         Self {
             shared: Arc::new(LimiterState::new(handle, counters_max, clock)),
+            directory: None,
+        }
+    }
+
+    /// Counts the limits of one policy in a state directory. It needs no background work, and a runtime of one thread.
+    pub fn in_directory(directory: PathBuf, policy: &Policy) -> Self {
+        let handle = Handle::disconnected(crate::clock::now());
+        Self {
+            directory: Some(DirectoryQuota::new(directory, policy).into()),
+            ..Self::new(handle, 0, Arc::new(crate::clock::now))
         }
     }
 
@@ -97,7 +126,10 @@ impl Limiter {
 
     /// Usage as this node knows it, without a request to the ledger.
     pub fn usage(&self) -> &dyn Usage {
-        self
+        match &self.directory {
+            Some(directory) => &**directory,
+            None => self,
+        }
     }
 
     /// Number of counters, active and idle.
@@ -149,6 +181,9 @@ impl Limiter {
         charges: &[Charge<'_>],
         now: Now,
     ) -> Result<Reservation, ReserveError> {
+        if let Some(directory) = &self.directory {
+            return directory.reserve(charges);
+        }
         let mut taking = PartialReservation {
             tickets: Reservation::default(),
             now,

@@ -2,7 +2,16 @@
 
 use crate::settings::LogSettings;
 use anyhow::Context as _;
+use std::{
+    fmt::{Debug, Display},
+    io::Write as _,
+};
+use tracing::{Event, Level, Metadata, field::Field};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
+use tracing_subscriber::{
+    Layer, Registry,
+    layer::{self, SubscriberExt as _},
+};
 
 /// The environment variable that overrules the configured level, e.g. `info,hyper=warn`.
 pub const LEVEL_VARIABLE: &str = "TOLLGATE_LOG";
@@ -30,6 +39,39 @@ pub fn init(settings: &LogSettings) -> anyhow::Result<()> {
         log::set_max_level(log::LevelFilter::Warn);
     }
     Ok(())
+}
+
+/// Writes a line to standard error, which the client of `wrap` or `connect` keeps as its server's log, or has closed.
+pub fn tell_user(message: impl Display) {
+    let line = format!(
+        "tollgate: {}\n",
+        proto::printable::line(&message.to_string())
+    );
+    let _ = std::io::stderr().write_all(line.as_bytes());
+}
+
+/// Installs the subscriber of `wrap` and `connect`, which tells the user of the gateway's warnings.
+pub fn init_for_user() {
+    let _ = tracing::subscriber::set_global_default(Registry::default().with(UserWarnings));
+}
+
+struct UserWarnings;
+
+impl Layer<Registry> for UserWarnings {
+    fn enabled(&self, metadata: &Metadata<'_>, _: layer::Context<'_, Registry>) -> bool {
+        *metadata.level() <= Level::WARN && metadata.target().starts_with(env!("CARGO_CRATE_NAME"))
+    }
+
+    fn on_event(&self, event: &Event<'_>, _: layer::Context<'_, Registry>) {
+        let mut parts = Vec::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "message" => parts.insert(0, format!("{value:?}")),
+            // There is one server, and the user has no other place to look a request up in.
+            "server" | "request" => {}
+            name => parts.push(format!("({name}: {value:?})")),
+        });
+        tell_user(parts.join(" "));
+    }
 }
 
 /// Forwards the warnings and errors of libraries that use the `log` crate. Their other messages describe normal work and

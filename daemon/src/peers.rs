@@ -3,12 +3,13 @@
 //! A stream begins with a [`Preface`], to which the other node replies with one byte. Only then does the request follow, as
 //! HTTP/1.1: until then it is certain that nothing was executed.
 
+use crate::{clock, lock};
 use cluster::handle::{Handle, RelayStream, Relayed};
 use dashmap::DashMap;
 use proto::{
     command::Role,
     id::NodeId,
-    location::{Locate, LocationKey},
+    location::{Locate, LocationKey, Locations},
 };
 use serde::{Deserialize, Serialize};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -55,6 +56,8 @@ pub enum Unreached {
 
 pub struct Peers {
     handle: Handle,
+    /// The locations of a process that has no cluster.
+    memory: Option<std::sync::Mutex<Locations>>,
     /// Nodes that do not reply: when that was first noticed, and when last.
     silent: DashMap<NodeId, (Instant, Instant)>,
     to_admin: mpsc::Sender<Relayed>,
@@ -66,6 +69,7 @@ impl Peers {
         let (to_admin, for_admin) = mpsc::channel(ADMIN_STREAMS_MAX);
         Self {
             handle,
+            memory: None,
             to_admin,
             for_admin: Mutex::new(for_admin),
             silent: DashMap::new(),
@@ -75,7 +79,15 @@ impl Peers {
     /// Of a node without a cluster.
     #[cfg(test)]
     pub fn none() -> Self {
-        Self::new(Handle::disconnected(crate::clock::now()))
+        Self::new(Handle::disconnected(clock::now()))
+    }
+
+    /// Of a process without a cluster, which keeps its locations in memory and reaches no other node.
+    pub fn in_memory() -> Self {
+        Self {
+            memory: Some(Default::default()),
+            ..Self::new(Handle::disconnected(clock::now()))
+        }
     }
 
     pub fn own(&self) -> NodeId {
@@ -84,7 +96,8 @@ impl Peers {
 
     /// Whether this node speaks with others at all, however many there are now.
     pub fn are_possible(&self) -> bool {
-        self.handle.role() == Role::Client || self.handle.local_addr().is_some()
+        self.memory.is_none()
+            && (self.handle.role() == Role::Client || self.handle.local_addr().is_some())
     }
 
     pub async fn others(&self) -> Vec<NodeId> {
@@ -99,11 +112,17 @@ impl Peers {
 
     /// `None`: there is none, or the ledger did not reply in time.
     pub async fn location(&self, key: LocationKey) -> Option<Arc<[u8]>> {
+        if let Some(memory) = &self.memory {
+            return lock(memory).get(key, clock::now().unix_ms);
+        }
         timeout(WAIT, self.handle.location(key)).await.ok()?.ok()?
     }
 
     /// The location that holds afterwards; `None`: the ledger did not reply in time.
     pub async fn locate(&self, locate: Locate) -> Option<Arc<[u8]>> {
+        if let Some(memory) = &self.memory {
+            return lock(memory).apply(&locate, clock::now().unix_ms);
+        }
         timeout(WAIT, self.handle.locate(locate)).await.ok()?.ok()?
     }
 

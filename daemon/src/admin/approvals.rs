@@ -7,7 +7,7 @@ use super::{
     operate::{ChangeError, ChangeResult, audited},
     quorum,
 };
-use crate::approvals::DeskError;
+use crate::approvals::ApprovalError;
 use http::StatusCode;
 use proto::{
     admin::{
@@ -48,7 +48,7 @@ pub(super) async fn answer(
             .desk
             .answer(id, &caller.name, request.yes, &request.note);
         let approval = match answered.await {
-            Err(DeskError::Refused(Refusal::NotNamed)) => {
+            Err(ApprovalError::Refused(Refusal::NotNamed)) => {
                 return Err(not_named(state, caller, id).await);
             }
             answered => answered.map_err(|error| failed(&request.id, error))?,
@@ -88,13 +88,13 @@ fn sees_arguments(caller: &Caller) -> bool {
     caller.role >= AdminRole::Approver
 }
 
-fn failed(id: &str, error: DeskError) -> ChangeError {
+fn failed(id: &str, error: ApprovalError) -> ChangeError {
     let status = match error {
-        DeskError::Cluster(error) => return error.into(),
-        DeskError::Refused(Refusal::Unknown) => StatusCode::NOT_FOUND,
-        DeskError::Refused(Refusal::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
-        DeskError::Refused(_) => StatusCode::CONFLICT,
-        DeskError::Directory(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        ApprovalError::Cluster(error) => return error.into(),
+        ApprovalError::Refused(Refusal::Unknown) => StatusCode::NOT_FOUND,
+        ApprovalError::Refused(Refusal::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
+        ApprovalError::Refused(_) => StatusCode::CONFLICT,
+        ApprovalError::Directory(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
     ChangeError::refused((status, format!("{id}: {error}")))
 }

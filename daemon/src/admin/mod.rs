@@ -58,7 +58,7 @@ pub use show::shortened;
 pub use warnings::{ToolNames, crowded_endpoints, warnings};
 
 use crate::{
-    approvals::Desk,
+    approvals::ApprovalStore,
     audit::Audit,
     catalog::Catalog,
     control::{ReloadError, ViewRequest},
@@ -91,7 +91,7 @@ pub struct AdminState {
     pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
-    pub desk: Arc<Desk>,
+    pub desk: Arc<ApprovalStore>,
     pub peers: Arc<Peers>,
     pub metrics: Arc<Metrics>,
     pub figures: FleetFigures,

@@ -1,7 +1,7 @@
 //! Gets the answers that a held call needs, and spends its yes: the part of holding that `serve` and `wrap` share.
 //! [`proto::held`] decides what each answer means.
 
-use super::desk::{Desk, DeskError, SpentYes};
+use super::store::{ApprovalError, ApprovalStore, SpentYes};
 use crate::{clock, hash::sha256, seal::Sealer};
 use futures_util::future::select_all;
 use proto::{
@@ -70,13 +70,13 @@ impl Seal for GrantSeal<'_> {
 /// The approvals that are spent for one attempt to forward a call. They are given back when this is dropped, unless the call
 /// may have been sent.
 pub struct Yes {
-    desk: Arc<Desk>,
+    desk: Arc<ApprovalStore>,
     spent: Vec<SpentYes>,
     pub may_be_sent: bool,
 }
 
 impl Yes {
-    fn new(desk: &Arc<Desk>) -> Self {
+    fn new(desk: &Arc<ApprovalStore>) -> Self {
         Self {
             desk: desk.clone(),
             spent: Vec::new(),
@@ -127,7 +127,7 @@ pub enum Settled<'a> {
 
 /// One request of a held call.
 pub struct Waiter<'a> {
-    pub desk: &'a Arc<Desk>,
+    pub desk: &'a Arc<ApprovalStore>,
     pub request: RequestId,
     /// The client shows forms to its user, and can be asked now.
     pub can_confirm: bool,
@@ -153,7 +153,7 @@ impl Waiter<'_> {
             Ok(Need::Approvals) => {}
         }
         let mut patience = pin!(patience);
-        let mut failure = DeskError::Refused(Refusal::Is(State::Used));
+        let mut failure = ApprovalError::Refused(Refusal::Is(State::Used));
         for _ in 0..READS_MAX {
             let approvals = match self.approvals(call, progress).await {
                 Ok(approvals) => approvals,
@@ -176,7 +176,7 @@ impl Waiter<'_> {
                 Standing::Approved => match self.spend(&approvals).await {
                     Ok(yes) => return Settled::Cleared(yes),
                     // Another call was quicker, or the yes has ended: the next reading says which.
-                    Err(DeskError::Refused(_)) => {}
+                    Err(ApprovalError::Refused(_)) => {}
                     Err(error) => {
                         failure = error;
                         break;
@@ -192,7 +192,7 @@ impl Waiter<'_> {
         &self,
         call: &HeldCall,
         progress: &mut Progress,
-    ) -> Result<Vec<Approval>, DeskError> {
+    ) -> Result<Vec<Approval>, ApprovalError> {
         let mut approvals = Vec::new();
         for inquiry in &call.approvals {
             if let Some(id) = progress.approval(inquiry.fingerprint)
@@ -215,7 +215,7 @@ impl Waiter<'_> {
     }
 
     /// Spends all or none. In a task of its own, a yes that is spent just as the client leaves is given back.
-    async fn spend(&self, approvals: &[Approval]) -> Result<Yes, DeskError> {
+    async fn spend(&self, approvals: &[Approval]) -> Result<Yes, ApprovalError> {
         let (mut yes, request) = (Yes::new(self.desk), self.request);
         let all: Vec<(ApprovalId, Fingerprint)> = (approvals.iter())
             .map(|approval| (approval.id, approval.fingerprint))
@@ -238,11 +238,11 @@ impl Waiter<'_> {
 }
 
 /// For a call whose approval cannot be asked for, or spent.
-fn denial(error: &DeskError) -> Denial<'static> {
+fn denial(error: &ApprovalError) -> Denial<'static> {
     let (code, retry_after_ms) = match error {
-        DeskError::Refused(_) => (Code::Overloaded, Some(60_000)),
-        DeskError::Cluster(_) if !error.needs_upgrade() => (Code::Unreachable, Some(1_000)),
-        DeskError::Cluster(_) | DeskError::Directory(_) => (Code::Unreachable, None),
+        ApprovalError::Refused(_) => (Code::Overloaded, Some(60_000)),
+        ApprovalError::Cluster(_) if !error.needs_upgrade() => (Code::Unreachable, Some(1_000)),
+        ApprovalError::Cluster(_) | ApprovalError::Directory(_) => (Code::Unreachable, None),
     };
     let message = format!("This call needs approval, and was not executed: {error}");
     Denial {

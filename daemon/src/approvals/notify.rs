@@ -1,7 +1,7 @@
 //! Tells webhooks of each approval that opens. The leading voter does, apart from every call, and records each delivery in the
 //! cluster: its successor repeats only what was in flight.
 
-use super::{Desk, message};
+use super::{ApprovalStore, message};
 use crate::{
     clock, hash,
     http_client::HttpClient,
@@ -25,7 +25,7 @@ const REPLY_WAIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(64);
 
 /// Runs until it is dropped.
-pub async fn notify(views: Arc<ActiveView>, desk: Arc<Desk>, cluster: Handle) {
+pub async fn notify(views: Arc<ActiveView>, desk: Arc<ApprovalStore>, cluster: Handle) {
     let mut changes = views.subscribe();
     while let Some(view) = views.load() {
         let sender = |webhook| Sender {
@@ -61,7 +61,7 @@ enum Delivery {
 struct Sender<'a> {
     webhook: &'a Webhook,
     view: &'a View,
-    desk: &'a Desk,
+    desk: &'a ApprovalStore,
     cluster: &'a Handle,
 }
 
@@ -73,7 +73,7 @@ impl Sender<'_> {
             if self.cluster.local().leader != Some(self.cluster.node()) {
                 continue;
             }
-            let Ok(page) = self.desk.read(Desk::OPEN_IDS).await else {
+            let Ok(page) = self.desk.read(ApprovalStore::OPEN_IDS).await else {
                 continue;
             };
             known.retain(|id, _| page.open.contains(id));

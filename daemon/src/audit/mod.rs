@@ -9,6 +9,7 @@
 //! for the other sinks, in `recent`.
 
 mod batch;
+mod directory;
 mod file;
 mod queue;
 pub mod read;
@@ -21,6 +22,7 @@ mod suppress;
 mod syslog;
 mod writer;
 
+pub use directory::DirectoryTrail;
 pub use shared_file::SharedFile;
 
 use crate::{
@@ -92,6 +94,17 @@ struct Shared {
 }
 
 impl Shared {
+    fn new(queue: usize, source: Source) -> Self {
+        Self {
+            queue: LineQueue::new(queue.max(1)),
+            ready: AtomicBool::new(true),
+            refused: AtomicU64::new(0),
+            hurry: Notify::new(),
+            suppressor: Mutex::default(),
+            source,
+        }
+    }
+
     /// Whether that is a change.
     fn set_ready(&self, ready: bool) -> bool {
         self.ready.swap(ready, Relaxed) != ready
@@ -114,6 +127,18 @@ impl Audit {
         Self::start_with(out, source, settings.queue, now_ms)
     }
 
+    /// A trail without a sink, which gives no permits. The gateway of `tollgate wrap` records in a [`DirectoryTrail`].
+    pub fn closed() -> Self {
+        let shared = Shared::new(1, Source::Memory(Arc::default()));
+        shared.set_ready(false);
+        Self {
+            rejections: mpsc::channel(1).0,
+            operations: mpsc::channel(1).0,
+            commands: mpsc::channel(1).0,
+            shared: shared.into(),
+        }
+    }
+
     /// Where this node's records can be read.
     pub fn source(&self) -> Source {
         self.shared.source.clone()
@@ -128,14 +153,7 @@ impl Audit {
         let (rejections, rejections_taken) = mpsc::channel(REJECTIONS);
         let (operations, operations_taken) = mpsc::channel(OPERATIONS);
         let (commands, commands_taken) = mpsc::channel(COMMANDS);
-        let shared = Arc::new(Shared {
-            queue: LineQueue::new(queue.max(1)),
-            ready: AtomicBool::new(true),
-            refused: AtomicU64::new(0),
-            hurry: Notify::new(),
-            suppressor: Mutex::default(),
-            source,
-        });
+        let shared = Arc::new(Shared::new(queue, source));
         let writer = Writer {
             out,
             shared: shared.clone(),

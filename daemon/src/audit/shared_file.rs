@@ -1,11 +1,11 @@
 //! A trail that several processes append to, without a writer's thread: that of `tollgate wrap`.
 
 use super::rotated::{RotatedFiles, end_last_line};
-use crate::clock;
+use crate::{clock, sys::files::create_private_directory};
 use std::{
-    fs::{self, DirBuilder, File, TryLockError},
+    fs::{self, File, TryLockError},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -36,10 +36,10 @@ impl SharedFile {
     /// Appends whole lines, and makes the file and its directory if they are missing.
     pub fn append(&self, lines: &[u8]) -> io::Result<()> {
         let closed = RotatedFiles::beside(&self.0);
-        let mut directory = DirBuilder::new();
-        directory.recursive(true).mode(0o700);
-        directory.create(closed.directory())?;
-        let (mut file, is_locked) = self.open()?;
+        let (mut file, is_locked) = self.open().or_else(|_| {
+            create_private_directory(closed.directory())?;
+            self.open()
+        })?;
         end_last_line(&mut file)?;
         file.write_all(lines)?;
         // The lines are written, so a rotation that fails is only tried again.

@@ -4,7 +4,7 @@ use super::{
     status::{Gateway, print},
     table::{plain, table},
 };
-use crate::approvals::Desk;
+use crate::approvals::ApprovalStore;
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval, GetApprovals},
@@ -154,7 +154,7 @@ impl Source {
 
 fn at_desk<T>(
     state: &Path,
-    work: impl AsyncFnOnce(Desk) -> anyhow::Result<T>,
+    work: impl AsyncFnOnce(ApprovalStore) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     ensure!(
         state.is_dir(),
@@ -162,7 +162,7 @@ fn at_desk<T>(
         state.display()
     );
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    runtime.block_on(work(Desk::in_directory(state.to_owned())))
+    runtime.block_on(work(ApprovalStore::in_directory(state.to_owned())))
 }
 
 /// Nothing else tells the user from an agent of that user who has come across the command.

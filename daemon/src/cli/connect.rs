@@ -1,8 +1,13 @@
 //! `tollgate connect`
 
 use super::{LOCAL_ENDPOINTS, login::SignInArgs, remote::RemoteArgs};
-use crate::{config, wrap};
+use crate::{
+    config,
+    wrap::{self, Setup, WrappedServer},
+};
 use anyhow::Context as _;
+use proto::policy;
+use std::time::Duration;
 use std::{path::PathBuf, process::ExitCode};
 
 /// Arguments of `tollgate connect`.
@@ -50,5 +55,21 @@ pub fn run(mut args: ConnectArgs) -> anyhow::Result<ExitCode> {
     let (server, browser) = args
         .sign_in
         .apply(&args.remote.server(&url, &args.headers)?)?;
-    wrap::remote::run(server, browser, None)
+    wrap::run(WrappedServer::Remote(server, browser), allowing_all()?)
+}
+
+/// The other side decides. Nothing is counted, held or recorded here, so there is no state directory.
+fn allowing_all() -> anyhow::Result<Setup> {
+    let site = super::wrap::site("connect")?;
+    let policy = policy::load(r#"{"version": "1", "default": "allow"}"#)
+        .and_then(|loaded| policy::compile(&loaded.policy, site));
+    Ok(Setup {
+        policy: policy.ok().context("the built-in policy cannot be used")?,
+        extra_methods: None,
+        state_directory: PathBuf::new(),
+        trail: None,
+        hold: Duration::ZERO,
+        server_identity: String::new(),
+        server_label: String::new(),
+    })
 }

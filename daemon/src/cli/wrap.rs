@@ -2,17 +2,19 @@
 
 use super::{login::SignInArgs, remote::RemoteArgs};
 use crate::{
+    audit::DirectoryTrail,
     bounds::Bounds,
     config::units::HumanDuration,
     hash::fingerprint,
     view::ApprovalSettings,
-    wrap::{self, Filter, Trail},
+    wrap::{self, Setup, WrappedServer},
 };
 use anyhow::{Context as _, anyhow};
+use clap::builder::NonEmptyStringValueParser;
 use proto::{
     doc::{Problem, Severity},
     limit::HashKey,
-    policy::{self, compile::Site, report::problems_text},
+    policy::{self, Policy, compile::Site, report::problems_text},
 };
 use std::{
     env,
@@ -41,6 +43,9 @@ pub struct WrapArgs {
     /// Whether calls are recorded in the state directory, for `tollgate audit --wrap`
     #[arg(long, value_name = "WHEN", default_value = "auto")]
     audit: Recording,
+    /// A method that passes although no version of MCP has it, such as a vendor's own; may be repeated
+    #[arg(long = "extra-method", value_name = "METHOD", value_parser = NonEmptyStringValueParser::new())]
+    extra_methods: Vec<String>,
     /// A server at a URL, instead of a command
     #[arg(long, value_name = "URL", conflicts_with = "command")]
     upstream: Option<String>,
@@ -75,23 +80,16 @@ enum Recording {
 
 /// Runs `tollgate wrap`.
 pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
-    let hold = args
-        .hold
-        .map_or(ApprovalSettings::default().hold, |hold| hold.0);
-    let (server, label) = server_identity(&args);
-    let (filter, trail) = filter(&args.policy, args.state, &args.command, args.audit)?;
-    let filter = filter.holding(&server, label, hold);
-    let ended = match &args.upstream {
+    let setup = setup(&args)?;
+    let server = match &args.upstream {
         Some(url) => {
-            let (server, browser) = args
-                .sign_in
-                .apply(&args.remote.server(url, &args.headers)?)?;
-            wrap::remote::run(server, browser, Some(filter))
+            let server = args.remote.server(url, &args.headers)?;
+            let (server, browser) = args.sign_in.apply(&server)?;
+            WrappedServer::Remote(server, browser)
         }
-        None => wrap::command::run(&args.command, filter),
+        None => WrappedServer::Command(args.command),
     };
-    trail.close();
-    ended
+    wrap::run(server, setup)
 }
 
 /// All that can choose the server or its account, and the server in a few words.
@@ -125,12 +123,17 @@ fn server_identity(args: &WrapArgs) -> (String, String) {
 }
 
 /// Records call the server by the name of its policy's file.
-fn trail(policy: &Path, state: &Path, recording: Recording) -> anyhow::Result<Trail> {
+fn trail(args: &WrapArgs, policy: &Policy, state: &Path) -> anyhow::Result<Option<DirectoryTrail>> {
+    let recording = args.audit;
     if recording == Recording::Off {
-        return Ok(Trail::default());
+        return Ok(None);
     }
-    let server = policy.file_stem().unwrap_or_default().to_string_lossy();
-    let opened = Trail::open(state, &server).with_context(|| {
+    let server = args
+        .policy
+        .file_stem()
+        .unwrap_or_default()
+        .to_string_lossy();
+    let opened = DirectoryTrail::open(state, &server, &policy.limits).with_context(|| {
         format!(
             "no audit trail can be kept in {} (--state names another directory)",
             state.display()
@@ -140,18 +143,14 @@ fn trail(policy: &Path, state: &Path, recording: Recording) -> anyhow::Result<Tr
         // A policy without limits needs no directory, and works where there is none to write to.
         Err(error) if recording == Recording::Auto => {
             remark!("tollgate: warning: calls are not recorded: {error:#}");
-            Ok(Trail::default())
+            Ok(None)
         }
-        opened => opened,
+        opened => opened.map(Some),
     }
 }
 
-fn filter(
-    path: &Path,
-    state: Option<PathBuf>,
-    command: &[OsString],
-    recording: Recording,
-) -> anyhow::Result<(Filter, Trail)> {
+fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
+    let path = &args.policy;
     // Clients start their servers in directories that their users do not expect.
     let absolute = std::path::absolute(path)?;
     let text = crate::file::document(path)
@@ -174,24 +173,20 @@ fn filter(
     for line in problems_text(&warnings.cloned().collect::<Vec<_>>(), &file).lines() {
         remark!("tollgate: {line}");
     }
-    let site = Site {
-        server: "wrap",
-        policy: &file,
-        // Keys of counters never leave the user's own directory.
-        secret: &HashKey([0; 16]),
-        sessions_per_grant: Bounds::default().session_limit_factor.try_into()?,
-    };
-    let policy = policy::compile(&loaded.policy, site).map_err(unusable)?;
+    let policy = policy::compile(&loaded.policy, site(&file)?).map_err(unusable)?;
     if policy.approvers().next().is_some() {
         remark!(
             "tollgate: warning: only you answer here, by your user's name: leave `by` and `needs` out of the policy"
         );
     }
-    let state = state.or_else(|| Some(default_states()?.join(fingerprint(&file))));
+    let state = args
+        .state
+        .clone()
+        .or_else(|| Some(default_states()?.join(fingerprint(&file))));
     let state = state
         .context("there is no home directory to count limits in: name a directory with --state")?;
     let (arguments, dir) = (
-        command.get(1..).unwrap_or_default(),
+        args.command.get(1..).unwrap_or_default(),
         env::current_dir().ok(),
     );
     let mut files = vec![absolute];
@@ -200,11 +195,29 @@ fn filter(
     for warning in super::exposure::of_command(arguments, dir.as_deref(), &files) {
         remark!("tollgate: warning: {warning}");
     }
-    let trail = trail(path, &state, recording)?;
-    Ok((
-        Filter::new(policy, loaded, state).recording(trail.clone()),
-        trail,
-    ))
+    let (server_identity, server_label) = server_identity(args);
+    Ok(Setup {
+        trail: trail(args, &policy, &state)?,
+        policy,
+        extra_methods: Some(args.extra_methods.clone()),
+        state_directory: state,
+        hold: args
+            .hold
+            .map_or(ApprovalSettings::default().hold, |hold| hold.0),
+        server_identity,
+        server_label,
+    })
+}
+
+/// Where the policy with this name applies.
+pub(super) fn site(policy: &str) -> anyhow::Result<Site<'_>> {
+    Ok(Site {
+        server: wrap::NAME,
+        policy,
+        // Keys of counters never leave the user's own directory.
+        secret: &HashKey([0; 16]),
+        sessions_per_grant: Bounds::default().session_limit_factor.try_into()?,
+    })
 }
 
 /// The directory of all state directories that nobody has named.

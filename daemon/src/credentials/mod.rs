@@ -16,6 +16,7 @@ pub mod page;
 mod record;
 mod rejected;
 mod renew;
+mod shared_sign_in;
 pub mod stand_in;
 mod store;
 mod tokens;
@@ -24,6 +25,7 @@ pub mod user;
 pub use challenge::Challenge;
 pub use node::{CALLBACK, Holder, checked_key, grant_holder, person_holder};
 pub use rejected::Rejection;
+pub use shared_sign_in::SharedSignIn;
 pub use store::{SHARED, open_stored};
 
 use crate::{

@@ -63,7 +63,9 @@ pub fn forwarded(context: &RequestContext) -> impl Iterator<Item = Field<'_>> {
 }
 
 fn account(context: &RequestContext, server: &Server) -> Option<Account> {
-    let auth = server.auth().filter(|auth| auth.differs_by_caller())?;
+    let auth = server
+        .auth()
+        .filter(|auth| auth.differs_by_caller() || auth.is_of_user())?;
     let (person, mut account) = (context.caller.person.as_deref(), Account::default());
     let mut headers = from_client(auth, &context.headers);
     for header in &auth.claims {

@@ -1,20 +1,23 @@
 //! Batches (2025-03-26 alone): every message is decided about and forwarded by itself, in order; the replies are one stream.
 
 use super::{
-    body::{ResponseBody, event_stream, pipe, respond},
+    body::{ResponseBody, event_stream, respond},
     call::Request,
     context::RequestContext,
     error::{self, LocalReply},
     merge,
+    one_stream::{ReplyReader, send_reply},
     record::Recorder,
     route::{self},
     state::{SharedState, Worker},
+    stream::KEEP_ALIVE,
 };
 use crate::http_io::Response;
 use bytes::Bytes;
 use http::Method;
 use proto::scan::Envelope;
-use std::rc::Rc;
+use std::{pin::pin, rc::Rc};
+use tokio::time::timeout;
 
 /// The one version that has batches.
 const VERSION: &str = "2025-03-26";
@@ -53,10 +56,12 @@ pub async fn run(
     let pieces: Vec<_> = messages.iter().map(piece).collect();
     let has_requests = pieces.iter().any(|(_, id)| id.is_some());
     let (out, events) = ResponseBody::events();
+    let comments = out.clone();
     let work = async move {
+        let caller = &*context;
         let mut recorder = Some(recorder);
         for (index, (piece, id)) in pieces.into_iter().enumerate() {
-            let mut context = context.another();
+            let mut context = caller.another();
             context.batch_index = Some(index as u32);
             context.take_permit();
             let recorder = match recorder.take() {
@@ -64,8 +69,8 @@ pub async fn run(
                 None => Recorder::begin(&worker.shared, &mut context, &Method::POST).await,
             };
             let reply = merge::run(&worker, &mut context, Request::Message(piece), recorder).await;
-            if id.is_some() {
-                pipe(reply, id.as_deref(), &context, &out).await;
+            if let Some(id) = &id {
+                send_reply(ReplyReader::new(&worker, caller, id, reply), &out).await;
             }
         }
     };
@@ -74,6 +79,11 @@ pub async fn run(
         return respond(LocalReply::own(None, ""));
     }
     // A client that leaves cancels nothing here: the work goes on, and its replies are dropped.
-    tokio::task::spawn_local(work);
+    tokio::task::spawn_local(async move {
+        let mut work = pin!(work);
+        while timeout(KEEP_ALIVE, &mut work).await.is_err() {
+            let _ = comments.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
+        }
+    });
     event_stream(events)
 }

@@ -248,7 +248,15 @@ pub async fn pipe(
                 send(mcp::error(id, -32603, &error.detail, None)).await;
                 false
             }
-            Ok(_) => false,
+            Ok(_) => {
+                // A server that has ended its stream to be polled continues after this event.
+                if let Some(last_id) = &messages.resumption.last_id {
+                    let _ = out
+                        .send(Ok(format!("id: {last_id}\ndata:\n\n").into()))
+                        .await;
+                }
+                false
+            }
             Err(_) => out
                 .send(Ok(Bytes::from_static(b": keep-alive\n\n")))
                 .await

@@ -85,13 +85,13 @@ impl Checks<'_> {
             Era::Modern => (self.message.meta_version.as_deref()).unwrap_or(mcp::MODERN[0]),
             Era::Legacy => session.map_or(mcp::LEGACY[0], |session| session.version),
         };
-        let subject = Subject::of(
-            self.message,
-            self.era,
-            Some(version),
-            &binding.server.extra_methods,
-        )
-        .map_err(|violation| LocalReply::violation(&violation, id))?;
+        let sole_client = self.shared.sole_client.as_ref();
+        let extra_methods = &binding.server.extra_methods;
+        let subject = match sole_client {
+            None => Subject::of(self.message, self.era, Some(version), extra_methods),
+            Some(client) => client.subject(self.message, self.era, extra_methods),
+        };
+        let subject = subject.map_err(|violation| LocalReply::violation(&violation, id))?;
         let policy = binding.policy.as_deref();
         let tools = policy
             .filter(|policy| policy.reads_arguments())
@@ -105,7 +105,7 @@ impl Checks<'_> {
         let caller = Caller {
             grant: self.context.caller.owner(),
             keys: Some(&binding.keys),
-            session: session.as_deref(),
+            session: sole_client.map_or(session.as_deref(), |client| Some(&client.session)),
             types: tools
                 .as_ref()
                 .and_then(|tools| tools.types(subject.tool()?)),
@@ -170,7 +170,11 @@ impl Checks<'_> {
             self.claims().note_question(earlier);
         }
         let Some(charge) = charges.get(refused.index) else {
-            return Err(error::INTERNAL.reply(id));
+            let why = "The call could not be counted; no limit was reached";
+            return Err(denied(
+                &Denial::new(refused.code, "(gateway)", why),
+                recorder,
+            ));
         };
         let denial = match refused.code {
             Code::Limit => {

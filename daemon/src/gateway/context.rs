@@ -48,14 +48,32 @@ pub struct RequestContext {
 impl RequestContext {
     /// For a further request in the same caller's name, which arrives now. It has no permit yet.
     pub fn another(&self) -> Box<Self> {
-        let now = clock::now();
+        let mut context = Self::new(
+            self.caller.clone(),
+            self.headers.clone(),
+            self.connection,
+            self.view.clone(),
+            clock::now(),
+        );
+        context.began_ns = self.began_ns;
+        context
+    }
+
+    /// For a request that arrives `now`. It has no permit yet.
+    pub fn new(
+        caller: Rc<Caller>,
+        headers: Fields,
+        connection: ConnectionInfo,
+        view: Arc<View>,
+        now: Now,
+    ) -> Box<Self> {
         Box::new(Self {
-            caller: self.caller.clone(),
-            headers: self.headers.clone(),
-            connection: self.connection,
-            view: self.view.clone(),
+            caller,
+            headers,
+            connection,
+            view,
             arrived: now,
-            began_ns: self.began_ns,
+            began_ns: now.boot_ns,
             now,
             read_ns: now.boot_ns,
             permit: None,

@@ -133,7 +133,7 @@ async fn check(
         Checked::Waits(need) => return Ok(Decision::Wait(need)),
     };
     let direct = message.target.direct();
-    if envelope.method != "tools/call" && shares_tasks(direct) {
+    if envelope.method != "tools/call" && shares_tasks(direct) && shared.sole_client.is_none() {
         if envelope.method == "tasks/list" && direct.and_then(Connection::session_id).is_none() {
             // Without a session the server would list the tasks of all grants.
             return Err(LocalReply::unknown_method(id, era, envelope.method));
@@ -290,7 +290,7 @@ fn edited(
 ) -> Result<Bytes, LocalReply> {
     let envelope = message.envelope;
     let mut edits = Edits::of(envelope, terms.scan);
-    if matches!(terms.kind, ExchangeKind::Initialize) {
+    if matches!(terms.kind, ExchangeKind::Initialize) && message.target.direct().is_none() {
         // A server that echoed a version without sessions would begin one that no version knows.
         let named = envelope.initialize_version();
         let version = mcp::session_version(named.as_deref());

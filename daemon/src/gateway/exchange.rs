@@ -337,8 +337,9 @@ impl Terms {
         match self.kind {
             ExchangeKind::Request | ExchangeKind::List if self.answered => AfterClient::Over,
             ExchangeKind::Request | ExchangeKind::List => match self.era {
-                Era::Legacy => AfterClient::GoesOn,
-                Era::Modern => AfterClient::Cancelled,
+                Era::Legacy if self.shared.sole_client.is_none() => AfterClient::GoesOn,
+                // A sole client leaves a request only by cancelling it.
+                Era::Legacy | Era::Modern => AfterClient::Cancelled,
             },
             // A cancellation that a client sends before it exits must arrive.
             ExchangeKind::Close | ExchangeKind::Other => AfterClient::GoesOn,

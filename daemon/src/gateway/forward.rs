@@ -206,6 +206,10 @@ async fn is_mismatch(
     let Some(access) = worker.access(&terms.caller, bounds) else {
         return false;
     };
+    if worker.shared.sole_client.is_some() && terms.session.is_none() {
+        // The client hears the rejection, and tries another era itself.
+        return false;
+    }
     let (Some(session), Some(client)) = (&terms.session, &terms.client) else {
         if !may_be_mismatch(status) {
             // This status may come from a tool that has run, unless the URL is that of a stream of HTTP+SSE.

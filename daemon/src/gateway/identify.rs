@@ -99,6 +99,31 @@ pub fn identify(
     Ok(context)
 }
 
+/// The context of a caller that sends no HTTP requests, and has this credential without showing it.
+pub fn without_request(
+    shared: &SharedState,
+    credential: Credential,
+    endpoint: &str,
+) -> Option<Box<RequestContext>> {
+    let view = shared.views.load()?;
+    let now = clock::now();
+    let caller = caller(shared, &view, credential, endpoint, None, now.unix_ms).ok()?;
+    let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
+    let connection = ConnectionInfo {
+        peer: nowhere,
+        local: nowhere,
+        is_tls: false,
+        via: None,
+    };
+    Some(RequestContext::new(
+        caller.into(),
+        Fields::default(),
+        connection,
+        view,
+        now,
+    ))
+}
+
 /// After [`identify`] has failed: checks a token that is new to this node, or rejects the request.
 pub async fn again(
     shared: &SharedState,

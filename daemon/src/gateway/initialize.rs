@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{
     clock,
-    credentials::stand_in,
     sessions::{Access, Found, Link, Owner, Session, Way},
     upstream::{Call, Error, ErrorKind, Reply, client::is_outage, duplex, messages::Messages},
     view::State,
@@ -46,7 +45,7 @@ pub async fn initialize(
         counted.map_err(|unavailable| Failure::of(unavailable, id))?;
     }
     let reply = if Box::pin(unconnected::is_absent(shared, &terms.caller)).await {
-        let result = stand_in::description()
+        let result = unconnected::description(shared)
             .initialized(session.version)
             .to_string();
         duplex::json(

@@ -277,5 +277,6 @@ pub fn notes_tools(terms: &Terms, target: &Target) -> bool {
             .is_some_and(|policy| policy.reads_arguments() || policy.names_tools())
             || terms.is_translated
             || terms.caller.is_member
+            || terms.shared.sole_client.is_some()
             || target.direct().is_none())
 }

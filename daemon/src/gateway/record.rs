@@ -4,6 +4,7 @@ use super::{
     access::Caller,
     context::{ConnectionInfo, RequestContext},
     error::LocalReply,
+    sole_client::RequestReport,
     state::SharedState,
 };
 use crate::{
@@ -27,7 +28,7 @@ use proto::{
     scan::{Envelope, Kind},
     time::Now,
 };
-use std::sync::Arc;
+use std::{rc::Rc, sync::Arc};
 
 /// The record of one request in the making. Dropping it writes it: there is no other way to write one, and none not to.
 /// Boxed, since every stage hands it to the next: moved by value it would be copied each time.
@@ -51,6 +52,8 @@ pub struct Recorder {
     reservation: Option<Reservation>,
     /// `None`: no spans are exported. The trace is boxed, since every idle stream keeps its recorder.
     trace: Option<Box<Trace>>,
+    /// Takes the place of the audit trail where the gateway has a sole client.
+    report: Option<Rc<RequestReport>>,
 }
 
 impl Recorder {
@@ -61,7 +64,7 @@ impl Recorder {
         verb: &Method,
     ) -> Box<Self> {
         let mut permit = shared.audit.try_slot();
-        if permit.is_none() {
+        if permit.is_none() && shared.sole_client.is_none() {
             permit = Box::pin(shared.audit.slot(context.view.bounds.audit_wait))
                 .await
                 .ok();
@@ -117,6 +120,7 @@ impl Recorder {
             left_ns: None,
             forwarded: false,
             reservation: None,
+            report: (shared.sole_client.as_ref()).map(|client| RequestReport::new(client).into()),
             trace: shared.spans.as_ref().map(|spans| {
                 let server = caller.upstream.as_ref().map(|(server, _)| server);
                 Box::new(Trace::begin(spans, &context.headers, server))
@@ -134,7 +138,11 @@ impl Recorder {
 
     /// Whether the line has its place in the queue.
     pub fn has_permit(&self) -> bool {
-        self.permit.is_some()
+        let can_record = |report: &RequestReport| self.record.tool.is_none() || report.can_record();
+        self.permit.is_some() || self.report.as_deref().is_some_and(can_record)
+    }
+    pub fn report(&self) -> Option<&Rc<RequestReport>> {
+        self.report.as_ref()
     }
     pub fn trace(&mut self) -> Option<&mut Trace> {
         self.trace.as_deref_mut()
@@ -238,6 +246,9 @@ impl Recorder {
     /// Notes that the request goes upstream.
     pub fn forwarding(&mut self) {
         self.forwarded = true;
+        if let Some(report) = &self.report {
+            report.note_forwarding();
+        }
         self.server.call_started();
     }
     /// Notes the gateway's own answer, which ends the request.
@@ -264,6 +275,9 @@ impl Recorder {
     /// Keeps for operators why the server has failed.
     pub fn explain(&self, code: &'static str, detail: &str) {
         self.server.health.explain(code, detail);
+        if let Some(report) = &self.report {
+            report.note_failure(code, detail);
+        }
         if let Some(bound) = Bound::named_in(detail) {
             self.refused_by(bound);
         }
@@ -376,9 +390,15 @@ impl Recorder {
     pub fn hold(&mut self, reservation: Reservation) {
         self.reservation = Some(reservation);
     }
-    /// Takes the permits of limits on calls in flight, which the settlement would release.
+    /// Takes the permits of limits on calls in flight, which the settlement would release. Those of a sole client go to its
+    /// report instead, since its front knows when the call is over.
     pub fn take_permits(&mut self) -> Option<Reservation> {
-        self.reservation.as_mut().map(Reservation::take_permits)
+        let permits = self.reservation.as_mut()?.take_permits();
+        let Some(report) = &self.report else {
+            return Some(permits);
+        };
+        report.keep_permits(permits);
+        None
     }
     /// Whether a settlement is still open.
     pub fn holds(&self) -> bool {
@@ -469,6 +489,8 @@ impl Drop for Recorder {
             permit.write(record);
         } else if let Some(audit) = self.late.take() {
             audit.write_late(record);
+        } else if let Some(report) = &self.report {
+            report.finish(record);
         }
     }
 }

@@ -50,7 +50,8 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     {
         exchange.settle_by_status();
     }
-    if refuses_credentials {
+    // The credentials of a sole client are its own, so it may hear what the server says of them.
+    if refuses_credentials && exchange.terms.shared.sole_client.is_none() {
         let server = exchange.terms.caller.upstream.as_ref();
         let row = match server.map(|(server, _)| credentials::kind(server)) {
             Some(ErrorKind::OAuth) => error::OAUTH,

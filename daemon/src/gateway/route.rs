@@ -121,6 +121,11 @@ fn known(
     message: &Envelope<'_>,
     dialect: &Dialect,
 ) -> Option<Route> {
+    if let Some(client) = &worker.shared.sole_client
+        && let Some(connection) = client.connection(&access, message, dialect.session.is_some())
+    {
+        return Some(Route::Here(Target::Server(Way::direct(connection, None))));
+    }
     if dialect.era == Era::Legacy {
         dialect.session.as_ref()?;
         let Some(owner) = dialect.own_connection(&context.caller, &access) else {
@@ -254,6 +259,7 @@ async fn for_account(
 ) -> Result<Option<Route>, LocalReply> {
     let (shared, caller, id) = (&worker.shared, &context.caller, message.request_id());
     unconnected::check(shared, context, id)?;
+    unconnected::sign_in_user(shared, caller, message).await?;
     let own = match message.method {
         "initialize" => return Ok(None),
         "subscriptions/listen" => Some(OwnMessage::AwaitConnection),
@@ -312,6 +318,11 @@ pub async fn route_stream(
     }
     unconnected::check(&worker.shared, context, None)?;
     if verb == Method::GET {
+        if let Some(command) =
+            (worker.shared.sole_client.as_ref()).and_then(|client| client.command.clone())
+        {
+            return Ok(Route::Here(Target::Server(Way::direct(command, None))));
+        }
         if unconnected::is_absent(&worker.shared, &context.caller).await {
             return Ok(Route::Here(Target::Gateway(OwnMessage::AwaitConnection)));
         }

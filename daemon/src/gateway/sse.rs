@@ -3,11 +3,13 @@
 
 use super::{
     SSE,
-    body::{ResponseBody, pipe, respond},
+    body::{ResponseBody, respond},
     call::{Request, reject},
     context::RequestContext,
     error::{self, LocalReply},
-    merge, own_stream,
+    merge,
+    one_stream::{self, ReplyReader, SessionWatch},
+    own_stream,
     pass::{self, PassError, Passed},
     record::Recorder,
     scan,
@@ -20,51 +22,26 @@ use crate::{
     view::{ALL_SERVERS, View},
 };
 use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::Method;
 use proto::http1::FieldName;
-use std::{rc::Rc, sync::Arc, time::Duration};
-use tokio::{sync::watch, task::spawn_local, time::sleep};
-
-/// Before the session's own stream is opened again. One that has lasted longer is opened at once, or its client would count as
-/// gone.
-const PAUSE: Duration = Duration::from_secs(5);
+use std::{rc::Rc, sync::Arc};
+use tokio::{sync::watch, task::spawn_local};
 
 /// A client's entry in the table. Dropping it ends the session.
 struct Connected {
     worker: Rc<Worker>,
     context: Box<RequestContext>,
     key: u128,
-    session: watch::Receiver<Option<Arc<str>>>,
+    session: SessionWatch,
 }
 
 impl Connected {
-    /// Sends a request without a body in the session, if there is one.
-    fn send(&self, verb: Method) -> Option<impl Future<Output = Response<ResponseBody>> + use<>> {
-        let (worker, mut context) = (self.worker.clone(), self.context.another());
-        context
-            .headers
-            .insert(FieldName::McpSessionId, self.session.borrow().as_ref()?);
-        Some(async move {
-            let recorder = Recorder::begin(&worker.shared, &mut context, &verb).await;
-            merge::run(&worker, &mut context, Request::Stream(verb), recorder).await
-        })
-    }
-
     /// Passes on what the server sends outside of requests.
-    async fn listen(mut self, out: EventSender) {
-        let _ = self.session.wait_for(Option::is_some).await;
-        while let Some(opening) = self.send(Method::GET) {
-            let (again, reply) = (sleep(PAUSE), opening.await);
-            match reply.status {
-                StatusCode::OK => pipe(reply, None, &self.context, &out).await,
-                // The server has no such stream.
-                StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_FOUND => {
-                    std::future::pending().await
-                }
-                _ => {}
-            }
-            again.await;
-        }
+    async fn listen(self, out: EventSender) {
+        let send = async |message| {
+            one_stream::send_event(message, &self.context, &out).await;
+        };
+        one_stream::listen(&self.worker, &self.context, self.session.clone(), send).await;
     }
 }
 
@@ -74,9 +51,13 @@ impl Drop for Connected {
         shared.sse_clients.remove(&self.key);
         // In a shutdown its calls may still finish.
         if shared.drain.phase() < crate::drain::Phase::Stopping
-            && let Some(ending) = self.send(Method::DELETE)
+            && let Some(session) = &*self.session.borrow()
         {
-            spawn_local(ending);
+            let worker = self.worker.clone();
+            let mut context = one_stream::in_session(&self.context, Some(session));
+            spawn_local(async move {
+                one_stream::without_body(&worker, &mut context, Method::DELETE).await
+            });
         }
     }
 }
@@ -219,11 +200,12 @@ pub async fn post(
         context.headers.insert(FieldName::McpSessionId, session);
     }
     let (worker, request) = (worker.clone(), Request::Message(body));
-    if id.is_none() {
+    let Some(id) = id else {
         return merge::run(&worker, &mut context, request, recorder).await;
-    }
+    };
     spawn_local(async move {
         // A call that is held ends with its client. One that was forwarded goes on without it.
+        let caller = context.another();
         let reply = tokio::select! {
             biased;
             reply = merge::run(&worker, &mut context, request, recorder) => reply,
@@ -234,7 +216,8 @@ pub async fn post(
         if let Some(id) = reply.headers.get(FieldName::McpSessionId) {
             client.session.send_replace(Some(id.into()));
         }
-        pipe(reply, id.as_deref(), &context, &client.out).await;
+        let reader = ReplyReader::new(&worker, &caller, &id, reply);
+        one_stream::send_reply(reader, &client.out).await;
         drop(permit);
     });
     respond(LocalReply::own(None, ""))

@@ -3,9 +3,10 @@
 use super::{
     access::{Caller, InFlightCounters},
     context::RequestContext,
+    sole_client::SoleClient,
 };
 use crate::{
-    approvals::Desk,
+    approvals::ApprovalStore,
     attempts::Attempts,
     audit::Audit,
     bounds::Bounds,
@@ -42,7 +43,7 @@ pub struct SharedState {
     pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
-    pub desk: Arc<Desk>,
+    pub desk: Arc<ApprovalStore>,
     pub metrics: Arc<Metrics>,
     /// `None`: none are exported.
     pub spans: Option<Arc<Spans>>,
@@ -63,6 +64,8 @@ pub struct SharedState {
     pub failed_tokens: Attempts<IpAddr>,
     /// Requests of each grant that were rejected.
     pub rejections: Attempts<GrantId>,
+    /// The client of `tollgate wrap` or `tollgate connect`; `None` in a daemon.
+    pub sole_client: Option<Arc<SoleClient>>,
 }
 
 /// A reply was cut short: the connection is closed in the middle, so that the client notices.
@@ -117,7 +120,7 @@ impl SharedState {
             identities: Arc::default(),
             limiter,
             audit,
-            desk: Desk::in_cluster(peers.handle().clone()).into(),
+            desk: ApprovalStore::in_cluster(peers.handle().clone()).into(),
             metrics,
             spans: None,
             sessions: Sessions::new(peers.clone()).into(),
@@ -133,6 +136,7 @@ impl SharedState {
             bytes: ByteBudget::default(),
             failed_tokens: Attempts::default(),
             rejections: Attempts::default(),
+            sole_client: None,
         }
     }
 

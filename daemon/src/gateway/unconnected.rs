@@ -12,12 +12,13 @@ use crate::{
         Problem,
         stand_in::{self, CONNECT, Invitation, Subscription},
     },
+    logs::tell_user,
     upstream::{Body, Reply, messages::event},
     view::{Account, HttpTarget, OAuthMode},
 };
 use proto::{
     http1::FieldName,
-    mcp::{self, Capabilities, Era},
+    mcp::{self, Capabilities, Description, Era},
     scan::Envelope,
 };
 use std::{
@@ -41,7 +42,12 @@ fn bound(caller: &Caller) -> Option<(&HttpTarget, &Account)> {
 }
 
 fn personal(caller: &Caller) -> Option<(&HttpTarget, &Account)> {
-    bound(caller).filter(|(target, _)| target.auth.iter().any(|auth| auth.is_personal()))
+    bound(caller).filter(|(target, _)| {
+        target
+            .auth
+            .iter()
+            .any(|auth| auth.is_personal() || auth.is_of_user())
+    })
 }
 
 /// Whether each caller connects this server for itself.
@@ -102,6 +108,41 @@ pub fn check(
     Ok(())
 }
 
+/// Starts the sign-in of a sole client's user after the server has asked for one, and waits for it briefly.
+pub async fn sign_in_user(
+    shared: &SharedState,
+    caller: &Caller,
+    message: &Envelope<'_>,
+) -> Result<(), LocalReply> {
+    let (Some(client), Some((target, account))) = (&shared.sole_client, personal(caller)) else {
+        return Ok(());
+    };
+    // Nobody expects a browser to open for a ping.
+    let id = message.request_id().filter(|_| message.method != "ping");
+    if id.is_none() || !account.must_connect.load(Relaxed) {
+        return Ok(());
+    }
+    let signed_in = Box::pin(client.sign_in.wait(&shared.credentials, target)).await;
+    let is_signed_in = signed_in.map_err(|problem| {
+        let why = format!(
+            "The server cannot be used: it wants an OAuth sign-in, which has failed: {problem}"
+        );
+        tell_user(&why);
+        error::OAUTH.explain(id, &why)
+    })?;
+    account.must_connect.store(!is_signed_in, Relaxed);
+    Ok(())
+}
+
+/// What a server that is not connected is said to be.
+pub fn description(shared: &SharedState) -> Description {
+    let invitation = (shared.sole_client.as_ref()).map(|client| client.sign_in.invitation().text());
+    Description {
+        instructions: invitation.map(|text| format!("If this server has no tools yet: {text}")),
+        ..stand_in::description()
+    }
+}
+
 /// Answers a request in the server's place; `Ok`: the request goes on to the server.
 pub async fn answer(
     shared: &SharedState,
@@ -150,13 +191,18 @@ pub async fn answer(
             && listed.is_none_or(|tools| tools.types(CONNECT).is_none())
     };
     let calls_connect = message.method == "tools/call" && message.name.as_deref() == Some(CONNECT);
-    match calls_connect && (answered.is_some() || is_stale()) {
+    // The server of a sole client may be a gateway, which has the same tool and asks the same question.
+    let was_asked = answered.is_some() && shared.sole_client.is_none();
+    match calls_connect && (was_asked || is_stale()) {
         true => Err(reply(invitation.connected(id, era))),
         false => Ok(()),
     }
 }
 
 fn invitation(shared: &SharedState, caller: &Caller, target: &HttpTarget) -> Invitation {
+    if let Some(client) = &shared.sole_client {
+        return client.sign_in.invitation();
+    }
     let (server, grant) = (&caller.server, &caller.grant.id);
     let signs_in = target
         .oauth()

@@ -2,8 +2,10 @@
 
 use super::{
     counter::{Counter, CounterPermit, State},
+    directory::StoredCharge,
     rate::Outage,
 };
+use crate::permit::Permit;
 use proto::{
     limit::{Limit, Outcome, Settled, bucket::Ticket},
     time::Now,
@@ -34,6 +36,10 @@ pub(super) enum HeldCharge {
         outage: Outage,
     },
     Permit(CounterPermit),
+    /// Units that are counted in a state directory.
+    Stored(Box<StoredCharge>),
+    /// A call in flight, where there is no cluster.
+    ProcessPermit(Permit),
 }
 
 /// One line of the limits in an audit record.
@@ -73,6 +79,8 @@ impl Drop for PartialReservation {
                     }
                 }
                 HeldCharge::Permit(permit) => drop(permit),
+                HeldCharge::ProcessPermit(permit) => drop(permit),
+                HeldCharge::Stored(stored) => drop(stored.settle(Outcome::Unsent)),
             }
         }
     }
@@ -81,7 +89,9 @@ impl Drop for PartialReservation {
 impl Reservation {
     /// Takes the in-flight permits out, so that they outlast the settlement.
     pub fn take_permits(&mut self) -> Self {
-        let is_permit = |held: &HeldCharge| matches!(held, HeldCharge::Permit(_));
+        let is_permit = |held: &HeldCharge| {
+            matches!(held, HeldCharge::Permit(_) | HeldCharge::ProcessPermit(_))
+        };
         let (permits, rest) = self.held.drain(..).partition(is_permit);
         self.held = rest;
         Self { held: permits }
@@ -104,7 +114,8 @@ impl Reservation {
 impl HeldCharge {
     fn settle(self, outcome: Outcome, now: &impl Fn() -> Now) -> Option<Charged> {
         let (limit, window, amount, settled) = match self {
-            HeldCharge::Permit(_) => return None,
+            HeldCharge::Permit(_) | HeldCharge::ProcessPermit(_) => return None,
+            HeldCharge::Stored(stored) => return Some(stored.settle(outcome)),
             HeldCharge::Units {
                 counter,
                 limit,

@@ -4,6 +4,7 @@ mod authorized;
 mod cookies;
 pub mod credentials;
 pub(super) mod redirect;
+mod restart;
 
 pub(super) use cookies::cookies_of;
 
@@ -172,7 +173,9 @@ impl<'a> Sending<'a> {
             .filter(|_| path.is_none() && !observed.has_moved.load(Relaxed));
         self.request.uri = path.or(known).unwrap_or(&target.path).clone();
         // A server may work for long, and a large body is not held meanwhile for a redirect that nothing announces.
-        let kept = (known.is_none() || body.len() <= UNCOUNTED_BYTES).then(|| body.clone());
+        let is_kept =
+            known.is_none() || body.len() <= UNCOUNTED_BYTES || !target.restart_wait.is_zero();
+        let kept = is_kept.then(|| body.clone());
         let attempt = (self.client)
             .send(
                 &target.pool,
@@ -187,7 +190,11 @@ impl<'a> Sending<'a> {
             Ok(reply) if known.is_some() && reply.status.is_success() => Ok(reply.map(Body::Http)),
             attempt => {
                 let (is_known, finds_path) = (known.is_some(), path.or(known).is_none());
-                Box::pin(self.go_on(attempt, kept, is_known, finds_path)).await
+                Box::pin(async {
+                    let attempt = restart::outlast(self, attempt, kept.as_ref(), sent).await;
+                    self.go_on(attempt, kept, is_known, finds_path).await
+                })
+                .await
             }
         }
     }

@@ -9,7 +9,6 @@ pub mod duplex;
 pub mod http;
 pub mod messages;
 pub mod pages;
-pub mod params;
 mod profile;
 mod sse;
 pub mod stdio;

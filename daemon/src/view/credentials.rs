@@ -33,6 +33,11 @@ impl ServerAuth {
         self.mode() == Some(OAuthMode::Person) || !self.personal.is_empty()
     }
 
+    /// Whether the user who runs this process signs in to it.
+    pub fn is_of_user(&self) -> bool {
+        self.mode() == Some(OAuthMode::User)
+    }
+
     /// Whether something is kept in the vault for it.
     pub fn is_stored(&self) -> bool {
         self.is_personal() || self.mode() == Some(OAuthMode::Shared)

@@ -9,7 +9,7 @@ use std::{
     hash::{Hash, Hasher},
     path::PathBuf,
     sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// An HTTP endpoint. What all requests to it have in common is worked out when the configuration is loaded.
@@ -29,6 +29,8 @@ pub struct HttpTarget {
     /// Path and query.
     pub path: Uri,
     pub observed: Arc<Observed>,
+    /// How long a message waits while no connection can be opened, for a server that restarts.
+    pub restart_wait: Duration,
     /// The `Host` header.
     pub host: String,
 }
@@ -171,6 +173,7 @@ impl HttpTarget {
             pool: Arc::new(pool),
             path: path.parse().unwrap_or_else(|_| Uri::from_static("/")),
             observed: Arc::default(),
+            restart_wait: Duration::ZERO,
             host: authority.to_string(),
             url,
         })

@@ -1,138 +1,81 @@
-//! The client: lines on standard input and output, checked by a policy if there is one.
+//! The client's lines on standard input and output. Each direction has a task, so that a full pipe in one never stops the
+//! other.
 
-use super::{
-    INVALID_REQUEST, MESSAGE_BYTES_MAX,
-    approvals::Passage,
-    filter::{Filter, Rejected, refused},
-    hold::{HeldRequest, Holds},
-    log,
+use super::assemble::{Gateway, MESSAGE_BYTES_MAX};
+use crate::{
+    gateway::LineFront,
+    logs::tell_user,
+    sys::standard_io::{PipeReader, PipeWriter, StandardIo},
 };
-use crate::{bounds::Bounds, lock};
-use proto::{
-    limit::Outcome,
-    mcp,
-    scan::{self, Body, Sender, lines::LineSplitter, loose, repair},
-};
-use std::{
-    io::{self, Read, Write},
-    sync::Mutex,
-    thread,
+use bytes::Bytes;
+use proto::scan::lines::LineSplitter;
+use std::rc::Rc;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    sync::mpsc,
+    task::{JoinHandle, spawn_local},
 };
 
-pub(super) struct Client {
-    filter: Option<Mutex<Filter>>,
+/// Most lines that wait for a client that reads slowly.
+const LINES_MAX: usize = 4;
+const READ_BYTES: usize = 64 << 10;
+
+pub struct StdioClient {
+    pub front: Rc<LineFront>,
+    /// The queue of the lines that the client gets. An empty line ends the output.
+    pub out: mpsc::Sender<Vec<u8>>,
+    writer: JoinHandle<()>,
+    streams: StandardIo,
 }
 
-impl Client {
-    pub(super) fn new(filter: Option<Filter>) -> Self {
-        Self {
-            filter: filter.map(Mutex::new),
-        }
+impl StdioClient {
+    /// Also returns the task that reads the client, which ends with the input.
+    pub fn start(gateway: &Gateway) -> anyhow::Result<(Self, JoinHandle<()>)> {
+        let mut streams = StandardIo::default();
+        let (out, lines) = mpsc::channel(LINES_MAX);
+        let front = gateway.front(out.clone())?;
+        let reader = spawn_local(read(streams.input()?, front.clone()));
+        let writer = spawn_local(write(streams.output()?, lines));
+        let client = Self {
+            front,
+            out,
+            writer,
+            streams,
+        };
+        Ok((client, reader))
     }
 
-    /// Reads until the client closes its end. Admitted messages go to `forward`; others are answered.
-    pub(super) fn read(&self, forward: impl FnMut(Vec<u8>) + Send) {
-        let forward = Mutex::new(forward);
-        let send = &|checked: Result<Vec<u8>, Rejected>| match checked {
-            Ok(message) => (*lock(&forward))(message),
-            Err(Some(reply)) => print(&reply),
-            Err(None) => {}
-        };
-        let holds = self
-            .filter
-            .as_ref()
-            .and_then(|filter| Holds::of(filter, print));
-        let holds = holds.as_ref();
-        thread::scope(|scope| {
-            let hold = |request: HeldRequest| {
-                scope.spawn(move || holds.map(|holds| send(holds.wait(request))));
-            };
-            read_lines(io::stdin(), |line| send(self.check(line, holds, hold)));
-            holds.into_iter().for_each(Holds::close);
+    /// Returns when the lines that are queued have been written.
+    pub async fn flush(&mut self) {
+        let _ = self.out.send(Vec::new()).await;
+        let _ = (&mut self.writer).await;
+        self.streams.flushed().await;
+    }
+}
+
+async fn read(mut input: PipeReader, front: Rc<LineFront>) {
+    let mut splitter = LineSplitter::new(MESSAGE_BYTES_MAX);
+    let mut buffer = vec![0; READ_BYTES];
+    let mut lines = Vec::new();
+    while let Ok(length @ 1..) = input.read(&mut buffer).await {
+        let split = splitter.push(&buffer[..length], |line| {
+            lines.push(Bytes::copy_from_slice(line));
         });
-    }
-
-    fn check(
-        &self,
-        line: &[u8],
-        holds: Option<&Holds<'_>>,
-        hold: impl FnOnce(HeldRequest),
-    ) -> Result<Vec<u8>, Rejected> {
-        let read = scan::read(line, &Bounds::default().scan(), Sender::Client);
-        let body = match read {
-            Ok(body) => body,
-            // If it is an answer, the server is the one that waits.
-            Err(refusal) => {
-                return match loose::read(line)
-                    .filter(|answer| !matches!(answer.id, [b'{' | b'[', ..]))
-                {
-                    Some(answer) => Ok(refused(answer.id, refusal.reason.text())),
-                    None => {
-                        let id = refusal.id.and_then(|id| line.get(id.start..id.end));
-                        Err(Some(mcp::Violation::unreadable(&refusal).to_error(id)))
-                    }
-                };
-            }
-        };
-        match (body, &self.filter) {
-            (Body::One(message), Some(filter)) => match holds {
-                Some(holds) => holds.check(&message, hold),
-                None => lock(filter).check(&message, &mut Passage::default()),
-            },
-            (Body::One(message), None) => Ok(message.raw.to_vec()),
-            (Body::Batch(_), _) => {
-                let why = "Batches are not supported: send one message on each line";
-                Err(Some(mcp::error(None, INVALID_REQUEST, why, None)))
-            }
+        for line in lines.drain(..) {
+            front.accept(line).await;
         }
-    }
-
-    /// Passes on a message of the server. `outcome`: what the transport knows of the call that it answers.
-    pub(super) fn deliver(&self, message: &[u8], outcome: Option<Outcome>) {
-        let decoded = repair::encoding(message);
-        let message = decoded.as_deref().unwrap_or(message);
-        let message = match &self.filter {
-            Some(filter) => lock(filter).inspect(message, outcome),
-            None => Some(message.into()),
-        };
-        if let Some(message) = message {
-            print(&message);
-        }
-    }
-}
-
-fn print(message: &[u8]) {
-    // A client that has left has closed standard input too, which ends this process.
-    let _ = write_line(&mut io::stdout(), message);
-}
-
-/// Calls `each` with every line until the input ends.
-pub(super) fn read_lines(mut input: impl Read, mut each: impl FnMut(&[u8])) {
-    let (mut lines, mut buffer) = (LineSplitter::new(MESSAGE_BYTES_MAX), vec![0; 64 << 10]);
-    loop {
-        let length = match input.read(&mut buffer) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Ok(0) | Err(_) => return,
-            Ok(length) => length,
-        };
-        if lines.push(&buffer[..length], &mut each).is_err() {
-            log(format_args!(
+        if split.is_err() {
+            tell_user(format_args!(
                 "a message of more than {MESSAGE_BYTES_MAX} bytes was dropped"
             ));
         }
     }
 }
 
-/// Writes a message as one line. In JSON a carriage return is white space, but Python ends a line there, and would find a
-/// second message inside the one that was checked.
-pub(super) fn write_line(output: &mut impl Write, message: &[u8]) -> io::Result<()> {
-    let flat = |byte: &u8| {
-        if matches!(byte, b'\r' | b'\n') {
-            b' '
-        } else {
-            *byte
-        }
-    };
-    let line: Vec<u8> = message.iter().map(flat).chain([b'\n']).collect();
-    output.write_all(&line)
+async fn write(mut output: PipeWriter, mut lines: mpsc::Receiver<Vec<u8>>) {
+    while let Some(mut line) = lines.recv().await.filter(|line| !line.is_empty()) {
+        line.push(b'\n');
+        // A client that has left has closed standard input too, which ends this process.
+        let _ = output.write_all(&line).await;
+    }
 }

@@ -1,7 +1,7 @@
 //! The person who answers held calls: at a gateway's admin socket, or in the state directory of `wrap`.
 
 use crate::harness::{Gate, PATIENCE, eventually, read_reply};
-use daemon::approvals::Desk;
+use daemon::approvals::ApprovalStore;
 use proto::admin::approvals::{Approval, Approvals, GetApprovals};
 use serde_json::json;
 use std::{
@@ -30,7 +30,7 @@ impl Approver {
                 listed.map(|body| serde_json::from_str(&body).unwrap())
             }
             Self::Directory(directory) => {
-                let desk = Desk::in_directory(directory.clone());
+                let desk = ApprovalStore::in_directory(directory.clone());
                 let page = block_on(desk.read(GetApprovals::default().query()));
                 Some(Approvals::new(&page.unwrap(), true))
             }
@@ -57,7 +57,7 @@ impl Approver {
                 call(socket, "POST /v1/approvals/answer", &answer).map(drop)
             }
             Self::Directory(directory) => {
-                let desk = Desk::in_directory(directory.clone());
+                let desk = ApprovalStore::in_directory(directory.clone());
                 let answered = block_on(desk.answer(id.parse().unwrap(), "ana", yes, note));
                 answered.map(drop).map_err(|error| error.to_string())
             }

@@ -198,6 +198,100 @@ fn a_hostile_client_gets_nothing_past_the_policy() {
 }
 
 #[test]
+fn a_vendors_method_passes_if_it_is_named_and_always_through_connect() {
+    let home = Home::with(&json!({}));
+    let mut wrap = home.wrap(&["--extra-method", "acme/reindex", "--", "cat"]);
+    assert_eq!(
+        wrap.request("acme/reindex", &json!({}))["method"],
+        "acme/reindex"
+    );
+    assert_eq!(
+        wrap.request("acme/other", &json!({}))["error"]["code"],
+        -32601
+    );
+
+    let server = upstream();
+    let mut connect = Piped::start(&mut home.command(&["connect", &server.url()])).initialized();
+    connect.request("acme/other", &json!({}));
+    let requests = server.recorder().requests();
+    assert!(
+        requests
+            .iter()
+            .any(|request| request.body.contains("acme/other"))
+    );
+}
+
+#[test]
+fn a_command_gets_the_clients_messages_unchanged_and_in_their_order_in_any_version() {
+    let home = Home::with(&json!({}));
+    let mut wrap = home.wrap(&["--", "cat"]);
+    let hello = json!({ "protocolVersion": "2031-01-01", "capabilities": { "roots": {} }, "clientInfo": { "name": "own" } });
+    let later = json!({ "_meta": { "io.modelcontextprotocol/protocolVersion": "2031-01-01", "progressToken": "t" } });
+    let mut messages = vec![
+        json!({ "jsonrpc": "2.0", "id": "a", "method": "initialize", "params": hello }),
+        json!({ "jsonrpc": "2.0", "id": "b", "method": "subscriptions/listen", "params": later }),
+    ];
+    for id in 0..300 {
+        messages.push(json!({ "jsonrpc": "2.0", "id": id, "method": "ping" }));
+        messages.push(json!({ "jsonrpc": "2.0", "method": "notifications/roots/list_changed" }));
+    }
+    let lines: Vec<_> = messages.iter().map(Value::to_string).collect();
+    wrap.send(lines.join("\n"));
+    for line in lines {
+        assert_eq!(wrap.line(), line);
+    }
+}
+
+#[test]
+fn a_commands_notifications_and_responses_keep_their_order() {
+    let home = Home::with(&json!({ "echo": {} }));
+    let note = r#"{"jsonrpc":"2.0","method":"notifications/message"}"#;
+    let script = format!(r#"s|\(.*\),"method".*|{note}\n\1,"result":{{}}}}\n{note}|"#);
+    let mut wrap = home.wrap(&["--", "sed", "--unbuffered", &script]);
+    let call = |id| {
+        format!(r#"{{"jsonrpc":"2.0","id":{id},"method":"tools/call","params":{{"name":"echo"}}}}"#)
+    };
+    wrap.send((0..200).map(call).collect::<Vec<_>>().join("\n"));
+    for id in 0..200 {
+        let ids = [(); 3].map(|()| wrap.receive()["id"].take());
+        assert_eq!(ids, [Value::Null, json!(id), Value::Null]);
+    }
+}
+
+#[test]
+fn a_message_over_the_bounds_of_a_daemon_passes_in_both_directions_between_files() {
+    let home = Home::with(&json!({}));
+    let data = "x".repeat(17 << 20);
+    let line =
+        format!(r#"{{"jsonrpc":"2.0","id":1,"method":"ping","params":{{"data":"{data}"}}}}"#)
+            + "\n";
+    fs::write(home.path("in"), &line).unwrap();
+    let mut wrap = home.command(&["wrap", "-c", "policy.json", "--", "cat"]);
+    wrap.stdin(fs::File::open(home.path("in")).unwrap());
+    wrap.stdout(fs::File::create(home.path("out")).unwrap());
+    assert!(wrap.status().unwrap().success());
+    assert!(fs::read_to_string(home.path("out")).unwrap() == line);
+}
+
+#[test]
+fn each_process_is_one_session_in_both_eras_and_its_denials_are_on_standard_error() {
+    let once = json!({ "counter": "calls", "window": "366d", "max": 1, "scope": "session" });
+    let home = Home::with(&json!({ "echo": { "limits": [once] } }));
+    for _ in 0..2 {
+        let mut wrap = home.wrap(&DEMO);
+        wrap.send(Client::modern_body("tools/call", json!({ "name": "echo" })));
+        assert_eq!(denial(&wrap.receive()), None);
+        let mut wrap = wrap.initialized();
+        assert_eq!(denial(&wrap.echo()), Some("limit"));
+        assert!(
+            wrap.finish()
+                .1
+                .contains("tollgate: denied \"echo\": limit ")
+        );
+    }
+}
+
+#[test]
 fn environment_standard_error_signals_and_exit_status_are_the_commands() {
     let home = Home::with(&json!({}));
     let (code, stderr) = home

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// The modules of `daemon/src/` in order, and the names that each must not know.
 const MODULES: &[(&str, &[&str])] = &[
     ("cli", &["gateway"]),
-    ("wrap", &["gateway", "cluster"]),
+    ("wrap", &["cluster", "admit"]),
     ("server", &[]),
     ("console", &["gateway", "cluster", "AdminState"]),
     ("admin", &["gateway"]),

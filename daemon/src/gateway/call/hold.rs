@@ -245,8 +245,10 @@ impl HeldRequest {
             desk: &shared.desk,
             request: (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request()),
             can_confirm: self.can_confirm,
-            names_approvals: true,
-            announce: &|_| (),
+            names_approvals: shared.sole_client.is_none(),
+            announce: &|approval| {
+                (shared.sole_client.iter()).for_each(|client| client.announce(approval))
+            },
         };
         let session = self.dialect.session.as_ref().map(|session| session.key);
         let settled = tokio::select! {
@@ -290,6 +292,9 @@ impl HeldRequest {
         let again = seal(&shared, context).again(call, &mut self.progress, &self.id, inquiry);
         Err(Step::Reply(match again {
             Some(body) => {
+                if let Some(report) = self.recorder.as_ref().and_then(|own| own.report()) {
+                    report.note_round();
+                }
                 let reply = LocalReply {
                     body: body.into(),
                     ..LocalReply::held(&notice.rule)
@@ -396,6 +401,9 @@ impl HeldRequest {
         hides_rule: bool,
     ) -> Response<ResponseBody> {
         let request = (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request());
+        if let Some(report) = self.recorder.as_ref().and_then(|own| own.report()) {
+            report.note_notice(notice);
+        }
         let body = notice.to_message(&self.id, self.dialect.era, request, hides_rule);
         let denial = Denial {
             retry_after_ms: notice.retry_after_ms,

@@ -6,6 +6,7 @@ use crate::{
         context::RequestContext,
         error::{self, LocalReply},
         headers,
+        sole_client::SoleClient,
         state::SharedState,
         unconnected,
     },
@@ -57,8 +58,11 @@ pub fn dialect(
         session(shared, context, id)
     };
     let version = named.iter().flatten().next().map(|session| session.version);
-    let era = mcp::check_message(message, &headers::for_rules(&context.headers), version)
-        .map_err(|violation| LocalReply::violation(&violation, id))?;
+    let era = match shared.sole_client {
+        None => mcp::check_message(message, &headers::for_rules(&context.headers), version),
+        Some(_) => SoleClient::era(message),
+    };
+    let era = era.map_err(|violation| LocalReply::violation(&violation, id))?;
     let session = if era == Era::Legacy { named? } else { None };
     Ok(Dialect { era, session })
 }

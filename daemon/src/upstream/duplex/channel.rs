@@ -33,6 +33,7 @@ pub struct Channel {
     reply_timeout: Duration,
     in_flight_max: usize,
     scan: scan::Bounds,
+    has_one_client: bool,
 }
 
 impl Channel {
@@ -48,8 +49,30 @@ impl Channel {
             reply_timeout: bounds.upstream_timeout,
             in_flight_max: bounds.calls_server,
             scan: bounds.scan(),
+            has_one_client: false,
         };
         (channel, queue)
+    }
+
+    /// For a server that has only one client, which gets all messages but the replies on the session's stream. Progress tokens
+    /// and most ids stay as they are, and a reply never becomes an event stream.
+    pub fn for_one_client(bounds: &Bounds) -> (Self, mpsc::Receiver<Arc<Outgoing>>) {
+        let (mut channel, queue) = Self::new(Arc::default(), bounds);
+        channel.has_one_client = true;
+        (channel, queue)
+    }
+
+    /// Queues the line that [`Self::is_end_of_input`] knows.
+    pub async fn end_input(&self) {
+        let _ = self
+            .lines
+            .send(Outgoing::new(b"", &self.router.memory))
+            .await;
+    }
+
+    /// Whether a line tells the writer to close the server's input. No message is empty.
+    pub fn is_end_of_input(line: &[u8]) -> bool {
+        line == b"\n"
     }
 
     /// The task that ends requests at their deadlines. It does not keep the queue open.
@@ -97,8 +120,13 @@ impl Channel {
             response.status = StatusCode::ACCEPTED;
             return Ok(response);
         };
-        let private = RequestKey::private(&expects.id);
-        let body = message::with_private_id(&request.body, &private, &self.scan);
+        let (private, body) = if self.has_one_client {
+            message::of_only_client(&request.body, &expects.id, &self.scan)
+        } else {
+            let private = RequestKey::private(&expects.id);
+            let body = message::with_private_id(&request.body, &private, &self.scan);
+            (private, body)
+        };
         let body = body.map_err(|refusal| Error {
             kind: ErrorKind::Protocol,
             unsent: true,
@@ -152,6 +180,9 @@ impl Channel {
         private: &RequestKey,
         mut answer: oneshot::Receiver<CallResult>,
     ) -> CallResult {
+        if self.has_one_client {
+            return answer.await.unwrap_or_else(|_| Err(self.gone()));
+        }
         if let Ok(first) = timeout(STREAM_AFTER, &mut answer).await {
             return first.unwrap_or_else(|_| Err(self.gone()));
         }

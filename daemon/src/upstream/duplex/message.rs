@@ -79,12 +79,21 @@ pub enum Message {
 
 /// Brings what a server has sent to its place. An error says why it reaches nobody.
 pub async fn receive(router: &Router, line: Bytes, bounds: &scan::Bounds) -> Result<(), String> {
-    let (kind, line) = match read(&line, bounds) {
-        Ok(kind) => (kind, line),
-        Err(reason) => read_odd(router, line, reason, bounds)?,
-    };
+    let (kind, line) = classify(router, line, bounds)?;
     router.deliver(&kind, line).await;
     Ok(())
+}
+
+/// What a line is, and the line as it is delivered.
+pub fn classify(
+    router: &Router,
+    line: Bytes,
+    bounds: &scan::Bounds,
+) -> Result<(Message, Bytes), String> {
+    match read(&line, bounds) {
+        Ok(kind) => Ok((kind, line)),
+        Err(reason) => read_odd(router, line, reason, bounds),
+    }
 }
 
 /// Reads a line as the SDKs do, after the scanner has refused it. A request whose reply cannot be read ends at once.
@@ -167,6 +176,32 @@ pub fn with_private_id(
         let (id, token) = (private.to_json(), token.as_deref().map(str::as_bytes));
         splice::with_id_and_token(message, id.as_bytes(), token, bounds, Sender::Client)
     })
+}
+
+/// A request of a server's only client, and the id that it has there. Only calls and lists of tools get a private id, so that
+/// the client cannot have one refunded or left unfiltered by provoking another reply with the same id.
+pub fn of_only_client(
+    request: &[u8],
+    id: &[u8],
+    bounds: &scan::Bounds,
+) -> (RequestKey, Result<Vec<u8>, Refusal>) {
+    let mut key = RequestKey::private(id);
+    let request = edited(request, bounds, Sender::Client, |message| {
+        if !matches!(message.method, "tools/call" | "tools/list")
+            && let Some(own) = RequestKey::read(id)
+        {
+            key = own;
+            return Ok(request.to_vec());
+        }
+        splice::with_id_and_token(
+            message,
+            key.to_json().as_bytes(),
+            None,
+            bounds,
+            Sender::Client,
+        )
+    });
+    (key, request)
 }
 
 /// A client's `notifications/cancelled` with the id that the server knows.

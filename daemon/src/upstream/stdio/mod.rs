@@ -4,12 +4,14 @@
 //! A line that is not one strict JSON-RPC message never reaches a client: it is counted and logged. If it claims to be a
 //! reply (an ambiguous one, say, with a key twice), that request fails at once.
 
+mod attached;
 mod backoff;
 mod command;
 mod pipes;
 mod process;
 mod supervise;
 
+pub use attached::AttachedCommand;
 pub use process::Process;
 
 use crate::{

@@ -172,7 +172,7 @@ async fn chunk<'a>(pipe: &mut (impl AsyncRead + Unpin), buffer: &'a mut [u8]) ->
 
 /// A line's own bytes. A CR within it would end an event's line; the scanner lets it pass only as white space between
 /// tokens, so a space in its place changes no meaning.
-fn one_line(line: &[u8]) -> Bytes {
+pub fn one_line(line: &[u8]) -> Bytes {
     line.iter()
         .map(|&byte| if byte == b'\r' { b' ' } else { byte })
         .collect()

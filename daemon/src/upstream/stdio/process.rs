@@ -99,6 +99,16 @@ impl Process {
         Ok(process)
     }
 
+    /// For a command that somebody else has started, and will end.
+    pub(super) fn attached(channel: Channel) -> Self {
+        Self {
+            channel,
+            phase: watch::channel(Phase::Running).1,
+            end: watch::channel(false).0,
+            pid: 0,
+        }
+    }
+
     pub fn pid(&self) -> u32 {
         self.pid
     }

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod odd_messages;
+mod polling;
 mod proxies;
 mod server;
 mod sse;

@@ -23,7 +23,7 @@ use tokio::{
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
-pub enum DeskError {
+pub enum ApprovalError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("{}", cluster_problem(.0))]
@@ -32,7 +32,7 @@ pub enum DeskError {
     Directory(#[from] io::Error),
 }
 
-impl DeskError {
+impl ApprovalError {
     /// Whether it fails until somebody upgrades the cluster.
     pub fn needs_upgrade(&self) -> bool {
         matches!(self, Self::Cluster(Error::Member(MemberRefusal::Rules)))
@@ -57,32 +57,32 @@ pub struct SpentYes {
 }
 
 #[derive(Debug)]
-enum Store {
+enum Backing {
     Cluster(Handle),
     Directory(PathBuf),
 }
 
 #[derive(Debug)]
-pub struct Desk {
-    store: Store,
+pub struct ApprovalStore {
+    backing: Backing,
     /// The approvals that were open at the last look, and when that began.
     open: Mutex<Option<(Instant, Vec<ApprovalId>)>>,
     looking: tokio::sync::Mutex<()>,
 }
 
-impl Desk {
+impl ApprovalStore {
     pub fn in_cluster(handle: Handle) -> Self {
-        Self::new(Store::Cluster(handle))
+        Self::new(Backing::Cluster(handle))
     }
 
     /// For `wrap`, whose processes share a state directory.
     pub fn in_directory(directory: PathBuf) -> Self {
-        Self::new(Store::Directory(directory))
+        Self::new(Backing::Directory(directory))
     }
 
-    fn new(store: Store) -> Self {
+    fn new(backing: Backing) -> Self {
         Self {
-            store,
+            backing,
             open: Mutex::default(),
             looking: tokio::sync::Mutex::default(),
         }
@@ -94,7 +94,7 @@ impl Desk {
         fingerprint: Fingerprint,
         question: Arc<Question>,
         life: Duration,
-    ) -> Result<Approval, DeskError> {
+    ) -> Result<Approval, ApprovalError> {
         let change = Change::Ask {
             id: ApprovalId::new(u32::from_le_bytes(clock::random())),
             fingerprint,
@@ -110,7 +110,7 @@ impl Desk {
         by: &str,
         yes: bool,
         note: &str,
-    ) -> Result<Approval, DeskError> {
+    ) -> Result<Approval, ApprovalError> {
         let answer = Answer {
             by: by.to_owned(),
             yes,
@@ -126,7 +126,7 @@ impl Desk {
         id: ApprovalId,
         fingerprint: Fingerprint,
         request: RequestId,
-    ) -> Result<SpentYes, DeskError> {
+    ) -> Result<SpentYes, ApprovalError> {
         let attempt = u64::from_le_bytes(clock::random());
         let change = Change::Use {
             id,
@@ -174,25 +174,25 @@ impl Desk {
         most: 0,
     };
 
-    pub async fn get(&self, id: ApprovalId) -> Result<Approval, DeskError> {
+    pub async fn get(&self, id: ApprovalId) -> Result<Approval, ApprovalError> {
         let found = self.read(Query::One(id)).await?.approvals.pop();
         Ok(found.ok_or(Refusal::Unknown)?)
     }
 
-    pub async fn read(&self, query: Query) -> Result<Page, DeskError> {
-        match &self.store {
-            Store::Cluster(handle) => Ok(handle.approvals(query).await?),
-            Store::Directory(path) => {
+    pub async fn read(&self, query: Query) -> Result<Page, ApprovalError> {
+        match &self.backing {
+            Backing::Cluster(handle) => Ok(handle.approvals(query).await?),
+            Backing::Directory(path) => {
                 let path = path.clone();
                 blocking(move || directory::read(&path, query)).await
             }
         }
     }
 
-    pub(super) async fn change(&self, change: Change) -> Result<Approval, DeskError> {
-        let changed = match &self.store {
-            Store::Cluster(handle) => handle.change_approval(change).await?,
-            Store::Directory(path) => {
+    pub(super) async fn change(&self, change: Change) -> Result<Approval, ApprovalError> {
+        let changed = match &self.backing {
+            Backing::Cluster(handle) => handle.change_approval(change).await?,
+            Backing::Directory(path) => {
                 let path = path.clone();
                 blocking(move || directory::change(&path, &change)).await?
             }
@@ -203,6 +203,6 @@ impl Desk {
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, DeskError> {
+) -> Result<T, ApprovalError> {
     Ok(spawn_blocking(work).await.map_err(io::Error::other)??)
 }

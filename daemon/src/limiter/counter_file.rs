@@ -1,17 +1,17 @@
 //! The counters of a policy, in a file. A call locks it, reads it, and writes it before the call is forwarded, so limits
 //! hold over any number of processes, whenever they are killed.
 
-use crate::file;
+use super::ReserveError;
+use crate::{file, sys::files};
 use proto::{
     limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled},
-    policy::{Code, Denial, Policy, Usage},
+    policy::{Code, Usage},
 };
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    fs::{self, DirBuilder, File, TryLockError},
+    fs::{self, File, TryLockError},
     io,
-    os::unix::fs::{DirBuilderExt as _, FileExt as _},
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -50,8 +50,9 @@ pub(super) struct Receipt {
     pub limit: Arc<Limit>,
     pub key: CounterKey,
     pub amount: u64,
-    /// The end of the window; `None` for a limit on calls in flight, which each process counts for itself.
-    pub end_ms: Option<u64>,
+    pub window: u64,
+    /// The end of that window, milliseconds since 1970.
+    pub end_ms: u64,
 }
 
 impl Counters {
@@ -60,34 +61,31 @@ impl Counters {
         self.0.retain(|_, counter| unix_ms < counter.end_ms);
     }
 
-    /// Takes a charge. After a denial the counters must not be saved: a call takes all its charges or none.
-    pub(super) fn take<'a>(
+    /// Takes a charge; `None`: there is nothing to count. After a refusal the counters must not be saved, because a call takes
+    /// all its charges or none.
+    pub(super) fn take(
         &mut self,
-        policy: &'a Policy,
-        charge: &Charge<'a>,
+        charge: &Charge<'_>,
         unix_ms: u64,
-    ) -> Result<Receipt, Denial<'a>> {
+    ) -> Result<Option<Receipt>, ReserveError> {
         let Charge {
             limit, key, amount, ..
         } = *charge;
-        let mut receipt = Receipt {
-            limit: limit.clone(),
-            key,
-            amount,
-            end_ms: None,
-        };
         let (Kind::Rate(window), 1..) = (limit.kind, amount) else {
-            return Ok(receipt);
+            return Ok(None);
         };
-        match self.check_room(policy, charge) {
-            Err(_) if limit.counts_only => return Ok(receipt),
-            checked => checked?,
+        match self.check_room(charge) {
+            Err(_) if limit.counts_only => return Ok(None),
+            checked => checked.map_err(ReserveError::of)?,
         }
         if !limit.counts_only
             && let Some(retry_after_ms) = self.known_refusal(limit, key, amount, unix_ms)
         {
-            let remaining = limit.max.saturating_sub(self.used(limit, key, unix_ms));
-            return Err(policy.limit_denial(limit, remaining, retry_after_ms));
+            return Err(ReserveError {
+                remaining: limit.max.saturating_sub(self.used(limit, key, unix_ms)),
+                retry_after_ms,
+                ..ReserveError::of(Code::Limit)
+            });
         }
         let counter = self.0.entry(key.0).or_insert(Counter {
             limit: limit.identity.0,
@@ -96,11 +94,16 @@ impl Counters {
             refunded: 0,
         });
         counter.used = counter.used.saturating_add(amount);
-        receipt.end_ms = Some(counter.end_ms);
-        Ok(receipt)
+        Ok(Some(Receipt {
+            limit: limit.clone(),
+            key,
+            amount,
+            window: window.id(counter.end_ms - 1),
+            end_ms: counter.end_ms,
+        }))
     }
 
-    fn check_room<'a>(&self, policy: &'a Policy, charge: &Charge<'a>) -> Result<(), Denial<'a>> {
+    fn check_room(&self, charge: &Charge<'_>) -> Result<(), Code> {
         if self.0.contains_key(&charge.key.0) {
             return Ok(());
         }
@@ -112,19 +115,18 @@ impl Counters {
             .keys_max
             .is_some_and(|max| keys.count() >= max as usize)
         {
-            return Err(policy.keys_denial(charge.limit));
+            return Err(Code::Rule);
         }
-        if self.0.len() >= COUNTERS_MAX {
-            let why = "There are too many counters to begin another";
-            return Err(Denial::new(Code::Overloaded, "(gateway)", why));
+        match self.0.len() < COUNTERS_MAX {
+            true => Ok(()),
+            false => Err(Code::Overloaded),
         }
-        Ok(())
     }
 
     /// Refunds a charge within its window. Calls that reached the server count towards `refund_max`.
     pub(super) fn refund(&mut self, receipt: &Receipt, outcome: Outcome) -> Settled {
         let counter = self.0.get_mut(&receipt.key.0);
-        let Some(counter) = counter.filter(|counter| Some(counter.end_ms) == receipt.end_ms) else {
+        let Some(counter) = counter.filter(|counter| counter.end_ms == receipt.end_ms) else {
             return Settled::Charged;
         };
         if outcome != Outcome::Unsent {
@@ -160,6 +162,7 @@ impl Usage for Counters {
 }
 
 /// The file of a directory's counters, which no other process can use until this is dropped.
+#[derive(Debug)]
 pub(super) struct CounterFile {
     path: PathBuf,
     /// The length of the file as it was read.
@@ -169,11 +172,11 @@ pub(super) struct CounterFile {
 
 impl CounterFile {
     pub(super) fn open(directory: &Path) -> io::Result<(Self, Counters)> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)?;
-        let (lock, began) = (File::open(directory)?, Instant::now());
+        let lock = File::open(directory).or_else(|_| {
+            files::create_private_directory(directory)?;
+            File::open(directory)
+        })?;
+        let began = Instant::now();
         loop {
             match lock.try_lock() {
                 Ok(()) => break,
@@ -215,7 +218,7 @@ impl CounterFile {
             && let Ok(file) = File::options().write(true).open(&self.path)
         {
             text.resize(self.bytes, b' ');
-            return file.write_all_at(&text, 0);
+            return files::overwrite_start(&file, &text);
         }
         let beside = self.path.with_extension("new");
         fs::write(&beside, text)?;
