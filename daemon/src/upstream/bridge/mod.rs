@@ -188,8 +188,10 @@ impl Bridge {
 
     /// Frees what it holds on this node. A session at an HTTP server stays, and can be taken over.
     pub fn release(&self) {
-        self.ended.send_replace(true);
-        self.client.connection.release();
+        // A connection that was handed over belongs to a session, whose stream has displaced that of the bridge.
+        if !self.ended.send_replace(true) {
+            self.client.connection.release();
+        }
     }
 
     /// Tells those who listen, if this notification is about a change. Returns whether it is.
