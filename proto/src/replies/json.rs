@@ -66,7 +66,8 @@ impl JsonReader {
             Self::NotBegun(buffering) => {
                 // Most replies come in one piece, and are read as fast as a request is.
                 let may_be_whole = awaited.status < 300
-                    && (is_last || buffering != Buffering::Whole)
+                    && (buffering != Buffering::Whole
+                        || is_last && piece.len() <= awaited.bytes_max)
                     && piece.trim_ascii_end().ends_with(b"}");
                 if may_be_whole {
                     let treatment = message::read(&piece, awaited, reading)?;
