@@ -288,7 +288,7 @@ impl Running {
             identities: shared.identities.clone(),
             limiter: shared.limiter.clone(),
             audit: shared.audit.clone(),
-            desk: shared.desk.clone(),
+            approvals: shared.approvals.clone(),
             peers: shared.peers.clone(),
             metrics: shared.metrics.clone(),
             figures: admin::FleetFigures::new(sampler),
@@ -310,8 +310,8 @@ impl Running {
             tokio::task::spawn_local(leaders::report(self.handle.clone()));
         }
         let admin = tokio::task::spawn_local(admin_listeners.serve(Arc::new(state), admin_stopped));
-        let (views, desk) = (shared.views.clone(), shared.desk.clone());
-        tokio::task::spawn_local(approvals::notify(views, desk, self.handle.clone()));
+        let (views, store) = (shared.views.clone(), shared.approvals.clone());
+        tokio::task::spawn_local(approvals::notify(views, store, self.handle.clone()));
         let interval = self.settings.reload_interval;
         let interval = interval.filter(|_| self.seen.is_some());
         let seen = self.seen.unwrap_or_default();

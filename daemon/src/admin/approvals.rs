@@ -22,7 +22,7 @@ pub(super) async fn list(
     caller: &Caller,
     request: GetApprovals,
 ) -> Result<Approvals, AdminError> {
-    let page = state.desk.read(request.query()).await;
+    let page = state.approvals.read(request.query()).await;
     let page = page.map_err(|error| failed("approvals", error).error)?;
     Ok(Approvals::new(&page, sees_arguments(caller)))
 }
@@ -32,7 +32,7 @@ pub(super) async fn show(
     caller: &Caller,
     request: GetApproval,
 ) -> Result<Approval, AdminError> {
-    let approval = state.desk.get(request.id.parse().map_err(bad)?).await;
+    let approval = state.approvals.get(request.id.parse().map_err(bad)?).await;
     let approval = approval.map_err(|error| failed(&request.id, error).error)?;
     Ok(Approval::new(&approval, sees_arguments(caller)))
 }
@@ -45,7 +45,7 @@ pub(super) async fn answer(
     let id = request.id.parse().map_err(bad)?;
     let change = quorum::change(&state.cluster, async {
         let answered = state
-            .desk
+            .approvals
             .answer(id, &caller.name, request.yes, &request.note);
         let approval = match answered.await {
             Err(ApprovalError::Refused(Refusal::NotNamed)) => {
@@ -75,7 +75,7 @@ pub(super) async fn answer(
 }
 
 async fn not_named(state: &AdminState, caller: &Caller, id: ApprovalId) -> ChangeError {
-    let named = state.desk.get(id).await;
+    let named = state.approvals.get(id).await;
     let named = named.map_or("other people".into(), |known| known.question.by.join(", "));
     let why = format!(
         "{id}: the rule names {named}, and you are {}: one of them answers, with their token of `admin.people`",

@@ -91,7 +91,7 @@ pub struct AdminState {
     pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
-    pub desk: Arc<ApprovalStore>,
+    pub approvals: Arc<ApprovalStore>,
     pub peers: Arc<Peers>,
     pub metrics: Arc<Metrics>,
     pub figures: FleetFigures,

@@ -103,7 +103,7 @@ fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiv
             Arc::new(crate::clock::now),
         )),
         audit: Audit::start(AuditSettings { sink, queue: 8 }).unwrap(),
-        desk: Arc::new(ApprovalStore::in_directory(dir.path().to_owned())),
+        approvals: Arc::new(ApprovalStore::in_directory(dir.path().to_owned())),
         peers: Peers::none().into(),
         metrics,
         figures: FleetFigures::new(sampler),

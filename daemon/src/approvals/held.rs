@@ -1,7 +1,7 @@
 //! Gets the answers that a held call needs, and spends its yes: the part of holding that `serve` and `wrap` share.
 //! [`proto::held`] decides what each answer means.
 
-use super::store::{ApprovalError, ApprovalStore, SpentYes};
+use super::store::{ApprovalError, ApprovalStore, SpentApproval};
 use crate::{clock, hash::sha256, seal::Sealer};
 use futures_util::future::select_all;
 use proto::{
@@ -69,16 +69,16 @@ impl Seal for GrantSeal<'_> {
 
 /// The approvals that are spent for one attempt to forward a call. They are given back when this is dropped, unless the call
 /// may have been sent.
-pub struct Yes {
-    desk: Arc<ApprovalStore>,
-    spent: Vec<SpentYes>,
+pub struct SpentApprovals {
+    store: Arc<ApprovalStore>,
+    spent: Vec<SpentApproval>,
     pub may_be_sent: bool,
 }
 
-impl Yes {
-    fn new(desk: &Arc<ApprovalStore>) -> Self {
+impl SpentApprovals {
+    fn new(store: &Arc<ApprovalStore>) -> Self {
         Self {
-            desk: desk.clone(),
+            store: store.clone(),
             spent: Vec::new(),
             may_be_sent: false,
         }
@@ -93,16 +93,16 @@ impl Yes {
     }
 
     fn releasing(&mut self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let (desk, spent) = (self.desk.clone(), std::mem::take(&mut self.spent));
+        let (store, spent) = (self.store.clone(), std::mem::take(&mut self.spent));
         (!self.may_be_sent && !spent.is_empty()).then_some(async move {
             for yes in spent {
-                desk.release(yes).await;
+                store.release(yes).await;
             }
         })
     }
 }
 
-impl Drop for Yes {
+impl Drop for SpentApprovals {
     fn drop(&mut self) {
         if let (Some(releasing), Ok(runtime)) = (self.releasing(), Handle::try_current()) {
             runtime.spawn(releasing);
@@ -113,7 +113,7 @@ impl Drop for Yes {
 /// What has become of a held call.
 pub enum Settled<'a> {
     /// It is judged again, and forwarded if the same rules hold it.
-    Cleared(Yes),
+    Cleared(SpentApprovals),
     /// The same, once this claim is taken: it answers its server's question.
     Claim(u128),
     /// The client's user is to be asked.
@@ -127,7 +127,7 @@ pub enum Settled<'a> {
 
 /// One request of a held call.
 pub struct Waiter<'a> {
-    pub desk: &'a Arc<ApprovalStore>,
+    pub store: &'a Arc<ApprovalStore>,
     pub request: RequestId,
     /// The client shows forms to its user, and can be asked now.
     pub can_confirm: bool,
@@ -166,7 +166,7 @@ impl Waiter<'_> {
                 Standing::Over(id, notice) => return Settled::Over(Some(id), notice),
                 Standing::Open(id, notice) => {
                     let open = approvals.iter().filter(|one| one.state == State::Open);
-                    let answers = open.map(|one| Box::pin(self.desk.wait_for_answer(one.id)));
+                    let answers = open.map(|one| Box::pin(self.store.wait_for_answer(one.id)));
                     tokio::select! {
                         biased;
                         () = &mut patience => return Settled::Open(id, notice),
@@ -196,7 +196,7 @@ impl Waiter<'_> {
         let mut approvals = Vec::new();
         for inquiry in &call.approvals {
             if let Some(id) = progress.approval(inquiry.fingerprint)
-                && let Ok(known) = self.desk.get(id).await
+                && let Ok(known) = self.store.get(id).await
                 && known.fingerprint == inquiry.fingerprint
             {
                 approvals.push(known);
@@ -204,7 +204,7 @@ impl Waiter<'_> {
             }
             let life = Duration::from_millis(inquiry.life_ms);
             let question = inquiry.question.clone();
-            let asked = self.desk.ask(inquiry.fingerprint, question, life).await?;
+            let asked = self.store.ask(inquiry.fingerprint, question, life).await?;
             progress.note_approval(inquiry.fingerprint, asked.id);
             if asked.state == State::Open {
                 (self.announce)(&asked);
@@ -215,14 +215,14 @@ impl Waiter<'_> {
     }
 
     /// Spends all or none. In a task of its own, a yes that is spent just as the client leaves is given back.
-    async fn spend(&self, approvals: &[Approval]) -> Result<Yes, ApprovalError> {
-        let (mut yes, request) = (Yes::new(self.desk), self.request);
+    async fn spend(&self, approvals: &[Approval]) -> Result<SpentApprovals, ApprovalError> {
+        let (mut yes, request) = (SpentApprovals::new(self.store), self.request);
         let all: Vec<(ApprovalId, Fingerprint)> = (approvals.iter())
             .map(|approval| (approval.id, approval.fingerprint))
             .collect();
         let spending = tokio::spawn(async move {
             for (id, fingerprint) in all {
-                let spent = yes.desk.spend(id, fingerprint, request).await;
+                let spent = yes.store.spend(id, fingerprint, request).await;
                 match spent {
                     Ok(spent) => yes.spent.push(spent),
                     Err(error) => {

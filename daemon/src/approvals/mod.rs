@@ -7,6 +7,6 @@ mod message;
 mod notify;
 mod store;
 
-pub use held::{GrantSeal, HELD_MAX, Settled, Waiter, Yes};
+pub use held::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter};
 pub use notify::notify;
-pub use store::{ApprovalError, ApprovalStore, SpentYes};
+pub use store::{ApprovalError, ApprovalStore, SpentApproval};

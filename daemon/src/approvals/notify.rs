@@ -25,13 +25,13 @@ const REPLY_WAIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(64);
 
 /// Runs until it is dropped.
-pub async fn notify(views: Arc<ActiveView>, desk: Arc<ApprovalStore>, cluster: Handle) {
+pub async fn notify(views: Arc<ActiveView>, store: Arc<ApprovalStore>, cluster: Handle) {
     let mut changes = views.subscribe();
     while let Some(view) = views.load() {
         let sender = |webhook| Sender {
             webhook,
             view: &view,
-            desk: &desk,
+            store: &store,
             cluster: &cluster,
         };
         let sending = async {
@@ -61,7 +61,7 @@ enum Delivery {
 struct Sender<'a> {
     webhook: &'a Webhook,
     view: &'a View,
-    desk: &'a ApprovalStore,
+    store: &'a ApprovalStore,
     cluster: &'a Handle,
 }
 
@@ -73,7 +73,7 @@ impl Sender<'_> {
             if self.cluster.local().leader != Some(self.cluster.node()) {
                 continue;
             }
-            let Ok(page) = self.desk.read(ApprovalStore::OPEN_IDS).await else {
+            let Ok(page) = self.store.read(ApprovalStore::OPEN_IDS).await else {
                 continue;
             };
             known.retain(|id, _| page.open.contains(id));
@@ -104,11 +104,15 @@ impl Sender<'_> {
     async fn deliver(&self, id: ApprovalId) -> Result<(), String> {
         let digest = hash::sha256(self.webhook.target.url.to_string().as_bytes());
         let webhook = u64::from_le_bytes(digest.first_chunk().copied().unwrap_or_default());
-        let approval = self.desk.get(id).await.map_err(|error| error.to_string())?;
+        let approval = self
+            .store
+            .get(id)
+            .await
+            .map_err(|error| error.to_string())?;
         if approval.state == State::Open && !approval.notified.contains(&webhook) {
             self.post(&approval).await?;
             // If this is lost, only another leader sends the message again.
-            let _ = self.desk.change(Change::Notified { id, webhook }).await;
+            let _ = self.store.change(Change::Notified { id, webhook }).await;
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ fn cluster_problem(error: &Error) -> String {
 
 /// Proof that a yes was spent for one attempt to forward a call.
 #[derive(Debug)]
-pub struct SpentYes {
+pub struct SpentApproval {
     pub id: ApprovalId,
     attempt: u64,
 }
@@ -126,7 +126,7 @@ impl ApprovalStore {
         id: ApprovalId,
         fingerprint: Fingerprint,
         request: RequestId,
-    ) -> Result<SpentYes, ApprovalError> {
+    ) -> Result<SpentApproval, ApprovalError> {
         let attempt = u64::from_le_bytes(clock::random());
         let change = Change::Use {
             id,
@@ -135,11 +135,11 @@ impl ApprovalStore {
             request: request.0,
         };
         self.change(change).await?;
-        Ok(SpentYes { id, attempt })
+        Ok(SpentApproval { id, attempt })
     }
 
     /// Gives a yes back whose call was certainly not sent. If that fails, the yes stays spent.
-    pub async fn release(&self, SpentYes { id, attempt }: SpentYes) {
+    pub async fn release(&self, SpentApproval { id, attempt }: SpentApproval) {
         if let Err(error) = self.change(Change::Release { id, attempt }).await {
             tracing::warn!(%id, %error, "a yes stays spent although its call was not sent");
         }

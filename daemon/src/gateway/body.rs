@@ -215,25 +215,35 @@ pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Mess
     )
 }
 
+/// Replaces the line breaks of a message, which are white space between tokens. Some clients read only one line of an event,
+/// and Python ends a line at a carriage return, where it would find a second message inside the one that was checked.
+pub fn flatten(message: &mut [u8]) {
+    for byte in message {
+        *byte = if matches!(byte, b'\n' | b'\r') {
+            b' '
+        } else {
+            *byte
+        };
+    }
+}
+
+/// Sends a message as an event, and returns whether the client is still there.
+pub async fn send_event(mut message: Vec<u8>, context: &RequestContext, out: &EventSender) -> bool {
+    flatten(&mut message);
+    let event = context.caller.bytes.counted(event(&message).into());
+    out.send(Ok(event)).await.is_ok()
+}
+
 /// Sends the messages of the reply to the request with this id as events, on a stream that carries others too.
 pub async fn pipe(
     reply: Response<ResponseBody>,
-    id: Option<&[u8]>,
+    id: &[u8],
     context: &RequestContext,
     out: &EventSender,
 ) {
     let (status, mut messages) = (reply.status, messages(reply, context));
-    let send = async |mut message: Vec<u8>| {
-        // Line breaks are white space between tokens, and some clients read only one line of an event.
-        message
-            .iter_mut()
-            .filter(|byte| matches!(byte, b'\n' | b'\r'))
-            .for_each(|byte| *byte = b' ');
-        out.send(Ok(context.caller.bytes.counted(event(&message).into())))
-            .await
-            .is_ok()
-    };
-    if let Some(id) = id.filter(|_| status != StatusCode::OK) {
+    let send = |message| send_event(message, context, out);
+    if status != StatusCode::OK {
         // The client sees no status, and the body may be anything.
         let body = messages.response().await.ok().flatten().unwrap_or_default();
         let error = loose::with_id(&body, id);
@@ -244,11 +254,11 @@ pub async fn pipe(
     loop {
         let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
             Ok(Ok(Some(message))) => send(message).await,
-            Ok(Err(error)) if id.is_some() => {
-                send(mcp::error(id, -32603, &error.detail, None)).await;
+            Ok(Err(error)) => {
+                send(mcp::error(Some(id), -32603, &error.detail, None)).await;
                 false
             }
-            Ok(_) => {
+            Ok(Ok(None)) => {
                 // A server that has ended its stream to be polled continues after this event.
                 if let Some(last_id) = &messages.resumption.last_id {
                     let _ = out

@@ -1,13 +1,13 @@
 //! A message's way from the route to the reply.
 //!
-//! [`begin`] routes a message and decides about it, which gives the [`Next`] step. [`finish`] takes that step, and begins anew if
+//! [`begin`] routes a message and decides about it, which gives the [`NextStep`]. [`finish`] takes that step, and begins anew if
 //! the message was not executed and needs another route. A message that must wait goes on in `hold`.
 
 mod hold;
 
 use super::{
     body::{ResponseBody, respond},
-    checks::Need,
+    checks::MissingFact,
     context::RequestContext,
     decide::{self, Admitted, Decision, Message},
     error::{self, LocalReply},
@@ -17,7 +17,7 @@ use super::{
     pass::{self, PassError, Passed},
     record::Recorder,
     relay::relay,
-    route::{self, Dialect, OwnMessage, Route, Target},
+    route::{self, ClientProtocol, OwnMessage, Route, Target},
     scan,
     state::{SharedState, Worker},
     stopped,
@@ -27,7 +27,7 @@ use crate::{
     clock,
     drain::{Drain, Phase},
     http_io::Response,
-    sessions::Found,
+    sessions::Whereabouts,
 };
 use bytes::Bytes;
 use http::Method;
@@ -55,29 +55,29 @@ pub enum Request {
 }
 
 /// What follows the decision.
-pub enum Next {
+pub enum NextStep {
     Forward(Admitted),
-    Pass(Box<Elsewhere>),
-    Wait(Need),
+    Pass(Box<ForOtherNode>),
+    Wait(MissingFact),
 }
 
 /// A request for another node.
-pub struct Elsewhere {
+pub struct ForOtherNode {
     node: NodeId,
     /// See [`Route::Node`].
     found_by: Option<Capabilities>,
-    dialect: Dialect,
+    protocol: ClientProtocol,
     id: Option<Bytes>,
     is_endless: bool,
 }
 
 /// A request that was not executed, and needs another route.
-struct Again {
+struct NotExecuted {
     recorder: Box<Recorder>,
     id: Option<Bytes>,
 }
 
-type Attempt = Result<Response<ResponseBody>, Again>;
+type Attempt = Result<Response<ResponseBody>, NotExecuted>;
 
 /// The whole way of a request to one server.
 pub async fn run(
@@ -95,7 +95,7 @@ async fn begin_request(
     context: &mut RequestContext,
     request: &Request,
     recorder: &mut Recorder,
-) -> Result<Next, LocalReply> {
+) -> Result<NextStep, LocalReply> {
     let shared = &worker.shared;
     context.set_now(clock::now());
     context.take_permit();
@@ -107,18 +107,18 @@ async fn begin_request(
         }
     };
     identify::refresh(shared, context)?;
-    let dialect = Dialect::of_stream(route::stream_session(shared, context)?);
-    recorder.dialect(dialect.era, dialect.session.as_ref());
+    let protocol = ClientProtocol::of_stream(route::stream_session(shared, context)?);
+    recorder.protocol(protocol.era, protocol.session.as_ref());
     let is_endless = verb == Method::GET;
     if is_endless {
         stopped::check_stream(shared, &context.caller, recorder)?;
     }
-    match Box::pin(route::route_stream(worker, context, verb, &dialect)).await? {
-        Route::Node(node, found_by) => Ok(Next::Pass(
-            Elsewhere {
+    match Box::pin(route::route_stream(worker, context, verb, &protocol)).await? {
+        Route::Node(node, found_by) => Ok(NextStep::Pass(
+            ForOtherNode {
                 node,
                 found_by,
-                dialect,
+                protocol,
                 id: None,
                 is_endless,
             }
@@ -126,7 +126,8 @@ async fn begin_request(
         )),
         Route::Here(target) => {
             context.permit.take_if(|_| is_endless);
-            decide::decide_stream(shared, context, dialect, target, recorder).map(Next::Forward)
+            decide::decide_stream(shared, context, protocol, target, recorder)
+                .map(NextStep::Forward)
         }
     }
 }
@@ -138,53 +139,53 @@ pub async fn begin(
     envelope: &Envelope<'_>,
     body: &Bytes,
     recorder: &mut Recorder,
-) -> Result<Next, LocalReply> {
-    let dialect = dialect(&worker.shared, context, envelope, recorder)?;
-    decide(worker, context, envelope, body, dialect, recorder).await
+) -> Result<NextStep, LocalReply> {
+    let protocol = protocol(&worker.shared, context, envelope, recorder)?;
+    decide(worker, context, envelope, body, protocol, recorder).await
 }
 
 /// Notes a message in its record, and finds its era and its session.
 #[inline]
-pub fn dialect(
+pub fn protocol(
     shared: &SharedState,
     context: &mut RequestContext,
     envelope: &Envelope<'_>,
     recorder: &mut Recorder,
-) -> Result<Dialect, LocalReply> {
+) -> Result<ClientProtocol, LocalReply> {
     recorder.message(envelope, context.batch_index);
     identify::refresh(shared, context)?;
-    let dialect = route::dialect(shared, context, envelope)?;
-    recorder.dialect(dialect.era, dialect.session.as_ref());
-    Ok(dialect)
+    let protocol = route::protocol(shared, context, envelope)?;
+    recorder.protocol(protocol.era, protocol.session.as_ref());
+    Ok(protocol)
 }
 
-/// Routes a message whose [`dialect`] is known, and decides about it.
+/// Routes a message whose [`protocol`] is known, and decides about it.
 pub async fn decide(
     worker: &Worker,
     context: &mut RequestContext,
     envelope: &Envelope<'_>,
     body: &Bytes,
-    dialect: Dialect,
+    protocol: ClientProtocol,
     recorder: &mut Recorder,
-) -> Result<Next, LocalReply> {
+) -> Result<NextStep, LocalReply> {
     let shared = &worker.shared;
     if envelope.request_state && context.clearance.is_none() && Progress::is_in(envelope) {
-        return Ok(Next::Wait(Need::SealedState));
+        return Ok(NextStep::Wait(MissingFact::SealedState));
     }
     let answered = envelope
         .method
         .is_empty()
-        .then(|| route::of_answer(shared, context, envelope, &dialect));
+        .then(|| route::of_answer(shared, context, envelope, &protocol));
     let route = match answered
         .flatten()
-        .or_else(|| route::direct(worker, context, envelope, &dialect))
+        .or_else(|| route::direct(worker, context, envelope, &protocol))
     {
         Some(route) => route,
         None => {
             // This route may start a process, open a session, or lead to a node that has not heard of a stop.
-            let message = (envelope, dialect.era);
+            let message = (envelope, protocol.era);
             stopped::check(shared, &context.view, &context.caller, message, recorder)?;
-            Box::pin(route::route(worker, context, envelope, &dialect)).await?
+            Box::pin(route::route(worker, context, envelope, &protocol)).await?
         }
     };
     let mut target = match route {
@@ -192,11 +193,11 @@ pub async fn decide(
         Route::Node(node, found_by) => {
             let id = envelope.request_id().map(Bytes::copy_from_slice);
             let is_endless = envelope.method == "subscriptions/listen";
-            return Ok(Next::Pass(
-                Elsewhere {
+            return Ok(NextStep::Pass(
+                ForOtherNode {
                     node,
                     found_by,
-                    dialect,
+                    protocol,
                     id,
                     is_endless,
                 }
@@ -204,12 +205,12 @@ pub async fn decide(
             ));
         }
     };
-    let mut is_for_all = dialect.session.is_some()
+    let mut is_for_all = protocol.session.is_some()
         && matches!(
             target,
             Target::Gateway(OwnMessage::Cancel(_) | OwnMessage::SetLevel(_))
         );
-    if let (Some(id), Some(session)) = (envelope.cancelled_request_id(), &dialect.session)
+    if let (Some(id), Some(session)) = (envelope.cancelled_request_id(), &protocol.session)
         && let Some(connection) = target.direct()
     {
         let may_be_held_elsewhere = hold::cancel(shared, context, session.key, id);
@@ -228,18 +229,18 @@ pub async fn decide(
     let mut message = Message {
         envelope,
         bytes: body,
-        dialect,
+        protocol,
         target,
         permit: context.permit.take(),
     };
     let admitted = match decide::decide(worker, context, &mut message, recorder).await? {
         Decision::Admit(admitted) => admitted,
-        Decision::Wait(need) => return Ok(Next::Wait(need)),
+        Decision::Wait(need) => return Ok(NextStep::Wait(need)),
     };
     if is_for_all {
         Box::pin(pass::to_all_nodes(shared, context, body)).await;
     }
-    Ok(Next::Forward(admitted))
+    Ok(NextStep::Forward(admitted))
 }
 
 /// What follows a decision: the server's reply, another node's, or the gateway's own.
@@ -247,7 +248,7 @@ pub async fn finish(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
     request: Request,
-    mut next: Result<Next, LocalReply>,
+    mut next: Result<NextStep, LocalReply>,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let (shared, mut routes) = (&worker.shared, 1);
@@ -255,22 +256,24 @@ pub async fn finish(
     let mut kept = Some(request);
     loop {
         let attempt = match (next, &kept) {
-            (Ok(Next::Forward(admitted)), _) if is_large => {
+            (Ok(NextStep::Forward(admitted)), _) if is_large => {
                 let attempt = exchange(worker, admitted, recorder, || ());
                 Box::pin(forgetting(&mut kept, attempt)).await
             }
-            (Ok(Next::Forward(admitted)), _) => exchange(worker, admitted, recorder, || ()).await,
-            (Ok(Next::Pass(to)), Some(request)) => {
+            (Ok(NextStep::Forward(admitted)), _) => {
+                exchange(worker, admitted, recorder, || ()).await
+            }
+            (Ok(NextStep::Pass(to)), Some(request)) => {
                 Box::pin(pass_on(worker, context, request, *to, recorder)).await
             }
-            (Ok(Next::Pass(to)), None) => Err(Again {
+            (Ok(NextStep::Pass(to)), None) => Err(NotExecuted {
                 recorder,
                 id: to.id,
             }),
-            (Ok(Next::Wait(need)), Some(Request::Message(body))) => {
+            (Ok(NextStep::Wait(need)), Some(Request::Message(body))) => {
                 return Box::pin(hold::run(worker, context, body.clone(), need, recorder)).await;
             }
-            (Ok(Next::Wait(_)), Some(Request::Stream(_)) | None) => {
+            (Ok(NextStep::Wait(_)), Some(Request::Stream(_)) | None) => {
                 return reject(shared, context, recorder, error::INTERNAL.reply(None));
             }
             (Err(reply), _) => return reject(shared, context, recorder, reply),
@@ -305,7 +308,7 @@ async fn pass_on(
     worker: &Worker,
     context: &mut RequestContext,
     request: &Request,
-    to: Elsewhere,
+    to: ForOtherNode,
     recorder: Box<Recorder>,
 ) -> Attempt {
     let (shared, id) = (&worker.shared, to.id.as_deref());
@@ -326,13 +329,13 @@ async fn pass_on(
     let owner = to
         .found_by
         .as_ref()
-        .map(|capabilities| to.dialect.owner(context, capabilities));
+        .map(|capabilities| to.protocol.owner(context, capabilities));
     let session = owner.zip(worker.access(&context.caller, &context.view.bounds));
     let has_moved = async {
         let Some((owner, access)) = &session else {
             return false;
         };
-        !matches!(shared.sessions.current(*owner, access).await, Some(Found::Node(node)) if node == to.node)
+        !matches!(shared.sessions.current(*owner, access).await, Some(Whereabouts::Node(node)) if node == to.node)
     };
     let passing = pass::to_node(shared, context, permit, to.node, passed, has_moved);
     let (failure, recorder) = match recorder.passing(passing).await {
@@ -342,7 +345,7 @@ async fn pass_on(
     let row = match (failure, session) {
         (PassError::Gone, Some((owner, access))) => {
             shared.sessions.lose_node(owner, &access, to.node);
-            return Err(Again {
+            return Err(NotExecuted {
                 recorder,
                 id: to.id,
             });
@@ -396,10 +399,10 @@ fn exchange<F: FnOnce() + 'static>(
                 exchange.end_abandoned();
                 Ok(respond(reply))
             }
-            (Forwarded::Again, mut exchange) => {
+            (Forwarded::NotExecuted, mut exchange) => {
                 on_unsent();
                 exchange.recorder.returned();
-                Err(Again {
+                Err(NotExecuted {
                     recorder: exchange.recorder,
                     id: exchange.terms.id,
                 })

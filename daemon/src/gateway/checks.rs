@@ -53,11 +53,11 @@ pub struct Checks<'a> {
 )]
 pub enum Checked {
     Admitted(Admission),
-    Waits(Need),
+    Waits(MissingFact),
 }
 
 /// What must be known before a message can be admitted. `call::wait` gets it.
-pub enum Need {
+pub enum MissingFact {
     /// People must approve or confirm this call.
     Approval(Box<HeldCall>),
     /// The request has a sealed state of the gateway, which says what people have answered so far.
@@ -126,7 +126,7 @@ impl Checks<'_> {
             Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
             Verdict::Hold(hold) => match Box::pin(self.unapproved(hold, &subject)).await {
                 Ok(None) => (&mut hold.charges, None),
-                Ok(Some(call)) => return Ok(Checked::Waits(Need::Approval(call))),
+                Ok(Some(call)) => return Ok(Checked::Waits(MissingFact::Approval(call))),
                 Err(denial) => return Err(denied(&denial, recorder)),
             },
         };

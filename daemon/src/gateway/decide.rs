@@ -5,14 +5,14 @@
 
 use super::{
     access::{Caller, rejection},
-    checks::{Admission, Checked, Checks, Need},
+    checks::{Admission, Checked, Checks, MissingFact},
     context::RequestContext,
     edits::Edits,
     error::{self, LocalReply, Rejection},
     exchange::{ClientLeft, Continuation, Exchange, ExchangeKind, Terms},
     headers, outgoing,
     record::Recorder,
-    route::{Dialect, Target},
+    route::{ClientProtocol, Target},
     state::{SharedState, Worker},
     stopped::{self, CutWatch},
 };
@@ -40,7 +40,7 @@ use std::sync::Arc;
 pub enum Decision {
     Admit(Admitted),
     /// Nothing is taken or sent. Whoever gets what is needed asks for another decision.
-    Wait(Need),
+    Wait(MissingFact),
 }
 
 /// Proof that a message was checked and may be sent to its server. Only this module can make one; only it can be forwarded.
@@ -69,7 +69,7 @@ pub struct Message<'a> {
     pub envelope: &'a Envelope<'a>,
     /// The very bytes that were scanned.
     pub bytes: &'a Bytes,
-    pub dialect: Dialect,
+    pub protocol: ClientProtocol,
     pub target: Target,
     /// Of the calls that the grant may have in flight.
     pub permit: Option<Permit>,
@@ -96,7 +96,7 @@ async fn check(
 ) -> Result<Decision, LocalReply> {
     let shared = &worker.shared;
     let envelope = message.envelope;
-    let era = message.dialect.era;
+    let era = message.protocol.era;
     let caller = &context.caller;
     let id = envelope.request_id();
     let view = active_view(shared)?;
@@ -124,7 +124,7 @@ async fn check(
     {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
-    let session = message.dialect.session.as_ref();
+    let session = message.protocol.session.as_ref();
     let admission = match checks
         .admit(session, message.permit.take(), recorder)
         .await?
@@ -196,7 +196,7 @@ fn terms(
         envelope, bytes, ..
     } = *message;
     let caller = &context.caller;
-    let era = message.dialect.era;
+    let era = message.protocol.era;
     // A slice would keep a large body until the reply has ended.
     let part = |part: &[u8]| match bytes.len() > UNCOUNTED_BYTES {
         true => Bytes::copy_from_slice(part),
@@ -207,7 +207,7 @@ fn terms(
     let mut terms = Terms::new(shared, caller, kind, id.clone(), era, binding, view);
     let calls_tool = envelope.method == "tools/call";
     let direct = message.target.direct();
-    terms.session.clone_from(&message.dialect.session);
+    terms.session.clone_from(&message.protocol.session);
     terms.permits = admission.permits;
     terms.paid = admission.paid;
     terms.calls_tool = calls_tool;
@@ -273,7 +273,7 @@ fn terms(
         &mut terms,
         target,
         call,
-        &message.dialect,
+        &message.protocol,
         Some(envelope),
     ));
     Ok(terms)
@@ -295,7 +295,7 @@ fn edited(
         let named = envelope.initialize_version();
         let version = mcp::session_version(named.as_deref());
         terms.session = Some(Session::new(version, Capabilities::of(envelope)));
-        recorder.dialect(terms.era, terms.session.as_ref());
+        recorder.protocol(terms.era, terms.session.as_ref());
         if named.is_some_and(|named| named != version) {
             edits.apply(|message, bounds| {
                 Some(splice::with_initialize_version(
@@ -336,14 +336,14 @@ fn naming(caller: &Caller) -> Naming<'_> {
 /// Whether the server may ask the client's user something while this request stays open.
 #[inline]
 fn may_be_asked(message: &Message<'_>) -> bool {
-    let is_asked = match &message.dialect.session {
+    let is_asked = match &message.protocol.session {
         Some(session) => session.capabilities.may_be_asked(),
         None => {
             let stays_open =
                 message.target.is_legacy_bridge() || matches!(message.target, Target::Waiting(_));
             stays_open
                 && message
-                    .dialect
+                    .protocol
                     .capabilities(Some(message.envelope))
                     .may_be_asked()
         }
@@ -362,7 +362,7 @@ fn answers_user(message: &Envelope<'_>) -> bool {
 pub fn decide_stream(
     shared: &Arc<SharedState>,
     context: &RequestContext,
-    dialect: Dialect,
+    protocol: ClientProtocol,
     target: Target,
     recorder: &mut Recorder,
 ) -> Result<Admitted, LocalReply> {
@@ -379,7 +379,7 @@ pub fn decide_stream(
         | Target::Unavailable(_) => ExchangeKind::Stream,
     };
     let mut terms = Terms::new(shared, caller, kind, None, Era::Legacy, binding, &view);
-    terms.session.clone_from(&dialect.session);
+    terms.session.clone_from(&protocol.session);
     // The reply to a resumed call may be a task.
     terms.shares_tasks = target
         .direct()
@@ -393,7 +393,7 @@ pub fn decide_stream(
             .permits
             .push(permit.ok_or_else(|| error::STREAMS_GRANT.reply(None))?);
     }
-    let version = dialect.session.as_ref().map(|session| session.version);
+    let version = protocol.session.as_ref().map(|session| session.version);
     let mut call = Call {
         body: Bytes::new(),
         expects: None,
@@ -402,11 +402,11 @@ pub fn decide_stream(
         timeout: binding.server.timeout,
         latest: terms.latest,
     };
-    if matches!(&target, Target::Server(way) if way.is_restarted) {
+    if matches!(&target, Target::Server(server_route) if server_route.is_restarted) {
         // That event was one of the lost session.
         call.headers.remove(FieldName::LastEventId);
     }
-    terms.outgoing = Some(outgoing::of(&mut terms, target, call, &dialect, None));
+    terms.outgoing = Some(outgoing::of(&mut terms, target, call, &protocol, None));
     Ok(Admitted(terms))
 }
 

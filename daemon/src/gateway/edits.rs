@@ -139,7 +139,7 @@ impl<'a> Edits<'a> {
     #[inline(never)]
     pub fn carry_trace(&mut self, recorder: &mut Recorder, target: &Target) {
         let bridged = match target {
-            Target::Server(way) => way.version,
+            Target::Server(server_route) => server_route.version,
             Target::Initialize | Target::Waiting(_) | Target::Unavailable(_) => None,
             Target::End(_) | Target::Gateway(_) => return,
         };

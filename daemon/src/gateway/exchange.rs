@@ -14,7 +14,7 @@ use crate::{
     drain::Phase,
     http_client::HttpClient,
     permit::Permit,
-    sessions::{Claims, RequestInFlight, Session, Slot, Unavailable, Way},
+    sessions::{Claims, RequestInFlight, ServerRoute, Session, Slot, Unavailable},
     upstream::{
         Call, Connection, Context, Upstreams,
         bridge::{Bridge, Requester},
@@ -139,7 +139,7 @@ pub struct Terms {
     pub sent: bool,
     /// The connection of a session that gets the message directly, and its version.
     pub client: Option<Client>,
-    /// See [`Way::first_call`].
+    /// See [`ServerRoute::first_call`].
     pub first_call: Option<Arc<Slot>>,
     pub calls_tool: bool,
     /// What a question of the server would let its client continue.
@@ -192,7 +192,7 @@ pub enum Outgoing {
     /// Begins a session.
     Initialize(Call),
     /// Ends a session, which may be lost already.
-    End(Option<Way>),
+    End(Option<ServerRoute>),
     /// Brings an answer to the call that waits under this key.
     Answer(u128, Call),
     /// The gateway deals with this message itself.

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     bounds::Bounds,
     metrics::Stage,
-    sessions::{Access, Link, Owner, Way},
+    sessions::{Access, ConnectionOwner, ServerLink, ServerRoute},
     upstream::{
         Body, Connection, Error, ErrorKind, Reply,
         client::{may_be_mismatch, may_be_sse},
@@ -36,7 +36,7 @@ pub enum Forwarded {
     Reply(Reply),
     Local(LocalReply),
     /// Nothing was executed, and the message has another route now.
-    Again,
+    NotExecuted,
 }
 
 /// Sends the message and waits for the beginning of the reply.
@@ -76,16 +76,16 @@ pub async fn forward(
 fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
     let id = exchange.terms.id.clone();
     let (outcome, forwarded) = match failure {
-        Failure::Mismatch => (Outcome::Rejected, Forwarded::Again),
+        Failure::Mismatch => (Outcome::Rejected, Forwarded::NotExecuted),
         Failure::Local(reply) => (Outcome::Unsent, Forwarded::Local(*reply)),
         Failure::Server(error) if error.unsent && error.kind == ErrorKind::SessionGone => {
-            (Outcome::Unsent, Forwarded::Again)
+            (Outcome::Unsent, Forwarded::NotExecuted)
         }
         Failure::Server(error)
             if error.kind == ErrorKind::NotConnected
                 && unconnected::must_connect(&exchange.terms.caller) =>
         {
-            (error.outcome(), Forwarded::Again)
+            (error.outcome(), Forwarded::NotExecuted)
         }
         Failure::Server(error) => {
             if error.kind == ErrorKind::Timeout && !error.unsent {
@@ -236,8 +236,8 @@ async fn is_mismatch(
         status != StatusCode::METHOD_NOT_ALLOWED && client.is_lost(status, &access.context()).await;
     if is_lost {
         let owner = match session.location {
-            Some(_) => Owner::Session(session),
-            None => Owner::Member(session, &[]),
+            Some(_) => ConnectionOwner::Session(session),
+            None => ConnectionOwner::Member(session, &[]),
         };
         worker.shared.sessions.lose(owner, &access, connection);
     }
@@ -296,8 +296,8 @@ async fn send_otherwise(
             let access = Access { began_ns, ..access };
             Box::pin(initialize(shared, &access, terms, call)).await
         }
-        Outgoing::End(way) => {
-            let upstream = Box::pin(end(&access, terms, way)).await;
+        Outgoing::End(server_route) => {
+            let upstream = Box::pin(end(&access, terms, server_route)).await;
             exchange
                 .recorder
                 .status(0, upstream.map_or(0, |status| status.as_u16()));
@@ -309,14 +309,18 @@ async fn send_otherwise(
 }
 
 /// The session ends here, whatever its server replies.
-async fn end(access: &Access<'_>, terms: &Terms, way: Option<Way>) -> Option<StatusCode> {
+async fn end(
+    access: &Access<'_>,
+    terms: &Terms,
+    server_route: Option<ServerRoute>,
+) -> Option<StatusCode> {
     let session = terms.session.as_ref()?;
     terms
         .shared
         .sessions
-        .end(Owner::Session(session), access)
+        .end(ConnectionOwner::Session(session), access)
         .await;
-    let Link::Direct(connection) = way?.link else {
+    let ServerLink::Direct(connection) = server_route?.link else {
         return None;
     };
     connection.session_id()?;

@@ -7,7 +7,7 @@ use super::{
     context::{ConnectionInfo, RequestContext},
     error::{self, LocalReply, Rejection},
     headers,
-    person::{self, Asked},
+    person::{self, ChallengedRequest},
     record,
     state::SharedState,
 };
@@ -174,7 +174,7 @@ pub async fn again(
         return Err(respond(reply).into());
     };
     let base = person::base(&view, connection, uri, headers).url;
-    let asked = Asked {
+    let asked = ChallengedRequest {
         base: &base,
         path: uri.path(),
         endpoint,
@@ -193,7 +193,7 @@ pub fn respond_to(context: &RequestContext, reply: LocalReply) -> Response<Respo
     else {
         return respond(reply);
     };
-    let asked = Asked {
+    let asked = ChallengedRequest {
         base: &person.base,
         path: &caller.path(),
         endpoint: &caller.server,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     clock,
-    sessions::{Access, Found, Link, Owner, Session, Way},
+    sessions::{Access, ConnectionOwner, ServerLink, ServerRoute, Session, Whereabouts},
     upstream::{Call, Error, ErrorKind, Reply, client::is_outage, duplex, messages::Messages},
     view::State,
 };
@@ -139,12 +139,12 @@ async fn describe(
     let found = Box::pin(
         shared
             .sessions
-            .renew(Owner::Grant(&[], &capabilities), access),
+            .renew(ConnectionOwner::Grant(&[], &capabilities), access),
     )
     .await;
     let found = found.map_err(|unavailable| Failure::of(unavailable, id))?;
-    let Found::Here(Way {
-        link: Link::Bridge(bridge),
+    let Whereabouts::Here(ServerRoute {
+        link: ServerLink::Bridge(bridge),
         ..
     }) = found
     else {

@@ -6,6 +6,7 @@
 
 use super::{
     account,
+    body::flatten,
     call::Request,
     context::RequestContext,
     identify, merge,
@@ -358,7 +359,7 @@ impl LineFront {
     }
 
     async fn print(&self, mut message: Vec<u8>) {
-        one_stream::flatten(&mut message);
+        flatten(&mut message);
         let _ = self.out.send(message).await;
     }
 }

@@ -7,7 +7,7 @@
 
 use super::{
     account,
-    body::{ResponseBody, messages},
+    body::{ResponseBody, messages, send_event},
     call::Request,
     context::RequestContext,
     merge,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     http_io::Response,
-    upstream::messages::{Messages, event, is_media},
+    upstream::messages::{Messages, is_media},
 };
 use http::{Method, StatusCode};
 use proto::{
@@ -187,25 +187,6 @@ fn has_method(message: &[u8]) -> bool {
 /// Whether a GET that is answered with this status would be answered alike again.
 fn is_final(status: StatusCode) -> bool {
     status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS
-}
-
-/// Replaces the line breaks of a message, which are white space between tokens. Some clients read only one line of an event,
-/// and Python ends a line at a carriage return, where it would find a second message inside the one that was checked.
-pub fn flatten(message: &mut [u8]) {
-    for byte in message {
-        *byte = if matches!(byte, b'\n' | b'\r') {
-            b' '
-        } else {
-            *byte
-        };
-    }
-}
-
-/// Sends a message as an event, and returns whether the client is still there.
-pub async fn send_event(mut message: Vec<u8>, context: &RequestContext, out: &EventSender) -> bool {
-    flatten(&mut message);
-    let event = context.caller.bytes.counted(event(&message).into());
-    out.send(Ok(event)).await.is_ok()
 }
 
 /// Sends the messages of a reply as events.

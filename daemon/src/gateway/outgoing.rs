@@ -6,12 +6,12 @@ use super::{
     error::{self, LocalReply},
     exchange::{Continuation, ExchangeKind, Outgoing, Terms},
     rounds::Rounds,
-    route::{Dialect, Target},
+    route::{ClientProtocol, Target},
     state::{SharedState, Worker},
 };
 use crate::{
     clock,
-    sessions::{Link, Session, Ticket, Way},
+    sessions::{ServerLink, ServerRoute, Session, Ticket},
     upstream::{Call, Connection, Context, bridge::Requester, client::Client},
 };
 use proto::{
@@ -34,24 +34,24 @@ pub fn of(
     terms: &mut Terms,
     target: Target,
     mut call: Call,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
     message: Option<&Envelope<'_>>,
 ) -> Outgoing {
-    let way = match target {
-        Target::Server(way) => way,
+    let server_route = match target {
+        Target::Server(server_route) => server_route,
         Target::Initialize => return Outgoing::Initialize(call),
-        Target::End(way) => return Outgoing::End(way),
+        Target::End(server_route) => return Outgoing::End(server_route),
         Target::Waiting(key) => return Outgoing::Answer(key, call),
         Target::Gateway(own) => return Outgoing::Own(own, message.map(|_| call.body)),
         Target::Unavailable(why) => return Outgoing::Unavailable(why),
     };
-    let Way {
+    let ServerRoute {
         link,
         version,
         permit,
         first_call,
         ..
-    } = way;
+    } = server_route;
     terms.permits.extend(permit);
     terms.first_call = first_call.filter(|_| terms.calls_tool);
     if let Some(message) = message.filter(|_| terms.is_translated) {
@@ -62,19 +62,19 @@ pub fn of(
         }
     }
     let connection = match link {
-        Link::Direct(connection) => connection,
-        Link::Bridge(bridge) if terms.is_translated => {
+        ServerLink::Direct(connection) => connection,
+        ServerLink::Bridge(bridge) if terms.is_translated => {
             let requester = Requester {
                 method: message.map_or(LISTEN, |message| message.method).into(),
                 ..translated_requester(terms)()
             };
             return Outgoing::Bridged(Box::new((bridge, call, requester)));
         }
-        Link::Bridge(bridge) => {
+        ServerLink::Bridge(bridge) => {
             if message.is_none() {
                 call.body = mcp::request("0", LISTEN, &bridge::all_list_changes()).into();
             }
-            let requester = requester(terms, dialect, message);
+            let requester = requester(terms, protocol, message);
             return Outgoing::Bridged(Box::new((bridge, call, requester)));
         }
     };
@@ -118,25 +118,29 @@ pub fn log_level(terms: &Terms, session: &Session) -> Option<LogLevel> {
         .then_some(level)
 }
 
-fn requester(terms: &Terms, dialect: &Dialect, message: Option<&Envelope<'_>>) -> Requester {
-    let capabilities = dialect.capabilities(message);
+fn requester(
+    terms: &Terms,
+    protocol: &ClientProtocol,
+    message: Option<&Envelope<'_>>,
+) -> Requester {
+    let capabilities = protocol.capabilities(message);
     let is_asked =
         |message: &&Envelope<'_>| capabilities.bits != 0 && bridge::may_ask(message.method);
     let purpose = message
         .filter(is_asked)
-        .map(|message| dialect.purpose(message));
+        .map(|message| protocol.purpose(message));
     let policy = terms.policy.as_ref();
     Requester {
         method: message.map_or(LISTEN, |message| message.method).into(),
-        era: dialect.era,
-        log_level: match &dialect.session {
+        era: protocol.era,
+        log_level: match &protocol.session {
             Some(session) => log_level(terms, session),
             None => message.and_then(LogLevel::of),
         },
         may_subscribe: policy
             .is_some_and(|policy| policy.check_method("resources/subscribe").is_ok()),
-        session: dialect.session.as_ref().map(|session| session.key),
-        has_tasks: dialect.era == Era::Legacy && terms.caller.is_member,
+        session: protocol.session.as_ref().map(|session| session.key),
+        has_tasks: protocol.era == Era::Legacy && terms.caller.is_member,
         ..plain_requester(
             &terms.shared,
             &terms.caller,
@@ -166,7 +170,7 @@ pub fn translated_requester(terms: &Terms) -> impl Fn() -> Requester + use<> {
     }
 }
 
-/// `purpose` is what an answer must have in common with the request: see [`Dialect::purpose`].
+/// `purpose` is what an answer must have in common with the request: see [`ClientProtocol::purpose`].
 fn plain_requester(
     shared: &Arc<SharedState>,
     caller: &Rc<Caller>,

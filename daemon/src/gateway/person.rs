@@ -160,7 +160,7 @@ pub fn needs_challenge(reply: &LocalReply) -> bool {
 }
 
 /// Where a request was sent, and by whom if that is known.
-pub struct Asked<'a> {
+pub struct ChallengedRequest<'a> {
     pub base: &'a str,
     pub path: &'a str,
     pub endpoint: &'a str,
@@ -168,7 +168,11 @@ pub struct Asked<'a> {
 }
 
 /// A rejection with the challenge that leads to the issuer.
-pub fn challenged(view: &View, asked: &Asked<'_>, reply: LocalReply) -> Response<ResponseBody> {
+pub fn challenged(
+    view: &View,
+    asked: &ChallengedRequest<'_>,
+    reply: LocalReply,
+) -> Response<ResponseBody> {
     let own = asked
         .identity
         .and_then(|identity| view.auth.issuer(&identity.issuer));

@@ -172,7 +172,7 @@ impl Recorder {
             *tool = bounded_tool(name);
         }
     }
-    pub fn dialect(&mut self, era: Era, session: Option<&Session>) {
+    pub fn protocol(&mut self, era: Era, session: Option<&Session>) {
         let record = &mut self.record;
         record.era = Some(era);
         if let Some(session) = session {

@@ -4,7 +4,7 @@
 
 use crate::{
     clock,
-    sessions::Link,
+    sessions::ServerLink,
     upstream::{
         Body, Call, Context, Error,
         bridge::Requester,
@@ -33,7 +33,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 
 /// A translated request that may have to be repeated.
 pub struct Rounds {
-    link: Link,
+    link: ServerLink,
     call: Call,
     /// How many of its responses have asked for input.
     count: usize,
@@ -43,7 +43,7 @@ pub struct Rounds {
 
 /// One further round.
 struct Round {
-    link: Link,
+    link: ServerLink,
     call: Call,
     requester: Rc<dyn Fn() -> Requester>,
     context: Context,
@@ -68,7 +68,7 @@ impl From<Error> for Failure {
 }
 
 impl Rounds {
-    pub fn new(link: Link, call: Call) -> Self {
+    pub fn new(link: ServerLink, call: Call) -> Self {
         Self {
             link,
             call,
@@ -192,12 +192,12 @@ impl Round {
             ..self.call.clone()
         };
         let reply = match &self.link {
-            Link::Direct(connection) => {
+            ServerLink::Direct(connection) => {
                 connection
                     .call(&context.upstreams, call, &context.bounds, &mut false)
                     .await?
             }
-            Link::Bridge(bridge) => {
+            ServerLink::Bridge(bridge) => {
                 bridge
                     .call(call, (self.requester)(), context.clone())
                     .await?

@@ -1,12 +1,13 @@
 //! Stage 3: where does a message go? Nothing of it is sent here.
 //!
-//! The [`Dialect`] of a request says whose connection it takes. A [`Route`] leads to another node, or to a [`Target`] on this one.
+//! The [`ClientProtocol`] of a request says whose connection it takes. A [`Route`] leads to another node, or to a
+//! [`Target`] on this one.
 //! A session has a connection of its own in its own era wherever the server speaks that. A Modern HTTP server needs no
 //! connection, whatever the client's era. Everything else shares one, through the bridge.
 
-mod dialect;
+mod protocol;
 
-pub use dialect::{Dialect, dialect, session, stream_session};
+pub use protocol::{ClientProtocol, protocol, session, stream_session};
 
 use super::{
     context::RequestContext,
@@ -17,16 +18,16 @@ use super::{
 use crate::{
     clock,
     credentials::stand_in,
-    sessions::{Access, Found, Link, Owner, Unavailable, Way},
+    sessions::{Access, ConnectionOwner, ServerLink, ServerRoute, Unavailable, Whereabouts},
     upstream::{Connection, Error, ErrorKind},
 };
-use dialect::is_listing;
 use http::Method;
 use proto::{
     id::NodeId,
     mcp::{Capabilities, Era, MODERN, bridge::LogLevel},
     scan::{Envelope, Kind},
 };
+use protocol::is_listing;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -41,11 +42,11 @@ pub enum Route {
 
 /// What becomes of a message on this node if it is admitted.
 pub enum Target {
-    Server(Way),
+    Server(ServerRoute),
     /// It begins a session.
     Initialize,
     /// It ends a session, which may be lost already.
-    End(Option<Way>),
+    End(Option<ServerRoute>),
     /// It has the answer for the call with this key.
     Waiting(u128),
     /// It concerns a session that has no connection of its own.
@@ -56,14 +57,14 @@ pub enum Target {
 
 impl Target {
     pub fn is_legacy_bridge(&self) -> bool {
-        matches!(self, Self::Server(Way { link: Link::Bridge(bridge), .. }) if bridge.client.era() == Era::Legacy)
+        matches!(self, Self::Server(ServerRoute { link: ServerLink::Bridge(bridge), .. }) if bridge.client.era() == Era::Legacy)
     }
 
     pub fn is_bridge(&self) -> bool {
         matches!(
             self,
-            Self::Server(Way {
-                link: Link::Bridge(_),
+            Self::Server(ServerRoute {
+                link: ServerLink::Bridge(_),
                 ..
             })
         )
@@ -72,13 +73,14 @@ impl Target {
     /// Whether a message of this era must be made a Modern one.
     #[inline]
     pub fn translates(&self, era: Era) -> bool {
-        era == Era::Legacy && matches!(self, Self::Server(way) if way.version == Some(MODERN[0]))
+        era == Era::Legacy
+            && matches!(self, Self::Server(server_route) if server_route.version == Some(MODERN[0]))
     }
 
     /// The connection to the server, unless the message goes through the bridge.
     pub fn direct(&self) -> Option<&Connection> {
-        let Self::Server(Way {
-            link: Link::Direct(connection),
+        let Self::Server(ServerRoute {
+            link: ServerLink::Direct(connection),
             ..
         }) = self
         else {
@@ -104,11 +106,11 @@ pub fn direct(
     worker: &Worker,
     context: &RequestContext,
     message: &Envelope<'_>,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Option<Route> {
     let access = worker.access(&context.caller, &context.view.bounds)?;
     match access.server.account() {
-        None => known(worker, context, access, message, dialect),
+        None => known(worker, context, access, message, protocol),
         Some(_) => None,
     }
 }
@@ -119,23 +121,25 @@ fn known(
     context: &RequestContext,
     access: Access<'_>,
     message: &Envelope<'_>,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Option<Route> {
     if let Some(client) = &worker.shared.sole_client
-        && let Some(connection) = client.connection(&access, message, dialect.session.is_some())
+        && let Some(connection) = client.connection(&access, message, protocol.session.is_some())
     {
-        return Some(Route::Here(Target::Server(Way::direct(connection, None))));
+        return Some(Route::Here(Target::Server(ServerRoute::direct(
+            connection, None,
+        ))));
     }
-    if dialect.era == Era::Legacy {
-        dialect.session.as_ref()?;
-        let Some(owner) = dialect.own_connection(&context.caller, &access) else {
+    if protocol.era == Era::Legacy {
+        protocol.session.as_ref()?;
+        let Some(owner) = protocol.own_connection(&context.caller, &access) else {
             let is_for_server =
                 access.profile.is_modern() && matches!(own_message(message, Era::Legacy), Ok(None));
             return modern(&access).filter(|_| is_for_server);
         };
         return match worker.shared.sessions.known(owner, &access)? {
-            Found::Here(way) => Some(Route::Here(Target::Server(way))),
-            Found::Node(_) | Found::Ended => None,
+            Whereabouts::Here(server_route) => Some(Route::Here(Target::Server(server_route))),
+            Whereabouts::Node(_) | Whereabouts::Ended => None,
         };
     }
     // A node that has just started may get the answer to another node's question. An endpoint for several servers must learn
@@ -149,8 +153,9 @@ fn known(
 
 /// The route to a Modern HTTP server.
 fn modern(access: &Access<'_>) -> Option<Route> {
-    let way = Way::direct(Connection::direct(access.server, None)?, Some(MODERN[0]));
-    Some(Route::Here(Target::Server(way)))
+    let server_route =
+        ServerRoute::direct(Connection::direct(access.server, None)?, Some(MODERN[0]));
+    Some(Route::Here(Target::Server(server_route)))
 }
 
 /// The route of a Legacy client's answer to a question that the gateway has asked: a call waits for it.
@@ -158,9 +163,9 @@ pub fn of_answer(
     shared: &SharedState,
     context: &RequestContext,
     message: &Envelope<'_>,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Option<Route> {
-    let ticket = dialect.ticket(shared, context, message)?;
+    let ticket = protocol.ticket(shared, context, message)?;
     (*ticket.server == *context.caller.server).then(|| match ticket.node == shared.peers.own() {
         true => Route::Here(Target::Waiting(ticket.key)),
         false => Route::Node(ticket.node, None),
@@ -172,9 +177,9 @@ pub async fn route(
     worker: &Worker,
     context: &mut RequestContext,
     message: &Envelope<'_>,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<Route, LocalReply> {
-    let routed = route_message(worker, context, message, dialect).await;
+    let routed = route_message(worker, context, message, protocol).await;
     context.set_now(clock::now());
     routed
 }
@@ -183,29 +188,29 @@ async fn route_message(
     worker: &Worker,
     context: &RequestContext,
     message: &Envelope<'_>,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<Route, LocalReply> {
     let (shared, id) = (&worker.shared, message.request_id());
     let access = access(worker, context)?;
     if access.server.account().is_some()
-        && let Some(route) = Box::pin(for_account(worker, context, message, dialect)).await?
+        && let Some(route) = Box::pin(for_account(worker, context, message, protocol)).await?
     {
         return Ok(route);
     }
-    if dialect.own_connection(&context.caller, &access).is_some() {
-        let route = find(worker, context, dialect, Some(message)).await?;
+    if protocol.own_connection(&context.caller, &access).is_some() {
+        let route = find(worker, context, protocol, Some(message)).await?;
         // The server may have turned out to have no sessions.
-        if dialect.own_connection(&context.caller, &access).is_some() {
+        if protocol.own_connection(&context.caller, &access).is_some() {
             return Ok(route);
         }
     }
     if message.method == "initialize" {
         return Ok(Route::Here(Target::Initialize));
     }
-    if let Some(route) = of_answer(shared, context, message, dialect) {
+    if let Some(route) = of_answer(shared, context, message, protocol) {
         return Ok(route);
     }
-    if dialect.era == Era::Modern
+    if protocol.era == Era::Modern
         && !context.caller.is_member
         && !access.profile.is_legacy()
         && let Some(route) = modern(&access)
@@ -219,11 +224,11 @@ async fn route_message(
     }
     let is_member = context.caller.is_member;
     if access.server.state.needs_session()
-        && dialect.session.is_none()
+        && protocol.session.is_none()
         && !(is_member && is_listing(message))
     {
         if access.profile.learned().is_none()
-            && dialect.era == Era::Modern
+            && protocol.era == Era::Modern
             && context.permit.is_some()
         {
             access.profile.probe(access.server, &access.context()).await;
@@ -234,13 +239,13 @@ async fn route_message(
     }
     // An endpoint for several servers has seen to it that the request names a task of this one.
     let is_task = is_member && message.method.starts_with("tasks/");
-    if !is_task && let Some(own) = own_message(message, dialect.era)? {
+    if !is_task && let Some(own) = own_message(message, protocol.era)? {
         return Ok(Route::Here(Target::Gateway(own)));
     }
-    let route = find(worker, context, dialect, Some(message)).await?;
+    let route = find(worker, context, protocol, Some(message)).await?;
     if matches!(&route, Route::Here(target) if target.is_legacy_bridge()) {
-        if message.method.starts_with("tasks/") && dialect.era == Era::Modern {
-            return Err(LocalReply::unknown_method(id, dialect.era, message.method));
+        if message.method.starts_with("tasks/") && protocol.era == Era::Modern {
+            return Err(LocalReply::unknown_method(id, protocol.era, message.method));
         }
         if message.request_state && stand_in::answer(message).is_none() {
             // Sent on, it would run the tool a second time.
@@ -255,7 +260,7 @@ async fn for_account(
     worker: &Worker,
     context: &RequestContext,
     message: &Envelope<'_>,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<Option<Route>, LocalReply> {
     let (shared, caller, id) = (&worker.shared, &context.caller, message.request_id());
     unconnected::check(shared, context, id)?;
@@ -265,8 +270,8 @@ async fn for_account(
         "subscriptions/listen" => Some(OwnMessage::AwaitConnection),
         _ if id.is_none() => Some(OwnMessage::Other),
         _ => {
-            let client = dialect.capabilities(Some(message));
-            unconnected::answer(shared, caller, message, dialect.era, &client).await?;
+            let client = protocol.capabilities(Some(message));
+            unconnected::answer(shared, caller, message, protocol.era, &client).await?;
             None
         }
     };
@@ -274,7 +279,7 @@ async fn for_account(
         Some(own) if unconnected::is_absent(shared, caller).await => {
             Some(Route::Here(Target::Gateway(own)))
         }
-        Some(_) | None => known(worker, context, access(worker, context)?, message, dialect),
+        Some(_) | None => known(worker, context, access(worker, context)?, message, protocol),
     })
 }
 
@@ -311,7 +316,7 @@ pub async fn route_stream(
     worker: &Worker,
     context: &RequestContext,
     verb: &Method,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<Route, LocalReply> {
     if context.permit.is_none() {
         return Err(error::CALLS_GRANT.reply(None));
@@ -321,24 +326,29 @@ pub async fn route_stream(
         if let Some(command) =
             (worker.shared.sole_client.as_ref()).and_then(|client| client.command.clone())
         {
-            return Ok(Route::Here(Target::Server(Way::direct(command, None))));
+            return Ok(Route::Here(Target::Server(ServerRoute::direct(
+                command, None,
+            ))));
         }
         if unconnected::is_absent(&worker.shared, &context.caller).await {
             return Ok(Route::Here(Target::Gateway(OwnMessage::AwaitConnection)));
         }
-        return find(worker, context, dialect, None).await;
+        return find(worker, context, protocol, None).await;
     }
-    let session = dialect.session.as_ref().filter(|session| session.can_end());
+    let session = protocol
+        .session
+        .as_ref()
+        .filter(|session| session.can_end());
     let session = session.ok_or_else(|| error::NOTHING_TO_END.reply(None))?;
     match worker
         .shared
         .sessions
-        .current(Owner::Session(session), &access(worker, context)?)
+        .current(ConnectionOwner::Session(session), &access(worker, context)?)
         .await
     {
-        Some(Found::Here(way)) => Ok(Route::Here(Target::End(Some(way)))),
-        Some(Found::Node(node)) => Ok(Route::Node(node, Some(session.capabilities.clone()))),
-        Some(Found::Ended) => Err(error::SESSION_UNKNOWN.reply(None)),
+        Some(Whereabouts::Here(server_route)) => Ok(Route::Here(Target::End(Some(server_route)))),
+        Some(Whereabouts::Node(node)) => Ok(Route::Node(node, Some(session.capabilities.clone()))),
+        Some(Whereabouts::Ended) => Err(error::SESSION_UNKNOWN.reply(None)),
         None => Ok(Route::Here(Target::End(None))),
     }
 }
@@ -346,7 +356,7 @@ pub async fn route_stream(
 async fn find(
     worker: &Worker,
     context: &RequestContext,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
     message: Option<&Envelope<'_>>,
 ) -> Result<Route, LocalReply> {
     let (sessions, mut access) = (&worker.shared.sessions, access(worker, context)?);
@@ -354,19 +364,19 @@ async fn find(
     access.is_listening = access.is_listing
         && message.is_some_and(|message| message.method == "subscriptions/listen");
     access.began_ns = Some(context.began_ns);
-    let capabilities = dialect.capabilities(message);
-    let owner = dialect.owner(context, &capabilities);
+    let capabilities = protocol.capabilities(message);
+    let owner = protocol.owner(context, &capabilities);
     let looking = async {
         // A response or a notification is about the session that was lost, and would mean something else in a new one.
         let renews = message.is_none_or(|message| message.kind == Kind::Request);
         let found = match sessions.known(owner, &access) {
-            Some(Found::Here(way)) => Some(Found::Here(way)),
+            Some(Whereabouts::Here(server_route)) => Some(Whereabouts::Here(server_route)),
             // Whatever waits holds a place in the audit queue, so it needs a permit.
             _ if context.permit.is_none() => {
                 return Err(Error::unsent(ErrorKind::Overloaded, "bounds.calls_grant").into());
             }
             // The id may be out of date, and of two nodes that disagree either may be.
-            Some(Found::Node(_))
+            Some(Whereabouts::Node(_))
                 if context.connection.via.is_some() || !sessions.remembers(owner, &access) =>
             {
                 sessions.current(owner, &access).await
@@ -388,24 +398,26 @@ async fn find(
         return Ok(Route::Here(Target::Gateway(OwnMessage::Other)));
     };
     match found {
-        Ok(Found::Here(mut way)) => {
+        Ok(Whereabouts::Here(mut server_route)) => {
             match message.map(|message| message.method) {
                 None | Some("subscriptions/listen") => {
-                    sessions.note_stream(owner, &access, &mut way)
+                    sessions.note_stream(owner, &access, &mut server_route)
                 }
                 Some("server/discover" | "tools/list") => {
-                    sessions.begin_anew(&way, access.bounds.session_life).await;
+                    sessions
+                        .begin_anew(&server_route, access.bounds.session_life)
+                        .await;
                 }
                 Some(_) => {}
             }
             // A request to a Modern HTTP server needs nothing of the connection that has found out its era.
-            let is_modern = message.is_some() && way.version == Some(MODERN[0]);
+            let is_modern = message.is_some() && server_route.version == Some(MODERN[0]);
             Ok(modern(&access)
                 .filter(|_| is_modern)
-                .unwrap_or(Route::Here(Target::Server(way))))
+                .unwrap_or(Route::Here(Target::Server(server_route))))
         }
-        Ok(Found::Node(node)) => Ok(Route::Node(node, Some(capabilities))),
-        Ok(Found::Ended) => {
+        Ok(Whereabouts::Node(node)) => Ok(Route::Node(node, Some(capabilities))),
+        Ok(Whereabouts::Ended) => {
             Err(error::SESSION_UNKNOWN.reply(message.and_then(Envelope::request_id)))
         }
         Err(unavailable) => Ok(Route::Here(Target::Unavailable(unavailable.into()))),

@@ -3,7 +3,7 @@
 
 use super::{
     SSE,
-    body::{ResponseBody, respond},
+    body::{ResponseBody, respond, send_event},
     call::{Request, reject},
     context::RequestContext,
     error::{self, LocalReply},
@@ -39,7 +39,7 @@ impl Connected {
     /// Passes on what the server sends outside of requests.
     async fn listen(self, out: EventSender) {
         let send = async |message| {
-            one_stream::send_event(message, &self.context, &out).await;
+            send_event(message, &self.context, &out).await;
         };
         one_stream::listen(&self.worker, &self.context, self.session.clone(), send).await;
     }

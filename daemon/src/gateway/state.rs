@@ -43,7 +43,7 @@ pub struct SharedState {
     pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
     pub audit: Audit,
-    pub desk: Arc<ApprovalStore>,
+    pub approvals: Arc<ApprovalStore>,
     pub metrics: Arc<Metrics>,
     /// `None`: none are exported.
     pub spans: Option<Arc<Spans>>,
@@ -120,7 +120,7 @@ impl SharedState {
             identities: Arc::default(),
             limiter,
             audit,
-            desk: ApprovalStore::in_cluster(peers.handle().clone()).into(),
+            approvals: ApprovalStore::in_cluster(peers.handle().clone()).into(),
             metrics,
             spans: None,
             sessions: Sessions::new(peers.clone()).into(),

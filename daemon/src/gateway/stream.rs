@@ -444,7 +444,10 @@ async fn hold(terms: &Terms, held: &mut HeldBytes, bytes: usize) -> Result<(), E
     let until = std::time::Instant::now() + terms.patience;
     while let Err(exceeded) = held.set(bytes, &bounds) {
         if std::time::Instant::now() >= until.min(terms.deadline) {
-            let detail = format!("no memory for an event: {exceeded:?} budget exceeded");
+            let detail = format!(
+                "no memory for an event: budget exceeded ({})",
+                exceeded.bound().key()
+            );
             return Err(End::Failed(error::BUFFERS.label, "cut", detail));
         }
         sleep(BUDGET_POLL).await;

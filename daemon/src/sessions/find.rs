@@ -1,13 +1,14 @@
 //! Finds the connection that a request takes, and opens another one where it is lost.
 //!
-//! An [`Owner`] says whose connection is wanted. What this node knows of that connection is in its [`Slot`], and the ledger has
-//! its [`Location`] for the other nodes. The answer is a [`Found`]: a [`Way`] from this node, or the node to pass the request to.
+//! A [`ConnectionOwner`] says whose connection is wanted. What this node knows of that connection is in its [`Slot`], and the
+//! ledger has its [`Location`] for the other nodes. The answer is its [`Whereabouts`]: a [`ServerRoute`] from this node, or the
+//! node to pass the request to.
 
 use super::{
-    Access, Owner, Sessions, Unavailable,
+    Access, ConnectionOwner, Sessions, Unavailable,
     id::{Located, Location, Usage},
     room::ConnectionCost,
-    slot::{Held, Link, Presence, Room, Slot},
+    slot::{HeldConnection, Presence, RoomPermits, ServerLink, Slot},
 };
 use crate::{
     permit::Permit,
@@ -25,15 +26,15 @@ use proto::{
 use serde_json::json;
 use std::sync::Arc;
 
-pub enum Found {
-    Here(Way),
+pub enum Whereabouts {
+    Here(ServerRoute),
     /// Another node has it.
     Node(NodeId),
     Ended,
 }
 
-pub struct Way {
-    pub link: Link,
+pub struct ServerRoute {
+    pub link: ServerLink,
     /// The version that the server speaks there, unless its client has negotiated that itself.
     pub version: Option<&'static str>,
     /// Keeps it from counting as idle.
@@ -44,19 +45,19 @@ pub struct Way {
     pub is_restarted: bool,
 }
 
-impl Way {
+impl ServerRoute {
     pub fn direct(connection: Connection, version: Option<&'static str>) -> Self {
         Self {
             version,
-            ..Self::over(Link::Direct(connection))
+            ..Self::over(ServerLink::Direct(connection))
         }
     }
 
-    fn over(link: Link) -> Self {
+    fn over(link: ServerLink) -> Self {
         Self {
             version: match &link {
-                Link::Direct(_) => None,
-                Link::Bridge(bridge) => Some(bridge.client.version),
+                ServerLink::Direct(_) => None,
+                ServerLink::Bridge(bridge) => Some(bridge.client.version),
             },
             link,
             permit: None,
@@ -68,7 +69,7 @@ impl Way {
 
 impl Sessions {
     /// What is known without waiting. A session at an HTTP server needs nothing but its id.
-    pub fn known(&self, owner: Owner<'_>, access: &Access<'_>) -> Option<Found> {
+    pub fn known(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> Option<Whereabouts> {
         let slot = self.slots.get(&owner.key(access)).map(|slot| slot.clone());
         match slot {
             Some(slot) => self.usable(&slot, access),
@@ -77,58 +78,67 @@ impl Sessions {
     }
 
     /// Whether this node knows more of it than the id says.
-    pub fn remembers(&self, owner: Owner<'_>, access: &Access<'_>) -> bool {
+    pub fn remembers(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> bool {
         self.slots.contains_key(&owner.key(access))
     }
 
-    fn reach(&self, location: &Location, access: &Access<'_>) -> Option<Found> {
+    fn reach(&self, location: &Location, access: &Access<'_>) -> Option<Whereabouts> {
         let at_server = |id: &Option<Arc<str>>, version| {
             let connection = Connection::direct(access.server, id.clone())?;
-            Some(Found::Here(Way::direct(connection, version)))
+            Some(Whereabouts::Here(ServerRoute::direct(connection, version)))
         };
         match location {
             Location::Server(id) => at_server(id, None),
             Location::Negotiated(_, version, id) => at_server(id, Some(version)),
-            Location::Node(node, _) if *node != self.peers.own() => Some(Found::Node(*node)),
+            Location::Node(node, _) if *node != self.peers.own() => Some(Whereabouts::Node(*node)),
             Location::Node(..) | Location::Ledger => None,
-            Location::Ended => Some(Found::Ended),
+            Location::Ended => Some(Whereabouts::Ended),
         }
     }
 
-    fn usable(&self, slot: &Arc<Slot>, access: &Access<'_>) -> Option<Found> {
+    fn usable(&self, slot: &Arc<Slot>, access: &Access<'_>) -> Option<Whereabouts> {
         let mut state = slot.state();
         state.used = std::time::Instant::now();
         if matches!(state.presence, Presence::LeftAt(_)) {
             state.presence = Presence::Unknown;
         }
         slot.confirm(&mut state, &self.peers, access.bounds.session_life);
-        let way = match &state.held {
-            Some(held) if !held.link.has_ended() => Way::over(held.link.clone()),
+        let server_route = match &state.held {
+            Some(held) if !held.link.has_ended() => ServerRoute::over(held.link.clone()),
             _ => match self.reach(state.location().filter(|_| !state.is_lost)?, access)? {
-                Found::Here(way) => way,
-                other @ (Found::Node(_) | Found::Ended) => return Some(other),
+                Whereabouts::Here(server_route) => server_route,
+                other @ (Whereabouts::Node(_) | Whereabouts::Ended) => return Some(other),
             },
         };
         let is_noted = state.usage() == Usage::Used || state.confirm_at.is_none();
-        Some(Found::Here(Way {
+        Some(Whereabouts::Here(ServerRoute {
             permit: slot.calls.try_take(usize::MAX),
             first_call: (!is_noted).then(|| slot.clone()),
             is_restarted: state.usage() == Usage::Restarted,
-            ..way
+            ..server_route
         }))
     }
 
     /// Counts the request that has taken this way as a stream, which shows that its client is there.
-    pub fn note_stream(&self, owner: Owner<'_>, access: &Access<'_>, way: &mut Way) {
+    pub fn note_stream(
+        &self,
+        owner: ConnectionOwner<'_>,
+        access: &Access<'_>,
+        server_route: &mut ServerRoute,
+    ) {
         if let Some(slot) = self.slots.get(&owner.key(access)) {
             let mut state = slot.state();
-            way.permit = slot.streams.try_take(usize::MAX);
+            server_route.permit = slot.streams.try_take(usize::MAX);
             state.presence = Presence::Listens;
         }
     }
 
     /// What `known` says after a look at the ledger, without opening anything.
-    pub async fn current(&self, owner: Owner<'_>, access: &Access<'_>) -> Option<Found> {
+    pub async fn current(
+        &self,
+        owner: ConnectionOwner<'_>,
+        access: &Access<'_>,
+    ) -> Option<Whereabouts> {
         let slot = self.slot(owner, access);
         let _turn = slot.turn.lock().await;
         slot.read(&self.peers).await;
@@ -136,7 +146,11 @@ impl Sessions {
     }
 
     /// Opens a new one, unless another request or node has done so.
-    pub async fn renew(&self, owner: Owner<'_>, access: &Access<'_>) -> Result<Found, Unavailable> {
+    pub async fn renew(
+        &self,
+        owner: ConnectionOwner<'_>,
+        access: &Access<'_>,
+    ) -> Result<Whereabouts, Unavailable> {
         // A second time if the server turns out to be of the other era, which shares its connections differently.
         for _ in 0..2 {
             let slot = self.slot(owner, access);
@@ -151,7 +165,7 @@ impl Sessions {
                 self.open(&slot, owner, access).await?;
             }
             if let Some(found) = self.usable(&slot, access) {
-                if let Owner::Member(session, _) = owner.at(access) {
+                if let ConnectionOwner::Member(session, _) = owner.at(access) {
                     self.connected(&slot, session);
                 }
                 return Ok(found);
@@ -167,7 +181,7 @@ impl Sessions {
     async fn open(
         &self,
         slot: &Slot,
-        owner: Owner<'_>,
+        owner: ConnectionOwner<'_>,
         access: &Access<'_>,
     ) -> Result<(), Unavailable> {
         let (former, usage) = {
@@ -177,8 +191,8 @@ impl Sessions {
         };
         let life = access.bounds.session_life;
         let member = match owner.at(access) {
-            Owner::Member(session, token) => Some((session, token)),
-            Owner::Session(_) | Owner::Grant(..) => None,
+            ConnectionOwner::Member(session, token) => Some((session, token)),
+            ConnectionOwner::Session(_) | ConnectionOwner::Grant(..) => None,
         };
         if let Some((session, token)) = member
             && let Some(held) = self.adopt(session, token, access).await
@@ -200,11 +214,13 @@ impl Sessions {
         }
         let mut context = access.context();
         let (version, capabilities) = match owner.at(access) {
-            Owner::Session(session) | Owner::Member(session, _) => {
+            ConnectionOwner::Session(session) | ConnectionOwner::Member(session, _) => {
                 (Some(session.version), session.capabilities.clone())
             }
-            Owner::Grant(_, capabilities) if !slot.is_local => (None, capabilities.without_roots()),
-            Owner::Grant(..) => {
+            ConnectionOwner::Grant(_, capabilities) if !slot.is_local => {
+                (None, capabilities.without_roots())
+            }
+            ConnectionOwner::Grant(..) => {
                 context.share.take_if(|_| slot.grant.is_none());
                 (None, Capabilities::default())
             }
@@ -286,8 +302,8 @@ impl Sessions {
             return Ok(());
         }
         let link = match version {
-            Some(_) => Link::Direct(client.connection),
-            None => Link::Bridge(Bridge::start(greeted, slot.is_local, &context).await),
+            Some(_) => ServerLink::Direct(client.connection),
+            None => ServerLink::Bridge(Bridge::start(greeted, slot.is_local, &context).await),
         };
 
         {
@@ -314,14 +330,14 @@ impl Sessions {
     }
 
     /// Notes that the server has lost this session, unless that is no news.
-    pub fn lose(&self, owner: Owner<'_>, access: &Access<'_>, connection: &Connection) {
+    pub fn lose(&self, owner: ConnectionOwner<'_>, access: &Access<'_>, connection: &Connection) {
         let slot = self.slot(owner, access);
         let mut state = slot.state();
         state.is_lost |= matches!(state.location(), Some(Location::Server(id) | Location::Negotiated(_, _, id)) if id.as_ref() == connection.session_id());
     }
 
     /// The same for a node that is gone.
-    pub fn lose_node(&self, owner: Owner<'_>, access: &Access<'_>, node: NodeId) {
+    pub fn lose_node(&self, owner: ConnectionOwner<'_>, access: &Access<'_>, node: NodeId) {
         let slot = self.slot(owner, access);
         let mut state = slot.state();
         state.is_lost |=
@@ -329,11 +345,11 @@ impl Sessions {
     }
 
     /// Notes that a client begins on a shared connection. The next call is likely its own, and it has lost nothing.
-    pub async fn begin_anew(&self, way: &Way, life: std::time::Duration) {
-        if let Some(slot) = way
+    pub async fn begin_anew(&self, server_route: &ServerRoute, life: std::time::Duration) {
+        if let Some(slot) = server_route
             .first_call
             .as_ref()
-            .filter(|slot| way.is_restarted && slot.is_shared)
+            .filter(|slot| server_route.is_restarted && slot.is_shared)
         {
             slot.change_usage(Usage::Restarted, Usage::Unused, &self.peers, life)
                 .await;
@@ -351,8 +367,8 @@ impl Sessions {
     }
 }
 
-pub(super) fn held(link: Link, room: Room, access: &Access<'_>) -> Held {
-    Held {
+pub(super) fn held(link: ServerLink, room: RoomPermits, access: &Access<'_>) -> HeldConnection {
+    HeldConnection {
         link,
         server: access.server.clone(),
         _room: room,

@@ -3,10 +3,10 @@
 //! path has. One more slot, under the session's own key, has what concerns all servers: its log level, and its end.
 
 use super::{
-    Access, Link, Owner, Session, Sessions, hash,
+    Access, ConnectionOwner, ServerLink, Session, Sessions, hash,
     id::{Located, Location, Usage},
     location_key,
-    slot::{Held, Presence, Slot},
+    slot::{HeldConnection, Presence, Slot},
 };
 use crate::{
     permit::Permit,
@@ -55,7 +55,7 @@ impl Sessions {
 
     /// Whether a request of the session may give it its first connection of its own to this server.
     pub fn may_connect(&self, session: &Session, access: &Access<'_>) -> bool {
-        let owner = Owner::Member(session, &[]);
+        let owner = ConnectionOwner::Member(session, &[]);
         !owner.is_shared(access) && !self.is_located(owner.key(access))
     }
 
@@ -70,7 +70,7 @@ impl Sessions {
         if !may_exist || !self.may_connect(session, access) {
             return;
         }
-        let owner = Owner::Member(session, &[]);
+        let owner = ConnectionOwner::Member(session, &[]);
         let key = location_key(access.grant, owner.key(access));
         if self.peers.location(key).await.is_some() {
             self.current(owner, access).await;
@@ -101,7 +101,7 @@ impl Sessions {
     /// Waits briefly until the session's stream on this node, if it has one, hears this server. An HTTP server drops what it
     /// sends before that.
     pub async fn until_followed(&self, session: &Session, access: &Access<'_>) {
-        let key = Owner::Member(session, &[]).key(access);
+        let key = ConnectionOwner::Member(session, &[]).key(access);
         let is_awaited = || {
             let has_stream = self
                 .listeners
@@ -142,8 +142,8 @@ impl Sessions {
         session: &Session,
         token: &[u8],
         access: &Access<'_>,
-    ) -> Option<Held> {
-        let shared = Owner::Grant(token, &session.capabilities);
+    ) -> Option<HeldConnection> {
+        let shared = ConnectionOwner::Grant(token, &session.capabilities);
         let held = self.take_unused(shared.key(access)).await?;
         if !(access.server.roots && session.capabilities.answers("roots/list")) {
             return Some(held);
@@ -155,7 +155,7 @@ impl Sessions {
         None
     }
 
-    async fn take_unused(&self, key: u64) -> Option<Held> {
+    async fn take_unused(&self, key: u64) -> Option<HeldConnection> {
         let slot = self.slots.get(&key)?.clone();
         let _turn = self.turn_unless_stuck(&slot).await?;
         for _ in 0..ADOPTION_TRIES {
@@ -166,14 +166,14 @@ impl Sessions {
                     .held
                     .as_mut()
                     .filter(|held| is_unused && !held.link.has_ended())?;
-                let Link::Bridge(bridge) = &held.link else {
+                let ServerLink::Bridge(bridge) = &held.link else {
                     return None;
                 };
                 if !bridge.client.connection.is_held() {
                     return None;
                 }
                 if slot.calls.in_use() == 0 {
-                    held.link = Link::Direct(bridge.hand_over()?);
+                    held.link = ServerLink::Direct(bridge.hand_over()?);
                     return state.held.take();
                 }
             }
@@ -185,7 +185,7 @@ impl Sessions {
     /// Ends the session's own connection to a server, unless another node holds it. `tells_server`: this is the one node that
     /// ends a session at an HTTP server.
     pub async fn end_own(&self, session: &Session, access: &Access<'_>, tells_server: bool) {
-        let owner = Owner::Member(session, &[]);
+        let owner = ConnectionOwner::Member(session, &[]);
         let slot = self.slots.get(&key(session, access.server.scope()));
         let Some(slot) = slot
             .map(|slot| slot.clone())

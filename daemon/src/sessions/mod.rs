@@ -12,11 +12,11 @@ mod room;
 mod slot;
 
 pub use claims::Claims;
-pub use find::{Found, Way};
+pub use find::{ServerRoute, Whereabouts};
 pub use id::{Holder, Session, SessionName, Ticket};
 pub use members::LastKey;
 pub use requests::{RequestIds, RequestInFlight};
-pub use slot::{Link, Slot};
+pub use slot::{ServerLink, Slot};
 
 use crate::{
     bounds::{Bound, Bounds},
@@ -36,7 +36,7 @@ use proto::{
     mcp::Capabilities,
 };
 use room::{ConnectionCost, Occupancy};
-use slot::{Room, SlotState};
+use slot::{RoomPermits, SlotState};
 use std::{collections::HashMap, sync::Arc, time::Instant};
 use tokio::sync::watch;
 
@@ -89,7 +89,7 @@ impl Access<'_> {
 
 /// Whose connection is wanted.
 #[derive(Clone, Copy)]
-pub enum Owner<'a> {
+pub enum ConnectionOwner<'a> {
     Session(&'a Session),
     /// A session at an endpoint for several servers, with its token. It has a connection to each server that it has called.
     Member(&'a Session, &'a [u8]),
@@ -98,7 +98,7 @@ pub enum Owner<'a> {
     Grant(&'a [u8], &'a Capabilities),
 }
 
-impl<'a> Owner<'a> {
+impl<'a> ConnectionOwner<'a> {
     /// At a server that remembers nothing of its clients, a connection of one's own would be of no use.
     fn at(self, access: &Access<'_>) -> Self {
         match self {
@@ -177,7 +177,7 @@ impl From<Error> for Unavailable {
 /// A connection for a client's own `initialize`. Dropping it ends its process.
 pub struct Opening {
     pub connection: Connection,
-    room: Option<Room>,
+    room: Option<RoomPermits>,
 }
 
 /// A grant, or all of them, at a server.
@@ -226,13 +226,15 @@ impl Sessions {
         known.1.clone()
     }
 
-    fn slot(&self, owner: Owner<'_>, access: &Access<'_>) -> Arc<Slot> {
+    fn slot(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> Arc<Slot> {
         let owner = owner.at(access);
         let id = owner.key(access);
         self.slot_or(id, || {
             let name = match owner {
-                Owner::Session(session) | Owner::Member(session, _) => session.name,
-                Owner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
+                ConnectionOwner::Session(session) | ConnectionOwner::Member(session, _) => {
+                    session.name
+                }
+                ConnectionOwner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
             };
             Slot {
                 grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
@@ -288,12 +290,16 @@ impl Sessions {
         } else {
             Location::Ledger
         });
-        let slot = || self.slot(Owner::Session(session), access);
+        let slot = || self.slot(ConnectionOwner::Session(session), access);
         if let Some(room) = opening.room {
             let slot = slot();
             let mut state = slot.state();
             state.set(Located::new(location, Usage::Unused));
-            state.held = Some(find::held(Link::Direct(opening.connection), room, access));
+            state.held = Some(find::held(
+                ServerLink::Direct(opening.connection),
+                room,
+                access,
+            ));
         } else if !location.fits_id() {
             let located = Located::new(location, Usage::Used);
             slot()
@@ -303,7 +309,7 @@ impl Sessions {
     }
 
     /// From now on its id leads nowhere. Returns when its process has ended, so that the next client finds nothing locked.
-    pub async fn end(&self, owner: Owner<'_>, access: &Access<'_>) {
+    pub async fn end(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) {
         let (slot, life) = (self.slot(owner, access), access.bounds.session_life);
         let _turn = slot.turn.lock().await;
         let held = slot.state().held.take();

@@ -8,7 +8,7 @@
 use super::{
     Access, Account, Sessions, Unavailable,
     id::Usage,
-    slot::{Held, Room, Slot, SlotState},
+    slot::{HeldConnection, RoomPermits, Slot, SlotState},
 };
 use crate::{
     attempts::Attempts,
@@ -87,7 +87,7 @@ impl Occupancy {
         account: &Account,
         access: &Access<'_>,
         open: impl AsyncFn() -> Result<T, Error>,
-    ) -> Result<(T, Room), Unavailable> {
+    ) -> Result<(T, RoomPermits), Unavailable> {
         let bounds = access.bounds;
         let of_account = self.held_by.of(account).try_take(bounds.sessions_grant);
         let of_account = of_account.ok_or(Unavailable::Grant)?;
@@ -177,7 +177,7 @@ impl Sessions {
         grant: Option<&GrantId>,
         access: &Access<'_>,
         open: impl AsyncFn() -> Result<T, Error>,
-    ) -> Result<(T, Option<Room>), Unavailable> {
+    ) -> Result<(T, Option<RoomPermits>), Unavailable> {
         let account = (grant.cloned(), access.server.name.clone());
         let (opened, room) = match cost {
             ConnectionCost::Nothing => return Ok((open().await?, None)),
@@ -195,7 +195,7 @@ impl Sessions {
         account: &Account,
         access: &Access<'_>,
         open: impl AsyncFn() -> Result<T, Error>,
-    ) -> Result<(T, Room), Unavailable> {
+    ) -> Result<(T, RoomPermits), Unavailable> {
         let (occupancy, server) = (&self.occupancy, &access.server.name);
         // Listeners must not fill the room that was just made by closing their connections.
         let reserved = 2 * (occupancy.held.in_use() / CLOSED_ONE_IN);
@@ -225,7 +225,7 @@ impl Sessions {
         account: &Account,
         access: &Access<'_>,
         open: impl AsyncFn() -> Result<T, Error>,
-    ) -> Result<(T, Room), Unavailable> {
+    ) -> Result<(T, RoomPermits), Unavailable> {
         let (occupancy, deadline) = (&self.occupancy, access.room_deadline());
         // Nobody makes room for a session that would be rejected all the same.
         is_within_rate(&occupancy.opened, account, access.bounds)?;
@@ -248,7 +248,7 @@ impl Sessions {
                 Err(full) => full,
             };
             let is_late = Instant::now() >= deadline;
-            let may_go = |slot: &Slot, state: &SlotState, held: &Held| {
+            let may_go = |slot: &Slot, state: &SlotState, held: &HeldConnection| {
                 let is_own = (&slot.grant, &slot.server) == (&account.0, &account.1);
                 let frees_room = match full {
                     Unavailable::All => true,
@@ -321,7 +321,10 @@ impl Sessions {
 
     /// The slots whose connections may go, in the order of the harm that this does: those that have ended, those that have served
     /// no call and that nobody listens on, those with listeners, and then the rest. Among equals the longest idle comes first.
-    fn closable(&self, may_go: impl Fn(&Slot, &SlotState, &Held) -> bool) -> Vec<Arc<Slot>> {
+    fn closable(
+        &self,
+        may_go: impl Fn(&Slot, &SlotState, &HeldConnection) -> bool,
+    ) -> Vec<Arc<Slot>> {
         let ranked = self.slots.iter().filter_map(|slot| {
             let state = slot.state();
             let held = state
@@ -373,27 +376,30 @@ async fn end_unless_back(slot: Arc<Slot>, left_at: Instant) {
 
 /// Whether no client loses anything with this connection. Those who listen on a shared one are told of its end and listen again,
 /// whereas a session with its own stream open would take another connection at once.
-fn is_spare(slot: &Slot, state: &SlotState, held: &Held) -> bool {
+fn is_spare(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {
     let is_unused = state.usage() != Usage::Used && (slot.is_shared || slot.streams.in_use() == 0);
     slot.calls.in_use() == 0 && (is_unused || held.link.has_ended())
 }
 
 /// Whether its next request is likely on the way. A grant's shared connection that has only listed awaits none.
-fn is_between_requests(slot: &Slot, state: &SlotState, held: &Held) -> bool {
+fn is_between_requests(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {
     let has_only_listed = slot.is_shared && slot.grant.is_some() && state.usage() != Usage::Used;
     !has_only_listed && state.used.elapsed() < IDLE_MIN && !held.link.has_ended()
 }
 
-fn is_resting_spare(slot: &Slot, state: &SlotState, held: &Held) -> bool {
+fn is_resting_spare(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {
     is_spare(slot, state, held) && !is_between_requests(slot, state, held)
 }
 
-fn is_process(held: &Held) -> bool {
+fn is_process(held: &HeldConnection) -> bool {
     matches!(held.link.connection(), Connection::Stdio(_))
 }
 
 /// Closes the slot's connection if it may still go. A request that has just opened it keeps the slot's turn until it uses it.
-fn close_if(slot: &Slot, may_go: impl Fn(&Slot, &SlotState, &Held) -> bool) -> Option<Connection> {
+fn close_if(
+    slot: &Slot,
+    may_go: impl Fn(&Slot, &SlotState, &HeldConnection) -> bool,
+) -> Option<Connection> {
     let _turn = slot.turn.try_lock().ok()?;
     let mut state = slot.state();
     let held = state

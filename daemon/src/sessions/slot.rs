@@ -24,13 +24,13 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(60);
 
 /// The way to a server from this node.
 #[derive(Clone)]
-pub enum Link {
+pub enum ServerLink {
     /// Messages pass as they are.
     Direct(Connection),
     Bridge(Arc<Bridge>),
 }
 
-impl Link {
+impl ServerLink {
     pub(super) fn connection(&self) -> &Connection {
         match self {
             Self::Direct(connection) => connection,
@@ -47,21 +47,21 @@ impl Link {
 }
 
 /// A process or a connection of this node. Dropping it ends that.
-pub(super) struct Held {
-    pub(super) link: Link,
+pub(super) struct HeldConnection {
+    pub(super) link: ServerLink,
     /// As it was configured then.
     pub(super) server: Arc<Server>,
-    pub(super) _room: Room,
+    pub(super) _room: RoomPermits,
 }
 
 /// A place among the sessions of the node, and one among those of the grant at the server.
-pub(super) type Room = [Permit; 2];
+pub(super) type RoomPermits = [Permit; 2];
 
-impl Drop for Held {
+impl Drop for HeldConnection {
     fn drop(&mut self) {
         match &self.link {
-            Link::Direct(connection) => connection.release(),
-            Link::Bridge(bridge) => bridge.release(),
+            ServerLink::Direct(connection) => connection.release(),
+            ServerLink::Bridge(bridge) => bridge.release(),
         }
     }
 }
@@ -96,7 +96,7 @@ pub(super) struct SlotState {
     pub(super) located: Option<Located>,
     /// Nothing is at that location any more.
     pub(super) is_lost: bool,
-    pub(super) held: Option<Held>,
+    pub(super) held: Option<HeldConnection>,
     /// What the ledger had when it last replied.
     recorded: Option<Arc<[u8]>>,
     /// When the location is to be written again; `None`: no other node needs it.

@@ -132,7 +132,7 @@ impl Gateway {
         );
         let client = Arc::new(client);
         shared.sole_client = Some(client.clone());
-        shared.desk = ApprovalStore::in_directory(setup.state_directory).into();
+        shared.approvals = ApprovalStore::in_directory(setup.state_directory).into();
         shared.credentials = Credentials::of_user();
         let binding = Binding {
             server: server.into(),

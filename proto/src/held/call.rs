@@ -214,39 +214,18 @@ impl HeldCall {
     }
 }
 
-/// Passes between who decides about a call and who waits for its people: what it has a yes for, and what holds it.
+/// The questions that people have answered with a yes, for one decision about their call. The default has none.
 #[derive(Debug, Default)]
-pub struct Clearance {
-    cleared: Vec<Fingerprint>,
-    held: Option<HeldCall>,
-}
+pub struct Clearance(Vec<Fingerprint>);
 
 impl Clearance {
-    /// For one decision about a call whose every yes is spent.
+    /// For a call whose every yes is spent.
     pub fn of(call: &HeldCall) -> Self {
-        Self {
-            cleared: call.fingerprints(),
-            held: None,
-        }
+        Self(call.fingerprints())
     }
 
     /// Whether exactly the questions of this call were answered.
     pub fn covers(&self, call: &HeldCall) -> bool {
-        self.cleared == call.fingerprints()
-    }
-
-    /// Whether exactly the questions of this decision were answered. If not, the call is kept as the one that is held.
-    pub fn lets_pass(&mut self, call: HeldCall) -> bool {
-        let is_cleared = std::mem::take(&mut self.cleared) == call.fingerprints();
-        self.held = (!is_cleared).then_some(call);
-        is_cleared
-    }
-
-    pub fn holds(&self) -> bool {
-        self.held.is_some()
-    }
-
-    pub fn take_held(&mut self) -> Option<HeldCall> {
-        self.held.take()
+        self.0 == call.fingerprints()
     }
 }

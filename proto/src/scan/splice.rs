@@ -46,21 +46,6 @@ pub fn with_cancelled_id(
     rewritten(message, &[edit], bounds, from)
 }
 
-/// Replaces `params.name`, for tools that the gateway shows under another name.
-pub fn with_name(
-    message: &Envelope<'_>,
-    name: &str,
-    bounds: &Bounds,
-    from: Sender,
-) -> Result<Vec<u8>, Refusal> {
-    let name = serde_json::Value::from(name).to_string();
-    let edit = message
-        .param("name")
-        .filter(|old| old.kind() == Type::String)
-        .map(|old| (old.raw(), name.as_bytes()));
-    rewritten(message, &[edit], bounds, from)
-}
-
 /// Replaces `params.protocolVersion` of `initialize`.
 pub fn with_initialize_version(
     message: &Envelope<'_>,

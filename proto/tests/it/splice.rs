@@ -180,12 +180,6 @@ fn ids_and_progress_tokens_are_replaced_and_nothing_else() {
             .unwrap()
             .contains(r#""_meta":{"progressToken":"mine"}},"id": 2 ,"#)
     );
-    let out = splice::with_name(&call, "srv\"t", &bounds, Sender::Client).unwrap();
-    assert!(
-        String::from_utf8(out)
-            .unwrap()
-            .starts_with(r#"{ "params" : {"name":"srv\"t","arg"#)
-    );
 
     // What would change the message's meaning is refused, whoever asks for it.
     for id in ["1,\"id\":2", "null", "", "1}", "1.5"] {

@@ -237,7 +237,10 @@ impl Passing {
                 .get_or_insert_with(|| terms.caller.bytes.hold());
             let counted = held.set(withheld, &terms.shared.bounds());
             counted.map_err(|exceeded| {
-                format!("no memory for the reply: {exceeded:?} budget exceeded")
+                format!(
+                    "no memory for the reply: budget exceeded ({})",
+                    exceeded.bound().key()
+                )
             })?;
         } else if let Some(mut held) = self.withheld.take() {
             held.count(reading.passed.len());

@@ -1,19 +1,19 @@
 //! Calls that wait for a person (docs/src/approvals.md). A held call has no permit and no quota. It is routed and judged anew
 //! whenever it wakes, so all that has changed meanwhile applies to it.
 
-use super::{Attempt, Next, Request, begin_request, exchange, pass_on, reject};
+use super::{Attempt, NextStep, Request, begin_request, exchange, pass_on, reject};
 use crate::{
-    approvals::{GrantSeal, HELD_MAX, Settled, Waiter, Yes},
+    approvals::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter},
     clock,
     drain::{Drain, Phase},
     gateway::{
         body::{ResponseBody, event_stream, pipe},
-        checks::Need,
+        checks::MissingFact,
         context::RequestContext,
         decide::Admitted,
         error::{self, LocalReply},
         record::Recorder,
-        route::{self, Dialect},
+        route::{self, ClientProtocol},
         scan,
         state::{EventSender, SharedState, Worker},
         stream::KEEP_ALIVE,
@@ -53,7 +53,7 @@ pub async fn run(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
     body: Bytes,
-    need: Need,
+    need: MissingFact,
     recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let mut request = match HeldRequest::read(worker, context, body) {
@@ -62,8 +62,8 @@ pub async fn run(
     };
     request.recorder = Some(recorder);
     let held = match need {
-        Need::Approval(call) => Some(call),
-        Need::SealedState => None,
+        MissingFact::Approval(call) => Some(call),
+        MissingFact::SealedState => None,
     };
     match request.advance(context, held).await {
         Step::Reply(response) => response,
@@ -85,7 +85,7 @@ struct HeldRequest {
     inner: Request,
     /// JSON text.
     id: Vec<u8>,
-    dialect: Dialect,
+    protocol: ClientProtocol,
     can_confirm: bool,
     progress: Progress,
     /// It has taken the claim of its server's question.
@@ -114,7 +114,7 @@ impl HeldRequest {
     ) -> Result<Self, LocalReply> {
         let shared = &worker.shared;
         let message = scan::read_one(shared, context, &body)?;
-        let dialect = route::dialect(shared, context, &message)?;
+        let protocol = route::protocol(shared, context, &message)?;
         let (caller, id) = (&context.caller, message.request_id().unwrap_or_default());
         let seal = seal(shared, context);
         let digest = || caller.origin().digest(&message, seal.sealer);
@@ -130,8 +130,8 @@ impl HeldRequest {
             inner: Request::Message(inner),
             id: id.to_vec(),
             can_confirm: context.batch_index.is_none()
-                && dialect.capabilities(Some(&message)).shows_forms(),
-            dialect,
+                && protocol.capabilities(Some(&message)).shows_forms(),
+            protocol,
             progress,
             has_claim: false,
             rule: String::new(),
@@ -155,7 +155,7 @@ impl HeldRequest {
     ) -> Step {
         let worker = self.worker.clone();
         let until = Instant::now() + context.view.approvals.hold;
-        let mut cleared: Option<(Box<HeldCall>, Option<Yes>)> = None;
+        let mut cleared: Option<(Box<HeldCall>, Option<SpentApprovals>)> = None;
         for _ in 0..JUDGEMENTS_MAX {
             if let Some(call) = held.take() {
                 match Box::pin(self.wait(context, &call, until)).await {
@@ -171,24 +171,24 @@ impl HeldRequest {
             let next = Box::pin(begin_request(&worker, context, &self.inner, recorder)).await;
             context.clearance = None;
             let (call, mut yes) = cleared.take().unzip();
-            if let Some(Some(yes)) = yes.take_if(|_| !matches!(next, Ok(Next::Forward(_)))) {
+            if let Some(Some(yes)) = yes.take_if(|_| !matches!(next, Ok(NextStep::Forward(_)))) {
                 yes.release().await;
             }
             let attempt = match next {
-                Ok(Next::Wait(Need::Approval(call))) => {
+                Ok(NextStep::Wait(MissingFact::Approval(call))) => {
                     held = Some(call);
                     continue;
                 }
-                Ok(Next::Wait(Need::SealedState)) => break,
+                Ok(NextStep::Wait(MissingFact::SealedState)) => break,
                 Err(reply) => return Step::Reply(self.reply(context, None, reply)),
-                Ok(Next::Pass(to)) => match self.take_recorder() {
+                Ok(NextStep::Pass(to)) => match self.take_recorder() {
                     Some(recorder) => {
                         Box::pin(pass_on(&worker, context, &self.original, *to, recorder)).await
                     }
                     None => break,
                 },
-                Ok(Next::Forward(mut admitted)) => {
-                    if let Some(call) = call.filter(|_| self.dialect.era == Era::Modern) {
+                Ok(NextStep::Forward(mut admitted)) => {
+                    if let Some(call) = call.filter(|_| self.protocol.era == Era::Modern) {
                         admitted.approved(call.forwarded(&self.progress));
                     }
                     match self.take_recorder() {
@@ -217,7 +217,7 @@ impl HeldRequest {
         context: &mut RequestContext,
         call: &HeldCall,
         until: Instant,
-    ) -> Result<Option<Yes>, Step> {
+    ) -> Result<Option<SpentApprovals>, Step> {
         let shared = self.worker.shared.clone();
         let may_wait = context.batch_index.is_none() && !context.view.approvals.hold.is_zero();
         let place = may_wait.then(|| place(&shared, context)).flatten();
@@ -242,7 +242,7 @@ impl HeldRequest {
             }
         };
         let waiter = Waiter {
-            desk: &shared.desk,
+            store: &shared.approvals,
             request: (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request()),
             can_confirm: self.can_confirm,
             names_approvals: shared.sole_client.is_none(),
@@ -250,13 +250,13 @@ impl HeldRequest {
                 (shared.sole_client.iter()).for_each(|client| client.announce(approval))
             },
         };
-        let session = self.dialect.session.as_ref().map(|session| session.key);
+        let session = self.protocol.session.as_ref().map(|session| session.key);
         let settled = tokio::select! {
             biased;
             () = shared.waiting.cancellation(session, &self.id) => return Err(Step::Reply(cancelled())),
             settled = waiter.settle(call, &mut self.progress, patience) => settled,
         };
-        let is_modern = self.dialect.era == Era::Modern;
+        let is_modern = self.protocol.era == Era::Modern;
         let (approval, inquiry, notice) = match settled {
             Settled::Cleared(yes) => return Ok(Some(yes)),
             Settled::Claim(claim)
@@ -336,7 +336,7 @@ impl HeldRequest {
                 reply = replying => reply,
             };
             tokio::select! {
-                () = pipe(reply, Some(&self.id), &context, &out) => {}
+                () = pipe(reply, &self.id, &context, &out) => {}
                 () = out.closed() => {}
             }
         }))
@@ -350,7 +350,7 @@ impl HeldRequest {
         out: &EventSender,
     ) -> Result<(), Response<ResponseBody>> {
         let shared = self.worker.shared.clone();
-        let session = self.dialect.session.as_ref().map(|session| session.key);
+        let session = self.protocol.session.as_ref().map(|session| session.key);
         let (Some(_place), Some(purpose)) =
             (place(&shared, context), session.map(u64::to_le_bytes))
         else {
@@ -404,7 +404,7 @@ impl HeldRequest {
         if let Some(report) = self.recorder.as_ref().and_then(|own| own.report()) {
             report.note_notice(notice);
         }
-        let body = notice.to_message(&self.id, self.dialect.era, request, hides_rule);
+        let body = notice.to_message(&self.id, self.protocol.era, request, hides_rule);
         let denial = Denial {
             retry_after_ms: notice.retry_after_ms,
             ..Denial::new(notice.code, notice.rule.as_str(), "")
@@ -433,7 +433,7 @@ async fn send(
     worker: &Rc<Worker>,
     admitted: Admitted,
     recorder: Box<Recorder>,
-    mut yes: Option<Yes>,
+    mut yes: Option<SpentApprovals>,
 ) -> Attempt {
     // The exchange may outlast this future. Whichever ends last drops an approval that was not used.
     let unused = Rc::new(Cell::new(None));

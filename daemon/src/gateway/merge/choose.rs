@@ -6,7 +6,7 @@ use crate::{
     gateway::{
         context::RequestContext,
         error::{self, LocalReply},
-        route::Dialect,
+        route::ClientProtocol,
     },
     view::Binding,
 };
@@ -26,14 +26,14 @@ pub async fn server(
     members: &Members<'_>,
     message: &Envelope<'_>,
     body: &Bytes,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<Option<Choice>, LocalReply> {
     let id = message.request_id();
     if members.context.permit.is_none() {
         return Err(error::CALLS_GRANT.reply(id));
     }
     let has_no_session =
-        dialect.session.is_none() && id.is_some() && message.method != "initialize";
+        protocol.session.is_none() && id.is_some() && message.method != "initialize";
     if has_no_session && members.demand_session().await {
         return Err(error::SESSIONS_ONLY.reply(id));
     }
@@ -42,13 +42,13 @@ pub async fn server(
         "tools/call" if name == search::FIND && members.searches() => return Ok(None),
         "tools/call" if name == search::CALL && members.searches() => {
             let (binding, own, unwrapped) =
-                Box::pin(search::call(members, message, dialect.era)).await?;
+                Box::pin(search::call(members, message, protocol.era)).await?;
             let body = with_params(&unwrapped, |params| params.set_text("name", &own));
             return Ok(Some((binding.server.name.clone(), Change::Unwrapped(body))));
         }
         "tools/call" => ListKind::Tools,
         "prompts/get" => ListKind::Prompts,
-        _ => return Box::pin(without_name(members, message, body, dialect)).await,
+        _ => return Box::pin(without_name(members, message, body, protocol)).await,
     };
     let found = names::resolve(members, kind, name).await;
     let (binding, own) = found.map_err(|row| row.reply(id))?;
@@ -66,7 +66,7 @@ async fn without_name(
     members: &Members<'_>,
     message: &Envelope<'_>,
     body: &Bytes,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<Option<Choice>, LocalReply> {
     let shared = &members.worker.shared;
     let id = message.request_id();
@@ -105,13 +105,16 @@ async fn without_name(
             members.all().first().copied().filter(|_| !is_allowed)
         }
         "notifications/cancelled" => {
-            let request = dialect.session.as_ref().zip(message.cancelled_request_id());
+            let request = protocol
+                .session
+                .as_ref()
+                .zip(message.cancelled_request_id());
             let server =
                 request.and_then(|(session, id)| shared.sessions.requests.server_of(session, id));
             server.and_then(|server| members.get(&server))
         }
         "" | "notifications/progress" => {
-            let asker = dialect
+            let asker = protocol
                 .ticket(shared, members.context, message)
                 .map(|ticket| ticket.server);
             let asker = asker.or_else(|| merged::server_of_answer(message));

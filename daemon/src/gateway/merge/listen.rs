@@ -21,7 +21,7 @@ use crate::{
         outgoing::LISTEN,
         own_stream,
         record::Recorder,
-        route::Dialect,
+        route::ClientProtocol,
         state::{EventSender, Worker},
     },
     http_io::Response,
@@ -74,11 +74,11 @@ struct Subscription {
 pub fn open(
     worker: &Rc<Worker>,
     context: &RequestContext,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
     request: Option<&Envelope<'_>>,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
-    recorder.dialect(dialect.era, dialect.session.as_ref());
+    recorder.protocol(protocol.era, protocol.session.as_ref());
     let wanted = |key| request?.param("notifications")?.get(key);
     let is_wanted =
         |key| request.is_none() || wanted(key).and_then(|wanted| wanted.as_bool()) == Some(true);
@@ -89,7 +89,7 @@ pub fn open(
     let uris = bridge::resources(wanted("resourceSubscriptions"));
     let (id, client) = (
         request.and_then(|request| request.id).map(<[u8]>::to_vec),
-        ClientInfo::of(dialect, request),
+        ClientInfo::of(protocol, request),
     );
     let (shared, worker, mut current) = (&worker.shared, worker.clone(), context.another());
     own_stream::open(shared, context, recorder, move |out| async move {

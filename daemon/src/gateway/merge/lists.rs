@@ -282,7 +282,7 @@ async fn record_denials(
         let mut recorder =
             Recorder::begin(&members.worker.shared, &mut context, &Method::POST).await;
         recorder.message(request, members.context.batch_index);
-        recorder.dialect(era, members.client.session.as_ref());
+        recorder.protocol(era, members.client.session.as_ref());
         if let Some(policy) = &binding.policy {
             recorder.policy(policy);
         }

@@ -11,7 +11,7 @@ use crate::{
         context::RequestContext,
         error, headers, identify,
         record::Recorder,
-        route::Dialect,
+        route::ClientProtocol,
         state::Worker,
     },
     hash::fingerprint,
@@ -57,10 +57,10 @@ pub struct ClientInfo {
 }
 
 impl ClientInfo {
-    pub fn of(dialect: &Dialect, message: Option<&Envelope<'_>>) -> Self {
+    pub fn of(protocol: &ClientProtocol, message: Option<&Envelope<'_>>) -> Self {
         Self {
-            capabilities: dialect.capabilities(message),
-            session: dialect.session.clone(),
+            capabilities: protocol.capabilities(message),
+            session: protocol.session.clone(),
         }
     }
 }
@@ -415,7 +415,7 @@ impl<'a> Members<'a> {
                     .unwrap_or_else(|| "its reply cannot be read".into());
                 return Err(printable::line(&format!("{why:.300}")).into_owned());
             }
-            let has_tasks = !shared.sessions.profile(server).is_modern();
+            let has_tasks = is_own || !shared.sessions.profile(server).is_modern();
             let before = listing.count_seen();
             if !listing.add(kind, &server.prefix, &page, has_tasks, bounds) {
                 listing.note_flaw("its list is cut at bounds.reply_bytes".into());

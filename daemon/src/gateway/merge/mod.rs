@@ -25,7 +25,7 @@ use super::{
     error::{self, LocalReply},
     pass,
     record::Recorder,
-    route::{self, Dialect, OwnMessage},
+    route::{self, ClientProtocol, OwnMessage},
     scan,
     state::{SharedState, Worker},
     stopped,
@@ -70,36 +70,36 @@ pub async fn run(
         }
         Request::Stream(verb) => verb,
     };
-    let dialect = route::stream_session(shared, context).map(Dialect::of_stream);
-    let dialect = match dialect.and_then(|dialect| unless_ended(shared, dialect, None)) {
-        Ok(dialect) => dialect,
+    let protocol = route::stream_session(shared, context).map(ClientProtocol::of_stream);
+    let protocol = match protocol.and_then(|protocol| unless_ended(shared, protocol, None)) {
+        Ok(protocol) => protocol,
         Err(reply) => return reject(shared, context, recorder, reply),
     };
     if verb != Method::GET {
         context.take_permit();
-        return Box::pin(end(worker, context, dialect, recorder)).await;
+        return Box::pin(end(worker, context, protocol, recorder)).await;
     }
     match choose::resumed(context) {
         Some((server, event)) => {
             Box::pin(single::resume(worker, context, &server, &event, recorder)).await
         }
-        None => listen::open(worker, context, &dialect, None, recorder),
+        None => listen::open(worker, context, &protocol, None, recorder),
     }
 }
 
 #[inline]
 fn unless_ended(
     shared: &SharedState,
-    dialect: Dialect,
+    protocol: ClientProtocol,
     id: Option<&[u8]>,
-) -> Result<Dialect, LocalReply> {
-    match dialect
+) -> Result<ClientProtocol, LocalReply> {
+    match protocol
         .session
         .iter()
         .any(|session| shared.sessions.has_ended(session))
     {
         true => Err(error::SESSION_UNKNOWN.reply(id)),
-        false => Ok(dialect),
+        false => Ok(protocol),
     }
 }
 
@@ -107,10 +107,10 @@ fn unless_ended(
 async fn end(
     worker: &Rc<Worker>,
     context: &RequestContext,
-    dialect: Dialect,
+    protocol: ClientProtocol,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
-    recorder.dialect(dialect.era, dialect.session.as_ref());
+    recorder.protocol(protocol.era, protocol.session.as_ref());
     let decided = decide::decide_own(&worker.shared, context, &mut recorder, None);
     let has_permit = context
         .permit
@@ -122,7 +122,7 @@ async fn end(
     session::end(&Members::new(
         worker,
         context,
-        &ClientInfo::of(&dialect, None),
+        &ClientInfo::of(&protocol, None),
     ))
     .await;
     let reply = LocalReply::session_ended();
@@ -142,23 +142,23 @@ pub async fn message(
         Ok(message) => message,
         Err(reply) => return reject(shared, context, recorder, reply),
     };
-    let dialect = call::dialect(shared, context, &message, &mut recorder);
-    let dialect =
-        match dialect.and_then(|dialect| unless_ended(shared, dialect, message.request_id())) {
-            Ok(dialect) => dialect,
+    let protocol = call::protocol(shared, context, &message, &mut recorder);
+    let protocol =
+        match protocol.and_then(|protocol| unless_ended(shared, protocol, message.request_id())) {
+            Ok(protocol) => protocol,
             Err(reply) => return reject(shared, context, recorder, reply),
         };
-    let client = ClientInfo::of(&dialect, Some(&message));
+    let client = ClientInfo::of(&protocol, Some(&message));
     let members = Members::new(worker, context, &client);
-    let unrouted = match choose::server(&members, &message, &body, &dialect).await {
+    let unrouted = match choose::server(&members, &message, &body, &protocol).await {
         Ok(Some(chosen)) => {
             drop(message);
-            return single::send(worker, context, chosen, (body, held), dialect, recorder).await;
+            return single::send(worker, context, chosen, (body, held), protocol, recorder).await;
         }
         unrouted => unrouted.map(drop),
     };
     Box::pin(answer(
-        &members, &message, &body, &dialect, unrouted, recorder,
+        &members, &message, &body, &protocol, unrouted, recorder,
     ))
     .await
 }
@@ -168,7 +168,7 @@ async fn answer(
     members: &Members<'_>,
     message: &Envelope<'_>,
     body: &Bytes,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
     unrouted: Result<(), LocalReply>,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
@@ -183,16 +183,16 @@ async fn answer(
             shared,
             &context.view,
             &context.caller,
-            (message, dialect.era),
+            (message, protocol.era),
             &recorder,
         )?;
         unrouted?;
-        own_answer(members, message, body, dialect).await
+        own_answer(members, message, body, protocol).await
     };
     let (mut result, session) = match answering.await {
         Err(reply) => return reject(shared, context, recorder, reply),
         Ok(OwnAnswer::Listen) => {
-            return listen::open(worker, context, dialect, Some(message), recorder);
+            return listen::open(worker, context, protocol, Some(message), recorder);
         }
         Ok(OwnAnswer::Result(result)) => (result, None),
         Ok(OwnAnswer::Session(result, session)) => (result, Some(session)),
@@ -201,12 +201,12 @@ async fn answer(
             (b"{}".into(), None)
         }
     };
-    if dialect.era == Era::Modern {
+    if protocol.era == Era::Modern {
         result = Object::edited(&result, |result| result.set_text("resultType", "complete"));
     }
     let mut reply = LocalReply::own(message.request_id(), result);
     reply.body = context.caller.bytes.counted(reply.body);
-    recorder.dialect(dialect.era, session.as_ref());
+    recorder.protocol(protocol.era, session.as_ref());
     recorder.answered(&reply);
     let mut response = respond(reply);
     if let Some(session) = session {
@@ -220,7 +220,7 @@ async fn own_answer(
     members: &Members<'_>,
     message: &Envelope<'_>,
     body: &Bytes,
-    dialect: &Dialect,
+    protocol: &ClientProtocol,
 ) -> Result<OwnAnswer, LocalReply> {
     let shared = &members.worker.shared;
     let context = members.context;
@@ -229,7 +229,7 @@ async fn own_answer(
     if context.connection.via.is_some() && session::hear(members, message).await {
         return Ok(OwnAnswer::Heard);
     }
-    let result = match (message.method, dialect.era) {
+    let result = match (message.method, protocol.era) {
         ("initialize", Era::Legacy) => {
             members
                 .count_session()
@@ -254,11 +254,11 @@ async fn own_answer(
         ),
         ("tools/list", era) if members.searches() => search::tools(era),
         ("tools/call", _) => search::find(members, message).await,
-        ("tasks/list", Era::Legacy) if dialect.session.is_some() => session::tasks(members).await,
+        ("tasks/list", Era::Legacy) if protocol.session.is_some() => session::tasks(members).await,
         (method, era) => match ListKind::of(method) {
             Some(kind) => Box::pin(lists::page(members, kind, message, era)).await?,
             None => {
-                match (route::own_message(message, era)?, &dialect.session) {
+                match (route::own_message(message, era)?, &protocol.session) {
                     (Some(OwnMessage::Cancel(id)), Some(session)) => {
                         shared.waiting.cancel(session.key, &id);
                         pass::to_all_nodes(shared, context, body).await;

@@ -6,12 +6,12 @@ use crate::{
     clock,
     gateway::{
         body::ResponseBody,
-        call::{self, Next, Request, reject},
+        call::{self, NextStep, Request, reject},
         context::RequestContext,
         error::{self, LocalReply},
         headers, identify, outgoing,
         record::Recorder,
-        route::Dialect,
+        route::ClientProtocol,
         scan,
         state::Worker,
     },
@@ -47,7 +47,7 @@ pub async fn send(
     context: &mut RequestContext,
     (server, change): Choice,
     (body, mut held): (Bytes, HeldBytes),
-    dialect: Dialect,
+    protocol: ClientProtocol,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let shared = &worker.shared;
@@ -93,17 +93,18 @@ pub async fn send(
     }
     recorder.renamed(&message);
     context.set_now(clock::now());
-    let connecting = dialect
+    let connecting = protocol
         .session
         .as_ref()
         .filter(|session| may_connect(worker, context, session));
     let next = match connecting.cloned() {
-        None => call::decide(worker, context, &message, &body, dialect, &mut recorder).await,
+        None => call::decide(worker, context, &message, &body, protocol, &mut recorder).await,
         Some(session) => {
             let mut endpoint = context.another();
             endpoint.caller = at_endpoint;
             let first = FirstCall { endpoint, session };
-            Box::pin(first.decide(worker, context, (&message, &body), dialect, &mut recorder)).await
+            Box::pin(first.decide(worker, context, (&message, &body), protocol, &mut recorder))
+                .await
         }
     };
     drop(message);
@@ -129,9 +130,9 @@ impl FirstCall {
         worker: &Rc<Worker>,
         context: &mut RequestContext,
         (message, body): (&Envelope<'_>, &Bytes),
-        dialect: Dialect,
+        protocol: ClientProtocol,
         recorder: &mut Recorder,
-    ) -> Result<Next, LocalReply> {
+    ) -> Result<NextStep, LocalReply> {
         let caller = &self.endpoint.caller;
         let sessions = &worker.shared.sessions;
         if sessions
@@ -140,7 +141,7 @@ impl FirstCall {
         {
             return Err(error::SESSION_UNKNOWN.reply(message.request_id()));
         }
-        let next = call::decide(worker, context, message, body, dialect, recorder).await;
+        let next = call::decide(worker, context, message, body, protocol, recorder).await;
         // Whatever is decided about this request, the next one finds the connection as the session needs it.
         session::prepare(
             worker,

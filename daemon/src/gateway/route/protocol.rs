@@ -11,7 +11,7 @@ use crate::{
         unconnected,
     },
     hash::sha256,
-    sessions::{Access, Owner, Session, Ticket},
+    sessions::{Access, ConnectionOwner, Session, Ticket},
 };
 use proto::{
     http1::FieldName,
@@ -20,7 +20,7 @@ use proto::{
 };
 
 /// What a request's headers and `_meta` say about its client.
-pub struct Dialect {
+pub struct ClientProtocol {
     pub era: Era,
     pub session: Option<Session>,
 }
@@ -42,11 +42,11 @@ pub fn session(
 }
 
 /// Determines the era of a message and opens its session.
-pub fn dialect(
+pub fn protocol(
     shared: &SharedState,
     context: &RequestContext,
     message: &Envelope<'_>,
-) -> Result<Dialect, LocalReply> {
+) -> Result<ClientProtocol, LocalReply> {
     let id = message.request_id();
     let stands_alone = message.meta_version.is_some() || message.method == "initialize";
     if stands_alone && context.batch_index.is_some() {
@@ -64,7 +64,7 @@ pub fn dialect(
     };
     let era = era.map_err(|violation| LocalReply::violation(&violation, id))?;
     let session = if era == Era::Legacy { named? } else { None };
-    Ok(Dialect { era, session })
+    Ok(ClientProtocol { era, session })
 }
 
 /// Whether an endpoint for several servers puts its reply together from those of all.
@@ -92,7 +92,7 @@ pub fn stream_session(
     }
 }
 
-impl Dialect {
+impl ClientProtocol {
     /// That of a GET or DELETE.
     pub fn of_stream(session: Session) -> Self {
         Self {
@@ -111,30 +111,38 @@ impl Dialect {
 
     /// The owner of the session's own connection to the caller's server; `None`: it shares one there, or there is no session.
     #[inline]
-    pub(super) fn own_connection(&self, caller: &Caller, access: &Access<'_>) -> Option<Owner<'_>> {
+    pub(super) fn own_connection(
+        &self,
+        caller: &Caller,
+        access: &Access<'_>,
+    ) -> Option<ConnectionOwner<'_>> {
         let owner = self.session_owner(caller, &[])?;
         (!owner.is_shared(access)).then_some(owner)
     }
 
     #[inline]
-    fn session_owner<'a>(&'a self, caller: &Caller, token: &'a [u8]) -> Option<Owner<'a>> {
+    fn session_owner<'a>(
+        &'a self,
+        caller: &Caller,
+        token: &'a [u8],
+    ) -> Option<ConnectionOwner<'a>> {
         let session = self.session.as_ref()?;
         if session.location.is_some() {
-            return Some(Owner::Session(session));
+            return Some(ConnectionOwner::Session(session));
         }
         // A session that began before its server was connected gets its connection later, too.
         (caller.is_member || unconnected::is_personal(caller))
-            .then_some(Owner::Member(session, token))
+            .then_some(ConnectionOwner::Member(session, token))
     }
 
     pub fn owner<'a>(
         &'a self,
         context: &'a RequestContext,
         capabilities: &'a Capabilities,
-    ) -> Owner<'a> {
+    ) -> ConnectionOwner<'a> {
         let token = headers::bearer(&context.headers).unwrap_or_default();
         self.session_owner(&context.caller, token)
-            .unwrap_or(Owner::Grant(token, capabilities))
+            .unwrap_or(ConnectionOwner::Grant(token, capabilities))
     }
 
     /// What an answer must have in common with the request that led to the question.
