@@ -312,13 +312,12 @@ impl LineFront {
         status: StatusCode,
         report: &RequestReport,
     ) -> Result<Vec<u8>, String> {
-        let failure = report.take_failure();
-        if failure.is_none() && self.client.command.is_some() {
-            return response;
-        }
-        let kind = response.as_ref().ok().map(|response| loose::read(response));
-        let kind = kind.map(|read| read.map(|reply| reply.kind));
-        if let Some(why) = failure.filter(|_| kind != Some(Some(Kind::Result))) {
+        let is_result = |response: &Vec<u8>| {
+            loose::read(response).is_some_and(|reply| reply.kind == Kind::Result)
+        };
+        if let Some(why) = report.take_failure()
+            && !response.as_ref().is_ok_and(is_result)
+        {
             return Err(why);
         }
         let server = self.caller.caller.upstream.as_ref();
@@ -331,10 +330,7 @@ impl LineFront {
                 return Err(format!("The server cannot be used: {}", rejection.detail));
             }
         }
-        match kind {
-            Some(None) => Err("The server's response is no JSON".into()),
-            Some(Some(_)) | None => response,
-        }
+        response
     }
 
     /// Compares the names in the policy with the first list of tools, if that has only one page.

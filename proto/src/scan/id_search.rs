@@ -37,8 +37,8 @@ impl IdSearch {
                 (b'}' | b']', 2..) => self.depth -= 1,
                 (b'"', 1..) => (self.is_in_text, self.text) = (true, at..at),
                 (b':', 1) => match bytes.get(self.text.clone()) {
-                    Some(br#""id""#) => self.id_start = Some(self.at),
-                    Some(br#""method""#) => self.has_method = true,
+                    Some(key) if is_key(key, "id") => self.id_start = Some(self.at),
+                    Some(key) if is_key(key, "method") => self.has_method = true,
                     _ => {}
                 },
                 (b',' | b'}', 1) => {
@@ -69,6 +69,14 @@ impl IdSearch {
     }
 }
 
+/// Whether a key with its quotes is this name, with or without escapes.
+fn is_key(quoted: &[u8], name: &str) -> bool {
+    let is_plain = matches!(quoted, [b'"', inner @ .., b'"'] if inner == name.as_bytes());
+    is_plain
+        || quoted.contains(&b'\\')
+            && serde_json::from_slice::<String>(quoted).is_ok_and(|key| key == name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -77,6 +85,7 @@ mod tests {
     fn the_id_is_found_wherever_the_pieces_end() {
         for (message, id) in [
             (r#"{"id":1,"result":{}}"#, Some("1")),
+            (r#"{"\u0069d":1,"result":{}}"#, Some("1")),
             (
                 r#"{"result":{"id":2,"a":[{"id":3}]} , "id" : "x,}" }"#,
                 Some(r#""x,}""#),
