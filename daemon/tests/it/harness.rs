@@ -306,8 +306,10 @@ fn children(pid: u32) -> Vec<u32> {
         .collect()
 }
 
+/// `TOLLGATE_TEST_BINARY` names another build, for a test that needs an optimised one.
 fn tollgate() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_tollgate"))
+    let other = std::env::var_os("TOLLGATE_TEST_BINARY");
+    Command::new(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_tollgate").into()))
 }
 
 /// Where a gateway keeps its ledger: in memory where the system has such a place, because many gateways on one busy disk

@@ -165,6 +165,12 @@ fn three_hundred_people_list_and_only_those_who_call_keep_a_process() {
 }
 
 #[test]
+#[ignore = "12,000 connections take minutes without optimisation: .ci/long team"]
+fn three_hundred_people_list_forty_servers() {
+    serves_three_hundred_people(39);
+}
+
+#[test]
 fn what_has_only_listed_makes_room_for_anybody_and_its_listener_takes_nothing_back() {
     let (servers, _dir) = commands(1);
     together(
