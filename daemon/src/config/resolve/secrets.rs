@@ -285,7 +285,7 @@ mod tests {
 
     /// The last argument of a command with this `env`, the value of its last variable, and the warnings.
     fn command(arg: &str, env: &str) -> (String, String, usize) {
-        let server = format!("{{command: sh, same_user: true, args: ['{arg}'], env: {env}}}");
+        let server = format!("{{command: /bin/sh, same_user: true, args: ['{arg}'], env: {env}}}");
         let loaded = read(&format!("servers: {{s: {server}}}")).unwrap();
         let Transport::Stdio(target) = &loaded.view.servers["s"].transport else {
             panic!("stdio")
