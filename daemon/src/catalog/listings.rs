@@ -107,7 +107,15 @@ impl Listings {
                 awaits_operator: false,
             })
         });
-        let earliest = pending.began + RECOVERY_WAIT;
+        // A server that tells callers apart may hang for one account only.
+        let is_new_account =
+            before.is_none() && server.auth().is_some_and(|auth| auth.differs_by_caller());
+        let earliest = pending.began
+            + if is_new_account {
+                LIST_WAIT
+            } else {
+                RECOVERY_WAIT
+            };
         let latest = pending.began + if was_late { LIST_WAIT } else { first_wait };
         // The server may answer another caller meanwhile, which moves the deadline back.
         let deadline = || {

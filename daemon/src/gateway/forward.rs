@@ -195,6 +195,9 @@ async fn send(
     Ok(reply)
 }
 
+/// How long a server's error status is held back to find out whether the server speaks HTTP+SSE.
+const PROBE_WAIT: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Whether the server has rejected the request because of its session or its era. That is remembered for the next route.
 async fn is_mismatch(
     worker: &Worker,
@@ -214,8 +217,12 @@ async fn is_mismatch(
         if !may_be_mismatch(status) {
             // This status may come from a tool that has run, unless the URL is that of a stream of HTTP+SSE.
             let has_answered = terms.caller.metrics.health.read().0.is_some();
-            if !has_answered && access.profile.learned().is_none() && connection.finds_transport() {
-                access.profile.probe(access.server, &access.context()).await;
+            let is_unknown = !has_answered && access.profile.learned().is_none();
+            if is_unknown && connection.finds_transport() && status != StatusCode::PAYLOAD_TOO_LARGE
+            {
+                let context = access.context();
+                let probe = access.profile.probe(access.server, &context);
+                let _ = tokio::time::timeout(PROBE_WAIT, probe).await;
             }
             return access.profile.is_sse();
         }

@@ -9,7 +9,12 @@ use super::{
 use crate::{
     clock,
     sessions::{Access, ConnectionOwner, ServerLink, ServerRoute, Session, Whereabouts},
-    upstream::{Call, Error, ErrorKind, Reply, client::is_outage, duplex, messages::Messages},
+    upstream::{
+        Call, Connection, Error, ErrorKind, Reply,
+        client::{is_outage, may_be_sse},
+        duplex,
+        messages::Messages,
+    },
     view::State,
 };
 use http::StatusCode;
@@ -56,11 +61,8 @@ pub async fn initialize(
         describe(shared, access, &session, id).await?
     } else {
         let (was_sse, deadline) = (profile.is_sse(), terms.deadline.into());
-        let tried = timeout_at(
-            deadline,
-            Box::pin(at_server(shared, access, &mut session, call, id)),
-        )
-        .await;
+        let greeting = Box::pin(greet(shared, access, &mut session, call, id));
+        let tried = timeout_at(deadline, greeting).await;
         let tried = tried.map_err(|_| error::TIMEOUT.reply(id))?;
         let is_doubtful = match &tried {
             Ok(_) => session.location.is_none(),
@@ -91,17 +93,49 @@ pub async fn initialize(
     Ok(reply)
 }
 
-/// Sends the client's own `initialize`. The session gets a location if the server accepts.
-async fn at_server(
+/// Sends `initialize` by the transport that the server is known to speak. For the only client of `wrap` or `connect` it then
+/// tries HTTP+SSE without a probe: a desktop's server may accept only one stream, and end with it.
+async fn greet(
     shared: &SharedState,
     access: &Access<'_>,
     session: &mut Session,
     call: Call,
     id: Option<&[u8]>,
 ) -> Result<Reply, Failure> {
+    let finds_transport = Connection::direct(access.server, None)
+        .is_some_and(|connection| connection.finds_transport());
+    let may_try_sse =
+        shared.sole_client.is_some() && finds_transport && access.profile.learned().is_none();
+    let again = may_try_sse.then(|| call.clone());
+    let tried = at_server(shared, access, session, (call, access.profile.is_sse()), id).await;
+    let is_misplaced = match &tried {
+        Ok(reply) => may_be_sse(reply.status),
+        Err(Failure::Server(error)) => {
+            matches!(error.kind, ErrorKind::OtherTransport | ErrorKind::Protocol)
+        }
+        Err(_) => false,
+    };
+    if let Some(call) = again.filter(|_| is_misplaced) {
+        let over_sse = at_server(shared, access, session, (call, true), id).await;
+        if session.location.is_some() {
+            access.profile.learn_sse();
+            return over_sse;
+        }
+    }
+    tried
+}
+
+/// Sends the client's own `initialize`. The session gets a location if the server accepts.
+async fn at_server(
+    shared: &SharedState,
+    access: &Access<'_>,
+    session: &mut Session,
+    (call, is_sse): (Call, bool),
+    id: Option<&[u8]>,
+) -> Result<Reply, Failure> {
     let opening = shared
         .sessions
-        .begin(access)
+        .begin(access, is_sse)
         .await
         .map_err(|unavailable| Failure::of(unavailable, id))?;
     let reply = opening

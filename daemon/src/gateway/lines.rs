@@ -21,7 +21,9 @@ use crate::{
     drain::Phase,
     logs::tell_user,
     sessions::Session,
-    upstream::{ErrorKind, duplex::message::RequestKey, http::credentials, messages::add_header},
+    upstream::{
+        ErrorKind, client, duplex::message::RequestKey, http::credentials, messages::add_header,
+    },
     view::Credential,
 };
 use bytes::Bytes;
@@ -55,13 +57,21 @@ pub struct LineFront {
     /// A server at a URL gets each message on a connection of its own. This is locked during the handshake, so that none
     /// overtakes that.
     handshake: Mutex<()>,
-    /// The requests that a cancellation ends by ending their task, by id.
-    cancellable: RefCell<HashMap<RequestKey, AbortHandle>>,
+    /// By id.
+    open: RefCell<HashMap<RequestKey, OpenRequest>>,
     /// Bounds the tasks of messages. Without a permit, the client is not read.
     tasks: Arc<Semaphore>,
     /// Each message has a receiver until it is forwarded or answered.
     undecided: watch::Sender<()>,
     has_listed: Cell<bool>,
+}
+
+/// A request that its client may cancel.
+struct OpenRequest {
+    task: AbortHandle,
+    /// A cancellation ends its task. In a command's session, the notification itself ends the request.
+    is_aborted: bool,
+    is_cancelled: Rc<Cell<bool>>,
 }
 
 /// What the front must know of a message after the stages have taken it.
@@ -70,6 +80,7 @@ struct Heading {
     id: Option<Vec<u8>>,
     is_handshake: bool,
     is_list: bool,
+    is_cancelled: Rc<Cell<bool>>,
 }
 
 impl LineFront {
@@ -88,7 +99,7 @@ impl LineFront {
             out,
             session: watch::channel(None).0,
             handshake: Mutex::default(),
-            cancellable: RefCell::default(),
+            open: RefCell::default(),
             tasks: Semaphore::new(caller.view.bounds.calls_grant).into(),
             undecided: watch::channel(()).0,
             has_listed: Cell::default(),
@@ -175,10 +186,18 @@ impl LineFront {
         let is_command = self.client.command.is_some();
         if is_command && message.method == "initialize" {
             self.begin_command_session(Capabilities::of(message));
+        } else if message.method == "initialize"
+            && let Some(info) = message.param("clientInfo")
+            && let Ok(info) = serde_json::from_slice(info.raw())
+        {
+            client::introduce_as(info);
         }
         if let Some(id) = message.cancelled_request_id().and_then(RequestKey::read) {
-            if let Some(request) = self.cancellable.borrow_mut().remove(&id) {
-                request.abort();
+            if let Some(request) = self.open.borrow_mut().remove(&id) {
+                request.is_cancelled.set(true);
+                if request.is_aborted {
+                    request.task.abort();
+                }
             }
             // Without a session, closing the call's connection has cancelled it.
             if !is_command && self.session.borrow().is_none() {
@@ -189,11 +208,10 @@ impl LineFront {
             id: message.request_id().map(<[u8]>::to_vec),
             is_handshake: matches!(message.method, "initialize" | "notifications/initialized"),
             is_list: message.method == "tools/list",
+            is_cancelled: Rc::default(),
         };
-        // In a command's session, the notification itself ends the request.
-        let is_cancellable = !is_command || message.meta_version.is_some();
-        let key = message.request_id().filter(|_| is_cancellable);
-        let key = key.and_then(RequestKey::read);
+        let is_cancelled = heading.is_cancelled.clone();
+        let key = message.request_id().and_then(RequestKey::read);
         let headers = match is_command {
             true => Fields::default(),
             false => self.headers(message),
@@ -203,18 +221,22 @@ impl LineFront {
         let own_key = key.clone();
         let task = spawn_local(async move {
             front.exchange(body, headers, heading, undecided).await;
-            let mut cancellable = front.cancellable.borrow_mut();
+            let mut open = front.open.borrow_mut();
             // The client may have used the id again.
             if let Some(key) = own_key
-                && (cancellable.get(&key)).is_some_and(|request| request.id() == task::id())
+                && (open.get(&key)).is_some_and(|request| request.task.id() == task::id())
             {
-                cancellable.remove(&key);
+                open.remove(&key);
             }
             drop(permit);
         });
         if let Some(key) = key {
-            let mut cancellable = self.cancellable.borrow_mut();
-            cancellable.insert(key, task.abort_handle());
+            let request = OpenRequest {
+                task: task.abort_handle(),
+                is_aborted: !is_command || message.meta_version.is_some(),
+                is_cancelled,
+            };
+            self.open.borrow_mut().insert(key, request);
         }
     }
 
@@ -266,6 +288,7 @@ impl LineFront {
             return;
         };
         report.keep_until_forwarded(undecided);
+        report.watch_cancellation(heading.is_cancelled.clone());
         let request = Request::Message(body);
         let reply = merge::run(&self.worker, &mut context, request, recorder).await;
         if let Some(session) = reply.headers.get(FieldName::McpSessionId) {
@@ -312,8 +335,9 @@ impl LineFront {
         status: StatusCode,
         report: &RequestReport,
     ) -> Result<Vec<u8>, String> {
+        // The gateway's own errors can be read, so a response that cannot is the server's.
         let is_result = |response: &Vec<u8>| {
-            loose::read(response).is_some_and(|reply| reply.kind == Kind::Result)
+            loose::read(response).is_none_or(|reply| reply.kind == Kind::Result)
         };
         if let Some(why) = report.take_failure()
             && !response.as_ref().is_ok_and(is_result)

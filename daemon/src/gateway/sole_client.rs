@@ -26,6 +26,7 @@ use proto::{
 use std::{
     cell::{Cell, RefCell},
     path::PathBuf,
+    rc::Rc,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -130,6 +131,8 @@ pub struct RequestReport {
     /// Of limits on calls in flight, once the exchange has ended without the response. The front may still fetch that.
     permits: RefCell<Vec<Reservation>>,
     is_answered: Cell<bool>,
+    /// The front sets this when the client cancels the request.
+    is_cancelled: RefCell<Option<Rc<Cell<bool>>>>,
     /// The user has been told why the call was not forwarded.
     is_explained: Cell<bool>,
     /// It is one round of a held call, which is recorded when it is forwarded or finally answered.
@@ -150,6 +153,7 @@ impl RequestReport {
             failure: Cell::default(),
             permits: RefCell::default(),
             is_answered: Cell::default(),
+            is_cancelled: RefCell::default(),
             is_explained: Cell::default(),
             is_round: Cell::default(),
         }
@@ -158,6 +162,10 @@ impl RequestReport {
     /// Keeps `undecided` until the request is forwarded or has ended.
     pub(super) fn keep_until_forwarded(&self, undecided: watch::Receiver<()>) {
         self.undecided.set(Some(undecided));
+    }
+
+    pub(super) fn watch_cancellation(&self, is_cancelled: Rc<Cell<bool>>) {
+        self.is_cancelled.replace(Some(is_cancelled));
     }
 
     pub(super) fn note_forwarding(&self) {
@@ -216,10 +224,16 @@ impl RequestReport {
     pub(super) fn finish(&self, record: &mut Record) {
         let is_denial = matches!(record.decision, "deny" | "shadow");
         let is_withdrawn = record.decision == "deny" && record.end != "complete";
-        if self.is_round.get() || is_withdrawn || record.decision == "refuse" {
+        if self.is_round.get() || record.decision == "refuse" {
             return;
         }
-        if is_denial && !self.is_explained.get() {
+        if is_withdrawn {
+            let rule = record.rule.as_deref().unwrap_or_default();
+            tell_user(format_args!(
+                "a held call was not forwarded: cancelled {rule}"
+            ));
+            record.end = "complete";
+        } else if is_denial && !self.is_explained.get() {
             tell_denial(record);
         }
         if record.code == Some("session_restarted") {
@@ -231,7 +245,11 @@ impl RequestReport {
             return;
         };
         record.session = Some(self.client.session.clone());
-        if record.end == "cancelled" && self.is_answered.get() {
+        let is_cancelled = self.is_cancelled.take().is_some_and(|flag| flag.get());
+        if is_cancelled && record.decision != "deny" {
+            // A command may answer all the same.
+            record.end = "cancelled";
+        } else if record.end == "cancelled" && self.is_answered.get() {
             record.end = "complete";
         } else if record.end == "cancelled" && self.client.has_ended.load(Relaxed) {
             record.end = "cut";

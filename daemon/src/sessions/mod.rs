@@ -266,8 +266,8 @@ impl Sessions {
         });
     }
 
-    pub async fn begin(&self, access: &Access<'_>) -> Result<Opening, Unavailable> {
-        let (context, is_sse) = (access.context(), access.profile.is_sse());
+    pub async fn begin(&self, access: &Access<'_>, is_sse: bool) -> Result<Opening, Unavailable> {
+        let context = access.context();
         let opening = async || match is_sse {
             true => Connection::open_sse(access.server, &context).await,
             false => Connection::open(access.server, &context).await,

@@ -27,6 +27,14 @@ const DISCOVER_WAIT: Duration = Duration::from_secs(2);
 /// Longest result that describes a server, bytes.
 const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
 
+/// The `clientInfo` of the one client that this process serves, if it is `wrap` or `connect`.
+static SOLE_CLIENT_INFO: std::sync::OnceLock<Value> = std::sync::OnceLock::new();
+
+/// Makes this process renew sessions in the name of its only client.
+pub fn introduce_as(info: Value) {
+    let _ = SOLE_CLIENT_INFO.set(info);
+}
+
 /// A connection, and the version that is spoken on it.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -207,7 +215,7 @@ impl Client {
             Era::Legacy => (
                 "initialize",
                 json!({
-                    "protocolVersion": self.version, "capabilities": capabilities.to_json(), "clientInfo": mcp::own_info(),
+                    "protocolVersion": self.version, "capabilities": capabilities.to_json(), "clientInfo": SOLE_CLIENT_INFO.get().cloned().unwrap_or_else(mcp::own_info),
                 }),
             ),
         };

@@ -97,6 +97,18 @@ impl Profile {
         *known = Some(learned.into());
     }
 
+    /// Notes that a client's own `initialize` was accepted over HTTP+SSE.
+    pub fn learn_sse(&self) {
+        self.is_legacy.store(true, Relaxed);
+        let learned = Learned {
+            era: Era::Legacy,
+            is_sse: true,
+            description: Description::of(&serde_json::Value::Null),
+            rejects_modern: None,
+        };
+        *lock(&self.learned) = Some(learned.into());
+    }
+
     /// Asks the server, on a connection that is closed afterwards.
     pub async fn probe(&self, server: &Server, context: &Context) {
         let mut probed = self.probed.lock().await;

@@ -243,6 +243,12 @@ fn wrap_goes_on_while_a_call_is_held_and_tells_only_its_user_how_to_approve() {
         log.contains(&format!("tollgate approvals approve {last} --state '/")),
         "{log}"
     );
+    assert!(
+        log.contains("a held call was not forwarded: cancelled"),
+        "{log}"
+    );
+    let trail = std::fs::read_to_string(dir.path().join("state/audit.jsonl")).unwrap();
+    assert_eq!(trail.matches(r#""code":"approval""#).count(), 2, "{trail}");
 }
 
 /// With a hold of `hold`, the yes comes once the gateway has answered `rounds` requests of the call.

@@ -69,6 +69,47 @@ fn accept(client: &Client, question: &Value) {
 }
 
 #[test]
+fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
+    let streams = Arc::new(Mutex::new(Vec::new()));
+    let opened = streams.clone();
+    let server = played(false, move |asked| match asked.method {
+        "GET" if asked.head.starts_with("get") && asked.head.contains("mcp-session-id") => {
+            asked.raw(EVENTS, ": open\n\n");
+            opened
+                .lock()
+                .unwrap()
+                .push(asked.stream.try_clone().unwrap());
+            std::thread::sleep(Duration::from_secs(30));
+        }
+        "tools/call" => asked.text("done".to_owned()),
+        _ => asked.error(-32601),
+    });
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let client = askable(gate.client("", &token));
+    client.legacy_call("s_any", json!({}));
+    let mut stream = Open::new(&client, "GET", &[], "");
+    stream.begin();
+    let mut hears = |method: &str| {
+        std::iter::repeat_with(|| stream.next()).any(|message| message["method"] == method)
+    };
+    eventually("the server's stream is open", || {
+        !streams.lock().unwrap().is_empty()
+    });
+    let before = streams.lock().unwrap().len();
+
+    let other = upstream();
+    let servers = json!({ "s": server.entry(), "t": { "url": other.url() } });
+    gate.rewrite(&config(&servers, &json!({}), &[&token]));
+    eventually("the other server is there", || {
+        client.legacy_call("t_echo", json!({})).message()["result"].is_object()
+    });
+    let note = json!({ "jsonrpc": "2.0", "method": "notifications/acme/status" });
+    write!(streams.lock().unwrap()[before - 1], "data: {note}\n\n").unwrap();
+    assert!(hears("notifications/acme/status"));
+    assert_eq!(streams.lock().unwrap().len(), before);
+}
+
+#[test]
 fn a_question_its_answer_and_its_call_may_each_be_on_another_node_and_the_timeout_waits_for_them() {
     let server = asking_on_its_stream();
     let mut entry = server.entry();

@@ -514,6 +514,28 @@ fn a_draft_can_be_used_as_it_is_in_every_dialect() {
 }
 
 #[test]
+fn a_cancelled_call_is_recorded_as_that_although_its_command_answers() {
+    let home = Home::with(&json!({ "echo": {} }));
+    let mut wrap = home.wrap(&["--state", ".", "--", "cat"]);
+    let id = wrap.echo()["id"].take();
+    wrap.send(json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 7 } }));
+    wrap.receive();
+    wrap.send(json!({ "jsonrpc": "2.0", "id": id, "result": {} }));
+    assert_eq!(wrap.receive()["id"], 7);
+    wrap.finish();
+    let trail = fs::read_to_string(home.path("audit.jsonl")).unwrap();
+    assert!(trail.contains(r#""end":"cancelled""#), "{trail}");
+}
+
+#[test]
+fn a_reply_in_an_array_ends_its_call_with_an_error() {
+    let home = Home::with(&json!({ "echo": {} }));
+    let script = r#"s/"method".*/"result":{}}]/; s/^/[/"#;
+    let reply = home.wrap(&["--", "sed", "--unbuffered", script]).echo();
+    assert!(reply["id"] == 7 && reply["error"].is_object(), "{reply}");
+}
+
+#[test]
 fn whoever_waits_for_an_unreadable_reply_gets_an_error() {
     let home = Home::with(&json!({ "echo": {} }));
     let script = r#"s/"method".*/"result":{"x":NaN}}/; s/"error"/"seen_by_server"/"#;

@@ -112,7 +112,14 @@ impl JsonReader {
         // The body of an error is read whole: it may be no JSON-RPC at all, and have an `id` that means something else.
         if withheld.buffering == Buffering::UntilId && !awaited.has_failed() {
             let id = withheld.search.next(&withheld.bytes);
-            if id.is_some() || withheld.search.is_over() {
+            let before_id = id.as_ref().and_then(|id| withheld.bytes.get(..id.start));
+            if before_id.is_some_and(has_escaped_key)
+                && length <= SHORT_BYTES_MAX.min(awaited.bytes_max)
+            {
+                // The scanner refuses such a reply, so only the whole of it can show a task or a link.
+                withheld.buffering = Buffering::IfShort;
+                withheld.search = IdSearch::default();
+            } else if id.is_some() || withheld.search.is_over() {
                 let beginning = attributed(withheld.bytes.into(), id, awaited, reading)?;
                 if awaited.status >= 300 {
                     reading.passed = beginning;
@@ -233,6 +240,12 @@ fn attributed(
         Some(own) => [before, &own, after].concat().into(),
         None => bytes,
     })
+}
+
+/// Whether the key at the end of these bytes is not written as `"id"`.
+fn has_escaped_key(before_id: &[u8]) -> bool {
+    let key = before_id.trim_ascii_end().strip_suffix(b":");
+    key.is_some_and(|key| !key.trim_ascii_end().ends_with(br#""id""#))
 }
 
 fn is_error_to_nobody(bytes: &[u8]) -> bool {

@@ -11,7 +11,7 @@ use super::{
     session,
 };
 use crate::{
-    catalog::{LIST_WAIT, ListKind},
+    catalog::{LIST_WAIT, ListKey, ListKind},
     gateway::{
         account,
         body::{ResponseBody, messages},
@@ -30,7 +30,11 @@ use crate::{
     view::Binding,
 };
 use cursor::StreamCursor;
-use futures_util::{FutureExt, future::join_all};
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{AbortHandle, abortable, join_all},
+    stream::FuturesUnordered,
+};
 use http::{Method, StatusCode};
 use proto::{
     http1::FieldName,
@@ -91,7 +95,7 @@ pub fn open(
         request.and_then(|request| request.id).map(<[u8]>::to_vec),
         ClientInfo::of(protocol, request),
     );
-    let (shared, worker, mut current) = (&worker.shared, worker.clone(), context.another());
+    let (shared, worker, current) = (&worker.shared, worker.clone(), context.another());
     own_stream::open(shared, context, recorder, move |out| async move {
         let (starting, acknowledged) = Default::default();
         let mut subscription = Subscription {
@@ -119,22 +123,7 @@ pub fn open(
             (subscription.resources)
                 .extend(owned.filter(|(server, _)| may_subscribe(&current, server)));
         }
-        loop {
-            let members = Members::new(&worker, &current, &client);
-            let following = join_all(
-                members
-                    .all()
-                    .into_iter()
-                    .map(|binding| subscription.follow(members, binding)),
-            );
-            current = tokio::select! {
-                changed = next_change(members) => changed,
-                () = session_end(members) => return,
-                _ = async { tokio::join!(following, subscription.acknowledge(), pending::<()>()) } => return,
-            };
-            subscription.acknowledge().await;
-            subscription.all_changed().await;
-        }
+        subscription.run(&worker, &client, current.into()).await;
     })
 }
 
@@ -181,6 +170,47 @@ async fn session_end(members: Members<'_>) {
 }
 
 impl Subscription {
+    /// Follows the caller's servers until the session ends. A new view interrupts only those whose part of it has changed,
+    /// because an HTTP server drops what it sends while its stream is closed.
+    async fn run(&self, worker: &Rc<Worker>, client: &ClientInfo, mut current: Rc<RequestContext>) {
+        let mut followed: Vec<(ListKey, AbortHandle)> = Vec::new();
+        let mut following = FuturesUnordered::new();
+        loop {
+            let members = Members::new(worker, &current, client);
+            let mut earlier = std::mem::take(&mut followed);
+            let mut added = Vec::new();
+            for binding in members.all() {
+                let key = members.shared_key(binding, ListKind::Tools);
+                match earlier.iter().position(|(known, _)| *known == key) {
+                    Some(at) => followed.push(earlier.swap_remove(at)),
+                    None => added.push(key),
+                }
+            }
+            earlier.iter().for_each(|(_, handle)| handle.abort());
+            for key in added {
+                let (context, server) = (current.clone(), key.server.clone());
+                let starting = self.starting.try_read().ok();
+                let (follower, handle) = abortable(async move {
+                    let members = Members::new(worker, &context, client);
+                    if let Some(binding) = members.get(&server) {
+                        self.follow(members, binding, starting).await;
+                    }
+                });
+                following.push(follower);
+                followed.push((key, handle));
+            }
+            let all = async { while following.next().await.is_some() {} };
+            let changed = tokio::select! {
+                changed = next_change(members) => changed,
+                () = session_end(members) => return,
+                _ = async { tokio::join!(all, self.acknowledge(), pending::<()>()) } => return,
+            };
+            current = changed.into();
+            self.acknowledge().await;
+            self.all_changed().await;
+        }
+    }
+
     /// What is wanted of one server, or of all.
     fn params(&self, server: Option<&str>) -> Value {
         let mut wanted = Value::from_iter(self.changes.iter().map(|(_, key, _)| (*key, true)));
@@ -221,8 +251,12 @@ impl Subscription {
         }
     }
 
-    fn follow(&self, members: Members<'_>, binding: &Binding) -> impl Future<Output = ()> {
-        let mut starting = self.starting.try_read().ok();
+    async fn follow(
+        &self,
+        members: Members<'_>,
+        binding: &Binding,
+        mut starting: Option<RwLockReadGuard<'_, ()>>,
+    ) {
         let listening = async move {
             let Some(session) = &members.client.session else {
                 return self.listen(members, binding, &mut starting).await;
@@ -240,10 +274,8 @@ impl Subscription {
                 sessions.keep_open(session, &account::scope(members.context, &binding.server));
             Box::pin(self.pass_own_stream(members, binding, session)).await
         };
-        async move {
-            if members.lacks_session(binding) != Some(true) {
-                tokio::join!(listening, self.announce_if_late(members, binding));
-            }
+        if members.lacks_session(binding) != Some(true) {
+            tokio::join!(listening, self.announce_if_late(members, binding));
         }
     }
 

@@ -100,6 +100,15 @@ impl AttachedCommand {
             Ok((_, message)) => Line::Message(Message::Notification, message),
             // A lenient client could take these for messages, so none may go around the gateway.
             Err(_) if has(br#""method""#) => Line::Message(Message::Notification, line),
+            Err(why) if line.starts_with(b"[{") && IdSearch::of_reply(&line).is_some() => {
+                let id = IdSearch::of_reply(&line).and_then(|id| RequestKey::read(&line[id]));
+                match id.filter(|id| router.waits_for(id)) {
+                    Some(id) => router.refuse(&id, &why),
+                    None if has(br#""result""#) || has(br#""error""#) => {}
+                    None => return Line::Text(line),
+                }
+                Line::Dropped
+            }
             Err(_) if has(br#""result""#) => Line::Dropped,
             Err(_) if has(br#""error""#) && IdSearch::of_reply(&line).is_some() => Line::Dropped,
             Err(_) => Line::Text(line),
