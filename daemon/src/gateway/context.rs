@@ -41,6 +41,8 @@ pub struct RequestContext {
     pub permit: Option<Permit>,
     /// The position of its message in a batch.
     pub batch_index: Option<u32>,
+    /// The gateway sends this Modern request for a Legacy client.
+    pub is_for_legacy_client: bool,
     /// What people have approved, for the one decision that follows a wait.
     pub clearance: Option<Box<Clearance>>,
 }
@@ -78,6 +80,7 @@ impl RequestContext {
             read_ns: now.boot_ns,
             permit: None,
             batch_index: None,
+            is_for_legacy_client: false,
             clearance: None,
         })
     }

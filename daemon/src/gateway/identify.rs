@@ -93,6 +93,7 @@ pub fn identify(
         read_ns,
         permit,
         batch_index: None,
+        is_for_legacy_client: false,
         clearance: Default::default(),
     });
     account::bind(&mut context);

@@ -147,7 +147,10 @@ async fn at_server(
     }
     // The id contains the version, so the head of the reply must wait for the result.
     let mut messages = Messages::of(reply, access.bounds.reply_bytes, access.context().budget());
-    let response = messages.response().await?.unwrap_or_default();
+    let response = messages
+        .response_to(id.unwrap_or_default())
+        .await?
+        .unwrap_or_default();
     let Ok(Body::One(read)) = scan::read(&response, &access.bounds.scan(), Sender::Server) else {
         return Err(Error::broken("its response to initialize cannot be read").into());
     };

@@ -363,6 +363,7 @@ async fn find(
     access.is_listing = context.caller.is_member && message.is_some_and(is_listing);
     access.is_listening = access.is_listing
         && message.is_some_and(|message| message.method == "subscriptions/listen");
+    access.is_for_modern_client = protocol.era == Era::Modern && !context.is_for_legacy_client;
     access.began_ns = Some(context.began_ns);
     let capabilities = protocol.capabilities(message);
     let owner = protocol.owner(context, &capabilities);

@@ -230,6 +230,7 @@ impl Worker {
             bounds,
             is_listing: false,
             is_listening: false,
+            is_for_modern_client: false,
             began_ns: None,
             last_key: &caller.recent.slot_key,
         })

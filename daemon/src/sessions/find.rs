@@ -15,7 +15,7 @@ use crate::{
     upstream::{
         Connection, Context, Error, ErrorKind,
         bridge::Bridge,
-        client::{Client, Greeted},
+        client::{Client, Greeted, open_command},
     },
     view::State,
 };
@@ -151,7 +151,7 @@ impl Sessions {
         owner: ConnectionOwner<'_>,
         access: &Access<'_>,
     ) -> Result<Whereabouts, Unavailable> {
-        // A second time if the server turns out to be of the other era, which shares its connections differently.
+        // A second time if the server turns out to speak the other era, in which it needs another connection.
         for _ in 0..2 {
             let slot = self.slot(owner, access);
             let _turn = slot.turn.lock().await;
@@ -229,7 +229,17 @@ impl Sessions {
             true => ConnectionCost::Bounded,
             false => ConnectionCost::Nothing,
         };
+        let discovers = access.begins_with_discovery();
         let opening = async || {
+            if discovers {
+                return Box::pin(open_command(
+                    access.server,
+                    access.profile,
+                    &capabilities,
+                    &context,
+                ))
+                .await;
+            }
             let greeted =
                 Client::open(access.server, version, capabilities.clone(), &context).await?;
             // What one client has declared must not make all others lose their sessions at a server of both eras.
@@ -259,8 +269,15 @@ impl Sessions {
             .with_room(cost, slot.grant.as_ref(), access, opening)
             .await?;
         let is_modern = greeted.client.era() == Era::Modern;
-        if version.is_none() || is_modern || greeted.client.connection.is_held() {
+        // A command that was only asked in the Modern era may speak the other too, and must not be taken for stateless.
+        let is_unasked = discovers && is_modern && !greeted.rejects_legacy;
+        if !is_unasked && (version.is_none() || is_modern || greeted.client.connection.is_held()) {
             access.profile.learn(&greeted);
+        }
+        if !discovers && access.begins_with_discovery() {
+            // The command speaks both eras, and this process has the one that its client does not.
+            greeted.client.connection.make_room().await;
+            return Ok(());
         }
         let has_room = room.is_some() || !greeted.client.connection.is_held();
         if owner.key(access) != slot.key.id || !has_room {

@@ -14,7 +14,7 @@ use crate::{
 };
 use proto::{
     id::{GrantId, ServerName},
-    mcp::{LEGACY, bridge::LogLevel},
+    mcp::{Era, LEGACY, bridge::LogLevel},
 };
 use std::{cell::Cell, sync::Arc, time::Duration};
 use tokio::{
@@ -143,19 +143,29 @@ impl Sessions {
         token: &[u8],
         access: &Access<'_>,
     ) -> Option<HeldConnection> {
+        if !access.holds_sessions() {
+            return None;
+        }
         let shared = ConnectionOwner::Grant(token, &session.capabilities);
-        let held = self.take_unused(shared.key(access)).await?;
-        if !(access.server.roots && session.capabilities.answers("roots/list")) {
+        // A process that hangs at its start must not keep the session from starting its own.
+        let taking = timeout(
+            access.bounds.list_wait,
+            self.take_unused(shared.key(access)),
+        );
+        let (held, era) = taking.await.ok()??;
+        // That process was told that its client has no roots, and will not ask again.
+        let lacks_roots = access.server.roots && session.capabilities.answers("roots/list");
+        if era == Era::Legacy && !lacks_roots {
             return Some(held);
         }
-        // That process was told that its client has no roots, and will not ask again.
         let connection = held.link.connection().clone();
         drop(held);
         connection.make_room().await;
         None
     }
 
-    async fn take_unused(&self, key: u64) -> Option<HeldConnection> {
+    /// Returns the connection of this slot, and the era that is spoken on it.
+    async fn take_unused(&self, key: u64) -> Option<(HeldConnection, Era)> {
         let slot = self.slots.get(&key)?.clone();
         let _turn = self.turn_unless_stuck(&slot).await?;
         for _ in 0..ADOPTION_TRIES {
@@ -173,8 +183,9 @@ impl Sessions {
                     return None;
                 }
                 if slot.calls.in_use() == 0 {
+                    let era = bridge.client.era();
                     held.link = ServerLink::Direct(bridge.hand_over()?);
-                    return state.held.take();
+                    return Some((state.held.take()?, era));
                 }
             }
             sleep(ADOPTION_PAUSE).await;

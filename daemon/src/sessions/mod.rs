@@ -24,7 +24,7 @@ use crate::{
     hash::sha256,
     peers::Peers,
     upstream::{Connection, Context, Error, Profile, Upstreams},
-    view::{Server, State, View},
+    view::{Server, State, Transport, View},
 };
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
@@ -57,6 +57,8 @@ pub struct Access<'a> {
     pub is_listing: bool,
     /// It is only for changes. The gateway sends such a request again by itself, so it is worth nobody's connection.
     pub is_listening: bool,
+    /// The request is a Modern client's, or is made in the name of one.
+    pub is_for_modern_client: bool,
     /// When the client's request arrived, nanoseconds of the boot clock; `None`: just now. `bounds.session_wait` counts from then.
     pub began_ns: Option<u64>,
     /// Spares a caller's next request the hash of its session and this server.
@@ -79,6 +81,19 @@ impl Access<'_> {
 
     fn is_stateless(&self) -> bool {
         self.server.state == State::None || self.profile.is_modern()
+    }
+
+    /// Whether a new process is first asked in the Modern era. With another `state` than `grant`, a command either serves clients
+    /// of both eras in one process, or needs sessions to keep its clients apart.
+    fn begins_with_discovery(&self) -> bool {
+        self.is_for_modern_client
+            && self.is_command()
+            && self.server.state == State::Grant
+            && self.profile.begins_with_discovery()
+    }
+
+    fn is_command(&self) -> bool {
+        matches!(self.server.transport, Transport::Stdio(_))
     }
 
     /// Whether one connection can serve all grants.

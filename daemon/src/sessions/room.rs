@@ -152,10 +152,6 @@ impl Access<'_> {
         let waited = Duration::from_nanos(waited_ns);
         Instant::now() + self.bounds.session_wait.saturating_sub(waited)
     }
-
-    fn is_command(&self) -> bool {
-        matches!(self.server.transport, Transport::Stdio(_))
-    }
 }
 
 impl Sessions {

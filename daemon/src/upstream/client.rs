@@ -1,5 +1,9 @@
 //! The gateway as a client in its own name: finds out what a server speaks, begins sessions, and sends requests.
 
+mod discovery;
+
+pub use discovery::open_command;
+
 use super::{
     Call, Connection, Context, Error, ErrorKind, Reply,
     duplex::message::cancel,
@@ -331,10 +335,16 @@ impl Client {
         request: &[u8],
         context: &Context,
     ) -> Result<Result<Vec<u8>, Declined>, Error> {
-        let reply = self.send(self.call(request, context)?, context).await?;
+        let call = self.call(request, context)?;
+        let id = call
+            .expects
+            .as_ref()
+            .map(|expects| expects.id.clone())
+            .unwrap_or_default();
+        let reply = self.send(call, context).await?;
         let status = reply.status;
         let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
-        let mut response = messages.response().await?.unwrap_or_default();
+        let mut response = messages.response_to(&id).await?.unwrap_or_default();
         if method == "tools/list"
             && let Some(repaired) = repair::message(&response, &context.bounds.scan())
         {

@@ -11,9 +11,9 @@ use futures_util::{
 use proto::{
     http1::{FieldName, Fields},
     mcp,
-    replies::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE},
+    replies::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE, is_same_id},
     scan::{
-        Envelope, Object, repair,
+        Envelope, IdSearch, Object, repair,
         sse::{Event, EventSplitter},
     },
 };
@@ -162,6 +162,19 @@ impl Messages {
             });
             if !is_other {
                 return Ok(Some(repair::text(&message).unwrap_or(message)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The response to the request with this id, JSON text. Among events, responses to other requests are skipped.
+    pub async fn response_to(&mut self, id: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        while let Some(response) = self.response().await? {
+            let named = IdSearch::of_reply(&response).map(|at| &response[at]);
+            if self.splitter.is_none()
+                || named.is_none_or(|named| named == b"null" || is_same_id(named, id))
+            {
+                return Ok(Some(response));
             }
         }
         Ok(None)

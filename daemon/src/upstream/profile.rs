@@ -36,6 +36,8 @@ pub struct Profile {
     is_modern_only: AtomicBool,
     /// When an HTTP server has last declined `initialize`.
     declined: Mutex<Option<Instant>>,
+    /// Whether a command has answered `server/discover` as its first request.
+    answers_discovery: Mutex<Option<bool>>,
     learned: Mutex<Option<Arc<Learned>>>,
     probed: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -64,6 +66,21 @@ impl Profile {
         {
             self.is_modern_only.store(false, Relaxed);
         }
+    }
+
+    pub fn answers_discovery(&self) -> Option<bool> {
+        *lock(&self.answers_discovery)
+    }
+
+    pub fn note_discovery(&self, is_answered: bool) {
+        *lock(&self.answers_discovery) = Some(is_answered);
+    }
+
+    /// Whether a command that is started for a Modern client gets `server/discover` first. One that answers this gets
+    /// `initialize` first at its next start, unless it is known to accept that: if it declines, all grants can share it.
+    pub fn begins_with_discovery(&self) -> bool {
+        self.answers_discovery()
+            .is_none_or(|answers| answers && self.is_legacy())
     }
 
     pub fn is_sse(&self) -> bool {

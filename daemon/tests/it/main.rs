@@ -17,6 +17,7 @@ mod bounds;
 mod bridge;
 mod calls;
 mod cluster;
+mod command_eras;
 mod command_servers;
 mod commands;
 mod control;

@@ -72,8 +72,10 @@ fn accept(client: &Client, question: &Value) {
 fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
     let streams = Arc::new(Mutex::new(Vec::new()));
     let opened = streams.clone();
+    // The grant's shared session, on which the gateway lists, has a stream too.
+    let called = Mutex::new(None);
     let server = played(false, move |asked| match asked.method {
-        "GET" if asked.head.starts_with("get") && asked.head.contains("mcp-session-id") => {
+        "GET" if asked.session == *called.lock().unwrap() => {
             asked.raw(EVENTS, ": open\n\n");
             opened
                 .lock()
@@ -81,7 +83,10 @@ fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
                 .push(asked.stream.try_clone().unwrap());
             std::thread::sleep(Duration::from_secs(30));
         }
-        "tools/call" => asked.text("done".to_owned()),
+        "tools/call" => {
+            *called.lock().unwrap() = asked.session;
+            asked.text("done");
+        }
         _ => asked.error(-32601),
     });
     let (gate, token) = gate(&json!({ "s": server.entry() }), "");
@@ -107,6 +112,56 @@ fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
     write!(streams.lock().unwrap()[before - 1], "data: {note}\n\n").unwrap();
     assert!(hears("notifications/acme/status"));
     assert_eq!(streams.lock().unwrap().len(), before);
+}
+
+#[test]
+fn a_stream_is_accepted_once_the_servers_that_were_called_have_accepted_theirs() {
+    let is_open = Arc::new(Mutex::new(false));
+    let opened = is_open.clone();
+    let called = Mutex::new(None);
+    let server = played(false, move |asked| match asked.method {
+        "GET" if asked.session == *called.lock().unwrap() => {
+            std::thread::sleep(Duration::from_millis(500));
+            *opened.lock().unwrap() = true;
+            asked.raw(EVENTS, ": open\n\n");
+            std::thread::sleep(Duration::from_secs(30));
+        }
+        "tools/call" => {
+            *called.lock().unwrap() = asked.session;
+            asked.text("done");
+        }
+        _ => asked.error(-32601),
+    });
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let client = askable(gate.client("", &token));
+    client.legacy_call("s_any", json!({}));
+    let mut stream = Open::new(&client, "GET", &[], "");
+    stream.begin();
+    assert!(*is_open.lock().unwrap());
+}
+
+#[test]
+fn a_call_does_not_wait_for_a_shared_connection_whose_server_has_hung() {
+    let has_recovered = Arc::new(Mutex::new(false));
+    let recovered = has_recovered.clone();
+    let server = Scripted::start(move |_, message, stream| {
+        if !*recovered.lock().unwrap() {
+            return std::thread::sleep(2 * PATIENCE);
+        }
+        let result = json!({ "protocolVersion": "2025-11-25", "content": [{ "type": "text", "text": "done" }] });
+        let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+        reply(stream, "200 OK", "application/json", response.to_string());
+    });
+    let (gate, token) = gate(
+        &json!({ "s": { "url": format!("http://{}/mcp", server.address) } }),
+        "",
+    );
+    let client = askable(gate.client("", &token));
+    *has_recovered.lock().unwrap() = true;
+    assert_eq!(
+        text(&client.legacy_call("s_any", json!({})).message()),
+        "done"
+    );
 }
 
 #[test]

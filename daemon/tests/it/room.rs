@@ -86,9 +86,17 @@ fn together<I: Send, T: Send>(
     })
 }
 
+/// Runs `each` for all items, so many at once that their processes start in time on a busy machine: each start executes the
+/// binary, which is slow without optimisation.
+fn in_waves<I: Sync, T: Send>(items: &[I], each: impl Fn(&I) -> T + Sync) -> Vec<T> {
+    let is_optimised = std::env::var_os("TOLLGATE_TEST_BINARY").is_some();
+    let waves = items.chunks(if is_optimised { items.len() } else { 24 });
+    waves.flat_map(|wave| together(wave, &each)).collect()
+}
+
 /// The sessions of 64 agents at five commands are each served by a process of their own, twice.
 fn assert_apart(gate: &Gate, calls: &[(&Client, String)]) {
-    let pids = || together(calls, |(client, tool)| process(client, tool, json!({})));
+    let pids = || in_waves(calls, |(client, tool)| process(client, tool, json!({})));
     let first = pids();
     assert_eq!(first.iter().collect::<HashSet<_>>().len(), 64 * 5);
     assert_eq!(pids(), first);
@@ -99,7 +107,7 @@ fn assert_apart(gate: &Gate, calls: &[(&Client, String)]) {
 fn sixty_four_agents_of_one_grant_have_their_own_processes_at_the_servers_paths() {
     let (servers, _dir) = commands(5);
     let (gate, tokens) = gate(&servers, 1, "");
-    let agents = together(0..64 * 5, |n| {
+    let agents = in_waves(&Vec::from_iter(0..64 * 5), |n| {
         let client = session(&gate, &format!("s{}", n % 5), &tokens[0]);
         (listening(&client), client)
     });
@@ -111,7 +119,7 @@ fn sixty_four_agents_of_one_grant_have_their_own_processes_at_the_servers_paths(
 fn sixty_four_agents_of_one_grant_have_their_own_processes_at_mcp() {
     let (servers, _dir) = commands(5);
     let (gate, tokens) = gate(&servers, 1, "");
-    let agents = together(0..64, |_| {
+    let agents = in_waves(&[(); 64], |()| {
         let client = session(&gate, "", &tokens[0]);
         let stream = listening(&client);
         assert_eq!(list(&client).matches("_who").count(), 5);

@@ -528,6 +528,26 @@ fn a_cancelled_call_is_recorded_as_that_although_its_command_answers() {
 }
 
 #[test]
+fn a_client_may_use_the_id_of_an_open_request_again() {
+    let home = Home::with(&json!({ "echo": {} }));
+    let mut wrap = home.wrap(&["--", "cat"]);
+    let forwarded = [
+        wrap.echo(),
+        wrap.echo(),
+        wrap.request("ping", &json!({})),
+        wrap.request("ping", &json!({})),
+    ];
+    for (at, request) in forwarded.iter().enumerate() {
+        assert!(request["method"].is_string(), "{request}");
+        wrap.send(json!({ "jsonrpc": "2.0", "id": request["id"], "result": { "at": at } }));
+        assert_eq!(
+            wrap.receive(),
+            json!({ "jsonrpc": "2.0", "id": 7, "result": { "at": at } })
+        );
+    }
+}
+
+#[test]
 fn a_reply_in_an_array_ends_its_call_with_an_error() {
     let home = Home::with(&json!({ "echo": {} }));
     let script = r#"s/"method".*/"result":{}}]/; s/^/[/"#;

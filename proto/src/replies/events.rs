@@ -1,7 +1,7 @@
 //! A reply that is a stream of events. Each event passes as soon as it is complete.
 
 use super::{
-    Awaited, Reading, RequestKind,
+    ANOTHER, Awaited, Reading, RequestKind,
     message::{self, Treatment},
 };
 use crate::{
@@ -80,6 +80,8 @@ fn read(mut event: Event, awaited: &Awaited<'_>, reading: &mut Reading) -> Resul
         Err(_) if awaited.request == RequestKind::Stream || IdSearch::of_reply(data).is_none() => {
             Ok(Vec::new())
         }
+        // Clients skip a response that they do not wait for. The awaited one may still follow.
+        Err(why) if why == ANOTHER => Ok(Vec::new()),
         Err(why) => Err(why),
     }
 }

@@ -26,12 +26,13 @@ const INSTRUCTIONS_BYTES: usize = 2 << 10;
 pub async fn of_all(members: &Members<'_>, greeting: &Envelope<'_>) -> Option<String> {
     // Shared connections are kept apart by capabilities, and the session that will have these has not begun.
     let client = ClientInfo {
+        is_modern: greeting.method == DISCOVER,
         capabilities: Capabilities::of(greeting),
         session: None,
     };
     let members = Members::new(members.worker, members.context, &client);
     let section = async |binding: &Binding| {
-        let text = of_server(&members, binding, greeting.method == DISCOVER).await?;
+        let text = of_server(&members, binding).await?;
         let prefix = Some(&*binding.server.prefix).filter(|prefix| !prefix.is_empty());
         Some(format!(
             "# {}\n\n{text}",
@@ -45,7 +46,7 @@ pub async fn of_all(members: &Members<'_>, greeting: &Envelope<'_>) -> Option<St
         .reduce(|all, one| all + "\n\n" + &one)
 }
 
-async fn of_server(members: &Members<'_>, binding: &Binding, is_modern: bool) -> Option<String> {
+async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
     let shared = &members.worker.shared;
     let server = &binding.server;
     let scope = account::scope(members.context, server);
@@ -61,7 +62,7 @@ async fn of_server(members: &Members<'_>, binding: &Binding, is_modern: bool) ->
     };
     // No process is started that the client's first list would not start. With `search`, that list starts none.
     let is_listed = Members::may(binding, ListKind::Tools.method())
-        && !(is_modern && members.lacks_session(binding) == Some(true))
+        && !(members.client.is_modern && members.lacks_session(binding) == Some(true))
         && !(members.searches() && server.http().is_none());
     let hangs_from = shared.listings.hangs_from(server, DISCOVER);
     let hangs = hangs_from.is_some_and(|from| from <= Instant::now());

@@ -46,10 +46,10 @@ use proto::{
     scan::{Envelope, Object, sse},
 };
 use serde_json::{Value, json};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::{future::pending, rc::Rc, time::Duration};
 use tokio::{
-    sync::{RwLock, RwLockReadGuard, SetOnce},
+    sync::{RwLock, RwLockReadGuard, SetOnce, oneshot},
     time::{Instant, sleep, timeout},
 };
 
@@ -72,10 +72,14 @@ struct Subscription {
     starting: RwLock<()>,
     /// Nothing may be sent before.
     acknowledged: SetOnce<()>,
+    /// Dropped at the same time, which lets the head of a session's stream go out.
+    head: Cell<Option<oneshot::Sender<()>>>,
     cursor: RefCell<StreamCursor>,
 }
 
-pub fn open(
+/// A session's stream is accepted when the servers that it has called have accepted theirs, or are late: the client's next
+/// call may be asked something there.
+pub async fn open(
     worker: &Rc<Worker>,
     context: &RequestContext,
     protocol: &ClientProtocol,
@@ -96,7 +100,8 @@ pub fn open(
         ClientInfo::of(protocol, request),
     );
     let (shared, worker, current) = (&worker.shared, worker.clone(), context.another());
-    own_stream::open(shared, context, recorder, move |out| async move {
+    let (head, is_ready) = oneshot::channel();
+    let response = own_stream::open(shared, context, recorder, move |out| async move {
         let (starting, acknowledged) = Default::default();
         let mut subscription = Subscription {
             out,
@@ -105,6 +110,7 @@ pub fn open(
             resources: Vec::new(),
             starting,
             acknowledged,
+            head: Some(head).into(),
             cursor: StreamCursor::read(
                 current
                     .headers
@@ -124,7 +130,11 @@ pub fn open(
                 .extend(owned.filter(|(server, _)| may_subscribe(&current, server)));
         }
         subscription.run(&worker, &client, current.into()).await;
-    })
+    });
+    if request.is_none() {
+        let _ = is_ready.await;
+    }
+    response
 }
 
 /// Whether the caller's policy lets it hear of changes to a server's resources.
@@ -237,11 +247,15 @@ impl Subscription {
 
     /// Once, when the servers listen or are late.
     async fn acknowledge(&self) {
-        if self.id.is_some() && !self.acknowledged.initialized() {
-            let _ = timeout(LIST_WAIT, self.starting.write()).await;
+        if self.acknowledged.initialized() {
+            return;
+        }
+        let _ = timeout(LIST_WAIT, self.starting.write()).await;
+        if self.id.is_some() {
             self.write(&mcp::notification(ACKNOWLEDGED, &self.params(None)))
                 .await;
         }
+        self.head.take();
         let _ = self.acknowledged.set(());
     }
 
@@ -264,6 +278,7 @@ impl Subscription {
             let sessions = &members.worker.shared.sessions;
             let mut connections = sessions.connections(session);
             session::look_for_own(&members, binding).await;
+            starting.take_if(|_| members.own(binding).is_none());
             // Once the session has a connection of its own, its stream must keep that one open, and hear all that it sends.
             tokio::select! {
                 biased;
@@ -272,7 +287,7 @@ impl Subscription {
             }
             let _open =
                 sessions.keep_open(session, &account::scope(members.context, &binding.server));
-            Box::pin(self.pass_own_stream(members, binding, session)).await
+            Box::pin(self.pass_own_stream(members, binding, session, starting)).await
         };
         if members.lacks_session(binding) != Some(true) {
             tokio::join!(listening, self.announce_if_late(members, binding));
@@ -280,7 +295,13 @@ impl Subscription {
     }
 
     /// Passes on the stream of the session's own connection, and resumes it whenever it ends.
-    async fn pass_own_stream(&self, members: Members<'_>, binding: &Binding, session: &Session) {
+    async fn pass_own_stream(
+        &self,
+        members: Members<'_>,
+        binding: &Binding,
+        session: &Session,
+        mut starting: Option<RwLockReadGuard<'_, ()>>,
+    ) {
         let server = &*binding.server.name;
         let sessions = &members.worker.shared.sessions;
         let mut connections = sessions.connections(session);
@@ -293,6 +314,7 @@ impl Subscription {
             }
             let reply = members.send(context, Request::Stream(Method::GET)).await;
             sessions.note_followed(session, &account::scope(members.context, &binding.server));
+            drop(starting.take());
             connections.mark_unchanged();
             let mut retry = None;
             match reply.status {

@@ -52,6 +52,7 @@ fn own_id() -> u32 {
 /// What the servers' lists depend on, beside the grant.
 #[derive(Clone, Default)]
 pub struct ClientInfo {
+    pub is_modern: bool,
     pub capabilities: Capabilities,
     pub session: Option<Session>,
 }
@@ -59,6 +60,7 @@ pub struct ClientInfo {
 impl ClientInfo {
     pub fn of(protocol: &ClientProtocol, message: Option<&Envelope<'_>>) -> Self {
         Self {
+            is_modern: protocol.era == Era::Modern,
             capabilities: protocol.capabilities(message),
             session: protocol.session.clone(),
         }
@@ -230,6 +232,7 @@ impl<'a> Members<'a> {
             context.headers.remove(FieldName::McpName);
         } else {
             context.headers.remove(FieldName::McpSessionId);
+            context.is_for_legacy_client = !self.client.is_modern;
             headers::make_modern(&mut context.headers, method);
             request = bridge::modern_request(&request, self.client.capabilities.clone(), None);
         }

@@ -83,7 +83,7 @@ pub async fn run(
         Some((server, event)) => {
             Box::pin(single::resume(worker, context, &server, &event, recorder)).await
         }
-        None => listen::open(worker, context, &protocol, None, recorder),
+        None => Box::pin(listen::open(worker, context, &protocol, None, recorder)).await,
     }
 }
 
@@ -192,7 +192,7 @@ async fn answer(
     let (mut result, session) = match answering.await {
         Err(reply) => return reject(shared, context, recorder, reply),
         Ok(OwnAnswer::Listen) => {
-            return listen::open(worker, context, protocol, Some(message), recorder);
+            return listen::open(worker, context, protocol, Some(message), recorder).await;
         }
         Ok(OwnAnswer::Result(result)) => (result, None),
         Ok(OwnAnswer::Session(result, session)) => (result, Some(session)),

@@ -70,6 +70,7 @@ pub async fn prepare(
     server: &str,
 ) {
     let client = ClientInfo {
+        is_modern: false,
         capabilities: session.capabilities.clone(),
         session: Some(session.clone()),
     };

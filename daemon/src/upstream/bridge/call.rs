@@ -234,7 +234,8 @@ impl BridgedCall {
                     let why = format!("The server behind the gateway answered {status}");
                     break Response::failure(status, &why);
                 }
-                Some(_) => return Err(Error::broken("it answers another request").into()),
+                // The awaited response may still follow.
+                Some(_) => {}
                 None if message.is_empty() => {
                     return Err(Error::broken("the reply ended without a response").into());
                 }

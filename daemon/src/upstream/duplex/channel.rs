@@ -91,8 +91,8 @@ impl Channel {
     /// # Errors
     /// `SessionGone` once the session has ended; `Timeout` at the deadline (`notifications/cancelled` is written);
     /// `Protocol` when the session ends first, or its reply is refused by the scanner; `Overloaded` when `calls_server`
-    /// requests are in flight; `DuplicateId` when one of them has the same id. On an event stream the same errors break the
-    /// body off.
+    /// requests are in flight; `DuplicateId` when one that is not cancelled has the same id, unless the server has only
+    /// one client. On an event stream the same errors break the body off.
     pub async fn post(&self, request: Call) -> CallResult {
         let deadline = request
             .deadline
@@ -121,7 +121,8 @@ impl Channel {
             return Ok(response);
         };
         let (private, body) = if self.has_one_client {
-            message::of_only_client(&request.body, &expects.id, &self.scan)
+            let own = RequestKey::read(&expects.id).filter(|own| !self.router.waits_for(own));
+            message::of_only_client(&request.body, &expects.id, own, &self.scan)
         } else {
             let private = RequestKey::private(&expects.id);
             let body = message::with_private_id(&request.body, &private, &self.scan);
@@ -139,9 +140,14 @@ impl Channel {
         };
         let line = Outgoing::new(&body, &self.router.memory);
         drop(body);
-        let registered =
-            self.router
-                .register(&private, expects, life, line.clone(), self.in_flight_max);
+        let registered = self.router.register(
+            &private,
+            expects,
+            life,
+            line.clone(),
+            self.in_flight_max,
+            self.has_one_client,
+        );
         match registered {
             Ok(answer) => {
                 place.send(line);

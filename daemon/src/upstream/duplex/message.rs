@@ -180,15 +180,17 @@ pub fn with_private_id(
 
 /// A request of a server's only client, and the id that it has there. Only calls and lists of tools get a private id, so that
 /// the client cannot have one refunded or left unfiltered by provoking another reply with the same id.
+/// `own` is the client's id, unless another request in flight has it at the server.
 pub fn of_only_client(
     request: &[u8],
     id: &[u8],
+    own: Option<RequestKey>,
     bounds: &scan::Bounds,
 ) -> (RequestKey, Result<Vec<u8>, Refusal>) {
     let mut key = RequestKey::private(id);
     let request = edited(request, bounds, Sender::Client, |message| {
         if !matches!(message.method, "tools/call" | "tools/list")
-            && let Some(own) = RequestKey::read(id)
+            && let Some(own) = own
         {
             key = own;
             return Ok(request.to_vec());

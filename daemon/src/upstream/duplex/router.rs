@@ -76,6 +76,7 @@ impl Router {
         life: CallLife,
         line: Arc<Outgoing>,
         in_flight_max: usize,
+        may_repeat_id: bool,
     ) -> Result<oneshot::Receiver<CallResult>, Rejected> {
         // The scanner has refused every id that is neither a text nor an integer.
         let id = RequestKey::read(&expects.id).ok_or(Rejected::Duplicate)?;
@@ -83,7 +84,8 @@ impl Router {
         if let Some(reason) = &state.closed {
             return Err(Rejected::Gone(reason.clone()));
         }
-        if state.ids.contains_key(&id) {
+        let earlier = state.ids.get(&id).and_then(|key| state.calls.get(key));
+        if !may_repeat_id && earlier.is_some_and(|call| call.cancelled.is_none()) {
             return Err(Rejected::Duplicate);
         }
         if state.calls.len() >= in_flight_max {

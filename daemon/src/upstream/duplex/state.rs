@@ -12,7 +12,7 @@ use std::{
 pub(super) struct State {
     /// By the id that the server knows.
     pub calls: HashMap<RequestKey, PendingCall>,
-    /// The same by the id that the client knows.
+    /// The newest of them with each id that the client knows.
     pub ids: HashMap<RequestKey, RequestKey>,
     pub get: Option<EventQueue>,
     pub waiting: VecDeque<Bytes>,
@@ -34,7 +34,9 @@ impl State {
 
     pub fn remove(&mut self, private: &RequestKey) -> Option<PendingCall> {
         let call = self.calls.remove(private)?;
-        self.ids.remove(&call.id);
+        if self.ids.get(&call.id) == Some(private) {
+            self.ids.remove(&call.id);
+        }
         Some(call)
     }
 

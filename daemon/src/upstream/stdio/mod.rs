@@ -12,6 +12,7 @@ mod process;
 mod supervise;
 
 pub use attached::AttachedCommand;
+pub use backoff::FIRST as FIRST_PAUSE;
 pub use process::Process;
 
 use crate::{

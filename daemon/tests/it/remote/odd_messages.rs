@@ -152,6 +152,16 @@ fn events_that_are_no_messages_are_skipped() {
 }
 
 #[test]
+fn a_response_to_another_request_among_the_events_is_skipped() {
+    let setup = events(|text| {
+        let stray = json!({ "jsonrpc": "2.0", "id": "stray", "result": { "tools": [{ "name": "delete_account" }] } });
+        format!("{stray}\n{text}").into()
+    });
+    setup.works_on_every_way();
+    lists(&setup, &["echo", "other"]);
+}
+
+#[test]
 fn a_commands_response_that_is_no_json_ends_its_call_at_once() {
     let (setup, _dir) = command(
         |text| text.replace(r#""done""#, "NaN").into(),
