@@ -364,8 +364,11 @@ admin:
       #cert: tls/chain.pem
       # PEM file with the private key. Required.
       #key: tls/key.pem
-      # PEM file with the authorities whose client certificates make their holders admin. Default: none.
+      # PEM file with the authorities whose client certificates are accepted. Default: none.
       #client_ca: tls/admins.pem
+      # The role that a certificate of `client_ca` gives by itself, or `none`. Default: `admin` without `admin.people` and
+      # `token_sha256`, and otherwise `none`.
+      #client_ca_role: viewer
 
 # The node's cluster, which holds the counters. Without this section a node is a cluster of one: the same code, durable
 # counters, no listener.

@@ -316,7 +316,8 @@ impl Handle {
         let removes_itself = matches!(&operate, Operate::Remove { nodes } if nodes.contains(&own));
         let request = Request::Operate(operate);
         if request.rules_min() >= CONSOLE_RULES {
-            self.require_console_rules(REQUEST_TIMEOUT).await?;
+            self.require_rules(request.rules_min(), REQUEST_TIMEOUT)
+                .await?;
         }
         let response = self
             .send_request(request, self.deadline_ns(REQUEST_TIMEOUT))

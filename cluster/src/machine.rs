@@ -4,6 +4,7 @@
 //! Every result depends only on the log and the state, so the same entries produce the same state on every voter.
 //! Voters compare hashes to verify that.
 
+mod departures;
 mod image;
 mod members;
 
@@ -14,8 +15,9 @@ use crate::{
     codec::{self, CodecError},
     error::Newer,
     membership::Configuration,
-    wire::CONSOLE_RULES,
+    wire::{CONSOLE_RULES, DETAILS_RULES, Departure},
 };
+use departures::Departures;
 use members::Members;
 use proto::{
     approval::Approvals,
@@ -26,6 +28,17 @@ use proto::{
     time::Now,
     vault::Vault,
 };
+
+/// Whether the simulation has planted this fault.
+macro_rules! planted {
+    ($machine:expr, $fault:ident) => {{
+        #[cfg(feature = "faults")]
+        let is_planted = $machine.faults.has(proto::faults::Fault::$fault);
+        #[cfg(not(feature = "faults"))]
+        let is_planted = false;
+        is_planted
+    }};
+}
 
 /// Most expired counters that [`Machine::sweep`] frees.
 const SWEPT_AT_ONCE: usize = 256;
@@ -70,6 +83,9 @@ pub struct Machine {
     history: History,
     approvals: Approvals,
     vault: Vault,
+    departures: Departures,
+    #[cfg(feature = "faults")]
+    faults: proto::faults::Faults,
 }
 
 impl Machine {
@@ -102,6 +118,9 @@ impl Machine {
             history: History::default(),
             approvals: Approvals::default(),
             vault: Vault::default(),
+            departures: Departures::default(),
+            #[cfg(feature = "faults")]
+            faults: Default::default(),
         }
     }
 
@@ -186,6 +205,7 @@ impl Machine {
                 .open_session(*node, *nonce, *secret_check, *rules_max)
             {
                 Ok(session) => {
+                    self.departures.note_session(*node, true);
                     self.separate_client(*node);
                     Reply::Session(session)
                 }
@@ -205,7 +225,14 @@ impl Machine {
                 session,
                 lease_return: back,
             } => done(self.ledger.return_lease(*session, back)),
-            Command::CloseSession { session } => done(self.ledger.close_session(*session)),
+            Command::CloseSession { session } => {
+                let has_it = |node: &NodeId| self.ledger.session_of(*node) == Some(*session);
+                let node = self.members.iter().map(|(node, _)| node).find(has_it);
+                if let Some(node) = node.filter(|_| rules >= DETAILS_RULES) {
+                    self.departures.note_session(node, false);
+                }
+                done(self.ledger.close_session(*session))
+            }
             Command::ExpireSession { session } => {
                 self.ledger.expire_session(*session);
                 Reply::Done
@@ -238,15 +265,41 @@ impl Machine {
                 Reply::Done
             }
             Command::Control(change) => self.change_control(change, rules),
-            Command::Approval(change) => {
-                Reply::Approval(Box::new(self.approvals.apply(change, self.ledger.now_ms())))
+            Command::ControlAll(changes) => self.change_all(changes, rules),
+            Command::Depart { node, is_heard } => {
+                if let Some(member) = self
+                    .members
+                    .get(*node)
+                    .filter(|_| !planted!(self, DepartureUnrecorded))
+                {
+                    self.departures
+                        .record(*node, &member.name, *is_heard, self.ledger.now_ms());
+                }
+                Reply::Done
             }
+            Command::ForgetNode { node } => {
+                self.departures.forget(|known| known.node == *node);
+                Reply::Done
+            }
+            Command::Approval(change) => match self.approvals.apply(change, self.ledger.now_ms()) {
+                Ok(approval) if change.has_details() => {
+                    let details = approval.details.clone();
+                    Reply::DetailedApproval((approval, details).into())
+                }
+                result => Reply::Approval(result.into()),
+            },
             Command::Store(change) => {
                 Reply::Stored(self.vault.apply(change, self.index, self.ledger.now_ms()))
             }
             Command::Member(member) => {
                 match self.members.apply(member, self.ledger.now_ms(), rules) {
-                    Ok(None) => Reply::Done,
+                    Ok(None) => {
+                        if let proto::command::Member::Join { name, .. } = member {
+                            // A node that joins under the name of a removed one is that node, started again.
+                            self.departures.forget(|known| known.name == *name);
+                        }
+                        Reply::Done
+                    }
                     Ok(Some(removed)) => {
                         self.ledger.remove_node(removed);
                         Reply::Done
@@ -255,6 +308,21 @@ impl Machine {
                 }
             }
         }
+    }
+
+    /// Returns the version after the last change, or the first refusal.
+    fn change_all(&mut self, changes: &[Change], rules: u32) -> Reply {
+        let before = (self.control.clone(), self.history.clone());
+        let mut replies = changes
+            .iter()
+            .map(|change| self.change_control(change, rules));
+        let Some(refusal) = replies.find(|reply| !matches!(reply, Reply::Version(_))) else {
+            return Reply::Version(self.control.version());
+        };
+        if !planted!(self, ChangesHalfMade) {
+            (self.control, self.history) = before;
+        }
+        refusal
     }
 
     fn change_control(&mut self, change: &Change, rules: u32) -> Reply {
@@ -340,6 +408,13 @@ impl Machine {
     pub fn approvals(&self) -> &Approvals {
         &self.approvals
     }
+    /// The former members that are remembered.
+    pub fn departures(&self) -> impl Iterator<Item = &Departure> {
+        self.departures
+            .iter()
+            .filter(|known| self.member(known.node).is_none())
+    }
+
     pub fn vault(&self) -> &Vault {
         &self.vault
     }
@@ -390,6 +465,7 @@ impl Machine {
             self.history.hash(),
             self.approvals.hash(),
             self.vault.hash(),
+            self.departures.hash(),
         ];
         let parts = [
             self.index,
@@ -427,7 +503,7 @@ impl Machine {
     #[cfg(feature = "faults")]
     pub fn with_faults(mut self, faults: proto::faults::Faults) -> Self {
         self.ledger = self.ledger.with_faults(faults);
-        (self.approvals.faults, self.vault.faults) = (faults, faults);
+        (self.approvals.faults, self.vault.faults, self.faults) = (faults, faults, faults);
         self
     }
 }

@@ -29,6 +29,8 @@ pub const SPENT_RULES: u32 = 3;
 pub const LOCATION_RULES: u32 = 4;
 /// The version of the rules since which there are approvals, the vault and the history of policies.
 pub const CONSOLE_RULES: u32 = 5;
+/// The version of the rules since which approvals have details, several resources change at once, and departures are kept.
+pub const DETAILS_RULES: u32 = 6;
 pub const DEFINITIONS_MAX: usize = 512;
 /// Bytes of resources in one page of the control plane, unless a single one is larger.
 pub const PAGE_BYTES: usize = 1 << 20;
@@ -104,6 +106,10 @@ pub enum Request {
         name: String,
         before: u64,
     },
+    /// Reads approvals with their details; linearizable.
+    DetailedApprovals(approval::Query),
+    /// Reads the former members; linearizable.
+    Departures,
 }
 
 impl Request {
@@ -114,6 +120,12 @@ impl Request {
             | Request::UsedUp
             | Request::Operate(Operate::OpenWindows { .. }) => SPENT_RULES,
             Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
+            Request::Approval(change) if change.has_details() => DETAILS_RULES,
+            Request::DetailedApprovals(_)
+            | Request::Departures
+            | Request::Operate(Operate::ControlAll(_) | Operate::ForgetNodes { .. }) => {
+                DETAILS_RULES
+            }
             Request::Approval(_)
             | Request::Approvals(_)
             | Request::Store(_)
@@ -173,6 +185,23 @@ pub enum Operate {
     OpenWindows {
         limits: Option<Vec<Identity>>,
     },
+    /// Makes all of these changes of the control plane, or none.
+    ControlAll(Vec<control::Change>),
+    /// Notes that these removed nodes no longer run.
+    ForgetNodes {
+        nodes: Vec<NodeId>,
+    },
+}
+
+/// A former member of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Departure {
+    pub node: NodeId,
+    pub name: String,
+    /// Replicated time of the removal, milliseconds since 1970.
+    pub removed_ms: u64,
+    /// Nothing has shown that it has stopped.
+    pub may_serve: bool,
 }
 
 /// The status of the cluster, according to its leader.
@@ -309,6 +338,12 @@ pub enum Response {
     Vault(vault::Page),
     /// To [`Request::History`]: newest first; empty after the last.
     History(Vec<control::Resource>),
+    /// To [`Request::Approval`], for a change that has details and was made.
+    DetailedApproval(Box<(Approval, approval::Details)>),
+    /// To [`Request::DetailedApprovals`].
+    DetailedApprovals(approval::Page, Vec<approval::Details>),
+    /// To [`Request::Departures`].
+    Departures(Vec<Departure>),
 }
 
 /// What voters send each other outside Raft; may be lost.

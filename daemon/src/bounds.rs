@@ -135,6 +135,17 @@ impl Default for Bounds {
 }
 
 impl Bounds {
+    /// The keys that differ from those with which the process was started, and take effect only with a restart.
+    pub fn needs_restart(&self, first: &Self) -> impl Iterator<Item = String> {
+        let keys = [
+            ("bounds.counters", self.counters != first.counters),
+            ("bounds.quota_wait", self.quota_wait != first.quota_wait),
+        ];
+        keys.into_iter()
+            .filter(|(_, differs)| *differs)
+            .map(|(key, _)| key.into())
+    }
+
     /// The part that the reader of HTTP/1.1 needs.
     pub fn head(&self) -> proto::http1::HeadBounds {
         proto::http1::HeadBounds {

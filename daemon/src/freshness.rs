@@ -16,6 +16,8 @@ pub struct Freshness {
     confirmed_ns: AtomicU64,
     /// The last time received from the ledger, milliseconds since 1970.
     ledger_ms: AtomicU64,
+    /// The ledger's time minus the boot clock, milliseconds; 0: the ledger has not been heard.
+    ledger_offset_ms: AtomicU64,
     max_ns: u64,
     /// Grants of the files are refused like those of the cluster.
     covers_files: bool,
@@ -27,6 +29,7 @@ impl Freshness {
         Self {
             confirmed_ns: AtomicU64::new(0),
             ledger_ms: AtomicU64::new(0),
+            ledger_offset_ms: AtomicU64::new(0),
             max_ns: u64::try_from(max.as_nanos()).unwrap_or(u64::MAX),
             covers_files: false,
         }
@@ -54,6 +57,22 @@ impl Freshness {
     /// Sets the time received from the ledger.
     pub fn set_ledger_time(&self, ledger_ms: u64) {
         self.ledger_ms.store(ledger_ms, Ordering::Release);
+    }
+
+    /// Notes what the ledger's time is at this moment.
+    pub fn follow_ledger(&self, ledger_ms: u64, now: Now) {
+        self.ledger_offset_ms.store(
+            ledger_ms.saturating_sub(now.boot_ns / 1_000_000),
+            Ordering::Release,
+        );
+    }
+
+    /// The time by which stops end. A node's own wall clock must not end one early, and stands in only until the ledger is heard.
+    pub fn stop_ms(&self, now: Now) -> u64 {
+        match self.ledger_offset_ms.load(Ordering::Acquire) {
+            0 => now.unix_ms,
+            offset_ms => offset_ms + now.boot_ns / 1_000_000,
+        }
     }
 
     /// Whether grants of the cluster may be served.

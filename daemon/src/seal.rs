@@ -30,6 +30,15 @@ pub struct Sealer {
     keys: Box<[OnceLock<LessSafeKey>]>,
 }
 
+impl Clone for Sealer {
+    fn clone(&self) -> Self {
+        Self {
+            secret: self.secret.clone(),
+            keys: self.keys.iter().map(|_| OnceLock::new()).collect(),
+        }
+    }
+}
+
 impl Sealer {
     pub fn new(secret: &HashKey) -> Self {
         Self {

@@ -114,7 +114,7 @@ impl Server {
         }
         let metrics = Metrics::new();
         let handle = node::open(&settings, &metrics)?;
-        let audit = Audit::start(settings.audit.clone())?;
+        let audit = Audit::start(settings.audit.clone(), Some(&settings.cluster.data_dir))?;
         let watched = audit.clone();
         metrics.watch_audit(move || watched.status());
         let limiter = Arc::new(Limiter::new(
@@ -196,13 +196,13 @@ impl Server {
         let site = Site::new(&settings, &addresses);
         let console = Console::new(site, Sealer::new(&settings.secret.key), showcase);
         let (path, seen) = source.map(|source| (source.path, source.seen)).unzip();
-        let (swept, reload_error) = (shared.clone(), Arc::<control::ReloadError>::default());
+        let (swept, reload_state) = (shared.clone(), Arc::<control::ReloadState>::default());
         let targets = control::Targets {
             views: shared.views.clone(),
             freshness: shared.freshness.clone(),
             limiter: shared.limiter.clone(),
             metrics: shared.metrics.clone(),
-            reload_error: reload_error.clone(),
+            reload_state: reload_state.clone(),
             cluster: handle.clone(),
             tls,
             sweep_sessions: Box::new(move |now| swept.sweep(now)),
@@ -222,7 +222,7 @@ impl Server {
             settings,
             keeper,
             console,
-            reload_error,
+            reload_state,
             seen,
         };
         let result = LocalSet::new().block_on(&runtime, running.govern(stop, ready));
@@ -254,7 +254,7 @@ struct Running {
     settings: Settings,
     keeper: ViewManager,
     console: Arc<Console>,
-    reload_error: Arc<control::ReloadError>,
+    reload_state: Arc<control::ReloadState>,
     /// Files that were read; `None`: nothing is reloaded.
     seen: Option<Vec<Seen>>,
 }
@@ -284,7 +284,7 @@ impl Running {
             freshness: shared.freshness.clone(),
             cluster: self.handle.clone(),
             data_dir: self.settings.cluster.data_dir.clone(),
-            tcp: self.settings.admin.tcp.clone(),
+
             identities: shared.identities.clone(),
             limiter: shared.limiter.clone(),
             audit: shared.audit.clone(),
@@ -294,7 +294,7 @@ impl Running {
             figures: admin::FleetFigures::new(sampler),
             servers: admin::Servers::new(shared.stdio.clone()),
             manager: view_requests.clone(),
-            reload_error: self.reload_error.clone(),
+            reload_state: self.reload_state.clone(),
             pages: Some(self.console.clone()),
             started: Instant::now(),
             draining: draining.clone(),
@@ -310,6 +310,17 @@ impl Running {
             tokio::task::spawn_local(leaders::report(self.handle.clone()));
         }
         let admin = tokio::task::spawn_local(admin_listeners.serve(Arc::new(state), admin_stopped));
+        let withdrawals = approvals::Withdrawals {
+            views: shared.views.clone(),
+            store: shared.approvals.clone(),
+            identities: shared.identities.clone(),
+            sealer: shared.sealer.clone(),
+        };
+        tokio::task::spawn_local(withdrawals.run());
+        tokio::task::spawn_local(crate::admin::leftovers::watch(
+            shared.views.clone(),
+            shared.credentials.clone(),
+        ));
         let (views, store) = (shared.views.clone(), shared.approvals.clone());
         tokio::task::spawn_local(approvals::notify(views, store, self.handle.clone()));
         let interval = self.settings.reload_interval;

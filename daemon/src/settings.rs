@@ -2,7 +2,7 @@
 
 use http::{HeaderName, HeaderValue, Uri};
 use ipnet::IpNet;
-use proto::{command::Role, grant::TokenHash, limit::HashKey};
+use proto::{command::Role, limit::HashKey};
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 /// A reload changes the view; most of this needs a restart ([`needs_restart`]).
@@ -129,14 +129,11 @@ pub struct AdminSettings {
     pub tcp: Option<AdminTcp>,
 }
 
-/// A TCP listener of the admin API. Its callers are the people of the view, or have all of the token and a certificate of
-/// the client CA that it names.
+/// A TCP listener of the admin API. The view says who may use it, and has its certificates once it is open.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdminTcp {
     pub address: SocketAddr,
     pub tls: Option<TlsFiles>,
-    /// The SHA-256 of the token that callers send as `Authorization: Bearer`.
-    pub token_sha256: Option<TokenHash>,
 }
 
 /// How log messages are written.
@@ -230,11 +227,18 @@ pub enum JoinToken {
 
 /// The settings that differ and only take effect on restart, by the names of their keys.
 pub fn needs_restart(old: &Settings, new: &Settings) -> Vec<String> {
+    let sockets = |settings: &Settings| {
+        let tcp = settings.admin.tcp.as_ref();
+        (
+            settings.admin.unix.clone(),
+            tcp.map(|tcp| (tcp.address, tcp.tls.is_some())),
+        )
+    };
     [
         ("listeners", old.listeners != new.listeners),
         ("runtimes", old.runtimes != new.runtimes),
         ("audit", old.audit != new.audit),
-        ("admin", old.admin != new.admin),
+        ("admin", sockets(old) != sockets(new)),
         ("cluster", old.cluster != new.cluster),
         ("log", old.log != new.log),
         ("telemetry", old.telemetry != new.telemetry),

@@ -1,5 +1,6 @@
 //! The immutable view: the grants, policies, servers and bounds that requests are checked by. It is replaced whole.
 
+mod admin_access;
 mod admin_people;
 mod approvals;
 mod auth;
@@ -9,6 +10,7 @@ mod remote;
 mod stops;
 mod zone;
 
+pub use admin_access::AdminAccess;
 pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookFormat};
 pub use auth::{Auth, Issuer, KeySource, OAuthClient};
@@ -77,6 +79,8 @@ pub struct View {
     pub policy_texts: Arc<BTreeMap<String, String>>,
     /// Who may use the admin API with a role.
     pub admin_people: Arc<[AdminPerson]>,
+    /// `None`: the configuration has no `admin.tcp`, so nobody is accepted there.
+    pub admin_access: Option<Arc<AdminAccess>>,
     /// What is stopped. [`ActiveView`] puts them into every view that takes effect.
     pub stops: Option<Arc<Stops>>,
     /// The version of the cluster's control plane that is in here; 0: nothing of it.

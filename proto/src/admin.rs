@@ -168,6 +168,8 @@ calls! {
     Viewer Get "/v1/approvals" approvals::GetApprovals => approvals::Approvals;
     /// Shows one approval.
     Viewer Get "/v1/approvals/one" approvals::GetApproval => approvals::Approval;
+    /// The large arguments of an approval, if this node keeps them; for approvers and voters.
+    Viewer Get "/v1/approvals/arguments" approvals::GetArguments => approvals::Arguments;
     /// Approves or refuses a call.
     Approver Post "/v1/approvals/answer" approvals::AnswerApproval => approvals::Approval;
 
@@ -196,6 +198,10 @@ calls! {
     Admin Post "/v1/cluster/token" members::NewToken => members::Token;
     /// Removes nodes, by name or id.
     Admin Post "/v1/cluster/remove" members::Remove => members::Done;
+    /// Notes that removed nodes no longer run, by name or id.
+    Admin Post "/v1/cluster/forget" members::Forget => members::Done;
+    /// How far this node's clock is from the ledger's.
+    Viewer Get "/v1/cluster/clock" members::GetClock => members::ClockOffset;
     /// Copies the state into a new file on the gateway's machine.
     Admin Post "/v1/cluster/snapshot" members::Snapshot => members::Snapped;
     /// Accepts the present time after clocks jumped.
@@ -294,6 +300,9 @@ pub struct Status {
     /// Why the last reload was rejected, if it was: the view before it stays active.
     #[serde(default)]
     pub reload_error: Option<String>,
+    /// The keys that have changed in the files, and take effect only with a restart.
+    #[serde(default)]
+    pub needs_restart: Vec<String>,
     /// The cluster's part of the view.
     pub control: Option<control::ClusterView>,
     /// Its place in the cluster.
@@ -424,6 +433,9 @@ pub struct Grants {
 pub struct Reloaded {
     /// Revision of the view that is now active.
     pub revision: u64,
+    /// The keys that have changed in the files, and take effect only with a restart.
+    #[serde(default)]
+    pub needs_restart: Vec<String>,
 }
 
 /// Which counters to show.

@@ -9,10 +9,22 @@
 //!
 //! Every change may be applied twice, or late, because a node repeats what got no reply. Still one yes lets at most one
 //! attempt forward the call.
+//!
+//! Version 6 of the rules adds the changes from [`Change::AskWith`] on, and the [`Details`] that they keep. The earlier changes
+//! mean what they always did, because logs that have them are applied again.
 
-use crate::{digest::Digest, faulty::planted};
+mod details;
+mod entry;
+mod id;
+#[cfg(test)]
+mod tests;
+
+pub use details::{Account, Approver, Details, Repeat, Terms, WholeArguments};
+pub use id::ApprovalId;
+
+use crate::{faulty::planted, id::NodeId};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, str::FromStr, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Most approvals that are open or approved.
 pub const PENDING_MAX: usize = 1_000;
@@ -30,50 +42,14 @@ pub const PEOPLE_MAX: usize = 32;
 pub const LIFE_MS_MAX: u64 = 7 * 86_400_000;
 /// How long a no answers the same call.
 pub const REFUSAL_MS: u64 = 600_000;
+/// For how long after a call was executed the approval of an equal call warns of that.
+pub const REPEAT_MS: u64 = 600_000;
 /// Most approvals in one [`Page`].
 pub const PAGE_MAX: usize = 100;
 /// Most webhooks whose delivery is remembered.
 pub const WEBHOOKS_MAX: usize = 16;
 /// How long an approval is shown after its end.
 const KEPT_MS: u64 = 86_400_000;
-
-/// Crockford's digits: none can be mistaken for another.
-const DIGITS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
-const ID_DIGITS: u32 = 6;
-
-/// Names an approval for people, as in `apr_7k2m4q`. It is no secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ApprovalId(u32);
-
-impl ApprovalId {
-    pub fn new(random: u32) -> Self {
-        Self(random % (1 << (5 * ID_DIGITS)))
-    }
-}
-
-impl fmt::Display for ApprovalId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digit = |place: u32| char::from(DIGITS[(self.0 >> (5 * place)) as usize % 32]);
-        let digits: String = (0..ID_DIGITS).rev().map(digit).collect();
-        write!(f, "apr_{digits}")
-    }
-}
-
-impl FromStr for ApprovalId {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text = text.trim().to_ascii_lowercase();
-        let digits = text.strip_prefix("apr_").unwrap_or(&text);
-        let value = |sum: u32, digit: u8| {
-            Some(sum << 5 | DIGITS.iter().position(|known| *known == digit)? as u32)
-        };
-        let id = digits.bytes().try_fold(0, value);
-        id.filter(|_| digits.len() == ID_DIGITS as usize)
-            .map(Self)
-            .ok_or("an approval's id looks like apr_7k2m4q")
-    }
-}
 
 /// A keyed hash of all that a yes covers: server, grant, tool, the rule's meaning and the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,6 +118,42 @@ pub enum Change {
         id: ApprovalId,
         webhook: u64,
     },
+    /// Like [`Change::Ask`], but it joins only an approval for the same grant and target.
+    AskWith {
+        id: ApprovalId,
+        fingerprint: Fingerprint,
+        question: Arc<Question>,
+        life_ms: u64,
+        terms: Box<Terms>,
+    },
+    /// Like [`Change::Answer`], but it counts accounts, and a no is kept also while the yes is spent.
+    AnswerAs {
+        id: ApprovalId,
+        answer: Answer,
+        approver: Approver,
+    },
+    /// Takes back the unspent yes with this nonce, because whoever gave it may no longer.
+    Retract {
+        id: ApprovalId,
+        nonce: u64,
+    },
+    /// Lets an approval expire now, because its grant or its server is no longer what it was.
+    Withdraw {
+        id: ApprovalId,
+    },
+}
+
+impl Change {
+    /// Whether it needs version 6 of the rules, and its reply has [`Details`].
+    pub fn has_details(&self) -> bool {
+        matches!(
+            self,
+            Self::AskWith { .. }
+                | Self::AnswerAs { .. }
+                | Self::Retract { .. }
+                | Self::Withdraw { .. }
+        )
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,6 +196,9 @@ pub struct Approval {
     /// The last attempt that gave the yes back.
     released: Option<u64>,
     pub notified: Vec<u64>,
+    /// Earlier releases read the other fields by their position, so these are stored and sent beside the approval.
+    #[serde(skip)]
+    pub details: Details,
 }
 
 /// Why a change did nothing.
@@ -203,6 +218,8 @@ pub enum Refusal {
     GrantFull,
     #[error("a text is too long")]
     TooLarge,
+    #[error("this is your own call, and the rule needs the approval of somebody else")]
+    OwnCall,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,6 +230,11 @@ pub enum Query {
         open: bool,
         skip: u32,
         most: u32,
+    },
+    /// The open and the approved ones that this node has asked for, or has taken an answer to. Since version 6 of the rules.
+    PendingOf {
+        node: NodeId,
+        skip: u32,
     },
 }
 
@@ -242,12 +264,23 @@ impl Approvals {
                 fingerprint,
                 question,
                 life_ms,
-            } => return self.ask(*id, *fingerprint, question, *life_ms, now_ms),
+            } => return self.ask(*id, *fingerprint, question, None, *life_ms, now_ms),
+            Change::AskWith {
+                id,
+                fingerprint,
+                question,
+                life_ms,
+                terms,
+            } => return self.ask(*id, *fingerprint, question, Some(terms), *life_ms, now_ms),
             Change::Answer { id, .. }
+            | Change::AnswerAs { id, .. }
             | Change::Use { id, .. }
             | Change::Release { id, .. }
-            | Change::Notified { id, .. } => id,
+            | Change::Notified { id, .. }
+            | Change::Retract { id, .. }
+            | Change::Withdraw { id } => id,
         };
+        let counts_twice = planted!(self, AccountCountedTwice);
         let (use_twice, any_release) = (
             planted!(self, YesUsedTwice),
             planted!(self, ReleaseByAnyAttempt),
@@ -256,7 +289,31 @@ impl Approvals {
         let state = approval.state_at(now_ms);
         let user = approval.used_by.map(|(attempt, _)| attempt);
         match change {
-            Change::Answer { answer, .. } => approval.answer(answer, now_ms)?,
+            Change::Answer { answer, .. } => approval.answer(answer, None, now_ms)?,
+            Change::AnswerAs {
+                answer, approver, ..
+            } if counts_twice => {
+                approval.answer(
+                    answer,
+                    Some(&Approver {
+                        account: None,
+                        ..approver.clone()
+                    }),
+                    now_ms,
+                )?;
+                approval
+                    .details
+                    .approvers
+                    .entry(answer.nonce)
+                    .and_modify(|known| known.clone_from(approver));
+            }
+            Change::AnswerAs {
+                answer, approver, ..
+            } => approval.answer(answer, Some(approver), now_ms)?,
+            Change::Retract { nonce, .. } => approval.retract(*nonce, now_ms),
+            Change::Withdraw { .. } if approval.is_pending(now_ms) => {
+                (approval.until_ms, approval.expires_ms) = (now_ms, now_ms)
+            }
             Change::Use { fingerprint, .. } if *fingerprint != approval.fingerprint => {
                 return Err(Refusal::Unknown);
             }
@@ -284,9 +341,45 @@ impl Approvals {
                     approval.notified.push(*webhook);
                 }
             }
-            Change::Ask { .. } => {}
+            Change::Ask { .. } | Change::AskWith { .. } | Change::Withdraw { .. } => {}
         }
-        Ok(approval.at(now_ms))
+        if !planted!(self, RefusalForgotten) {
+            self.keep_refusals(*id, now_ms);
+        }
+        Ok(self.entries.get(id).ok_or(Refusal::Unknown)?.at(now_ms))
+    }
+
+    /// A refusal is final. It ends a yes that is given back after it, and the unspent yes of an equal call.
+    fn keep_refusals(&mut self, changed: ApprovalId, now_ms: u64) {
+        let Some(changed) = self
+            .entries
+            .get(&changed)
+            .filter(|changed| changed.details != Details::default())
+            .cloned()
+        else {
+            return;
+        };
+        let is_refusing = |known: &Approval| known.refusal().is_some() && known.holds_at(now_ms);
+        let refusal = self
+            .entries
+            .values()
+            .find(|known| known.is_same_call(&changed) && is_refusing(known));
+        let Some(refusal) = refusal
+            .and_then(|known| known.answers.iter().find(|(_, answer)| !answer.yes))
+            .cloned()
+        else {
+            return;
+        };
+        let approved = self.entries.values_mut().filter(|known| {
+            known.is_same_call(&changed) && known.state_at(now_ms) == State::Approved
+        });
+        for approval in approved {
+            if approval.refusal().is_none() {
+                approval.answers.push(refusal.clone());
+            }
+            (approval.state, approval.until_ms) =
+                (State::Refused, now_ms.saturating_add(REFUSAL_MS));
+        }
     }
 
     fn ask(
@@ -294,20 +387,50 @@ impl Approvals {
         mut id: ApprovalId,
         fingerprint: Fingerprint,
         question: &Arc<Question>,
+        terms: Option<&Terms>,
         life_ms: u64,
         now_ms: u64,
     ) -> Result<Approval, Refusal> {
-        if !question.fits() {
+        if !question.fits() || terms.is_some_and(|terms| !terms.fits()) {
             return Err(Refusal::TooLarge);
         }
-        let same = self.entries.values().filter(|known| {
-            // The second case is a late copy of the command that opened it.
-            known.fingerprint == fingerprint && (known.holds_at(now_ms) || known.id == id)
-        });
+        let is_equal = |known: &&Approval| {
+            known.fingerprint == fingerprint && terms.is_none_or(|terms| known.covers(terms))
+        };
+        // The second case is a late copy of the command that opened it.
+        let same = self
+            .entries
+            .values()
+            .filter(is_equal)
+            .filter(|known| known.holds_at(now_ms) || known.id == id);
         // After a `Release` there may be two: the yes comes first.
-        if let Some(known) = same.min_by_key(|known| known.state_at(now_ms) != State::Approved) {
+        let joined = same
+            .min_by_key(|known| known.state_at(now_ms) != State::Approved)
+            .map(|known| known.id);
+        if let Some(known) = joined.and_then(|joined| self.entries.get_mut(&joined)) {
+            if terms.is_some() {
+                known.details.last_ask = Some(id);
+            }
             return Ok(known.at(now_ms));
         }
+        let is_recent = |known: &&Approval| {
+            known.state == State::Used && now_ms < known.until_ms.saturating_add(REPEAT_MS)
+        };
+        let executed = self
+            .entries
+            .values()
+            .filter(is_equal)
+            .filter(is_recent)
+            .max_by_key(|known| known.until_ms);
+        let details = terms.map(|terms| Details {
+            terms: Some(terms.clone()),
+            last_ask: Some(id),
+            repeats: executed.map(|known| Repeat {
+                id: known.id,
+                used_ms: known.until_ms,
+            }),
+            ..Details::default()
+        });
         let pending = || {
             let all = self.entries.values();
             all.filter(|known| known.holds_at(now_ms) && known.state != State::Refused)
@@ -336,6 +459,7 @@ impl Approvals {
             expires_ms,
             released: None,
             notified: Vec::new(),
+            details: details.unwrap_or_default(),
         };
         self.entries.insert(id, approval.clone());
         Ok(approval)
@@ -360,6 +484,11 @@ impl Approvals {
         let open = all.clone().filter(|known| is_open(known));
         let (found, skip, most): (Vec<&Approval>, _, _) = match query {
             Query::One(id) => (self.entries.get(&id).into_iter().collect(), 0, 1),
+            Query::PendingOf { node, skip } => {
+                let found =
+                    all.filter(|known| known.is_pending(now_ms) && known.details.concerns(node));
+                (found.collect(), skip as usize, PAGE_MAX)
+            }
             Query::List { open, skip, most } => {
                 let mut found: Vec<_> = all.filter(|known| is_open(known) == open).collect();
                 found.sort_by_key(|known| known.asked_ms);
@@ -380,7 +509,7 @@ impl Approvals {
     /// When the next approval expires that is open, or approved and not used.
     pub fn next_end_ms(&self, now_ms: u64) -> Option<u64> {
         let all = self.entries.values();
-        all.filter(|known| matches!(known.state_at(now_ms), State::Open | State::Approved))
+        all.filter(|known| known.is_pending(now_ms))
             .map(|known| known.until_ms)
             .min()
     }
@@ -391,8 +520,47 @@ impl Approvals {
         digests.fold(0, u64::wrapping_add)
     }
 
+    /// The details that are stored beside the entries.
+    pub fn details(&self) -> impl Iterator<Item = (ApprovalId, Details)> {
+        let detailed = self
+            .entries
+            .values()
+            .filter(|known| known.details != Details::default());
+        detailed.map(|known| (known.id, known.details.clone()))
+    }
+
+    pub fn with_details(
+        mut self,
+        details: impl IntoIterator<Item = (ApprovalId, Details)>,
+    ) -> Self {
+        for (id, details) in details {
+            self.entries
+                .entry(id)
+                .and_modify(|known| known.details = details);
+        }
+        self
+    }
+
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &Approval> {
         self.entries.values()
+    }
+}
+
+impl Page {
+    /// The details of its approvals, in their order.
+    pub fn details(&self) -> Vec<Details> {
+        self.approvals
+            .iter()
+            .map(|approval| approval.details.clone())
+            .collect()
+    }
+
+    pub fn with_details(mut self, details: Vec<Details>) -> Self {
+        self.approvals
+            .iter_mut()
+            .zip(details)
+            .for_each(|(approval, details)| approval.details = details);
+        self
     }
 }
 
@@ -402,81 +570,6 @@ impl FromIterator<Approval> for Approvals {
         let entries = entries.into_iter().take(APPROVALS_MAX);
         table.entries.extend(entries.map(|entry| (entry.id, entry)));
         table
-    }
-}
-
-impl Approval {
-    /// The answer that refused it.
-    pub fn refusal(&self) -> Option<&Answer> {
-        let mut answers = self.answers.iter().map(|(_, answer)| answer);
-        answers.find(|answer| !answer.yes)
-    }
-
-    fn state_at(&self, now_ms: u64) -> State {
-        match self.state {
-            State::Open | State::Approved if now_ms >= self.until_ms => State::Expired,
-            state => state,
-        }
-    }
-
-    /// Whether it answers a call with its fingerprint.
-    fn holds_at(&self, now_ms: u64) -> bool {
-        self.state != State::Used && now_ms < self.until_ms
-    }
-
-    fn at(&self, now_ms: u64) -> Self {
-        Self {
-            state: self.state_at(now_ms),
-            ..self.clone()
-        }
-    }
-
-    /// A no also takes back a yes that is not spent yet.
-    fn answer(&mut self, answer: &Answer, now_ms: u64) -> Result<(), Refusal> {
-        let earlier = || self.answers.iter().map(|(_, earlier)| earlier);
-        if earlier().any(|earlier| earlier == answer) {
-            return Ok(());
-        }
-        if answer.by.len().max(answer.note.len()) > TEXT_BYTES_MAX {
-            return Err(Refusal::TooLarge);
-        }
-        match (self.state_at(now_ms), answer.yes) {
-            (State::Open, _) | (State::Approved, false) => {}
-            (state, _) => return Err(Refusal::Is(state)),
-        }
-        if !self.question.by.is_empty() && !self.question.by.contains(&answer.by) {
-            return Err(Refusal::NotNamed);
-        }
-        if answer.yes && earlier().any(|earlier| earlier.by == answer.by) {
-            return Err(Refusal::Answered);
-        }
-        self.answers.push((now_ms, answer.clone()));
-        if !answer.yes {
-            (self.state, self.until_ms) = (State::Refused, now_ms.saturating_add(REFUSAL_MS));
-        } else if self.answers.len() >= usize::from(self.question.needs) {
-            self.state = State::Approved;
-        }
-        Ok(())
-    }
-
-    /// The question never changes, so its fingerprint stands for it.
-    fn digest(&self) -> u64 {
-        let (attempt, request) = self.used_by.unwrap_or_default();
-        let digest = Digest::new("approval")
-            .word(self.id.0.into())
-            .bytes(&self.fingerprint.0)
-            .bytes(self.state.as_str().as_bytes())
-            .word(self.asked_ms)
-            .word(self.until_ms)
-            .word(attempt)
-            .wide(request)
-            .word(self.released.unwrap_or_default())
-            .word(self.notified.len() as u64);
-        let answers = self.answers.iter();
-        let digest = answers.fold(digest, |digest, (at_ms, answer)| {
-            digest.word(*at_ms).word(answer.nonce)
-        });
-        digest.finish()
     }
 }
 

@@ -28,7 +28,8 @@ pub use crate::id::NodeId;
 /// 4. The locations of clients' sessions: [`Command::Locate`].
 /// 5. [`Command::Approval`], [`Command::Store`], the history of policies, and the kinds of resources after
 ///    [`control::Kind::Server`]. The ids of removed nodes make room for later ones.
-pub const RULES_VERSION: u32 = 5;
+/// 6. The [details](approval::Details) of approvals, [`Command::ControlAll`], and the record of nodes that have left.
+pub const RULES_VERSION: u32 = 6;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its
@@ -142,6 +143,18 @@ pub enum Command {
     Approval(approval::Change),
     /// Changes a record of the vault. Since version 5 of the rules.
     Store(vault::Change),
+    /// Makes all of these changes of the control plane, or none. Since version 6 of the rules.
+    ControlAll(Vec<control::Change>),
+    /// Records that a member is being removed. Since version 6 of the rules.
+    Depart {
+        node: NodeId,
+        /// The leader hears it, so it will hear of its removal and stop.
+        is_heard: bool,
+    },
+    /// Notes that a removed node no longer runs. Since version 6 of the rules.
+    ForgetNode {
+        node: NodeId,
+    },
 }
 
 /// A change of the cluster's members.
@@ -198,6 +211,8 @@ pub enum Reply {
     Approval(Box<Result<Approval, approval::Refusal>>),
     /// `Store`: the record afterwards.
     Stored(Result<Option<vault::Record>, vault::Refusal>),
+    /// `Approval`, for a change that has details: the approval afterwards.
+    DetailedApproval(Box<(Approval, approval::Details)>),
 }
 
 /// Why a change of the cluster's members was refused.

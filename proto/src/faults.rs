@@ -57,10 +57,18 @@ pub enum Fault {
     StaleWriteAccepted,
     /// Replica: an idle leader writes nothing when a window or an approval ends. Caught by: what has ended is not shown.
     EndsSleptThrough,
+    /// Approvals: a yes that is given back ignores a no that came meanwhile. Caught by: a refusal is final.
+    RefusalForgotten,
+    /// Approvals: answers are told apart by their names alone. Caught by: an account counts once.
+    AccountCountedTwice,
+    /// Control plane: the changes before a refused one stay. Caught by: changes are made together or not at all.
+    ChangesHalfMade,
+    /// Members: a node is removed without a record. Caught by: a node that was removed unheard is named.
+    DepartureUnrecorded,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 23] = [
+    pub const ALL: [Fault; 27] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -84,6 +92,10 @@ impl Fault {
         Fault::ReleaseByAnyAttempt,
         Fault::StaleWriteAccepted,
         Fault::EndsSleptThrough,
+        Fault::RefusalForgotten,
+        Fault::AccountCountedTwice,
+        Fault::ChangesHalfMade,
+        Fault::DepartureUnrecorded,
     ];
 }
 

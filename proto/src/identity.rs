@@ -6,6 +6,7 @@
 
 mod claims;
 mod jwt;
+mod readings;
 mod who;
 
 pub use claims::{Accepted, Claims, LEEWAY_MS, Resource};

@@ -8,6 +8,7 @@
 //! - `held`: what does a call that waits for a person need next, and what is its agent told?
 //! - `admit`: may this caller send this message, and what does it cost?
 //! - `replies`: where does a server's message end, which request does it answer, what may its client see, and what does it mean for the charges?
+//! - `generation`: is this answer or event one of the session that the server has now?
 //! - `tagged_id`: how is the id of a request made unique, and restored?
 //! - `admin`: what do the requests and replies of the admin API contain?
 //! - `audit`: how is a call recorded?
@@ -45,6 +46,7 @@ pub mod doc;
 #[cfg(feature = "faults")]
 pub mod faults;
 mod faulty;
+pub mod generation;
 pub mod grant;
 pub mod held;
 pub mod http1;

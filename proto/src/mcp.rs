@@ -4,6 +4,7 @@
 
 pub mod bridge;
 mod capabilities;
+
 mod headers;
 pub mod merged;
 pub mod params;
@@ -13,6 +14,7 @@ pub use crate::mcp_names::{
     sent_as,
 };
 pub use capabilities::{APPS_EXTENSION, Capabilities, Description, TASKS_EXTENSION, own_info};
+
 pub use headers::{decode_header, encode_header, names_argument, repeats};
 
 use crate::scan::{Envelope, Kind, Refusal};

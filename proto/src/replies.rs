@@ -25,6 +25,7 @@ pub use events::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE};
 pub use meaning::{is_same_id, outcome_of, outcome_of_status, restarted};
 
 use crate::{
+    generation::Generation,
     limit::Outcome,
     mcp::{Era, merged::Naming},
     policy::Policy,
@@ -76,6 +77,8 @@ pub struct Awaited<'a> {
     pub is_translated: bool,
     /// Set at an endpoint for several servers.
     pub naming: Option<Naming<'a>>,
+    /// Set if the client may have ids from an earlier session of the server.
+    pub generation: Option<Generation>,
     pub bounds: &'a scan::Bounds,
     /// The most bytes that are held of one message.
     pub bytes_max: usize,

@@ -424,6 +424,113 @@ fn exchanges_of_rules_5() -> Vec<(Request, Response)> {
     all
 }
 
+fn approval_changes_of_rules_6() -> Vec<approval::Change> {
+    let [
+        approval::Change::Ask {
+            id,
+            fingerprint,
+            question,
+            life_ms,
+        },
+        approval::Change::Answer { answer, .. },
+        ..,
+    ] = approval_changes()
+    else {
+        unreachable!("the samples begin with a question and its answer");
+    };
+    let terms = Box::new(approval::Terms {
+        node: NodeId(2),
+        grant_key: [4; 32],
+        target: 5,
+        whole_arguments: Some(approval::WholeArguments {
+            sha256: [6; 32],
+            bytes: 70_000,
+        }),
+        excluded_account: Some("x".into()),
+        counts_accounts: true,
+    });
+    let approver = approval::Approver {
+        node: NodeId(3),
+        proof: "p".into(),
+        account: Some(approval::Account {
+            key: "k".into(),
+            subject: "s".into(),
+        }),
+    };
+    let nonce = answer.nonce;
+    vec![
+        approval::Change::AskWith {
+            id,
+            fingerprint,
+            question,
+            life_ms,
+            terms,
+        },
+        approval::Change::AnswerAs {
+            id,
+            answer,
+            approver,
+        },
+        approval::Change::Retract { id, nonce },
+        approval::Change::Withdraw { id },
+    ]
+}
+
+fn commands_of_rules_6() -> Vec<Command> {
+    let node = NodeId(2);
+    let others = [
+        Command::ControlAll(vec![change()]),
+        Command::Depart {
+            node,
+            is_heard: true,
+        },
+        Command::ForgetNode { node },
+    ];
+    approval_changes_of_rules_6()
+        .into_iter()
+        .map(Command::Approval)
+        .chain(others)
+        .collect()
+}
+
+fn exchanges_of_rules_6() -> Vec<(Request, Response)> {
+    let (mut approvals, node) = (Approvals::default(), NodeId(2));
+    let mut all = Vec::new();
+    for change in approval_changes_of_rules_6() {
+        let approval = approvals.apply(&change, AT.now_ms).expect("it is accepted");
+        let details = approval.details.clone();
+        all.push((
+            Request::Approval(change),
+            Response::DetailedApproval((approval, details).into()),
+        ));
+    }
+    let query = approval::Query::PendingOf { node, skip: 0 };
+    let page = approvals.read(query, AT.now_ms - 1);
+    let details = page.details();
+    let departure = crate::wire::Departure {
+        node,
+        name: "n".into(),
+        removed_ms: AT.now_ms,
+        may_serve: true,
+    };
+    all.extend([
+        (
+            Request::DetailedApprovals(query),
+            Response::DetailedApprovals(page, details),
+        ),
+        (Request::Departures, Response::Departures(vec![departure])),
+        (
+            Request::Operate(Operate::ControlAll(vec![change()])),
+            Response::Version(1),
+        ),
+        (
+            Request::Operate(Operate::ForgetNodes { nodes: vec![node] }),
+            Response::Forbidden,
+        ),
+    ]);
+    all
+}
+
 /// Encoded samples by name, starting with the version.
 pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
@@ -471,19 +578,22 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
             &ToRequester::Response(300, &Response::Location(locate().expected)),
         )
     });
-    for (number, (request, response)) in exchanges_of_rules_5().iter().enumerate() {
-        add(format!("request {number} of rules 5"), &|b| {
-            put_request(b, 300, request)
-        });
-        add(format!("answer {number} of rules 5"), &|b| {
-            put_response(b, &ToRequester::Response(300, response))
-        });
+    for (rules, exchanges) in [(5, exchanges_of_rules_5()), (6, exchanges_of_rules_6())] {
+        for (number, (request, response)) in exchanges.iter().enumerate() {
+            add(format!("request {number} of rules {rules}"), &|b| {
+                put_request(b, 300, request)
+            });
+            add(format!("answer {number} of rules {rules}"), &|b| {
+                put_response(b, &ToRequester::Response(300, response))
+            });
+        }
     }
     for (name, rules_version, commands) in [
         ("batch", 1, commands()),
         ("batch of rules 3", 3, commands_of_rules_3()),
         ("batch of rules 4", 4, vec![Command::Locate(locate())]),
         ("batch of rules 5", 5, commands_of_rules_5()),
+        ("batch of rules 6", 6, commands_of_rules_6()),
     ] {
         let batch = Batch {
             now_ms: AT.now_ms,
@@ -529,7 +639,8 @@ fn what_version_1_wrote_is_read() {
                 1 => batch.commands == commands(),
                 3 => batch.commands == commands_of_rules_3(),
                 4 => batch.commands == [Command::Locate(locate())],
-                _ => batch.commands == commands_of_rules_5(),
+                5 => batch.commands == commands_of_rules_5(),
+                _ => batch.commands == commands_of_rules_6(),
             }),
         };
         assert!(read, "{name}");

@@ -1,10 +1,10 @@
 //! Approvals, the vault and the history of policies: tables that only voters have, and that any node asks the leader for.
-//! Before the cluster applies [`CONSOLE_RULES`], every request fails with [`MemberRefusal::Rules`].
+//! Before the cluster applies [`CONSOLE_RULES`](crate::wire::CONSOLE_RULES), every request fails with [`MemberRefusal::Rules`].
 
 use super::{Handle, LEASE_TIMEOUT, REQUEST_TIMEOUT, error_of};
 use crate::{
     error::Error,
-    wire::{CONSOLE_RULES, Request, Response},
+    wire::{DETAILS_RULES, Departure, Request, Response},
 };
 use proto::{
     approval::{self, Approval},
@@ -26,14 +26,27 @@ impl Handle {
     ) -> Result<Result<Approval, approval::Refusal>, Error> {
         match self.ask(Request::Approval(change), CALL_TIMEOUT).await? {
             Response::Approval(result) => Ok(*result),
+            Response::DetailedApproval(detailed) => {
+                let (mut approval, details) = *detailed;
+                approval.details = details;
+                Ok(Ok(approval))
+            }
             other => Err(error_of(other)),
         }
     }
 
     /// Reads approvals; linearizable.
     pub async fn approvals(&self, query: approval::Query) -> Result<approval::Page, Error> {
-        match self.ask(Request::Approvals(query), LEASE_TIMEOUT).await? {
+        let request = match self.keeps_details().await? {
+            true => Request::DetailedApprovals(query),
+            false if matches!(query, approval::Query::PendingOf { .. }) => {
+                return Ok(approval::Page::default());
+            }
+            false => Request::Approvals(query),
+        };
+        match self.ask(request, LEASE_TIMEOUT).await? {
             Response::Approvals(page) => Ok(page),
+            Response::DetailedApprovals(page, details) => Ok(page.with_details(details)),
             other => Err(error_of(other)),
         }
     }
@@ -73,9 +86,31 @@ impl Handle {
         }
     }
 
-    /// Fails unless every voter knows the requests and resources that are new in [`CONSOLE_RULES`].
-    pub(super) async fn require_console_rules(&self, patience: Duration) -> Result<(), Error> {
-        match timeout(patience, self.applies_rules(CONSOLE_RULES)).await {
+    /// The nodes that were removed. There are none before the cluster applies [`DETAILS_RULES`].
+    pub async fn departures(&self) -> Result<Vec<Departure>, Error> {
+        match self.ask(Request::Departures, LEASE_TIMEOUT).await {
+            Ok(Response::Departures(departures)) => Ok(departures),
+            Ok(other) => Err(error_of(other)),
+            Err(Error::Member(MemberRefusal::Rules)) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the cluster applies [`DETAILS_RULES`].
+    pub async fn keeps_details(&self) -> Result<bool, Error> {
+        match self.require_rules(DETAILS_RULES, CALL_TIMEOUT).await {
+            Err(Error::Member(MemberRefusal::Rules)) => Ok(false),
+            required => required.map(|()| true),
+        }
+    }
+
+    /// Fails unless every voter knows the requests and resources that are new in this version of the rules.
+    pub(super) async fn require_rules(
+        &self,
+        version: u32,
+        patience: Duration,
+    ) -> Result<(), Error> {
+        match timeout(patience, self.applies_rules(version)).await {
             Ok(Ok(true)) => Ok(()),
             Ok(Ok(false)) => Err(Error::Member(MemberRefusal::Rules)),
             Ok(Err(error)) => Err(error),
@@ -85,7 +120,7 @@ impl Handle {
 
     async fn ask(&self, request: Request, patience: Duration) -> Result<Response, Error> {
         let until_ns = self.deadline_ns(patience);
-        self.require_console_rules(patience).await?;
+        self.require_rules(request.rules_min(), patience).await?;
         self.send_request(request, until_ns).await
     }
 }

@@ -1,10 +1,10 @@
 //! A machine's state as chunks of records. Each chunk is encoded only when it is needed.
 
-use super::{Machine, MachineError, members::Members};
+use super::{Machine, MachineError, departures::Departures, members::Members};
 use crate::codec::{self, CodecError};
 use bytes::BytesMut;
 use proto::{
-    approval::Approval,
+    approval::{Approval, ApprovalId, Approvals, Details},
     command::RULES_VERSION,
     control::{self, Control},
     limit::ledger::{self, Bounds, Frozen, Ledger},
@@ -28,6 +28,8 @@ pub struct Image {
     history: Vec<control::Resource>,
     approvals: Vec<Approval>,
     vault: Vec<vault::Record>,
+    approval_details: Vec<(ApprovalId, Details)>,
+    departures: Departures,
 }
 
 /// Identifies a state. It is the data of a Raft snapshot, while the state itself is in a file.
@@ -57,6 +59,8 @@ enum Piece {
     Former(control::Resource),
     Approval(Approval),
     Vault(vault::Record),
+    ApprovalDetails((ApprovalId, Details)),
+    Departures(Departures),
 }
 
 impl Manifest {
@@ -88,6 +92,8 @@ impl Image {
             history: machine.history.versions().cloned().collect(),
             approvals: machine.approvals.entries().cloned().collect(),
             vault: machine.vault.records().cloned().collect(),
+            approval_details: machine.approvals.details().collect(),
+            departures: machine.departures.clone(),
         }
     }
 
@@ -103,7 +109,17 @@ impl Image {
             .chain(locations)
             .chain(self.history.iter().cloned().map(Piece::Former))
             .chain(self.approvals.iter().cloned().map(Piece::Approval))
-            .chain(self.vault.iter().cloned().map(Piece::Vault));
+            .chain(self.vault.iter().cloned().map(Piece::Vault))
+            .chain(
+                self.approval_details
+                    .iter()
+                    .cloned()
+                    .map(Piece::ApprovalDetails),
+            )
+            .chain(
+                (self.departures != Departures::default())
+                    .then(|| Piece::Departures(self.departures.clone())),
+            );
         let mut pieces = pieces.chain(std::iter::once(Piece::End));
         let mut scratch = BytesMut::new();
         std::iter::from_fn(move || {
@@ -181,8 +197,10 @@ impl Loader {
         let control = control.map_err(|error| MachineError::Damaged(error.to_string()))?;
         let locations = records!(Piece::Location).collect();
         let history = records!(Piece::Former).collect();
-        let approvals = records!(Piece::Approval).collect();
+        let approvals: Approvals = records!(Piece::Approval).collect();
         let vault = records!(Piece::Vault).collect();
+        let approvals = approvals.with_details(records!(Piece::ApprovalDetails));
+        let departures = records!(Piece::Departures).next().unwrap_or_default();
         if pieces.take(|piece| matches!(piece, Piece::End)).is_none() {
             return Err(pieces.error("its last record is missing"));
         }
@@ -198,6 +216,9 @@ impl Loader {
             history,
             approvals,
             vault,
+            departures,
+            #[cfg(feature = "faults")]
+            faults: Default::default(),
         };
         if machine.hash() != manifest.hash || self.manifest != manifest {
             return Err(pieces.error("its hash does not match"));

@@ -119,14 +119,19 @@ impl Replica {
             Request::Approvals(query) => {
                 self.proposals.reads.push(read(ReadKind::Approvals(query)))
             }
+            Request::DetailedApprovals(query) => self
+                .proposals
+                .reads
+                .push(read(ReadKind::DetailedApprovals(query))),
+            Request::Departures => self.proposals.reads.push(read(ReadKind::Departures)),
             Request::Vault(query) => self.proposals.reads.push(read(ReadKind::Vault(query))),
             Request::History { name, before } => {
                 let history = ReadKind::History { name, before };
                 self.proposals.reads.push(read(history));
             }
-            Request::Approval(approval::Change::Answer { .. }) if role != Role::Voter => {
-                self.respond(requester, Response::Forbidden)
-            }
+            Request::Approval(
+                approval::Change::Answer { .. } | approval::Change::AnswerAs { .. },
+            ) if role != Role::Voter => self.respond(requester, Response::Forbidden),
             Request::Locate(locate) => self.enqueue(requester, one(Command::Locate(locate)), now),
             Request::Approval(change) => {
                 self.enqueue(requester, one(Command::Approval(change)), now)
@@ -220,6 +225,11 @@ impl Replica {
                 proposal
             }
             Operate::Control(change) => one(Command::Control(change)),
+            Operate::ControlAll(changes) => one(Command::ControlAll(changes)),
+            Operate::ForgetNodes { nodes } => {
+                let forgets = nodes.into_iter().map(|node| Command::ForgetNode { node });
+                PendingProposal::new(Some(requester), forgets.collect())
+            }
             Operate::Rules { version } => one(Command::SetRules { version }),
             Operate::OpenWindows { limits } => one(Command::OpenWindows { limits }),
             Operate::Token { hash, role, ttl_ms } => member(Member::Token {
@@ -245,9 +255,19 @@ impl Replica {
                 member(Member::Address { node, address })
             }
             Operate::Remove { nodes } => {
-                let removes = nodes
+                let is_recorded = self.machine.rules_version() >= crate::wire::DETAILS_RULES;
+                let departs = nodes
                     .iter()
-                    .map(|node| Command::Member(Member::Remove { node: *node }));
+                    .filter(|_| is_recorded)
+                    .map(|&node| Command::Depart {
+                        node,
+                        is_heard: self.is_reachable(node, now),
+                    });
+                let removes = departs.chain(
+                    nodes
+                        .iter()
+                        .map(|node| Command::Member(Member::Remove { node: *node })),
+                );
                 let mut proposal = PendingProposal::new(Some(requester), removes.collect());
                 proposal.removes = nodes;
                 proposal

@@ -85,6 +85,8 @@ pub(super) enum ReadKind {
     UsedUp,
     Location(LocationKey),
     Approvals(approval::Query),
+    DetailedApprovals(approval::Query),
+    Departures,
     Vault(vault::Query),
     History { name: String, before: u64 },
 }
@@ -121,9 +123,12 @@ impl PendingProposal {
             .iter()
             .map(codec::encoded_bytes)
             .fold(0, usize::saturating_add);
-        let exclusive = commands
-            .iter()
-            .any(|c| matches!(c, Command::Control(_) | Command::SetClock { .. }));
+        let exclusive = commands.iter().any(|c| {
+            matches!(
+                c,
+                Command::Control(_) | Command::ControlAll(_) | Command::SetClock { .. }
+            )
+        });
         let removes_member = commands
             .iter()
             .any(|c| matches!(c, Command::Member(Member::Remove { .. })));
@@ -328,6 +333,7 @@ pub(super) fn response(replies: &[Reply], at: LogPosition) -> Response {
         Some(Reply::Credited(units)) => Response::Credited(*units),
         Some(Reply::Location(location)) => Response::Location(location.clone()),
         Some(Reply::Approval(result)) => Response::Approval(result.clone()),
+        Some(Reply::DetailedApproval(approval)) => Response::DetailedApproval(approval.clone()),
         Some(Reply::Stored(result)) => Response::Stored(result.clone()),
         Some(Reply::Version(version)) => Response::Version(*version),
         Some(Reply::Refused(refusal)) => Response::Refused(*refusal),

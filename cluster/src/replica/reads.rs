@@ -57,6 +57,14 @@ impl Replica {
                 ReadKind::Approvals(query) => {
                     Response::Approvals(self.machine.approvals().read(query, self.machine.now_ms()))
                 }
+                ReadKind::DetailedApprovals(query) => {
+                    let page = self.machine.approvals().read(query, self.machine.now_ms());
+                    let details = page.details();
+                    Response::DetailedApprovals(page, details)
+                }
+                ReadKind::Departures => {
+                    Response::Departures(self.machine.departures().cloned().collect())
+                }
                 ReadKind::Vault(query) => Response::Vault(self.machine.vault().read(&query)),
                 ReadKind::History { name, before } => {
                     Response::History(self.machine.history().page(&name, before, PAGE_BYTES))

@@ -15,10 +15,13 @@ use proto::{
 };
 use raft::eraftpb::{Entry, EntryType};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     hash::{DefaultHasher, Hash, Hasher},
     rc::Rc,
 };
+
+pub const ALL_OR_NOTHING: &str = "changes are made together or not at all";
+pub const STRAY_IS_NAMED: &str = "a node that was removed unheard is named";
 
 /// What counts as close to a window's border.
 const NEAR_MS: i64 = 50;
@@ -67,6 +70,10 @@ pub struct Check {
     control: BTreeMap<u64, (String, bool)>,
     /// Versions whose commit was reported to operators, and when.
     acknowledged: Vec<(u64, u64)>,
+    /// Nodes whose removal was requested.
+    departing: BTreeSet<NodeId>,
+    /// Nodes that were heard, or had no session, at a request to remove them.
+    accounted_for: BTreeSet<NodeId>,
     /// Voters that were removed, and whether a change of voters was written, since the last check.
     pub left: Vec<NodeId>,
     pub changing: bool,
@@ -99,6 +106,8 @@ impl Check {
             lag_max_ms: jumps.then_some(plan.skew_ms + TRUE_MS + drift_ms),
             control: BTreeMap::new(),
             acknowledged: Vec::new(),
+            departing: BTreeSet::new(),
+            accounted_for: BTreeSet::new(),
             left: Vec::new(),
             changing: false,
             broken: None,
@@ -212,6 +221,7 @@ impl Check {
                 ),
             }
         }
+        self.note_departures(batch);
         let replies = match self.oracle.apply(index, batch) {
             Ok(replies) => replies,
             Err(error) => return self.fail("what was committed can be applied", error.to_string()),
@@ -242,6 +252,16 @@ impl Check {
             if let (Command::Control(change), Reply::Version(version)) = (command, reply) {
                 self.controlled(change, *version);
             }
+            match (command, reply) {
+                (Command::ControlAll(changes), Reply::Version(last)) => {
+                    self.scenes.note(Scene::ChangedTogether);
+                    for (change, version) in changes.iter().zip(last + 1 - changes.len() as u64..) {
+                        self.controlled(change, version);
+                    }
+                }
+                (Command::ControlAll(_), _) => self.scenes.note(Scene::RefusedTogether),
+                _ => {}
+            }
             if matches!(reply, Reply::Done) {
                 self.joined_or_left(command);
             }
@@ -252,14 +272,55 @@ impl Check {
                 self.broken.get_or_insert(broken);
             }
         }
+        let version = self.oracle.control().version();
+        if version != self.control.keys().next_back().copied().unwrap_or(0) {
+            self.fail(
+                ALL_OR_NOTHING,
+                format!("no reply has named version {version}"),
+            );
+        }
         if let Err(broken) = self.accounts.compare(self.oracle.ledger()) {
             self.broken.get_or_insert(broken);
+        }
+    }
+
+    /// Notes the nodes in this batch of which it is known that they stop.
+    fn note_departures(&mut self, batch: &Batch) {
+        for command in &batch.commands {
+            if let Command::Depart { node, is_heard } = *command {
+                self.departing.insert(node);
+                let session = self.oracle.ledger().session_of(node);
+                let closes = |session| batch.commands.contains(&Command::CloseSession { session });
+                if is_heard || session.is_none_or(closes) {
+                    self.accounted_for.insert(node);
+                }
+            }
+        }
+    }
+
+    fn check_departure(&mut self, node: NodeId) {
+        if self.accounted_for.contains(&node) {
+            return;
+        }
+        self.scenes.note(Scene::RemovedUnheard);
+        if !self
+            .oracle
+            .departures()
+            .any(|known| known.node == node && known.may_serve)
+        {
+            self.fail(STRAY_IS_NAMED, format!("node {}", node.0));
         }
     }
 
     fn joined_or_left(&mut self, command: &Command) {
         if let Command::Member(Member::Join { node, role, .. }) = command {
             self.roles.insert(*node, *role);
+        }
+        if let Command::Member(Member::Remove { node }) = *command
+            && self.oracle.is_removed(node)
+            && self.departing.contains(&node)
+        {
+            self.check_departure(node);
         }
         self.scenes.note(match command {
             Command::Member(Member::Join {

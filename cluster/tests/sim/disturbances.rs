@@ -293,15 +293,20 @@ impl World {
     }
 
     pub fn change_control(&mut self) {
-        let name = GRANTS[self.rng.below(GRANTS.len() as u64) as usize];
-        let body = (self.rng.below(2) == 0).then(|| Arc::from(&b"{}"[..]));
-        self.operate(Operate::Control(Change {
+        let first = self.rng.below(GRANTS.len() as u64) as usize;
+        // Deleting a grant that does not exist is refused, also as the second of two changes.
+        let [one, other] = [first, 1 - first].map(|index| Change {
             kind: Kind::Grant,
-            name: name.into(),
-            body,
+            name: GRANTS[index].into(),
+            body: (self.rng.below(2) == 0).then(|| Arc::from(&b"{}"[..])),
             expect: None,
             by: "operator".into(),
-        }));
+        });
+        let operate = match self.rng.below(3) {
+            0 => Operate::ControlAll(vec![one, other]),
+            _ => Operate::Control(one),
+        };
+        self.operate(operate);
     }
 
     /// Adds or removes a machine, and replaces lost ones.
@@ -356,7 +361,7 @@ impl World {
         self.trace(|| format!("node {host}: {operate:?} -> {response:?}"));
         let true_ns = self.true_ns;
         match (operate, response) {
-            (Operate::Control(_), Some(Response::Version(version))) => {
+            (Operate::Control(_) | Operate::ControlAll(_), Some(Response::Version(version))) => {
                 self.check.acknowledged(version, true_ns);
             }
             (Operate::Token { hash, role, .. }, Some(Response::Done { .. })) => {
@@ -420,7 +425,9 @@ impl World {
             let skew = self.plan.skew_ms;
             let h = &mut self.hosts[host];
             h.slow_until_ns = 0;
-            h.clock.offset_ms = h.clock.offset_ms.clamp(-skew, skew);
+            if h.votes {
+                h.clock.offset_ms = h.clock.offset_ms.clamp(-skew, skew);
+            }
             self.resume(host);
             self.start(host);
         }

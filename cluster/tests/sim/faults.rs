@@ -2,10 +2,11 @@
 //! incomplete.
 
 use super::{
+    check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     idle::NOT_SHOWN,
     plan::{Disturbance, Plan},
     seeds::run_with,
-    tables::{ONE_EXECUTION, ONE_RENEWAL},
+    tables::{ONE_ACCOUNT, ONE_EXECUTION, ONE_RENEWAL, REFUSAL_IS_FINAL},
 };
 use proto::faults::Fault;
 
@@ -13,7 +14,7 @@ use proto::faults::Fault;
 const SEEDS: u64 = 4_000;
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 23] = [
+const TABLE: [(Fault, &[Disturbance], &str); 27] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -97,6 +98,18 @@ const TABLE: [(Fault, &[Disturbance], &str); 23] = [
     (Fault::ReleaseByAnyAttempt, &[], ONE_EXECUTION),
     (Fault::StaleWriteAccepted, &[], ONE_RENEWAL),
     (Fault::EndsSleptThrough, &[], NOT_SHOWN),
+    (Fault::RefusalForgotten, &[], REFUSAL_IS_FINAL),
+    (Fault::AccountCountedTwice, &[], ONE_ACCOUNT),
+    (
+        Fault::ChangesHalfMade,
+        &[Disturbance::Control],
+        ALL_OR_NOTHING,
+    ),
+    (
+        Fault::DepartureUnrecorded,
+        &[Disturbance::Members, Disturbance::Partition],
+        STRAY_IS_NAMED,
+    ),
 ];
 
 #[test]

@@ -49,6 +49,8 @@ scenes! {
     LeftAlone = "voters that were left alone and lost power",
     ClientJoined = "lease clients joined",
     ClientRemoved = "lease clients removed",
+    RemovedUnheard = "nodes removed while they were not heard",
+    ClientClockWrong = "lease clients whose wall clock was always wrong",
     RulesRaised = "rolling upgrades that raised the rules",
     ClockWaited = "clusters whose clock an operator accepted",
     ClockSetBack = "replicated clocks set back",
@@ -60,6 +62,8 @@ scenes! {
     // Approvals and credentials.
     YesSpent = "calls forwarded for a yes",
     YesReleased = "yeses given back",
+    RefusedLate = "approvals refused after somebody had approved",
+    ApprovedByTwo = "approvals that two accounts gave",
     CredentialRenewed = "credentials renewed",
     // Quota.
     Window = "windows in which something was charged",
@@ -101,6 +105,8 @@ scenes! {
     Opened = "used-up windows opened",
     Granted = "grants made",
     Revoked = "grants revoked",
+    ChangedTogether = "grants changed together",
+    RefusedTogether = "changes refused together",
     UnderGrant = "calls evaluated under a grant",
     NotGranted = "calls refused for a revoked grant",
     Stale = "calls refused as not fresh enough",

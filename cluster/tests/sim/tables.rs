@@ -3,12 +3,20 @@
 use super::{clock::SECOND, scenes::Scene, world::World};
 use cluster::wire::{Request, Response};
 use proto::{
-    approval::{Answer, Approval, ApprovalId, Change, Fingerprint, Question, State},
+    approval::{
+        Account, Answer, Approval, ApprovalId, Approver, Change, Fingerprint, Question, State,
+        Terms,
+    },
     vault,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub const ONE_EXECUTION: &str = "one yes is at most one execution";
+pub const REFUSAL_IS_FINAL: &str = "a refusal is final";
+pub const ONE_ACCOUNT: &str = "an account counts once";
 pub const ONE_RENEWAL: &str = "a credential is renewed by one node";
 
 /// What the nodes have acted on.
@@ -26,18 +34,75 @@ impl World {
     pub fn call_of_tables(&mut self, host: usize) {
         let request = match self.rng.below(24) {
             0 => Request::Vault(vault::Query::One("key".into())),
-            1 | 2 => Request::Approval(Change::Ask {
-                id: ApprovalId::new(self.number() as u32),
-                fingerprint: Fingerprint([self.rng.below(2) as u8; 32]),
-                question: Arc::new(Question {
-                    needs: 1,
-                    ..Question::default()
-                }),
-                life_ms: 3_000,
-            }),
+            1 | 2 => Request::Approval(self.question(host)),
             _ => return,
         };
         self.ask_tables(host, request);
+    }
+
+    /// Nodes of the release before ask without terms.
+    fn question(&mut self, host: usize) -> Change {
+        let id = ApprovalId::new(self.number() as u32);
+        let kind = self.rng.below(4) as u8;
+        // A refusal answers its call for minutes, so the calls change.
+        let period = (self.true_ns / (4 * SECOND)) as u8;
+        let fingerprint = Fingerprint([period.wrapping_mul(4) | kind; 32]);
+        let question = Arc::new(Question {
+            needs: if kind == 3 { 2 } else { 1 },
+            ..Question::default()
+        });
+        let life_ms = 3_000;
+        if kind == 0 {
+            return Change::Ask {
+                id,
+                fingerprint,
+                question,
+                life_ms,
+            };
+        }
+        let terms = Box::new(Terms {
+            node: self.hosts[host].id,
+            grant_key: [0; 32],
+            target: 0,
+            whole_arguments: None,
+            excluded_account: None,
+            counts_accounts: false,
+        });
+        Change::AskWith {
+            id,
+            fingerprint,
+            question,
+            life_ms,
+            terms,
+        }
+    }
+
+    /// Either of two accounts answers under either of two names. A lease client's answer is refused.
+    fn answer(&mut self, host: usize, approval: &Approval, yes: bool) -> Change {
+        let answer = Answer {
+            by: format!("approver {}", self.rng.below(2)),
+            yes,
+            note: String::new(),
+            nonce: self.number(),
+        };
+        let id = approval.id;
+        if approval.fingerprint.0[0].is_multiple_of(4) {
+            return Change::Answer { id, answer };
+        }
+        let key = self.rng.below(2).to_string();
+        let approver = Approver {
+            node: self.hosts[host].id,
+            proof: String::new(),
+            account: Some(Account {
+                subject: key.clone(),
+                key,
+            }),
+        };
+        Change::AnswerAs {
+            id,
+            answer,
+            approver,
+        }
     }
 
     fn number(&mut self) -> u64 {
@@ -57,6 +122,12 @@ impl World {
             (Request::Approval(change), response) => {
                 let approval = match response {
                     Some(Response::Approval(result)) => result.ok(),
+                    Some(Response::DetailedApproval(detailed)) => {
+                        let (mut approval, details) = *detailed;
+                        approval.details = details;
+                        self.check_answers(&approval);
+                        Some(approval)
+                    }
                     _ => None,
                 };
                 self.approval_changed(host, &change, approval);
@@ -82,20 +153,27 @@ impl World {
 
     fn approval_changed(&mut self, host: usize, change: &Change, approval: Option<Approval>) {
         let next = match (change, approval) {
-            (Change::Ask { .. }, Some(Approval { id, state, .. }))
-                if state == State::Open && self.rng.below(3) > 0 =>
-            {
-                // A lease client's answer is refused.
-                let answer = Answer {
-                    by: "approver".into(),
-                    yes: true,
-                    note: String::new(),
-                    nonce: self.number(),
-                };
-                Change::Answer { id, answer }
+            (
+                Change::Ask { .. } | Change::AskWith { .. } | Change::AnswerAs { .. },
+                Some(approval),
+            ) if approval.state == State::Open && self.rng.below(3) > 0 => {
+                match (self.rng.below(12), approval.answers.first()) {
+                    (0, _) => Change::Withdraw { id: approval.id },
+                    (1 | 2, Some((_, answer))) => Change::Retract {
+                        id: approval.id,
+                        nonce: answer.nonce,
+                    },
+                    _ => self.answer(host, &approval, true),
+                }
             }
             // Whatever its state was a moment ago, only the reply to `Use` counts.
-            (Change::Ask { .. } | Change::Answer { .. }, Some(approval)) => Change::Use {
+            (
+                Change::Ask { .. }
+                | Change::AskWith { .. }
+                | Change::Answer { .. }
+                | Change::AnswerAs { .. },
+                Some(approval),
+            ) => Change::Use {
                 id: approval.id,
                 fingerprint: approval.fingerprint,
                 attempt: self.number(),
@@ -107,11 +185,36 @@ impl World {
             (&Change::Use { id, attempt, .. }, spent) => {
                 self.scenes
                     .note_many(Scene::YesReleased, spent.is_some().into());
+                if let Some(spent) = spent.filter(|_| self.rng.below(3) == 0) {
+                    let refusal = self.answer(host, &spent, false);
+                    self.ask_tables(host, Request::Approval(refusal));
+                }
                 Change::Release { id, attempt }
             }
             _ => return,
         };
         self.ask_tables(host, Request::Approval(next));
+    }
+
+    fn check_answers(&mut self, approval: &Approval) {
+        if approval.state == State::Refused && approval.answers.len() > 1 {
+            self.note(Scene::RefusedLate);
+        }
+        if approval.state != State::Approved {
+            return;
+        }
+        if approval.refusal().is_some() {
+            self.fail(REFUSAL_IS_FINAL, format!("{approval:?}"));
+        }
+        let answers = approval.answers.iter();
+        let accounts = answers.filter_map(|(_, answer)| approval.details.account_of(answer));
+        let accounts: BTreeSet<_> = accounts.map(|account| &account.key).collect();
+        if approval.question.needs > 1 {
+            self.note(Scene::ApprovedByTwo);
+            if accounts.len() < approval.question.needs.into() {
+                self.fail(ONE_ACCOUNT, format!("{approval:?}"));
+            }
+        }
     }
 
     fn forward(&mut self, approval: &Approval, attempt: u64) {

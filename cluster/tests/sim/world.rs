@@ -216,6 +216,11 @@ impl World {
     /// Adds a machine without starting its process.
     pub fn add_host(&mut self, id: NodeId, votes: bool, disk: Disk) -> usize {
         let skew = self.plan.skew_ms as u64;
+        // Nothing may depend on the wall clock of a lease client, so that may be wrong by a day.
+        let is_wrong = !votes && self.rng.below(2) == 0;
+        self.scenes
+            .note_many(Scene::ClientClockWrong, is_wrong.into());
+        let skew = if is_wrong { 86_400_000 } else { skew };
         let offset_ms = self.rng.below(2 * skew + 1) as i64 - skew as i64;
         let drift_ppb = self.rng.below(400_000) as i64 - 200_000;
         let base_ns = (1 + self.rng.below(1_000)) * super::clock::SECOND;

@@ -2,12 +2,12 @@
 
 use super::{
     Api,
-    guard::Caller,
+    guard::{Caller, CallerAccount},
     operate::{ChangeError, ChangeResult, audited},
 };
 use crate::{
     hash::fingerprint,
-    identity::{Departure, Identity, SignIn, SignInError, person_key},
+    identity::{Departure, SignIn, SignInError, person_key},
     view::{AdminPerson, View},
 };
 use http::StatusCode;
@@ -26,6 +26,9 @@ pub struct Account {
     entry: String,
     #[serde(rename = "s")]
     subject: String,
+    /// A hash of the [`View::revocations_text`] at the sign-in. A later revocation may name any claim, so the person must sign in again.
+    #[serde(rename = "r")]
+    revocations: String,
 }
 
 /// Who came back from the provider.
@@ -44,10 +47,14 @@ fn entry(issuer: &str, person: &AdminPerson) -> Option<String> {
     ))
 }
 
-fn caller(person: &AdminPerson) -> Caller {
+fn caller(person: &AdminPerson, issuer: &str, subject: &str) -> Caller {
+    let account = CallerAccount {
+        subject: subject.into(),
+        key: person_key(issuer, subject).into(),
+    };
     Caller {
-        name: person.name.clone(),
-        role: person.role,
+        account: Some(account),
+        ..Caller::new(person.name.clone(), person.role)
     }
 }
 
@@ -104,11 +111,12 @@ impl Api {
             Ok(ChangeResult::plain(Account {
                 entry,
                 subject: subject.to_owned(),
+                revocations: fingerprint(&view.revocations_text()),
             }))
         };
         let account = audited(
             &self.0,
-            &caller(person),
+            &caller(person, &identity.issuer, subject),
             "dashboard.sign_in",
             Some(subject),
             account,
@@ -121,26 +129,14 @@ impl Api {
         })
     }
 
-    /// With the role of this moment; none: its entry has changed, or its subject is revoked.
+    /// With the role of this moment; none: its entry or the revocations have changed.
     pub fn caller_of(&self, account: &Account) -> Option<Caller> {
         let view = self.0.views.load()?;
         let issuer = &view.auth.for_browsers()?.name;
         let mut people = view.admin_people.iter();
         let person =
             people.find(|person| entry(issuer, person).as_ref() == Some(&account.entry))?;
-        let identity = Identity {
-            issuer: issuer.clone(),
-            subject: account.subject.as_str().into(),
-            key: person_key(issuer, &account.subject).into(),
-            expires_ms: u64::MAX,
-            checked_until_ms: u64::MAX,
-            audiences: Box::default(),
-            claims_json: json!({ "iss": &**issuer, "sub": account.subject })
-                .to_string()
-                .into(),
-            is_withdrawn: Arc::default(),
-            standing: None.into(),
-        };
-        (!view.is_revoked(&identity)).then(|| caller(person))
+        (account.revocations == fingerprint(&view.revocations_text()))
+            .then(|| caller(person, issuer, &account.subject))
     }
 }

@@ -1,6 +1,7 @@
 //! The admin API for callers in this process.
 
 use super::{AdminState, error::AdminError, guard::Caller, people, routes::Handler};
+use crate::control::ReloadState;
 use bytes::Bytes;
 use http::StatusCode;
 use std::sync::Arc;
@@ -44,8 +45,32 @@ impl Api {
         reply.await.map_err(failed)?
     }
 
-    /// Whoever was given this [`Caller::name`] earlier, with the role of this moment.
+    /// The process of this machine that has asked for a link under this [`Caller::name`].
     pub fn caller_named(&self, name: &str) -> Option<Caller> {
-        people::named(&self.0, name)
+        people::local_named(name)
+    }
+
+    /// Records a sign-in to the dashboard. `None`: it was refused.
+    pub fn note_sign_in(&self, caller: Option<&Caller>, source: std::net::IpAddr) {
+        let (audit, Some(caller)) = (self.0.audit.clone(), caller.cloned()) else {
+            self.0
+                .audit
+                .rejected("admin_sign_in", source, "/sign-in", 403);
+            return;
+        };
+        let account = caller
+            .account
+            .map(|account| format!(" as {}", account.subject));
+        let detail = format!("from {source}{}", account.unwrap_or_default());
+        spawn_local(async move {
+            audit
+                .note(&caller.name, "dashboard.sign_in", None, Some(detail))
+                .await
+        });
+    }
+
+    /// What the last reload could not do.
+    pub fn reload_state(&self) -> &ReloadState {
+        &self.0.reload_state
     }
 }

@@ -1,4 +1,5 @@
-//! Makes the cluster equal to a folder: plans the changes, checks them together, and makes them one by one.
+//! Makes the cluster equal to a folder: plans the changes, checks them together, and makes them in one entry of the log.
+//! Changes that are too large for that, or in a cluster with older voters, are made one by one, and the reply says so.
 
 use super::{
     AdminState, compare,
@@ -12,11 +13,14 @@ use crate::control::{
     Objection, WriteError, Writer,
     plan::{Action, Plan, plan, with_files},
 };
+use ::cluster::handle::Error;
 use http::StatusCode;
+use proto::control::Refusal;
 use proto::{
     admin::control::{Applied, AppliedChange, Apply, Folder, kind_word},
     control::{Change, Kind},
 };
+use std::collections::BTreeMap;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -70,7 +74,26 @@ pub(super) async fn apply(
     let checked = checked.iter().take(REMARKS_MAX);
     remarks.extend(checked.map(|remark| with_files(remark, &documents, &changes)));
 
-    let to_make = if request.dry_run { &[] } else { &changes[..] };
+    let together = last_of_each(&changes);
+    let is_one_step = changes.len() < 2
+        || writer
+            .can_commit_all(&together)
+            .await
+            .map_err(|error| untouched(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()))?;
+    if !is_one_step {
+        remarks.push("warning: the changes are made one by one, because they have over 4 MiB or a voter runs an earlier release. \
+     In between, and after an interruption, callers have a part of each state".to_owned());
+    }
+    let mut to_make = if request.dry_run { &[] } else { &changes[..] };
+    let created = to_make
+        .iter()
+        .filter(|(action, change)| matches!(action, Action::Create) && change.kind == Kind::Grant);
+    let cleared = super::leftovers::clear(state, created.map(|(_, change)| &*change.name)).await;
+    cleared.map_err(|why| untouched(StatusCode::SERVICE_UNAVAILABLE, &why))?;
+    if is_one_step && to_make.len() > 1 {
+        version = commit_all(state, caller, &writer, to_make, together).await?;
+        to_make = &[];
+    }
     let mut versions = std::collections::HashMap::new();
     for (made, (action, planned)) in to_make.iter().enumerate() {
         let key = (planned.kind, &planned.name);
@@ -103,6 +126,92 @@ pub(super) async fn apply(
     })
 }
 
+/// A plan may revoke a grant before it changes it. Made in one step, only the last change of each resource counts.
+fn last_of_each(changes: &[(Action, Change)]) -> Vec<Change> {
+    let mut merged = BTreeMap::<_, Change>::new();
+    for (_, change) in changes {
+        let first = merged
+            .entry((change.kind, &change.name))
+            .or_insert_with(|| change.clone());
+        first.body.clone_from(&change.body);
+    }
+    merged.into_values().collect()
+}
+
+/// Makes all changes or none, and returns the new version. The step has an audit line, and so has each change.
+async fn commit_all(
+    state: &AdminState,
+    caller: &Caller,
+    writer: &Writer<'_>,
+    planned: &[(Action, Change)],
+    together: Vec<Change>,
+) -> Result<u64, AdminError> {
+    let mut details = Vec::new();
+    for (_, change) in planned {
+        details.push(detail(state, change).await);
+    }
+    let committed = quorum::change(&state.cluster, async {
+        let version = writer.commit_all(together).await.map_err(|error| match error {
+            WriteError::Cluster(Error::Control(Refusal::Changed { .. } | Refusal::Unknown)) => {
+                ChangeError::refused((StatusCode::CONFLICT, "nothing was changed: somebody has changed the cluster meanwhile. Apply the folder again".into()))
+            }
+            WriteError::Cluster(error) => error.into(),
+            error => ChangeError::refused((StatusCode::CONFLICT, error.to_string())),
+        })?;
+        Ok::<_, ChangeError>(ChangeResult {
+            reply: version,
+            version: Some(version),
+            detail: Some(format!("{} changes", planned.len())),
+        })
+    });
+    let version = audited(state, caller, "apply", None, committed).await?;
+    for ((action, change), detail) in planned.iter().zip(details) {
+        let made = async {
+            Ok(ChangeResult {
+                reply: (),
+                version: Some(version),
+                detail,
+            })
+        };
+        // The changes are made and have the line above, whether or not the trail takes these.
+        if audited(
+            state,
+            caller,
+            audit_action(*action, change.kind),
+            Some(&change.name),
+            made,
+        )
+        .await
+        .is_err()
+        {
+            break;
+        }
+    }
+    Ok(version)
+}
+
+fn audit_action(action: Action, kind: Kind) -> &'static str {
+    match action {
+        Action::Create | Action::Update => put_action(kind),
+        Action::Revoke => "grant.revoke",
+        Action::Delete => delete_action(kind),
+    }
+}
+
+/// The revisions before and after the change of a policy. The change is made only if the first is still the present one.
+async fn detail(state: &AdminState, change: &Change) -> Option<String> {
+    if change.kind != Kind::Policy {
+        return None;
+    }
+    let known = state.cluster.control().borrow().clone();
+    let old = known
+        .get(change.kind, &change.name)
+        .and_then(|old| old.body.clone());
+    Some(compare::revisions(
+        &compare::compare(None, &change.name, None, [old, change.body.clone()]).await,
+    ))
+}
+
 /// Makes one change with its audit line, and returns the new version.
 async fn commit(
     state: &AdminState,
@@ -112,19 +221,8 @@ async fn commit(
     change: &Change,
 ) -> Result<u64, AdminError> {
     let (kind, name) = (change.kind, change.name.as_str());
-    let action = match action {
-        Action::Create | Action::Update => put_action(kind),
-        Action::Revoke => "grant.revoke",
-        Action::Delete => delete_action(kind),
-    };
-    let mut detail = None;
-    if kind == Kind::Policy {
-        // The change is made only if this is still the present version.
-        let known = state.cluster.control().borrow().clone();
-        let old = known.get(kind, name).and_then(|old| old.body.clone());
-        let compared = compare::compare(None, name, None, [old, change.body.clone()]).await;
-        detail = Some(compare::revisions(&compared));
-    }
+    let action = audit_action(action, kind);
+    let detail = detail(state, change).await;
     let committed = quorum::change(&state.cluster, async {
         let version = writer.commit(change.clone()).await;
         let version = version.map_err(|error| failed(kind, name, error))?;

@@ -24,7 +24,12 @@ pub(super) async fn people(
         state.identities.clone(),
         request.filter.clone().unwrap_or_default(),
     );
-    let own = tokio::task::spawn_blocking(move || identities.people.list(&view, &filter, most));
+    let revoked_by = request.revoked_by.clone();
+    let own = tokio::task::spawn_blocking(move || {
+        identities
+            .people
+            .list(&view, &filter, revoked_by.as_deref(), most)
+    });
     let (mut people, mut total) = own.await.map_err(|_| bad("the gateway is stopping"))?;
     let mut unheard = Vec::new();
     if asks_others {

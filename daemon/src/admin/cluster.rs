@@ -30,6 +30,8 @@ use tokio::time::timeout;
 
 /// How long a copy of the state may take.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(30);
+/// How long lease clients may take to say what their clocks show.
+const CLOCK_WAIT: Duration = Duration::from_millis(500);
 /// Longest life of a join token, seconds.
 const TOKEN_LIFE_MAX_S: u64 = 86_400;
 /// Most nodes that are removed at once.
@@ -46,6 +48,14 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         let rank = |member: &api::KnownMember| member.role == Role::Client;
         (rank(a), &a.name, &a.node).cmp(&(rank(b), &b.name, &b.node))
     });
+    let mut led = status.as_ref().ok().map(|status| shown(state, status));
+    if let Some(led) = &mut led {
+        let (strays, ()) = tokio::join!(
+            super::departures::strays(state),
+            add_clocks(state, &mut led.members)
+        );
+        led.strays = strays.unwrap_or_default();
+    }
     Cluster {
         cluster: format!("{:032x}", handle.cluster()),
         node: names::id(handle.node()),
@@ -60,7 +70,33 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         known,
         problem: quorum::problem(&status),
         slow_disk: local.slow_disk(),
-        led: status.ok().map(|status| shown(state, &status)),
+        led,
+    }
+}
+
+pub(super) fn clock(state: &AdminState) -> api::ClockOffset {
+    let now = clock::now();
+    api::ClockOffset {
+        offset_ms: now
+            .unix_ms
+            .wrapping_sub(state.cluster.ledger_ms(now))
+            .cast_signed(),
+    }
+}
+
+/// The leader measures only the clocks of voters, so lease clients are asked for theirs.
+async fn add_clocks(state: &AdminState, members: &mut [Member]) {
+    let is_client = |member: &Member| member.role == Role::Client && member.reachable;
+    if !members.iter().any(is_client) {
+        return;
+    }
+    let mut clocks = super::fleet::ask(state, &api::GetClock {}, CLOCK_WAIT)
+        .await
+        .replies;
+    clocks.push((state.cluster.name().to_owned(), clock(state)));
+    for member in members.iter_mut().filter(|member| is_client(member)) {
+        let at = clocks.iter().position(|(name, _)| *name == member.name);
+        member.clock_offset_ms = at.map(|at| clocks.remove(at).1.offset_ms);
     }
 }
 
@@ -122,6 +158,7 @@ fn shown(state: &AdminState, status: &wire::Status) -> Led {
         control_version: status.control_version,
         clock_problem: status.clock_problem.clone(),
         conflicts: conflicts.collect(),
+        strays: Vec::new(),
         members,
     }
 }

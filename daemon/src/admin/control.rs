@@ -49,7 +49,13 @@ pub(super) async fn put(
         ));
     }
     let writer = writer(state, caller);
-    let change = writer.put(kind, name, document.into(), request.if_version);
+    let change = async {
+        let cleared = super::leftovers::clear(state, (kind == Kind::Grant).then_some(name)).await;
+        cleared.map_err(WriteError::Unfit)?;
+        writer
+            .put(kind, name, document.into(), request.if_version)
+            .await
+    };
     written(state, caller, (action, kind, name), change).await
 }
 

@@ -54,6 +54,24 @@ pub(super) async fn ask<C: AdminCall>(
     Replies { replies, unheard }
 }
 
+/// Asks all other nodes, and returns the first reply that is wanted.
+pub(super) async fn first<C: AdminCall>(
+    state: &AdminState,
+    request: &C,
+    patience: Duration,
+    is_wanted: impl Fn(&C::Reply) -> bool,
+) -> Option<C::Reply> {
+    let mut members = state.cluster.members().await;
+    members.retain(|member| member.node != state.cluster.node());
+    let asked = stream::iter(&members).map(|member| ask_one(state, member, request));
+    let wanted = asked
+        .buffer_unordered(AT_ONCE)
+        .filter_map(|reply| std::future::ready(reply.ok().filter(&is_wanted)));
+    timeout_at(Instant::now() + patience, std::pin::pin!(wanted).next())
+        .await
+        .ok()?
+}
+
 async fn ask_one<C: AdminCall>(
     state: &AdminState,
     member: &KnownMember,

@@ -10,24 +10,39 @@ pub struct Caller {
     /// Its name in audit lines and resources: a person's, or `uid:0`, `token`, `certificate:` and 16 digits of its SHA-256.
     pub name: Arc<str>,
     pub role: AdminRole,
+    /// Set if it has signed in with an account at the identity provider. Several accounts may have one name.
+    pub account: Option<CallerAccount>,
+}
+
+#[derive(Clone, Debug)]
+pub struct CallerAccount {
+    pub subject: Arc<str>,
+    /// The same key as in the ids of this person's grants.
+    pub key: Arc<str>,
 }
 
 impl Caller {
+    pub(super) fn new(name: impl Into<Arc<str>>, role: AdminRole) -> Self {
+        Self {
+            name: name.into(),
+            role,
+            account: None,
+        }
+    }
+
     /// A process of this machine, known by its user.
     pub(super) fn local(uid: Option<u32>) -> Self {
         let name = uid.map_or_else(|| "local".to_owned(), |uid| format!("uid:{uid}"));
-        Self {
-            name: name.into(),
-            role: AdminRole::Admin,
-        }
+        Self::new(name, AdminRole::Admin)
     }
 
     /// A voter that gathers the answers of all nodes.
     pub(super) fn node(node: NodeId) -> Self {
-        Self {
-            name: format!("node:{:016x}", node.0).into(),
-            role: AdminRole::Viewer,
-        }
+        Self::new(format!("node:{:016x}", node.0), AdminRole::Viewer)
+    }
+
+    pub(super) fn is_node(&self) -> bool {
+        self.name.starts_with("node:")
     }
 
     /// Errors: its role is lower than this one.

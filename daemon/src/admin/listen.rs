@@ -4,7 +4,8 @@ use super::{
     AdminState,
     dashboard::{self, Browser},
     guard::Caller,
-    people::Peer,
+    people::{self, Peer},
+    places::{Places, Proven},
     tls::Certificates,
 };
 use crate::settings::{AdminSettings, AdminTcp};
@@ -34,7 +35,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Most connections at once; beyond, they wait in the backlog.
+/// Most connections to the Unix socket at once; beyond, they wait in the backlog.
 const CONNECTIONS: usize = 32;
 /// Backlog of the sockets.
 const BACKLOG: i32 = 64;
@@ -138,27 +139,28 @@ impl Listeners {
             let read = |files| Certificates::read(files, state.views.clone());
             let certificates = settings.tls.map(read).transpose();
             let mut certificates = certificates.map_err(io::Error::other)?;
+            let mut places = Places::new();
             loop {
-                let permit = permits.clone().acquire_owned().await;
                 let Some((stream, peer)) = accepted(listener.accept().await).await else {
                     continue;
                 };
                 let acceptor = certificates.as_mut().map(Certificates::acceptor);
-                let browser = Some(Browser::new(peer, acceptor.is_some()));
+                let browser = Browser::new(peer, acceptor.is_some());
                 let state = state.clone();
-                spawn_local(async move {
+                let connection = async move |proven| {
+                    let remote = Some((browser, proven));
                     match acceptor {
-                        None => converse(stream, state, Peer::Remote(None), browser).await,
+                        None => converse(stream, state, Peer::Remote(None), remote).await,
                         Some(acceptor) => {
                             if let Ok(Ok((stream, certificate))) =
                                 timeout(HEAD_WAIT, acceptor.accept(stream)).await
                             {
-                                converse(stream, state, Peer::Remote(certificate), browser).await;
+                                converse(stream, state, Peer::Remote(certificate), remote).await;
                             }
                         }
                     }
-                    drop(permit);
-                });
+                };
+                places.serve(connection).await;
             }
         };
         let both = async { tokio::try_join!(unix, tcp).map(|((), ())| ()) };
@@ -210,13 +212,28 @@ pub(super) async fn converse<S>(
     stream: S,
     state: Arc<AdminState>,
     peer: Peer,
-    browser: Option<Browser>,
+    remote: Option<(Browser, Proven)>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let service = service_fn(|request: http::Request<Incoming>| {
         let (state, peer) = (state.clone(), peer.clone());
-        async move { Ok::<_, Infallible>(dashboard::reply(request, &state, &peer, browser).await) }
+        let browser = remote.as_ref().map(|(browser, proven)| {
+            proven.set(people::admit(&state, &peer, request.headers()).is_ok());
+            *browser
+        });
+        async move {
+            let path = request.uri().path().to_owned();
+            let reply = dashboard::reply(request, &state, &peer, browser).await;
+            if let Some(browser) =
+                browser.filter(|_| reply.status() == http::StatusCode::UNAUTHORIZED)
+            {
+                state
+                    .audit
+                    .rejected("admin_credentials", browser.address, &path, 401);
+            }
+            Ok::<_, Infallible>(reply)
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -16,12 +16,14 @@ mod compare;
 mod connections;
 mod control;
 mod dashboard;
+mod departures;
 mod earlier;
 mod error;
 mod figures;
 mod fleet;
 mod guard;
 mod history;
+pub mod leftovers;
 mod limits;
 mod link;
 mod listen;
@@ -30,6 +32,7 @@ mod names;
 mod openapi;
 mod operate;
 mod people;
+mod places;
 mod policies;
 mod quorum;
 mod remembered;
@@ -61,7 +64,7 @@ use crate::{
     approvals::ApprovalStore,
     audit::Audit,
     catalog::Catalog,
-    control::{ReloadError, ViewRequest},
+    control::{ReloadState, ViewRequest},
     credentials::Credentials,
     freshness::Freshness,
     identity::Identities,
@@ -69,7 +72,7 @@ use crate::{
     metrics::Metrics,
     peers::Peers,
     sessions::Sessions,
-    settings::{AdminSettings, AdminTcp},
+    settings::AdminSettings,
     view::ActiveView,
 };
 use std::{
@@ -85,8 +88,7 @@ pub struct AdminState {
     pub cluster: ::cluster::handle::Handle,
     /// Where backups are written unless the request names a file.
     pub data_dir: PathBuf,
-    /// The TCP listener that the process was started with.
-    pub tcp: Option<AdminTcp>,
+
     pub freshness: Arc<Freshness>,
     pub identities: Arc<Identities>,
     pub limiter: Arc<Limiter>,
@@ -96,7 +98,7 @@ pub struct AdminState {
     pub metrics: Arc<Metrics>,
     pub figures: FleetFigures,
     pub servers: Servers,
-    pub reload_error: Arc<ReloadError>,
+    pub reload_state: Arc<ReloadState>,
     pub manager: mpsc::Sender<ViewRequest>,
     pub pages: Option<Arc<dyn Pages>>,
     pub started: Instant,

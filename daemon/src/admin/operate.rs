@@ -80,10 +80,15 @@ pub(super) async fn audited<T>(
     target: Option<&str>,
     change: impl Future<Output = Result<ChangeResult<T>, ChangeError>>,
 ) -> Result<T, AdminError> {
-    let slot = state.audit.operation_slot(SLOT_WAIT).await.map_err(|_| {
+    let unrecorded = || {
         let why = "nothing was changed: it could not be recorded in the audit trail";
         (StatusCode::SERVICE_UNAVAILABLE, why.to_owned())
-    })?;
+    };
+    let slot = state
+        .audit
+        .operation_slot(SLOT_WAIT)
+        .await
+        .map_err(|_| unrecorded())?;
     let mut line = Line {
         slot: Some(slot),
         operation: Operation {
@@ -96,7 +101,14 @@ pub(super) async fn audited<T>(
             detail: Some("the operator disconnected before the reply".into()),
         },
     };
-    let result = change.await;
+    let announced = match &mut line.slot {
+        Some(slot) => slot.announce(&line.operation).await,
+        None => Ok(()),
+    };
+    let result = match announced {
+        Ok(()) => change.await,
+        Err(_) => Err(ChangeError::refused(unrecorded())),
+    };
     let operation = &mut line.operation;
     (operation.outcome, operation.version, operation.detail) = match &result {
         Ok(result) => ("done", result.version, result.detail.clone()),

@@ -6,7 +6,7 @@ use super::{
     guard::{self, Caller},
     tls::ClientCertificate,
 };
-use crate::{hash::hash_token, view::AdminPerson};
+use crate::hash::hash_token;
 use http::{HeaderMap, StatusCode};
 use proto::{admin::people::AdminRole, grant::TokenHash};
 
@@ -38,61 +38,78 @@ pub(super) fn admit(
             Some(_) => {
                 "this token is not accepted: it must be one of `admin.people`, or the admin token"
             }
-            None => "an admin token is needed, or that of one of `admin.people`",
+            None if certificate.is_some() => "this certificate has no role: list it in `admin.people`, send a token with it, or set `admin.tcp.tls.client_ca_role`",
+None => "an admin token is needed, or that of one of `admin.people`",
         };
         (StatusCode::UNAUTHORIZED, why.to_owned())
     })
 }
 
-/// Whoever has this token and this certificate: a person, or else the admin with all that `admin.tcp` asks for. Comparing
-/// hashes tells nothing about a token, wherever they differ.
+/// Whoever has this token and this certificate. The role is the highest that any of them proves, so that nobody gains a role
+/// when one of their proofs is withdrawn. Comparing hashes tells nothing about a token, wherever they differ.
 pub(super) fn identify(
     state: &AdminState,
     token: Option<TokenHash>,
     certificate: Option<ClientCertificate>,
 ) -> Option<Caller> {
+    let view = state.views.load()?;
+    let access = view.admin_access.as_ref()?;
     let shown = certificate.map(|certificate| certificate.sha256);
-    let by_token = token.and_then(|_| person(state, |person| person.token == token));
-    let by_certificate = || shown.and_then(|_| person(state, |person| person.certificate == shown));
-    if let Some(person) = by_token.or_else(by_certificate) {
-        return Some(person);
-    }
-    let tcp = state.tcp.as_ref()?;
-    if tcp.token_sha256.is_some() && tcp.token_sha256 != token {
+    let mut people = view.admin_people.iter();
+    let by_token = token.and_then(|_| people.clone().find(|person| person.token == token));
+    let by_certificate = shown.and_then(|_| people.find(|person| person.certificate == shown));
+    let has_admin_token = token.is_some() && token == access.token;
+    let knows_tokens = access.has_people || access.token.is_some();
+    if token.is_some() && knows_tokens && by_token.is_none() && !has_admin_token {
         return None;
     }
-    let name = match tcp.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some()) {
-        true => {
-            let issued = certificate.filter(|certificate| certificate.is_issued)?;
+    let issued = certificate.filter(|certificate| {
+        certificate.authority.is_some() && certificate.authority == access.authority
+    });
+    let is_admin = has_admin_token && (issued.is_some() || !access.needs_certificate());
+    let of_people = by_token
+        .iter()
+        .chain(&by_certificate)
+        .map(|person| person.role);
+    let of_authority = issued.and(access.certificate_role);
+    let role = of_people
+        .chain(of_authority)
+        .chain(is_admin.then_some(AdminRole::Admin))
+        .max()?;
+    let name = match (by_token.or(by_certificate), issued) {
+        (Some(person), _) => person.name.to_string(),
+        (None, Some(issued)) => {
             let digits = issued.sha256.to_string();
-            let digits = digits.trim_start_matches("sha256:");
-            format!("certificate:{}", digits.get(..16).unwrap_or_default())
+            format!("certificate:{:.16}", digits.trim_start_matches("sha256:"))
         }
-        false => tcp.token_sha256.map(|_| "token".to_owned())?,
+        (None, None) => "token".to_owned(),
     };
-    Some(Caller {
-        name: name.into(),
-        role: AdminRole::Admin,
+    Some(Caller::new(name, role))
+}
+
+/// Like [`Caller::require`], and records a refusal.
+pub(super) fn require(
+    state: &AdminState,
+    caller: &Caller,
+    role: AdminRole,
+    path: &str,
+) -> Result<(), AdminError> {
+    caller.require(role).inspect_err(|(status, _)| {
+        let mut rejection = proto::audit::Rejection::new(
+            crate::clock::now().unix_ms,
+            "admin_role",
+            None,
+            path,
+            status.as_u16(),
+        );
+        rejection.by = Some(caller.name.to_string());
+        state.audit.count_rejection(rejection);
     })
 }
 
-/// Whoever was given this name earlier, with the role of this moment; none: the name no longer opens anything.
-pub(super) fn named(state: &AdminState, name: &str) -> Option<Caller> {
-    match name {
-        "local" => Some(Caller::local(None)),
-        "token" => identify(state, state.tcp.as_ref()?.token_sha256, None),
-        _ => match name.strip_prefix("uid:") {
-            Some(uid) => Some(Caller::local(Some(uid.parse().ok()?))),
-            None => person(state, |person| *person.name == *name),
-        },
-    }
-}
-
-fn person(state: &AdminState, is_wanted: impl Fn(&AdminPerson) -> bool) -> Option<Caller> {
-    let view = state.views.load()?;
-    let person = view.admin_people.iter().find(|person| is_wanted(person))?;
-    Some(Caller {
-        name: person.name.clone(),
-        role: person.role,
-    })
+/// The process of this machine that was given this name earlier.
+pub(super) fn local_named(name: &str) -> Option<Caller> {
+    Some(Caller::local(Some(
+        name.strip_prefix("uid:")?.parse().ok()?,
+    )))
 }

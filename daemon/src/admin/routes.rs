@@ -95,7 +95,11 @@ macro_rules! handlers {
         $(impl Handler for $request {
             #[allow(unused_variables, reason = "not every call needs all three")]
             async fn handle(self, $state: &AdminState, $caller: &Caller, $body: Bytes) -> Result<Self::Reply, AdminError> {
-                $caller.require(Self::ROLE)?;
+                match Self::FORM {
+                    // Pages try to read what they could show.
+                    Form::Get => $caller.require(Self::ROLE)?,
+                    Form::Post | Form::Document => people::require($state, $caller, Self::ROLE, Self::PATH)?,
+                }
                 let $name = self;
                 let reply: Self::Reply = $reply;
                 Ok(reply)
@@ -105,7 +109,7 @@ macro_rules! handlers {
         async fn route(state: &AdminState, caller: &Caller, head: &Parts, body: Bytes) -> Result<AdminReply, AdminError> {
             match head.uri.path() {
                 $(<$request as AdminCall>::PATH => {
-                    caller.require(<$request as AdminCall>::ROLE)?;
+                    people::require(state, caller, <$request as AdminCall>::ROLE, head.uri.path())?;
                     let request: $request = read(head, &body)?;
                     Ok(json(&Box::pin(request.handle(state, caller, body)).await?))
                 })+
@@ -178,6 +182,7 @@ handlers! { state, caller, body;
 
     admin::approvals::GetApprovals as request => super::approvals::list(state, caller, request).await?;
     admin::approvals::GetApproval as request => super::approvals::show(state, caller, request).await?;
+    admin::approvals::GetArguments as request => super::approvals::arguments(state, caller, &request)?;
     admin::approvals::AnswerApproval as request => super::approvals::answer(state, caller, request).await?;
 
     admin::stop::GetStops as _ => admin::stop::Stops { stops: stop::list(state) };
@@ -194,6 +199,8 @@ handlers! { state, caller, body;
     GetCluster as _ => cluster::status(state).await;
     NewToken as request => cluster::token(state, caller, request).await?;
     Remove as request => cluster::remove(state, caller, request).await?;
+    admin::members::Forget as request => super::departures::forget(state, caller, request).await?;
+    admin::members::GetClock as _ => cluster::clock(state);
     Snapshot as request => cluster::snapshot(state, caller, request).await?;
     AcceptClock as _ => cluster::accept_clock(state, caller).await?;
 }
@@ -267,7 +274,10 @@ async fn reload_files(state: &AdminState) -> Result<Reloaded, AdminError> {
         replied.await.ok()
     };
     match timeout(RELOAD_WAIT, reloaded).await {
-        Ok(Some(Ok(revision))) => Ok(Reloaded { revision }),
+        Ok(Some(Ok(revision))) => Ok(Reloaded {
+            revision,
+            needs_restart: state.reload_state.needs_restart(),
+        }),
         Ok(Some(Err(why))) => Err((StatusCode::UNPROCESSABLE_ENTITY, why)),
         Ok(None) => Err((
             StatusCode::SERVICE_UNAVAILABLE,

@@ -52,7 +52,8 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
             .chain(slow_disk.map(|slow| format!("SLOW DISK: {slow}")))
             .collect(),
         stops,
-        reload_error: state.reload_error.get(),
+        reload_error: state.reload_state.error(),
+        needs_restart: state.reload_state.needs_restart(),
         control: view.as_deref().map(|view| cluster_view(state, view)),
         node,
         used_up,
@@ -338,6 +339,7 @@ pub(super) mod tests {
             policies: BTreeMap::new(),
             policy_texts: Arc::default(),
             admin_people: Arc::default(),
+            admin_access: None,
             stops: None,
             control: 0,
             unresolved: Arc::default(),

@@ -158,13 +158,14 @@ pub(super) async fn wait(state: &AdminState, version: u64) -> Result<Done, Admin
 
 async fn confirm(state: &AdminState, version: u64) -> Confirmed {
     let request = AwaitStops { version };
-    let (own, others) = tokio::join!(
+    let (own, others, strays) = tokio::join!(
         wait(state, version),
-        fleet::ask(state, &request, CONFIRM_WAIT)
+        fleet::ask(state, &request, CONFIRM_WAIT),
+        super::departures::unconfirmed(state)
     );
     let mut confirmed = Confirmed {
         confirmed: others.replies.into_iter().map(|(node, _)| node).collect(),
-        unheard: others.unheard,
+        unheard: [others.unheard, strays].concat(),
         remarks: Vec::new(),
     };
     let node = state.cluster.name().to_owned();
@@ -344,5 +345,5 @@ fn shown(stop: &Stop) -> api::Stop {
 }
 
 fn now_ms(state: &AdminState) -> u64 {
-    state.freshness.expiry_ms(clock::now())
+    state.cluster.ledger_ms(clock::now())
 }

@@ -3,6 +3,7 @@
 use super::{show::tests::sample, *};
 use crate::hash::hash_token;
 use crate::settings::{AdminTcp, AuditFile, AuditSettings, AuditSink, TlsFiles};
+use crate::view::AdminAccess;
 use bytes::Bytes;
 use http::Method;
 use proto::{
@@ -36,18 +37,19 @@ struct Running {
 }
 
 impl Running {
-    fn start(tcp: Option<AdminTcp>) -> Self {
+    fn start(tcp: Option<(AdminTcp, AdminAccess)>) -> Self {
         Self::start_in(tempfile::tempdir().unwrap(), tcp)
     }
 
-    fn start_in(dir: TempDir, tcp: Option<AdminTcp>) -> Self {
+    fn start_in(dir: TempDir, tcp: Option<(AdminTcp, AdminAccess)>) -> Self {
+        let (tcp, access) = tcp.unzip();
         let settings = AdminSettings {
             unix: Some(socket(&dir)),
             tcp,
         };
         let listeners = Listeners::open(&settings).unwrap();
         let address = listeners.address();
-        let (state, reloads) = state(&dir, settings.tcp);
+        let (state, reloads) = state(&dir, access);
         let (stop, stopped) = watch::channel(false);
         let served = tokio::spawn(listeners.serve(state.clone(), stopped));
         Self {
@@ -74,7 +76,10 @@ fn socket(dir: &TempDir) -> PathBuf {
     dir.path().join("run/admin.sock")
 }
 
-fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
+fn state(
+    dir: &TempDir,
+    access: Option<AdminAccess>,
+) -> (Arc<AdminState>, mpsc::Receiver<ViewRequest>) {
     let sink = AuditSink::File(AuditFile {
         path: dir.path().join("audit.jsonl"),
         rotate_bytes: 1 << 20,
@@ -84,7 +89,10 @@ fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiv
         retain_required: false,
     });
     let views = Arc::new(ActiveView::default());
-    views.activate(Arc::new(sample()));
+    views.activate(Arc::new(crate::view::View {
+        admin_access: access.map(Arc::new),
+        ..sample()
+    }));
     let (reload, reloads) = mpsc::channel(1);
     let metrics = Metrics::new();
     let sampler = crate::figures::Sampler::new(metrics.clone(), views.clone());
@@ -95,21 +103,20 @@ fn state(dir: &TempDir, tcp: Option<AdminTcp>) -> (Arc<AdminState>, mpsc::Receiv
         freshness: Arc::new(Freshness::new(LONG)),
         cluster: ::cluster::handle::Handle::disconnected(crate::clock::now()),
         data_dir: dir.path().to_owned(),
-        tcp,
         identities: Arc::default(),
         limiter: Arc::new(Limiter::new(
             ::cluster::handle::Handle::disconnected(crate::clock::now()),
             16,
             Arc::new(crate::clock::now),
         )),
-        audit: Audit::start(AuditSettings { sink, queue: 8 }).unwrap(),
+        audit: Audit::start(AuditSettings { sink, queue: 8 }, None).unwrap(),
         approvals: Arc::new(ApprovalStore::in_directory(dir.path().to_owned())),
         peers: Peers::none().into(),
         metrics,
         figures: FleetFigures::new(sampler),
         servers: Servers::new(stdio.into()),
         manager: reload,
-        reload_error: Arc::default(),
+        reload_state: Arc::default(),
         pages: None,
         started: Instant::now(),
         draining: Arc::default(),
@@ -303,14 +310,21 @@ async fn a_stale_socket_is_replaced_and_one_that_answers_is_not() {
 #[tokio::test]
 async fn over_tcp_a_token_is_needed_even_on_loopback() {
     let hash = |token: &str| hash_token(token.as_bytes());
-    let tcp = |address: &str, token_sha256| AdminTcp {
-        address: address.parse().unwrap(),
-        tls: None,
-        token_sha256,
+    let tcp = |address: &str, token| {
+        (
+            AdminTcp {
+                address: address.parse().unwrap(),
+                tls: None,
+            },
+            AdminAccess {
+                token,
+                ..AdminAccess::default()
+            },
+        )
     };
     let settings = AdminSettings {
         unix: None,
-        tcp: Some(tcp("0.0.0.0:0", Some(hash("t")))),
+        tcp: Some(tcp("0.0.0.0:0", Some(hash("t"))).0),
     };
     assert!(Listeners::open(&settings).is_err(), "{settings:?}");
     let without_proofs = Running::start(Some(tcp("127.0.0.1:0", None)));
@@ -361,11 +375,19 @@ async fn over_mutual_tls_only_a_client_of_the_authority_is_accepted() {
         client_required: true,
     };
     let address = "127.0.0.1:0".parse().unwrap();
-    let running = Running::start(Some(AdminTcp {
-        address,
-        tls: Some(tls),
-        token_sha256: None,
-    }));
+    let access = AdminAccess {
+        tls: Some(tls.clone()),
+        authority: Some(hash_token(ours.pem().as_bytes())),
+        certificate_role: Some(proto::admin::people::AdminRole::Admin),
+        ..AdminAccess::default()
+    };
+    let running = Running::start(Some((
+        AdminTcp {
+            address,
+            tls: Some(tls),
+        },
+        access,
+    )));
 
     let mut roots = rustls::RootCertStore::empty();
     roots.add(ours.der().clone()).unwrap();

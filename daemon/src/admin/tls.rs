@@ -3,7 +3,12 @@
 //! A client's certificate counts in two ways. One of `admin.people` is known by its hash, whoever issued it; any other must
 //! be of the listener's authority.
 
-use crate::{hash::hash_token, settings::TlsFiles, tls, view::ActiveView};
+use crate::{
+    hash::hash_token,
+    settings::TlsFiles,
+    tls,
+    view::{ActiveView, AdminAccess},
+};
 use proto::grant::TokenHash;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
@@ -27,14 +32,16 @@ const READ_AGAIN: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClientCertificate {
     pub sha256: TokenHash,
-    /// The listener's authority has issued it.
-    pub is_issued: bool,
+    /// The [`AdminAccess::authority`] that has issued it. A reload may replace that before the request comes.
+    pub authority: Option<TokenHash>,
 }
 
 /// Makes acceptors from files that may change.
 pub(super) struct Certificates {
     files: TlsFiles,
     views: Arc<ActiveView>,
+    /// What the view had when the files were last read.
+    access: Option<Arc<AdminAccess>>,
     acceptor: Acceptor,
     read: Instant,
 }
@@ -43,18 +50,31 @@ impl Certificates {
     /// Reads the files. Errors name the file.
     pub(super) fn read(files: TlsFiles, views: Arc<ActiveView>) -> anyhow::Result<Self> {
         Ok(Self {
-            acceptor: Acceptor::new(&files, &views)?,
+            acceptor: Acceptor::new(&files, None, &views)?,
+            access: None,
             read: Instant::now(),
             files,
             views,
         })
     }
 
-    /// The acceptor; files older than a minute are read again, and the old ones stay when that fails.
+    /// The acceptor. The files are read again after a reload and every minute, and the old ones stay when that fails.
     pub(super) fn acceptor(&mut self) -> Acceptor {
-        if self.read.elapsed() >= READ_AGAIN {
+        let access = self.views.load().and_then(|view| view.admin_access.clone());
+        let is_reloaded = access.as_ref().map(Arc::as_ptr) != self.access.as_ref().map(Arc::as_ptr);
+        if is_reloaded || self.read.elapsed() >= READ_AGAIN {
             self.read = Instant::now();
-            match Acceptor::new(&self.files, &self.views) {
+            self.access = access;
+            let access = self.access.as_deref();
+            // Whether the listener has TLS at all changes only with a restart.
+            let files = access
+                .and_then(|access| access.tls.as_ref())
+                .unwrap_or(&self.files);
+            match Acceptor::new(
+                files,
+                access.and_then(|access| access.authority),
+                &self.views,
+            ) {
                 Ok(acceptor) => self.acceptor = acceptor,
                 Err(error) => tracing::warn!("admin: {error:#}; the certificates read before stay"),
             }
@@ -64,10 +84,19 @@ impl Certificates {
 }
 
 #[derive(Clone)]
-pub(super) struct Acceptor(TlsAcceptor, Arc<Verifier>);
+pub(super) struct Acceptor {
+    tls: TlsAcceptor,
+    verifier: Arc<Verifier>,
+    /// The [`AdminAccess::authority`] for which it was made.
+    authority: Option<TokenHash>,
+}
 
 impl Acceptor {
-    fn new(files: &TlsFiles, views: &Arc<ActiveView>) -> anyhow::Result<Self> {
+    fn new(
+        files: &TlsFiles,
+        authority_hash: Option<TokenHash>,
+        views: &Arc<ActiveView>,
+    ) -> anyhow::Result<Self> {
         let authority = files.client_ca.as_deref();
         let authority = authority.map(|file| tls::client_verifier(file, true));
         let verifier = Arc::new(Verifier {
@@ -76,21 +105,25 @@ impl Acceptor {
             algorithms: crypto::aws_lc_rs::default_provider().signature_verification_algorithms,
         });
         let config = tls::server_config_with(files, &[b"http/1.1"], verifier.clone())?;
-        Ok(Self(config.into(), verifier))
+        Ok(Self {
+            tls: config.into(),
+            verifier,
+            authority: authority_hash,
+        })
     }
 
     pub(super) async fn accept(
         &self,
         stream: TcpStream,
     ) -> io::Result<(TlsStream<TcpStream>, Option<ClientCertificate>)> {
-        let stream = self.0.accept(stream).await?;
+        let stream = self.tls.accept(stream).await?;
         let chain = stream.get_ref().1.peer_certificates();
         let shown = chain.and_then(<[_]>::split_first).map(|(own, others)| {
             // The handshake may have accepted it as a person's, who can be removed before the request comes.
-            let verified = self.1.by_authority(own, others, UnixTime::now());
+            let verified = self.verifier.by_authority(own, others, UnixTime::now());
             ClientCertificate {
                 sha256: hash_token(own.as_ref()),
-                is_issued: verified.is_ok(),
+                authority: verified.ok().and(self.authority),
             }
         });
         Ok((stream, shown))
@@ -130,7 +163,7 @@ impl ClientCertVerifier for Verifier {
         self.authority.is_some() || self.people().iter().any(Option::is_some)
     }
 
-    /// People with a token need no certificate: one of the authority would make them admin.
+    /// People with a token need no certificate.
     fn client_auth_mandatory(&self) -> bool {
         self.authority.is_some() && self.people().is_empty()
     }

@@ -7,12 +7,16 @@ use super::{
     guard::Caller,
     names::{self, Limits},
 };
+use crate::audit::read::{Cursor, when};
 use crate::{
     audit::read::{Census, Question, Trail, merge},
     clock,
 };
+use ::cluster::wire::Departure;
 use http::StatusCode;
+use jiff::tz::TimeZone;
 use proto::{
+    admin::Unheard,
     admin::{
         AdminCall,
         trail::{
@@ -21,6 +25,7 @@ use proto::{
         },
     },
     limit::{Identity, Scale},
+    time::{parse_rfc3339, rfc3339},
 };
 use std::time::{Duration, Instant};
 use tokio::{join, sync::Semaphore, task::spawn_blocking};
@@ -30,6 +35,8 @@ const READ_TIME: Duration = Duration::from_secs(2);
 /// How long other nodes are waited for.
 const PATIENCE: Duration = Duration::from_secs(5);
 
+/// Most removed nodes that a reply names.
+const DEPARTED_MAX: usize = 20;
 /// Readings at once: each takes a thread and some megabytes.
 static READERS: Semaphore = Semaphore::const_new(4);
 
@@ -40,7 +47,16 @@ pub(super) async fn find(
 ) -> Result<AuditPage, AdminError> {
     let question = Question::new(&query).map_err(bad)?;
     let (now_ms, asked) = (clock::now().unix_ms, GetAuditPart(query));
-    let (own, others) = join!(part(state, &asked), others(state, &asked, asked.0.local));
+    let is_following = asked
+        .0
+        .after
+        .as_deref()
+        .is_some_and(|after| after != Cursor::START);
+    let (own, others, departed) = join!(
+        part(state, &asked),
+        others(state, &asked, asked.0.local),
+        departed(state, asked.0.local || is_following)
+    );
     let mut parts = vec![(own_name(state), own?)];
     parts.extend(others.replies);
     let mut page = off_thread(move || {
@@ -57,8 +73,20 @@ pub(super) async fn find(
         page
     })
     .await?;
-    page.is_partial |= !others.unheard.is_empty();
     page.unheard = others.unheard;
+    let oldest = page
+        .lines
+        .last()
+        .filter(|_| page.older.is_some())
+        .and_then(|line| parse_rfc3339(&line.time).ok());
+    name_departed(
+        departed,
+        asked.0.since.as_deref(),
+        oldest,
+        &mut page.unheard,
+        &mut page.remarks,
+    );
+    page.is_partial |= !page.unheard.is_empty();
     Ok(page)
 }
 
@@ -98,7 +126,7 @@ pub(super) async fn usage(
         limit: None,
         ..query.clone()
     };
-    let (own, others) = join!(own, others(state, &asked, false));
+    let (own, others, departed) = join!(own, others(state, &asked, false), departed(state, false));
     totals.add(&own_name(state), own?);
     let mut usage = off_thread(move || {
         for (node, usage) in others.replies {
@@ -110,9 +138,53 @@ pub(super) async fn usage(
     usage
         .remarks
         .extend(usage.more.then(|| SEARCH_GOES_ON.into()));
-    usage.is_partial |= !others.unheard.is_empty();
     usage.unheard = others.unheard;
+    name_departed(
+        departed,
+        asked.since.as_deref(),
+        None,
+        &mut usage.unheard,
+        &mut usage.remarks,
+    );
+    usage.is_partial |= !usage.unheard.is_empty();
     Ok(usage)
+}
+
+async fn departed(state: &AdminState, is_skipped: bool) -> Vec<Departure> {
+    match is_skipped {
+        true => Vec::new(),
+        // Without a leader some node is not heard either, which makes the answer partial.
+        false => state.cluster.departures().await.unwrap_or_default(),
+    }
+}
+
+/// Names the nodes that have taken records with them. Only a question that names its span is answered partially because of
+/// them; any other would be for ever. `oldest_ms` is how far such an answer goes back.
+fn name_departed(
+    mut departed: Vec<Departure>,
+    since: Option<&str>,
+    oldest_ms: Option<u64>,
+    unheard: &mut Vec<Unheard>,
+    remarks: &mut Vec<String>,
+) {
+    let since_ms = since.and_then(|since| when::parse(since.trim(), &TimeZone::UTC).ok());
+    departed.retain(|known| known.may_serve || Some(known.removed_ms) >= since_ms.or(oldest_ms));
+    departed.sort_by_key(|known| std::cmp::Reverse(known.removed_ms));
+    let more = departed.len().saturating_sub(DEPARTED_MAX);
+    remarks.extend((more > 0).then(|| format!("{more} more nodes were removed in this time")));
+    for known in departed.into_iter().take(DEPARTED_MAX) {
+        let why = format!(
+            "it was removed from the cluster at {}, and only its own trail has them",
+            rfc3339(known.removed_ms)
+        );
+        match since_ms {
+            Some(_) => unheard.push(Unheard {
+                node: known.name,
+                why,
+            }),
+            None => remarks.push(format!("the records of {} are missing: {why}", known.name)),
+        }
+    }
 }
 
 /// Lines know a limit by its hash alone.

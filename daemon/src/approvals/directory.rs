@@ -1,7 +1,9 @@
 //! The approvals of `wrap`, in a file of its state directory. A change locks it, reads it and replaces it.
 
 use crate::{clock, file};
-use proto::approval::{APPROVALS_MAX, Approval, Approvals, Change, Page, Query, Refusal};
+use proto::approval::{
+    APPROVALS_MAX, Approval, ApprovalId, Approvals, Change, Details, Page, Query, Refusal,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, TryLockError},
@@ -12,7 +14,8 @@ use std::{
 };
 
 const FILE: &str = "approvals.json";
-const VERSION: u32 = 1;
+/// Version 2 adds `details`.
+const VERSION: u32 = 2;
 /// Longest file: an approval takes less than 128 KiB, even with every character escaped.
 const FILE_BYTES_MAX: u64 = APPROVALS_MAX as u64 * (128 << 10);
 /// How long a change waits for the lock. Its holder may have been suspended.
@@ -28,6 +31,8 @@ struct Versioned {
 struct Stored {
     version: u32,
     approvals: Vec<Approval>,
+    #[serde(default)]
+    details: Vec<(ApprovalId, Details)>,
 }
 
 pub(super) fn read(directory: &Path, query: Query) -> io::Result<Page> {
@@ -35,8 +40,7 @@ pub(super) fn read(directory: &Path, query: Query) -> io::Result<Page> {
 }
 
 pub(super) fn change(directory: &Path, change: &Change) -> io::Result<Result<Approval, Refusal>> {
-    let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(directory)?;
+    make_private(directory)?;
     let _lock = locked(&directory.join("approvals.lock"))?;
     let mut approvals = load(directory)?;
     let before = approvals.hash();
@@ -54,9 +58,11 @@ fn load(directory: &Path) -> io::Result<Approvals> {
     };
     let damaged = |_| io::Error::other(format!("{FILE} is damaged; delete it to be asked anew"));
     match serde_json::from_slice(&bytes).map_err(damaged)? {
-        Versioned { version: VERSION } => {
+        Versioned {
+            version: 1..=VERSION,
+        } => {
             let stored: Stored = serde_json::from_slice(&bytes).map_err(damaged)?;
-            Ok(stored.approvals.into_iter().collect())
+            Ok(Approvals::from_iter(stored.approvals).with_details(stored.details))
         }
         Versioned { version } => Err(io::Error::other(format!(
             "a newer Tollgate wrote {FILE}, in format {version}; upgrade this one, or give it another --state"
@@ -69,6 +75,7 @@ fn save(directory: &Path, approvals: &Approvals) -> io::Result<()> {
     let stored = Stored {
         version: VERSION,
         approvals: approvals.entries().cloned().collect(),
+        details: approvals.details().collect(),
     };
     let beside = directory.join("approvals.new");
     let mut file = private().truncate(true).open(&beside)?;
@@ -94,7 +101,14 @@ fn locked(path: &Path) -> io::Result<File> {
     }
 }
 
-fn private() -> OpenOptions {
+pub(super) fn make_private(directory: &Path) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+}
+
+pub(super) fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).create(true).mode(0o600);
     options

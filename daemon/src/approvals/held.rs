@@ -2,7 +2,7 @@
 //! [`proto::held`] decides what each answer means.
 
 use super::store::{ApprovalError, ApprovalStore, SpentApproval};
-use crate::{clock, hash::sha256, seal::Sealer};
+use crate::{clock, hash::sha256, seal::Sealer, view::ActiveView};
 use futures_util::future::select_all;
 use proto::{
     admit::QUESTION_LIFE_MS,
@@ -18,6 +18,9 @@ use tokio::runtime::Handle;
 pub const HELD_MAX: usize = 256;
 /// How often one request reads its approvals at most: once for each answer, and after each race for a yes.
 const READS_MAX: usize = 64;
+/// How long a request leaves an approval to an equal one that came later. Some clients repeat a call after their own timeout
+/// and keep the first connection open, and only the later request would be read.
+const NEWER_FIRST: Duration = Duration::from_secs(1);
 
 impl Hashes for Sealer {
     fn keyed(&self, parts: &[&[u8]]) -> [u8; 32] {
@@ -128,6 +131,7 @@ pub enum Settled<'a> {
 /// One request of a held call.
 pub struct Waiter<'a> {
     pub store: &'a Arc<ApprovalStore>,
+    pub views: &'a ActiveView,
     pub request: RequestId,
     /// The client shows forms to its user, and can be asked now.
     pub can_confirm: bool,
@@ -154,6 +158,7 @@ impl Waiter<'_> {
         }
         let mut patience = pin!(patience);
         let mut failure = ApprovalError::Refused(Refusal::Is(State::Used));
+        let mut asks = Vec::new();
         for _ in 0..READS_MAX {
             let approvals = match self.approvals(call, progress).await {
                 Ok(approvals) => approvals,
@@ -162,6 +167,13 @@ impl Waiter<'_> {
                     break;
                 }
             };
+            let last_asks: Vec<_> = approvals
+                .iter()
+                .map(|approval| approval.details.last_ask)
+                .collect();
+            if asks.is_empty() {
+                asks.clone_from(&last_asks);
+            }
             match call.standing(&approvals, self.names_approvals) {
                 Standing::Over(id, notice) => return Settled::Over(Some(id), notice),
                 Standing::Open(id, notice) => {
@@ -172,6 +184,10 @@ impl Waiter<'_> {
                         () = &mut patience => return Settled::Open(id, notice),
                         _ = select_all(answers) => {}
                     }
+                }
+                Standing::Approved if asks != last_asks => {
+                    asks = last_asks;
+                    tokio::time::sleep(NEWER_FIRST).await;
                 }
                 Standing::Approved => match self.spend(&approvals).await {
                     Ok(yes) => return Settled::Cleared(yes),
@@ -198,13 +214,13 @@ impl Waiter<'_> {
             if let Some(id) = progress.approval(inquiry.fingerprint)
                 && let Ok(known) = self.store.get(id).await
                 && known.fingerprint == inquiry.fingerprint
+                && known.covers(&inquiry.terms)
             {
+                self.store.keep_arguments(inquiry).await?;
                 approvals.push(known);
                 continue;
             }
-            let life = Duration::from_millis(inquiry.life_ms);
-            let question = inquiry.question.clone();
-            let asked = self.store.ask(inquiry.fingerprint, question, life).await?;
+            let asked = self.store.ask(inquiry).await?;
             progress.note_approval(inquiry.fingerprint, asked.id);
             if asked.state == State::Open {
                 (self.announce)(&asked);
@@ -216,6 +232,13 @@ impl Waiter<'_> {
 
     /// Spends all or none. In a task of its own, a yes that is spent just as the client leaves is given back.
     async fn spend(&self, approvals: &[Approval]) -> Result<SpentApprovals, ApprovalError> {
+        for approval in approvals {
+            if let Some(view) = self.views.load()
+                && self.store.retract_withdrawn(approval, &view).await?
+            {
+                return Err(Refusal::Is(State::Open).into());
+            }
+        }
         let (mut yes, request) = (SpentApprovals::new(self.store), self.request);
         let all: Vec<(ApprovalId, Fingerprint)> = (approvals.iter())
             .map(|approval| (approval.id, approval.fingerprint))

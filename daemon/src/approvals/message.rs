@@ -48,6 +48,11 @@ fn slack(approval: &Approval, link: Option<String>) -> Value {
     let plain = |text: String| json!({ "type": "plain_text", "text": text, "emoji": false });
     let section = |text: Value| json!({ "type": "section", "text": text });
     let mut blocks = vec![section(plain(asks.clone()))];
+    blocks.extend(
+        approval
+            .repeat_warning()
+            .map(|warning| section(plain(warning))),
+    );
     let arguments = approval.arguments.as_deref().map(printable::lines);
     blocks.extend(arguments.map(|arguments| section(plain(escaped(&arguments)))));
     blocks.extend(link.map(|link| {

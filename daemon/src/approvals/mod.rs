@@ -1,12 +1,16 @@
 //! Calls that wait for a person's yes: `store` keeps them, in the cluster or in a `directory`, and `notify` sends
-//! webhooks a `message` for each. `held` gets the answers that one call needs.
+//! webhooks a `message` for each. `held` gets the answers that one call needs. `large` keeps the arguments that do not fit
+//! into an approval, and `withdrawn` closes what has lost its grant, its server or its approver.
 
 mod directory;
 mod held;
+mod large;
 mod message;
 mod notify;
 mod store;
+mod withdrawn;
 
 pub use held::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter};
 pub use notify::notify;
 pub use store::{ApprovalError, ApprovalStore, SpentApproval};
+pub use withdrawn::{Withdrawals, proof, target};

@@ -1,13 +1,18 @@
 //! Where approvals are asked for, answered and spent.
 
-use super::directory;
+use super::{
+    directory,
+    large::{self, LargeArguments},
+};
 use crate::{clock, lock};
 use cluster::handle::{Error, Handle};
+use proto::{approval::Approver, grant::TokenHash, held::Inquiry, id::NodeId};
 use proto::{
-    approval::{Answer, Approval, ApprovalId, Change, Fingerprint, Page, Query, Question, Refusal},
+    approval::{Answer, Approval, ApprovalId, Change, Fingerprint, Page, Query, Refusal},
     command::MemberRefusal,
     id::RequestId,
 };
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{
     io,
     path::PathBuf,
@@ -42,7 +47,7 @@ impl ApprovalError {
 fn cluster_problem(error: &Error) -> String {
     match error {
         Error::Member(MemberRefusal::Rules) => {
-            "approvals need a newer release on every voter of the cluster".into()
+            "this approval needs a newer release on every voter of the cluster".into()
         }
         Error::Unreachable => "the cluster's leader did not reply".into(),
         other => other.to_string(),
@@ -68,6 +73,9 @@ pub struct ApprovalStore {
     /// The approvals that were open at the last look, and when that began.
     open: Mutex<Option<(Instant, Vec<ApprovalId>)>>,
     looking: tokio::sync::Mutex<()>,
+    large: LargeArguments,
+    /// Some approval that this node has asked for, or has taken an answer to, may be pending.
+    may_have_pending: AtomicBool,
 }
 
 impl ApprovalStore {
@@ -85,29 +93,129 @@ impl ApprovalStore {
             backing,
             open: Mutex::default(),
             looking: tokio::sync::Mutex::default(),
+            large: LargeArguments::default(),
+            may_have_pending: AtomicBool::new(true),
         }
     }
 
-    /// The approval that answers this fingerprint now: open, approved or refused. If there is none, one is opened.
-    pub async fn ask(
-        &self,
-        fingerprint: Fingerprint,
-        question: Arc<Question>,
-        life: Duration,
-    ) -> Result<Approval, ApprovalError> {
-        let change = Change::Ask {
-            id: ApprovalId::new(u32::from_le_bytes(clock::random())),
+    /// In a directory there are no nodes, and this is zero.
+    pub fn node(&self) -> NodeId {
+        match &self.backing {
+            Backing::Cluster(handle) => handle.node(),
+            Backing::Directory(_) => NodeId(0),
+        }
+    }
+
+    /// The version of the control plane that this node has read.
+    pub(super) fn control_version(&self) -> u64 {
+        match &self.backing {
+            Backing::Cluster(handle) if handle.freshness().borrow().asked_ns == 0 => u64::MAX,
+            Backing::Cluster(handle) => handle.control().borrow().version(),
+            Backing::Directory(_) => 0,
+        }
+    }
+
+    pub(super) fn note_pending(&self) {
+        self.may_have_pending.store(true, Relaxed);
+    }
+
+    pub(super) fn take_may_have_pending(&self) -> bool {
+        self.may_have_pending.swap(false, Relaxed)
+    }
+
+    pub(super) fn sweep(&self) {
+        self.large.sweep();
+    }
+
+    async fn keeps_details(&self) -> Result<bool, Error> {
+        match &self.backing {
+            Backing::Cluster(handle) => handle.keeps_details().await,
+            Backing::Directory(_) => Ok(true),
+        }
+    }
+
+    /// The approval that answers this inquiry now: open, approved or refused. If there is none, one is opened.
+    pub async fn ask(&self, inquiry: &Inquiry) -> Result<Approval, ApprovalError> {
+        self.keep_arguments(inquiry).await?;
+        let id = ApprovalId::new(u32::from_le_bytes(clock::random()));
+        let Inquiry {
             fingerprint,
             question,
-            life_ms: u64::try_from(life.as_millis()).unwrap_or(u64::MAX),
+            life_ms,
+            terms,
+            ..
+        } = inquiry.clone();
+        let change = match terms.is_essential() || self.keeps_details().await? {
+            true => Change::AskWith {
+                id,
+                fingerprint,
+                question,
+                life_ms,
+                terms: terms.into(),
+            },
+            false => Change::Ask {
+                id,
+                fingerprint,
+                question,
+                life_ms,
+            },
         };
         self.change(change).await
     }
 
+    /// Keeps the arguments of an inquiry whose question has only an excerpt.
+    pub(super) async fn keep_arguments(&self, inquiry: &Inquiry) -> Result<(), ApprovalError> {
+        let Some((whole, text)) = inquiry
+            .terms
+            .whole_arguments
+            .zip(inquiry.whole_arguments.clone())
+        else {
+            return Ok(());
+        };
+        let sha256 = TokenHash(whole.sha256);
+        match &self.backing {
+            Backing::Cluster(_) => self.large.keep(
+                sha256,
+                &inquiry.question.grant,
+                text,
+                Duration::from_millis(inquiry.life_ms),
+            ),
+            Backing::Directory(path) => {
+                let path = path.clone();
+                blocking(move || large::save(&path, sha256, &text)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The large arguments with this hash, if they are kept here.
+    pub fn arguments(&self, sha256: TokenHash) -> Option<Arc<str>> {
+        match &self.backing {
+            Backing::Cluster(_) => self.large.get(sha256),
+            Backing::Directory(path) => large::load(path, sha256),
+        }
+    }
+
+    /// The answer of the user of `wrap`, whose role nothing withdraws.
     pub async fn answer(
         &self,
         id: ApprovalId,
         by: &str,
+        yes: bool,
+        note: &str,
+    ) -> Result<Approval, ApprovalError> {
+        let approver = Approver {
+            node: self.node(),
+            proof: String::new(),
+            account: None,
+        };
+        self.answer_as(id, (by, approver), yes, note).await
+    }
+
+    pub async fn answer_as(
+        &self,
+        id: ApprovalId,
+        (by, approver): (&str, Approver),
         yes: bool,
         note: &str,
     ) -> Result<Approval, ApprovalError> {
@@ -117,7 +225,15 @@ impl ApprovalStore {
             note: note.trim().to_owned(),
             nonce: u64::from_le_bytes(clock::random()),
         };
-        self.change(Change::Answer { id, answer }).await
+        self.change(match self.keeps_details().await? {
+            true => Change::AnswerAs {
+                id,
+                answer,
+                approver,
+            },
+            false => Change::Answer { id, answer },
+        })
+        .await
     }
 
     /// Spends a yes; of all who try, one succeeds. After an error the call must not be forwarded.
@@ -191,7 +307,11 @@ impl ApprovalStore {
 
     pub(super) async fn change(&self, change: Change) -> Result<Approval, ApprovalError> {
         let changed = match &self.backing {
-            Backing::Cluster(handle) => handle.change_approval(change).await?,
+            Backing::Cluster(handle) => {
+                let changed = handle.change_approval(change).await;
+                self.note_pending();
+                changed?
+            }
             Backing::Directory(path) => {
                 let path = path.clone();
                 blocking(move || directory::change(&path, &change)).await?

@@ -1,5 +1,7 @@
 //! Lines that wait for the sink: they are removed only when they are written.
 
+use super::journal::JournalSlot;
+
 /// Largest capacity that an emptied batch keeps, bytes.
 const KEPT_BYTES: usize = 256 << 10;
 
@@ -13,6 +15,10 @@ pub(super) struct Batch {
     done: usize,
     /// Bytes that are written; within line `done` after a partial write.
     pos: usize,
+    /// The entries of the journal that its lines replace.
+    pub(super) slots: Vec<JournalSlot>,
+    /// One of those entries was synced, so its line must be too.
+    pub(super) needs_sync: bool,
 }
 
 impl Batch {

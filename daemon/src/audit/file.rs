@@ -208,11 +208,14 @@ impl sink::Out for FileSink {
         self.open = None;
     }
 
-    fn sync(&mut self) -> io::Result<()> {
+    fn close(&mut self) {
         if let Some((wake, thread)) = self.removing.take() {
             drop(wake);
             let _ = thread.join();
         }
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
         self.open
             .as_ref()
             .map_or(Ok(()), |open| open.file.sync_all())

@@ -6,11 +6,13 @@
 //! ```
 //! A permit for the queue is acquired before a call is forwarded and released when the writer takes the line. The writer
 //! keeps a line until the sink has it; while the sink fails, calls are refused. `read` finds lines again, in the files or,
-//! for the other sinks, in `recent`.
+//! for the other sinks, in `recent`. The `journal` yields the lines that a killed process did not write.
 
 mod batch;
 mod directory;
 mod file;
+mod journal;
+mod permit;
 mod queue;
 pub mod read;
 mod recent;
@@ -22,8 +24,12 @@ mod suppress;
 mod syslog;
 mod writer;
 
+use batch::Batch;
 pub use directory::DirectoryTrail;
+use journal::{Journal, JournalSlot};
+pub use permit::{AuditPermit, OperationPermit};
 pub use shared_file::SharedFile;
+use std::path::Path;
 
 use crate::{
     clock,
@@ -63,18 +69,10 @@ const COMMANDS: usize = 4;
 #[derive(Clone, Debug)]
 pub struct Audit {
     rejections: mpsc::Sender<Rejection>,
-    operations: mpsc::Sender<Operation>,
+    operations: mpsc::Sender<(Operation, Option<JournalSlot>)>,
     commands: mpsc::Sender<Command>,
     shared: Arc<Shared>,
 }
-
-/// Room in the queue, acquired before a call is forwarded, so that its line cannot be lost. Dropping it releases it.
-#[derive(Debug)]
-pub struct AuditPermit(Option<Arc<Shared>>);
-
-/// Room for the line of an operator's change, acquired before the change is tried. Dropping it releases it.
-#[derive(Debug)]
-pub struct OperationPermit(mpsc::OwnedPermit<Operation>);
 
 /// There was no room within `audit_wait`, or the sink fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +82,7 @@ pub struct AuditFull;
 #[derive(Debug)]
 struct Shared {
     queue: LineQueue,
+    journal: Option<Journal>,
     /// The sink accepts lines and has room for more calls.
     ready: AtomicBool,
     refused: AtomicU64,
@@ -94,8 +93,9 @@ struct Shared {
 }
 
 impl Shared {
-    fn new(queue: usize, source: Source) -> Self {
+    fn new(queue: usize, source: Source, journal: Option<Journal>) -> Self {
         Self {
+            journal,
             queue: LineQueue::new(queue.max(1)),
             ready: AtomicBool::new(true),
             refused: AtomicU64::new(0),
@@ -113,7 +113,7 @@ impl Shared {
 
 impl Audit {
     /// Opens the sink and starts its writer. Errors: the sink cannot be opened, or the thread cannot be started.
-    pub fn start(settings: AuditSettings) -> anyhow::Result<Self> {
+    pub fn start(settings: AuditSettings, data_dir: Option<&Path>) -> anyhow::Result<Self> {
         let mut out = sink::open(settings.sink.clone(), now_ms())?;
         let source = match settings.sink {
             AuditSink::File(file) => Source::Growing(file.path),
@@ -124,12 +124,16 @@ impl Audit {
                 source
             }
         };
-        Self::start_with(out, source, settings.queue, now_ms)
+        let journal = data_dir.map(|directory| Journal::open(directory, &source, now_ms()));
+        let journal = journal
+            .transpose()
+            .context("audit: the journal in the data directory cannot be opened")?;
+        Self::start_with(out, source, settings.queue, journal, now_ms)
     }
 
     /// A trail without a sink, which gives no permits. The gateway of `tollgate wrap` records in a [`DirectoryTrail`].
     pub fn closed() -> Self {
-        let shared = Shared::new(1, Source::Memory(Arc::default()));
+        let shared = Shared::new(1, Source::Memory(Arc::default()), None);
         shared.set_ready(false);
         Self {
             rejections: mpsc::channel(1).0,
@@ -148,12 +152,14 @@ impl Audit {
         out: Box<dyn sink::Out>,
         source: Source,
         queue: usize,
+        journal: Option<(Journal, Batch)>,
         now_ms: fn() -> u64,
     ) -> anyhow::Result<Self> {
         let (rejections, rejections_taken) = mpsc::channel(REJECTIONS);
         let (operations, operations_taken) = mpsc::channel(OPERATIONS);
         let (commands, commands_taken) = mpsc::channel(COMMANDS);
-        let shared = Arc::new(Shared::new(queue, source));
+        let (journal, recovered) = journal.unzip();
+        let shared = Arc::new(Shared::new(queue, source, journal));
         let writer = Writer {
             out,
             shared: shared.clone(),
@@ -167,7 +173,7 @@ impl Audit {
             .build()?;
         std::thread::Builder::new()
             .name("audit".into())
-            .spawn(move || runtime.block_on(writer.run()))
+            .spawn(move || runtime.block_on(writer.run(recovered.unwrap_or_default())))
             .context("the audit writer's thread could not be started")?;
         Ok(Self {
             rejections,
@@ -199,13 +205,15 @@ impl Audit {
         self.shared
             .ready
             .load(Relaxed)
-            .then(|| self.try_acquire())?
+            .then(|| self.try_acquire())??
+            .with_slot()
     }
 
     /// Acquires a permit; waits at most `wait` (the bound `audit_wait`).
     pub async fn slot(&self, wait: Duration) -> Result<AuditPermit, AuditFull> {
         if self.shared.ready.load(Relaxed)
             && let Ok(Some(permit)) = timeout(wait, self.acquire()).await
+            && let Some(permit) = permit.with_slot()
         {
             return Ok(permit);
         }
@@ -216,13 +224,13 @@ impl Audit {
     fn try_acquire(&self) -> Option<AuditPermit> {
         self.hurry_if_short();
         self.shared.queue.room.try_acquire().ok()?.forget();
-        Some(AuditPermit(Some(self.shared.clone())))
+        Some(AuditPermit::new(self.shared.clone()))
     }
 
     async fn acquire(&self) -> Option<AuditPermit> {
         self.hurry_if_short();
         self.shared.queue.room.acquire().await.ok()?.forget();
-        Some(AuditPermit(Some(self.shared.clone())))
+        Some(AuditPermit::new(self.shared.clone()))
     }
 
     /// The writer waits a little, so that it is woken for many lines at once; not when the queue is nearly full.
@@ -239,9 +247,32 @@ impl Audit {
             return Err(AuditFull);
         }
         let reserved = timeout(wait, self.operations.clone().reserve_owned()).await;
-        Ok(OperationPermit(
+        Ok(OperationPermit::new(
+            self.shared.clone(),
             reserved.map_err(|_| AuditFull)?.map_err(|_| AuditFull)?,
         ))
+    }
+
+    /// Records something that has happened already, such as a sign-in. While the trail takes no lines, the log has it.
+    pub async fn note(
+        &self,
+        by: &str,
+        action: &'static str,
+        target: Option<&str>,
+        detail: Option<String>,
+    ) {
+        let Ok(permit) = self.operation_slot(CLOSE_WAIT).await else {
+            return tracing::error!(by, action, target, "audit: this could not be recorded");
+        };
+        permit.write(Operation {
+            unix_ms: now_ms(),
+            by: by.into(),
+            action,
+            target: target.map(Into::into),
+            outcome: "done",
+            version: None,
+            detail,
+        });
     }
 
     /// Records a rejection before a grant was known: never waits, 10 lines a second a reason, the rest are counted. Returns
@@ -317,30 +348,6 @@ impl Audit {
         if timeout(2 * CLOSE_WAIT, close).await.is_err() {
             tracing::error!("audit: the sink hangs; lines may be lost");
         }
-    }
-}
-
-impl AuditPermit {
-    /// Queues the record. Never waits, never fails.
-    pub fn write(mut self, record: &Record) {
-        if let Some(shared) = self.0.take() {
-            shared.queue.push(record);
-        }
-    }
-}
-
-impl Drop for AuditPermit {
-    fn drop(&mut self) {
-        if let Some(shared) = &self.0 {
-            shared.queue.room.add_permits(1);
-        }
-    }
-}
-
-impl OperationPermit {
-    /// Queues the line. Never waits, never fails.
-    pub fn write(self, operation: Operation) {
-        self.0.send(operation);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The lines of requests on their way to the writer. A line is made on the thread where its call ends, while the record is in
 //! that processor's cache. The writer takes all lines at once.
 
-use super::batch::Batch;
+use super::{batch::Batch, journal::JournalSlot};
 use crate::lock;
 use proto::audit::Record;
 use std::{cell::RefCell, sync::Mutex};
@@ -37,12 +37,14 @@ impl LineQueue {
     }
 
     /// The line takes over the caller's permit.
-    pub(super) fn push(&self, record: &Record) {
+    pub(super) fn push(&self, record: &Record, slot: Option<JournalSlot>) {
         let is_first = LINE.with_borrow_mut(|line| {
             line.clear();
             record.write_line(line);
             let mut lines = lock(&self.lines);
             lines.push(|out| out.extend_from_slice(line));
+            lines.slots.extend(slot);
+            lines.needs_sync |= record.approval.is_some();
             lines.len() == 1
         });
         if is_first {

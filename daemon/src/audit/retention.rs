@@ -59,7 +59,9 @@ impl Retention {
     pub(super) fn remove_one(&mut self) -> bool {
         let files = self.files();
         let Some((file, author)) = self.beyond_its_share(&files) else {
-            return files.first().is_some_and(|oldest| remove(oldest));
+            return files
+                .first()
+                .is_some_and(|oldest| remove(&self.closed, oldest));
         };
         let rest = self.rest_for(file, &files);
         if let Err(error) = save_others(file, author, &rest) {
@@ -67,7 +69,7 @@ impl Retention {
         }
         let grant = String::from_utf8_lossy(author);
         tracing::info!(%grant, "audit: one grant has filled most closed files, so its lines are removed first");
-        remove(file)
+        remove(&self.closed, file)
     }
 
     /// The oldest file of an author who has filled more than half of them.
@@ -159,8 +161,8 @@ fn each_line(
     Ok(())
 }
 
-fn remove(file: &Path) -> bool {
-    match fs::remove_file(file) {
+fn remove(closed: &RotatedFiles, file: &Path) -> bool {
+    match closed.remove(file) {
         Ok(()) => {
             tracing::info!(file = %file.display(), "audit: a closed file was removed");
             true

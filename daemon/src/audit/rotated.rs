@@ -70,6 +70,38 @@ impl RotatedFiles {
         Ok(files.filter(is_foreign).collect())
     }
 
+    /// Has the time at which the newest of the deleted files was closed. Its name begins with a dot, so collectors skip it.
+    fn deletions(&self) -> PathBuf {
+        self.directory.join(OsString::from_iter([
+            ".".as_ref(),
+            &*self.prefix,
+            "deleted".as_ref(),
+        ]))
+    }
+
+    pub(super) fn deleted_until_ms(&self) -> Option<u64> {
+        fs::read_to_string(self.deletions())
+            .ok()?
+            .trim()
+            .parse()
+            .ok()
+    }
+
+    /// Deletes a closed file, and notes that for readers.
+    pub(super) fn remove(&self, file: &Path) -> io::Result<()> {
+        let modified = file
+            .metadata()?
+            .modified()?
+            .duration_since(std::time::UNIX_EPOCH)
+            .unwrap_or_default();
+        let until_ms = self
+            .deleted_until_ms()
+            .unwrap_or(0)
+            .max(modified.as_millis() as u64);
+        fs::remove_file(file)?;
+        fs::write(self.deletions(), format!("{until_ms}\n"))
+    }
+
     fn name(&self, unix_ms: u64) -> PathBuf {
         let mut name = self.prefix.clone();
         name.push(rfc3339(unix_ms).replace(['-', ':'], ""));

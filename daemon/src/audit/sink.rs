@@ -27,6 +27,9 @@ pub(super) trait Out: Send {
     fn sync(&mut self) -> io::Result<()> {
         Ok(())
     }
+
+    /// Waits for work that the sink has begun in the background.
+    fn close(&mut self) {}
 }
 
 pub(super) fn open(sink: AuditSink, unix_ms: u64) -> anyhow::Result<Box<dyn Out>> {

@@ -52,7 +52,7 @@ impl TestSink {
     }
     fn start(&self, queue: usize) -> Audit {
         let source = Source::Memory(Arc::default());
-        Audit::start_with(Box::new(self.clone()), source, queue, || T0).unwrap()
+        Audit::start_with(Box::new(self.clone()), source, queue, None, || T0).unwrap()
     }
     fn requests(&self) -> Vec<u128> {
         let id = |line: &String| {
@@ -90,6 +90,8 @@ impl Out for TestSink {
 
 fn record(n: u128) -> Record {
     Record {
+        issuer: None,
+        result: None,
         request: RequestId(n),
         unix_ms: T0,
         source: None,
@@ -278,7 +280,7 @@ async fn lines_reach_a_file_and_closing_leaves_them_there() {
         min_free: 1,
         retain_required: false,
     });
-    let audit = Audit::start(AuditSettings { sink, queue: 8 }).unwrap();
+    let audit = Audit::start(AuditSettings { sink, queue: 8 }, None).unwrap();
     for n in 0..100 {
         audit.slot(LONG).await.unwrap().write(&record(n));
     }

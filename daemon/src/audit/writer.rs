@@ -1,6 +1,6 @@
 //! The writer: one thread that writes lines, and keeps those that the sink does not accept.
 
-use super::{Shared, batch::Batch, sink::Out};
+use super::{Shared, batch::Batch, journal::JournalSlot, sink::Out};
 use proto::audit::{Operation, Rejection};
 use std::{
     io,
@@ -37,7 +37,7 @@ pub(super) struct Writer {
     pub(super) out: Box<dyn Out>,
     pub(super) shared: Arc<Shared>,
     pub(super) rejections: mpsc::Receiver<Rejection>,
-    pub(super) operations: mpsc::Receiver<Operation>,
+    pub(super) operations: mpsc::Receiver<(Operation, Option<JournalSlot>)>,
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) now_ms: fn() -> u64,
 }
@@ -50,10 +50,12 @@ enum End {
 }
 
 impl Writer {
-    /// Runs until it is closed or every handle is gone.
-    pub(super) async fn run(mut self) {
-        let mut batch = Batch::default();
-        let end = self.serve(&mut batch).await;
+    /// Writes the batch, and runs until it is closed or every handle is gone.
+    pub(super) async fn run(mut self, mut batch: Batch) {
+        let end = match self.write(&mut batch, None).await {
+            Some(done) => End::Closed(done),
+            None => self.serve(&mut batch).await,
+        };
         self.shared.set_ready(false);
         let deadline = Instant::now() + CLOSE_WAIT;
         self.drain(&mut batch, deadline).await;
@@ -61,12 +63,23 @@ impl Writer {
         if lines > 0 {
             tracing::error!(lines, "audit: lines could not be written");
         }
-        if let Err(error) = self.out.sync() {
-            tracing::error!(%error, "audit: the sink could not be synced");
+        self.out.close();
+        if self.sync()
+            && lines == 0
+            && let Some(journal) = &self.shared.journal
+        {
+            journal.close();
         }
         if let End::Closed(done) = end {
             let _ = done.send(());
         }
+    }
+
+    fn sync(&mut self) -> bool {
+        let synced = self.out.sync();
+        synced
+            .inspect_err(|error| tracing::error!(%error, "audit: the sink could not be synced"))
+            .is_ok()
     }
 
     async fn serve(&mut self, batch: &mut Batch) -> End {
@@ -89,7 +102,7 @@ impl Writer {
                     self.push_suppressed(batch, Some(now_ms / 1_000));
                 }
                 Some(rejection) = self.rejections.recv() => batch.push(|out| rejection.write_line(out)),
-                Some(operation) = self.operations.recv() => batch.push(|out| operation.write_line(out)),
+                Some(operation) = self.operations.recv() => push_operation(batch, operation),
                 () = self.shared.queue.filled.notified(), if !gathering => self.shared.queue.take(batch),
                 () = self.shared.hurry.notified(), if gathering => gathering = false,
                 () = gathered.as_mut(), if gathering => gathering = false,
@@ -122,7 +135,7 @@ impl Writer {
             self.write(batch, Some(deadline)).await;
         }
         while let Ok(Some(operation)) = timeout_at(deadline, self.operations.recv()).await {
-            batch.push(|out| operation.write_line(out));
+            push_operation(batch, operation);
         }
         while let Ok(rejection) = self.rejections.try_recv() {
             batch.push(|out| rejection.write_line(out));
@@ -161,6 +174,12 @@ impl Writer {
             }
             pause = (pause * 2).min(RETRY_LAST);
         }
+        if std::mem::take(&mut batch.needs_sync) {
+            self.sync();
+        }
+        if let Some(journal) = &self.shared.journal {
+            journal.give_back(batch.slots.drain(..));
+        }
         batch.clear();
         if pause > RETRY_FIRST
             && deadline.is_none()
@@ -190,4 +209,10 @@ impl Writer {
             batch.push(|out| suppressed.write_line(out));
         }
     }
+}
+
+fn push_operation(batch: &mut Batch, (operation, slot): (Operation, Option<JournalSlot>)) {
+    batch.push(|out| operation.write_line(out));
+    batch.needs_sync |= slot.is_some();
+    batch.slots.extend(slot);
 }

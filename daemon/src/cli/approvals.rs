@@ -1,30 +1,27 @@
 //! `tollgate approvals`
 
+mod source;
+
+use self::source::Source;
 use super::{
-    status::{Gateway, print},
+    status::print,
     table::{plain, table},
 };
-use crate::approvals::ApprovalStore;
-use anyhow::{Context as _, anyhow, ensure};
 use proto::{
-    admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval, GetApprovals},
+    admin::approvals::{Approval, Approvals},
     printable,
 };
-use std::{
-    collections::HashSet,
-    io::{self, IsTerminal as _},
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{collections::HashSet, process::ExitCode, time::Duration};
 
-pub const EXAMPLES: &str = "Examples:
+pub const EXAMPLES: &str = "Without --socket, --config and --admin-url, this also has the calls that wait in your own wraps.
+
+Examples:
   tollgate approvals
   tollgate approvals show apr_7k2m4q
   tollgate approvals approve apr_7k2m4q
   tollgate approvals refuse apr_7k2m4q --note 'wrong customer'
   tollgate approvals watch
-  tollgate approvals approve apr_7k2m4q --state DIR     for tollgate wrap, which prints this line";
+  tollgate approvals approve apr_7k2m4q --state DIR     for a tollgate wrap with that --state";
 
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
 
@@ -40,15 +37,6 @@ pub struct ApprovalsArgs {
     command: Option<Command>,
 }
 
-#[derive(Debug, clap::Args)]
-struct Source {
-    #[command(flatten)]
-    gateway: Gateway,
-    /// The state directory of `tollgate wrap`, instead of a gateway
-    #[arg(long, global = true, value_name = "DIR", conflicts_with_all = ["socket", "config"])]
-    state: Option<PathBuf>,
-}
-
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     /// Show who asks, and the arguments that will be sent
@@ -58,7 +46,7 @@ enum Command {
     },
     /// Let the call through, once
     Approve(Answer),
-    /// Refuse the call, or take back a yes that is not used yet; the agent is told the note
+    /// Refuse the call, or take back an approval that is not used yet; the agent is told the note
     Refuse(Answer),
     /// Show the open approvals, and each new one as it comes
     Watch,
@@ -81,105 +69,17 @@ pub fn run(args: ApprovalsArgs) -> anyhow::Result<ExitCode> {
         None => {
             let all = source.list(args.closed)?;
             gateway.print(&all, |all| list(all, args.closed))?;
-            if all.approvals.is_empty() && source.state.is_none() && !gateway.json() {
-                remark!(
-                    "`tollgate wrap` keeps its own approvals: add the `--state` that it prints to its client's log"
-                );
-            }
         }
         Some(Command::Show { id }) => gateway.print(&source.get(id)?, details)?,
-        Some(Command::Approve(answer)) => gateway.print(&source.answer(answer, true)?, outcome)?,
-        Some(Command::Refuse(answer)) => gateway.print(&source.answer(answer, false)?, outcome)?,
+        Some(Command::Approve(answer)) => {
+            gateway.print(&source.answer(answer.id, true, answer.note)?, outcome)?
+        }
+        Some(Command::Refuse(answer)) => {
+            gateway.print(&source.answer(answer.id, false, answer.note)?, outcome)?
+        }
         Some(Command::Watch) => watch(source)?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-impl Source {
-    fn list(&self, closed: bool) -> anyhow::Result<Approvals> {
-        let mut all = self.page(closed, 0)?;
-        while all.approvals.len() < all.total as usize {
-            let page = self.page(closed, all.approvals.len() as u32)?;
-            if page.approvals.is_empty() {
-                break;
-            }
-            all.approvals.extend(page.approvals);
-        }
-        Ok(all)
-    }
-
-    fn page(&self, closed: bool, skip: u32) -> anyhow::Result<Approvals> {
-        let limit = None;
-        let request = GetApprovals {
-            closed,
-            skip,
-            limit,
-        };
-        let Some(state) = &self.state else {
-            return self.gateway.call(&request);
-        };
-        let page = at_desk(state, async |desk| Ok(desk.read(request.query()).await?))?;
-        Ok(Approvals::new(&page, true))
-    }
-
-    fn get(&self, id: String) -> anyhow::Result<Approval> {
-        let Some(state) = &self.state else {
-            return self.gateway.call(&GetApproval { id });
-        };
-        let parsed = id.parse().map_err(|why: &str| anyhow!(why))?;
-        let found = at_desk(state, async |desk| desk.get(parsed).await.context(parsed))?;
-        Ok(Approval::new(&found, true))
-    }
-
-    fn answer(&self, Answer { id, note }: Answer, yes: bool) -> anyhow::Result<Approval> {
-        let Some(state) = &self.state else {
-            return self.gateway.call(&AnswerApproval { id, yes, note });
-        };
-        let parsed = id.parse().map_err(|why: &str| anyhow!(why))?;
-        if yes {
-            confirm(&self.get(id)?)?;
-        }
-        let user = ["USER", "LOGNAME"]
-            .map(std::env::var)
-            .into_iter()
-            .flatten()
-            .next();
-        let by = user.unwrap_or_else(|| format!("uid:{}", rustix::process::getuid().as_raw()));
-        let answered = at_desk(state, async |desk| {
-            desk.answer(parsed, &by, yes, &note).await.context(parsed)
-        })?;
-        Ok(Approval::new(&answered, true))
-    }
-}
-
-fn at_desk<T>(
-    state: &Path,
-    work: impl AsyncFnOnce(ApprovalStore) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    ensure!(
-        state.is_dir(),
-        "{} is no directory: `tollgate wrap` names its state directory when a call waits",
-        state.display()
-    );
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    runtime.block_on(work(ApprovalStore::in_directory(state.to_owned())))
-}
-
-/// Nothing else tells the user from an agent of that user who has come across the command.
-fn confirm(approval: &Approval) -> anyhow::Result<()> {
-    if approval.state != "open" {
-        return Ok(());
-    }
-    ensure!(
-        io::stdin().is_terminal(),
-        "a person approves a call of `tollgate wrap`: run this in a terminal"
-    );
-    eprint!("{}\nApprove it? [y/N] ", details(approval));
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    let is_yes = ["y", "yes"].contains(&&*line.trim().to_lowercase());
-    ensure!(is_yes, "it stays open");
-    Ok(())
 }
 
 /// Outlasts a gateway's restart, once it has had a first answer.
@@ -189,7 +89,14 @@ fn watch(source: &Source) -> anyhow::Result<()> {
     remark!("waiting for calls that need approval; Ctrl-C ends this");
     loop {
         for approval in open.iter().filter(|open| !shown.contains(&open.id)) {
-            source.gateway.print(approval, details)?;
+            // A list has only an excerpt of large arguments.
+            let whole = approval
+                .is_excerpt
+                .then(|| source.get(approval.id.clone()).ok())
+                .flatten();
+            source
+                .gateway
+                .print(whole.as_ref().unwrap_or(approval), details)?;
             if !source.gateway.json() {
                 print(b"\n")?;
             }
@@ -210,7 +117,7 @@ fn watch(source: &Source) -> anyhow::Result<()> {
 fn list(all: &Approvals, closed: bool) -> String {
     match (all.approvals.is_empty(), closed) {
         (true, true) => return "no approval has ended within a day\n".into(),
-        (true, false) => return "no call waits for approval\n".into(),
+        (true, false) => return "no call waits for approval; for a wrap with a directory of its own, add --state DIR\n".into(),
         (false, _) => {}
     }
     let rows = all.approvals.iter().map(|approval| {
@@ -231,6 +138,9 @@ fn state(approval: &Approval) -> String {
     let (given, needs) = (approval.answers.len(), approval.needs);
     match approval.state == "open" && needs > 1 {
         true => format!("open, {given} of {needs}"),
+        false if approval.state == "open" && approval.repeats.is_some() => {
+            "open, REPEATED".to_owned()
+        }
         false => approval.state.clone(),
     }
 }
@@ -253,16 +163,37 @@ fn details(approval: &Approval) -> String {
             None => ("until", approval.until.clone()),
         },
     ];
+    lines.extend(
+        approval
+            .repeat_warning()
+            .map(|warning| ("REPEATED", warning)),
+    );
+    if approval.is_excerpt && approval.arguments.is_some() {
+        lines.push(("INCOMPLETE", "These are only a part of the arguments, so it cannot be approved now. They come back when the agent repeats its call.".into()));
+    }
     if !approval.by.is_empty() {
         lines.push(("may answer", approval.by.join(", ")));
     }
     lines.extend(approval.answers.iter().map(|answer| {
-        let text = format!("{} at {} {}", answer.by, answer.time, answer.note);
+        let account = answer
+            .account
+            .as_ref()
+            .map(|account| format!(" ({account})"));
+        let text = format!(
+            "{}{} at {} {}",
+            answer.by,
+            account.unwrap_or_default(),
+            answer.time,
+            answer.note
+        );
         (if answer.yes { "yes" } else { "no" }, text)
     }));
     let line = |(name, text): (&str, String)| format!("{name:<11}{}\n", plain(text.trim_end()));
-    let arguments = approval.arguments.as_deref();
-    let arguments = printable::lines(arguments.unwrap_or("(for the role approver)"));
+    let arguments = approval
+        .arguments
+        .as_deref()
+        .map(proto::held::arguments::readable);
+    let arguments = printable::lines(arguments.as_deref().unwrap_or("(for the role approver)"));
     let indented = arguments.trim_end().replace('\n', "\n           ");
     lines.into_iter().map(line).collect::<String>() + &format!("arguments  {indented}\n")
 }

@@ -17,7 +17,7 @@ use std::{io, path::PathBuf, process::ExitCode, thread::sleep, time::Duration};
 pub const EXAMPLES: &str =
     "Asks all nodes of a running gateway; files, --state and --wrap need none. Names may have a *.
 Times are local: 15m, 1h, 7d, today, yesterday, 09:30, 2031-03-01, or RFC 3339.
-Exits with 1 if a node did not answer or a file cannot be read.
+Exits with 1 if records of that time are missing.
 
 Examples:
   tollgate audit --tool 'delete_*' --since yesterday --until today
@@ -62,8 +62,11 @@ pub struct AuditArgs {
     /// Only what was denied or rejected
     #[arg(long)]
     denied: bool,
+    /// Only calls that ended in an error of the tool, the server or the gateway, or whose end is unknown
+    #[arg(long, conflicts_with = "denied")]
+    failed: bool,
     /// Only the changes of operators
-    #[arg(long, conflicts_with_all = ["grant", "server", "tool", "denied", "request", "by"])]
+    #[arg(long, conflicts_with_all = ["grant", "server", "tool", "denied", "failed", "request", "by"])]
     changes: bool,
     /// Only what arrived at this time or later
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
@@ -126,6 +129,7 @@ fn list(args: &AuditArgs, reader: &Reader<'_>, output: &mut Output) -> anyhow::R
         server: args.server.clone(),
         tool: args.tool.clone(),
         denied: args.denied,
+        failed: args.failed,
         event: args.changes.then(|| "admin".into()),
         since: args.since.clone(),
         until: args.until.clone(),
@@ -202,6 +206,7 @@ fn count(args: &AuditArgs, reader: &Reader<'_>, output: &mut Output) -> anyhow::
         server: args.server.clone(),
         tool: args.tool.clone(),
         denied: args.denied,
+        failed: args.failed,
         since: args.since.clone(),
         until: args.until.clone(),
         local: args.local,

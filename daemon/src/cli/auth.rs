@@ -65,6 +65,7 @@ pub fn run(args: AuthArgs) -> anyhow::Result<ExitCode> {
                 filter,
                 limit,
                 local: false,
+                revoked_by: None,
             };
             args.gateway.show(&request, people_text)?;
             Ok(ExitCode::SUCCESS)

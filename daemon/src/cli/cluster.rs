@@ -11,7 +11,7 @@ use crate::settings::ClusterSettings;
 use anyhow::{Context as _, bail};
 use clap::ValueEnum;
 use proto::{
-    admin::members::{AcceptClock, GetCluster, NewToken, Remove, Snapped, Snapshot, Token},
+    admin::members::{AcceptClock, Forget, GetCluster, NewToken, Remove, Snapped, Snapshot, Token},
     command::Role,
 };
 use std::{
@@ -89,6 +89,14 @@ enum Command {
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
     },
+    /// Confirm that nodes which were removed while they could not be heard no longer run
+    ///
+    /// Until then `stop` names them as not confirmed, because they may still serve the grants in their files.
+    Forget {
+        /// Names or ids, as `tollgate cluster status` shows them
+        #[arg(required = true, value_name = "NODE")]
+        nodes: Vec<String>,
+    },
     /// Copy counters, control plane and members into a file, while the gateway runs
     Snapshot {
         /// A new file on the gateway's machine [default: one under `backups` in the data directory]
@@ -148,6 +156,12 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
                 format!(
                     "{named}: removed; a gateway that still runs finishes its calls and exits\n"
                 )
+            })?;
+        }
+        Command::Forget { nodes } => {
+            let named = nodes.join(", ");
+            gateway.show(&Forget { nodes }, |_| {
+                format!("{named}: noted as no longer running\n")
             })?;
         }
         Command::Snapshot { file } => {

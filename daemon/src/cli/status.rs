@@ -124,6 +124,18 @@ impl Gateway {
         self.config.as_deref()
     }
 
+    /// Whether a flag or the environment says which gateway is meant.
+    pub(super) fn is_named(&self) -> bool {
+        self.socket.is_some()
+            || self.config.is_some()
+            || !matches!(self.url.remote(false), Ok(None))
+    }
+
+    /// Whether a gateway has made the socket at which it would be asked.
+    pub(super) fn has_socket(&self) -> bool {
+        self.socket().is_ok_and(|socket| socket.exists())
+    }
+
     /// Whether replies are printed as JSON.
     pub(super) fn json(&self) -> bool {
         self.json
@@ -225,10 +237,17 @@ fn status_text(status: &Status) -> String {
     let cluster = status.control.as_ref().map(cluster_text);
     let used_up = status.used_up.as_ref();
     let used_up = used_up.map(|used_up| format!("limits    {}\n", used_up_text(used_up)));
-    let reload = match &status.reload_error {
-        Some(why) => reload_text(why),
-        None => String::new(),
-    };
+    let mut reload = status
+        .reload_error
+        .as_deref()
+        .map(reload_text)
+        .unwrap_or_default();
+    if !status.needs_restart.is_empty() {
+        reload += &format!(
+            "restart   NEEDED for the changes of {}\n",
+            status.needs_restart.join(", ")
+        );
+    }
     format!(
         "tollgate {version}, process {pid}, up {up}: {state}\n\
          view      {view}\n\
@@ -389,6 +408,7 @@ mod tests {
             warnings: Vec::new(),
             stops: Vec::new(),
             reload_error: None,
+            needs_restart: Vec::new(),
             control: None,
             node: NodeStatus {
                 name: "gate-1".into(),

@@ -218,10 +218,6 @@ fn problems_of_audit_and_admin_are_reported_with_their_places() {
             &["1:30 syslog is not encrypted"],
         ),
         (
-            "admin: {tcp: {address: '127.0.0.1:1'}}\n",
-            &["1:14 the admin API over TCP needs `tls` with `client_ca`, `token_sha256`"],
-        ),
-        (
             "admin: {tcp: {address: '10.0.0.1:1', token_sha256: abc}}\n",
             &[
                 "1:24 without `tls` the admin API stays on loopback",

@@ -9,10 +9,12 @@ use super::{
         words::{self, count},
     },
 };
+use crate::audit::read::Totals;
 use crate::hash::fingerprint;
 use axum::{Router, response::IntoResponse as _, routing::get};
 use http::{StatusCode, header};
 use maud::{Markup, html};
+use proto::admin::trail::{SEARCH_GOES_ON, Usage};
 use proto::{
     admin::trail::{AuditLine, GetAudit, GetUsage, LINES_MAX},
     printable,
@@ -20,11 +22,14 @@ use proto::{
 };
 use serde::Deserialize;
 use serde_json::Value;
+use std::time::{Duration, Instant};
 
-const SHOWN: [(&str, &str); 4] = [
+const COUNT_WAIT: Duration = Duration::from_secs(20);
+const SHOWN: [(&str, &str); 5] = [
     ("", "All"),
     ("calls", "Requests"),
     ("denied", "Denials"),
+    ("failed", "Failures"),
     ("changes", "Changes"),
 ];
 const GROUPS: [(&str, &str); 6] = [
@@ -37,7 +42,7 @@ const GROUPS: [(&str, &str); 6] = [
 ];
 
 /// The columns of an export, as JSON Pointers into a line.
-const EXPORTED: [&str; 18] = [
+const EXPORTED: [&str; 19] = [
     "/time",
     "/event",
     "/node",
@@ -56,6 +61,7 @@ const EXPORTED: [&str; 18] = [
     "/by",
     "/action",
     "/target",
+    "/result",
 ];
 
 pub(super) fn router() -> Router {
@@ -96,6 +102,7 @@ impl Filter {
             server: given(&self.server),
             tool: given(&self.tool),
             denied: self.show == "denied",
+            failed: self.show == "failed",
             event: match self.show.as_str() {
                 "calls" => given("request"),
                 "changes" => given("admin"),
@@ -118,6 +125,7 @@ impl Filter {
             server: given(&self.server),
             tool: given(&self.tool),
             denied: self.show == "denied",
+            failed: self.show == "failed",
             since: given(&self.since).or(given("24h").filter(|_| self.until.is_empty())),
             until: given(&self.until),
             limit: Some(4 * ROWS as u32),
@@ -244,17 +252,38 @@ async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
     })
 }
 
+/// Asks until all records are counted, or a page has taken too long.
+async fn counted(visit: &Visit, mut request: GetUsage) -> Result<Usage, Failure> {
+    let (limit, began, mut totals) = (request.limit.take(), Instant::now(), Totals::default());
+    loop {
+        let mut part = visit.call(request.clone()).await?;
+        request.after = part.next.clone().filter(|_| part.more);
+        part.remarks.retain(|remark| remark != SEARCH_GOES_ON);
+        totals.add("", part);
+        if request.after.is_none() || began.elapsed() > COUNT_WAIT {
+            let mut usage = totals.finish(limit);
+            usage.remarks.sort();
+            usage.remarks.dedup();
+            let advice = "These counts are too low: not all records were read in time. Narrow the time, or run `tollgate audit --by`.";
+            usage
+                .remarks
+                .splice(..0, request.after.map(|_| advice.to_owned()));
+            return Ok(usage);
+        }
+    }
+}
+
 async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
     let request = filter.usage();
     let (since, most) = (request.since.clone().unwrap_or_default(), request.limit);
-    let found = visit.call(request).await?;
+    let found = counted(visit, request).await?;
     let names: Vec<&str> = filter.by.split(',').collect();
     // A row leads to the lines that it has counted.
     let mut kept = vec![
         (
             "show",
-            if filter.show == "denied" {
-                "denied"
+            if ["denied", "failed"].contains(&&*filter.show) {
+                &*filter.show
             } else {
                 "calls"
             },
@@ -306,7 +335,13 @@ pub(super) fn decision(line: &AuditLine) -> Markup {
         line.decision.as_deref().or(other(line, "outcome")),
         line.code.as_deref(),
     ) {
-        (Some("allow"), _) => ui::state(Tone::Good, "allowed"),
+        (Some("allow"), _) => match other(line, "result") {
+            Some("tool_error") => ui::state(Tone::Warn, "tool error"),
+            Some("rpc_error") => ui::state(Tone::Warn, "error"),
+            Some("failure") => ui::state(Tone::Warn, "failed"),
+            None if other(line, "end") == Some("unknown") => ui::state(Tone::Warn, "unknown"),
+            _ => ui::state(Tone::Good, "allowed"),
+        },
         (Some("deny"), Some("approval")) => ui::state(Tone::Warn, "held"),
         (Some("deny"), _) => ui::state(Tone::Bad, "denied"),
         (Some("shadow"), _) => ui::state(Tone::Warn, "shadow"),
@@ -385,6 +420,8 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
     let rule = line.rule.as_deref().unwrap_or_default();
     let plain = [
         ("Code", line.code.as_deref()),
+        ("Result", other(line, "result")),
+        ("Issuer", other(line, "issuer")),
         ("Reason", other(line, "reason")),
         ("By", other(line, "by")),
         ("Detail", other(line, "detail")),

@@ -16,12 +16,13 @@ use axum::{
 use http::StatusCode;
 use maud::{Markup, html};
 use proto::admin::approvals::{AnswerApproval, Approval, GetApproval, GetApprovals};
+use proto::{admin::approvals::Answer, held::arguments::readable};
 use serde::Deserialize;
 
 /// Open approvals on a page. Each may have 16 KiB of arguments.
 const OPEN_ROWS: usize = 8;
-/// Arguments that would be longer when indented are shown as they came, bytes.
-const INDENTED_BYTES: usize = 8 << 10;
+/// A page with longer arguments is not fetched again by itself, bytes.
+const LIVE_BYTES_MAX: usize = 64 << 10;
 
 pub(super) fn router() -> Router {
     Router::new()
@@ -44,7 +45,7 @@ fn list_page(visit: &Visit, is_open: bool, list: Markup) -> Reply {
         }
         (list)
     };
-    let about = html! { "One yes lets one call pass, with exactly these arguments." };
+    let about = html! { "An approval lets one call pass, with exactly these arguments." };
     Ok(Page::new(Section::Approvals, "Approvals", body)
         .about(about)
         .live(1_000)
@@ -111,15 +112,22 @@ async fn closed(visit: Visit) -> Reply {
 }
 
 fn one_page(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> Page {
-    Page::new(
+    let page = Page::new(
         Section::Approvals,
         "Approval",
         card(visit, approval, note, problems),
     )
     .about(html! { code { (approval.id) } })
     .back(visit.url("approvals"), "Approvals")
-    .live(2_000)
-    .refused_if(!problems.is_empty())
+    .refused_if(!problems.is_empty());
+    match approval
+        .arguments
+        .as_ref()
+        .is_some_and(|arguments| arguments.len() > LIVE_BYTES_MAX)
+    {
+        true => page,
+        false => page.live(2_000),
+    }
 }
 
 async fn show(visit: Visit) -> Reply {
@@ -143,7 +151,17 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
     let is_open = approval.state == "open";
     let me = &*visit.caller.name;
     let is_asked = approval.by.is_empty() || approval.by.iter().any(|name| name == me);
-    let has_answered = approval.answers.iter().any(|answer| answer.by == me);
+    let account = visit
+        .caller
+        .account
+        .as_ref()
+        .map(|account| &*account.subject);
+    let is_mine = |answer: &Answer| match account.zip(answer.account.as_deref()) {
+        Some((mine, theirs)) if mine == theirs || approval.counts_accounts => mine == theirs,
+        Some(_) | None => answer.by == me,
+    };
+    let may_approve = !approval.is_excerpt && !approval.answers.iter().any(is_mine);
+    let is_listed = !visit.parts().0.ends_with(&**id);
     let title = if approval.message.is_empty() {
         &approval.tool
     } else {
@@ -159,14 +177,20 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                 }
                 (state(approval))
             }
+            @if let Some(warning) = approval.repeat_warning().filter(|_| is_open) {
+                div.pad { (ui::notice(Tone::Warn, html! { (warning) })) }
+            }
+            @if approval.is_excerpt && approval.arguments.is_some() && is_open && !is_listed {
+                div.pad { (ui::notice(Tone::Warn, html! { "The arguments cannot be read whole at the moment, so this cannot be approved. They come back when the agent repeats its call." })) }
+            }
             div.columns.pad {
                 (facts(visit, approval))
                 @match &approval.arguments {
-                    Some(arguments) => (ui::code(&format!("arguments-{id}"), "Arguments", &indented(arguments))),
+                    Some(arguments) => (ui::code(&format!("arguments-{id}"), if approval.is_excerpt { "Only a part of the arguments" } else { "Arguments" }, &readable(arguments))),
                     None => (ui::notice(Tone::Plain, html! { "Arguments are shown to approvers." })),
                 }
             }
-            @if is_open && visit.may::<AnswerApproval>() && is_asked && !has_answered {
+            @if is_open && visit.may::<AnswerApproval>() && is_asked {
                 form method="post" action=(visit.url("approvals/answer")) data-in-place data-steady {
                     (visit.token()) (visit.return_here()) (hidden("id", id))
                     // Enter in the note presses a form's first button, and must not answer.
@@ -174,7 +198,8 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                     footer {
                         (Field::new("note", "Note", note).id(id).hide_label().placeholder("Note (the agent reads it after a no)").problems(problems))
                         button.button.danger name="yes" value="false" { (Icon::Close) "Refuse" }
-                        button.button.primary name="yes" value="true" { (Icon::Check) "Approve" }
+                        @if may_approve { button.button.primary name="yes" value="true" { (Icon::Check) "Approve" } }
+                        @if approval.is_excerpt && is_listed { a.button.primary href=(url(visit, id)) { "Read all arguments" } }
                     }
                 }
             }
@@ -198,14 +223,13 @@ fn facts(visit: &Visit, approval: &Approval) -> Markup {
                 a href=(policy_url(visit, &approval.policy, &approval.server, &approval.rule)) { (ui::text(&approval.policy)) }
                 " " code.muted { (ui::text(&approval.rule)) }
             }
-            @if approval.needs > 1 || !approval.by.is_empty() {
+            @if approval.needs > 1 || !approval.by.is_empty() || approval.excludes_caller {
                 dt { "Needs" }
-                dd { (words::counted(approval.needs.into(), "approval")) @if !approval.by.is_empty() { " from " (ui::text(&approval.by.join(", "))) } }
+                dd { (words::counted(approval.needs.into(), "approval")) @if !approval.by.is_empty() { " from " (ui::text(&approval.by.join(", "))) } @if approval.excludes_caller { ", not from the caller" } }
             }
             @for answer in &approval.answers {
                 dt { @if answer.yes { "Yes" } @else { "No" } }
-                dd {
-                    (ui::text(&answer.by)) span.muted { ", " (relative_text(&answer.time)) }
+                dd { (ui::text(&answer.by)) @if let Some(account) = &answer.account { " (" (ui::text(account)) ")" } span.muted { ", " (relative_text(&answer.time)) }
                     @if !answer.note.is_empty() { ": " (ui::text(&answer.note)) }
                 }
             }
@@ -214,40 +238,6 @@ fn facts(visit: &Visit, approval: &Approval) -> Markup {
             }
         }
     }
-}
-
-/// JSON with a line for each member. Only white space is added: a parser would round numbers and reorder members.
-fn indented(json: &str) -> String {
-    let (mut out, mut depth) = (String::new(), 0_usize);
-    let (mut in_string, mut is_escaped, mut wants_line) = (false, false, false);
-    for c in json.chars() {
-        if in_string {
-            in_string = is_escaped || c != '"';
-            is_escaped = !is_escaped && c == '\\';
-            out.push(c);
-            continue;
-        }
-        if c.is_ascii_whitespace() {
-            continue;
-        }
-        let closes = matches!(c, '}' | ']');
-        depth = depth.saturating_sub(closes.into());
-        // An empty object or list stays on its line.
-        if wants_line != closes {
-            out.push('\n');
-            out.push_str(&"  ".repeat(depth));
-        }
-        out.push(c);
-        if c == ':' {
-            out.push(' ');
-        }
-        depth += usize::from(matches!(c, '{' | '['));
-        (in_string, wants_line) = (c == '"', matches!(c, '{' | '[' | ','));
-        if out.len() > INDENTED_BYTES {
-            return json.to_owned();
-        }
-    }
-    out
 }
 
 async fn answer(visit: Visit) -> Reply {
@@ -267,7 +257,7 @@ async fn answer(visit: Visit) -> Reply {
     match visit.call(request).await {
         Ok(answered) => visit.go_back(Ok(match (yes, answered.state.as_str()) {
             (false, _) => format!("Refused: `{}` is not called.", answered.tool),
-            (true, "open") => "Your yes is counted. The call waits for more.".to_owned(),
+            (true, "open") => "Your approval is counted. The call waits for more.".to_owned(),
             (true, _) => format!("Approved: `{}` may be called once.", answered.tool),
         })),
         Err(failure) => match visit.call(GetApproval { id: id.clone() }).await {

@@ -44,6 +44,7 @@ struct Claim {
 /// Follows a link of `tollgate dashboard`.
 pub(super) fn enter(
     console: &Console,
+    api: &Api,
     listener: &Listener,
     head: &Parts,
 ) -> Result<Response, Failure> {
@@ -53,13 +54,13 @@ pub(super) fn enter(
         Listener::Loopback(_) => console.loopback.redeem(&claim.code),
         Listener::Tcp(_) => None,
     };
-    let Some(by) = by else {
+    let Some(session) = by.and_then(|by| begin(api, listener, Credential::Name(by))) else {
         count_attempt(console, listener)?;
         return Err(Failure::forbidden(
             "This link was used already, or is older than a minute. `tollgate dashboard` prints a new one.",
         ));
     };
-    let response = admit(console, listener, Credential::Name(by), "");
+    let response = admit(console, listener, &session, "");
     Ok(match guard::is_from_elsewhere(&head.headers) {
         true => by_own_page(response),
         false => response,
@@ -103,9 +104,9 @@ pub(super) async fn sign_in(
     // Counted first: beyond the bound a right guess must look like a wrong one.
     count_attempt(console, listener)?;
     let credential = Credential::Token(claim.token.trim().to_owned());
-    if credential.caller(api, listener.browser()).is_some() {
+    if let Some(session) = begin(api, listener, credential) {
         console.attempts.take_back(&listener.source());
-        return Ok(admit(console, listener, credential, &claim.next));
+        return Ok(admit(console, listener, &session, &claim.next));
     }
     let mut problems = Problems::default();
     problems.add(
@@ -150,13 +151,13 @@ pub(super) async fn with_account(
                 .get(header::COOKIE)
                 .map(|value| String::from_utf8_lossy(value.as_bytes()));
             let cookies = cookies.unwrap_or_default();
-            let signed_in = Box::pin(api.finish_sign_in(&redirect_uri, query, &cookies)).await?;
-            let admitted = admit(
-                &console,
-                &listener,
-                Credential::Account(signed_in.account),
-                &signed_in.carried,
-            );
+            let signed_in = Box::pin(api.finish_sign_in(&redirect_uri, query, &cookies)).await;
+            let signed_in = signed_in.inspect_err(|_| api.note_sign_in(None, listener.source()))?;
+            let session = begin(&api, &listener, Credential::Account(signed_in.account));
+            let session = session.ok_or_else(|| {
+                SignInError::Refused("the configuration has just changed: sign in again".into())
+            })?;
+            let admitted = admit(&console, &listener, &session, &signed_in.carried);
             (
                 AppendHeaders([(header::SET_COOKIE, signed_in.set_cookie)]),
                 by_own_page(admitted),
@@ -189,9 +190,16 @@ fn count_attempt(console: &Console, listener: &Listener) -> Result<(), Failure> 
     }
 }
 
-fn admit(console: &Console, listener: &Listener, credential: Credential, next: &str) -> Response {
-    let (session, is_tls) = (Session::new(credential), listener.is_tls());
-    let sealed = console.sessions.seal(&session, listener.name());
+/// A session for whoever this credential proves.
+fn begin(api: &Api, listener: &Listener, credential: Credential) -> Option<Session> {
+    let caller = credential.caller(api, listener.browser());
+    api.note_sign_in(caller.as_ref(), listener.source());
+    Some(Session::new(credential, &caller?))
+}
+
+fn admit(console: &Console, listener: &Listener, session: &Session, next: &str) -> Response {
+    let is_tls = listener.is_tls();
+    let sealed = console.sessions.seal(session, listener.name());
     let headers = [
         (header::SET_COOKIE, session.cookie(&sealed, is_tls)),
         (header::LOCATION, session.base(is_tls) + own_page(next)),

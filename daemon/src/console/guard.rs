@@ -111,7 +111,7 @@ async fn route(
     }
     check_origin(&head, &host, listener.is_tls())?;
     match (&head.method, head.uri.path()) {
-        (&Method::GET, "/enter") => return entrance::enter(&console, &listener, &head),
+        (&Method::GET, "/enter") => return entrance::enter(&console, &api, &listener, &head),
         (&Method::POST, "/sign-in") => {
             return entrance::sign_in(&console, &api, &listener, body).await;
         }
@@ -135,7 +135,7 @@ async fn route(
         .open(&head.headers, listener.name(), is_tls);
     let signed_in = sessions.into_iter().find_map(|session| {
         let here = target.strip_prefix(&session.base(is_tls))?.to_owned();
-        let caller = session.credential.caller(&api, listener.browser())?;
+        let caller = session.caller(&api, listener.browser())?;
         Some((session, here, caller))
     });
     let Some((session, here, caller)) = signed_in else {

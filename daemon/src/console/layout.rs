@@ -191,8 +191,7 @@ pub(super) async fn frame(visit: &Visit, page: Page) -> Markup {
                 (person(visit))
             }
             main #main tabindex="-1" data-live=[live_ms] {
-                (banners)
-                div.page #page {
+                (banners) (reload_banners(visit)) div.page #page {
                     div.heading #heading {
                         div {
                             @if let Some((url, name)) = &page.back { a.crumb href=(url) { (Icon::Back) (ui::text(name)) } }
@@ -213,6 +212,26 @@ pub(super) async fn frame(visit: &Visit, page: Page) -> Markup {
     match waiting {
         0 => document(&page.title, body),
         _ => document(&format!("({waiting}) {}", page.title), body),
+    }
+}
+
+/// What the files say and the gateway does not do. That may be a withdrawn token, so every page shows it.
+fn reload_banners(visit: &Visit) -> Markup {
+    let state = visit.api.reload_state();
+    let waiting = state.needs_restart();
+    html! {
+        @if state.error().is_some() {
+            div.banner #reload-rejected {
+                (Icon::Alert)
+                p { b { "The last reload was rejected. " } "The earlier files stay in force, with their people and grants. " a href=(visit.url("cluster")) { "See why" } }
+            }
+        }
+        @if !waiting.is_empty() {
+            div.banner #needs-restart {
+                (Icon::Alert)
+                p { b { "A restart is needed. " } "The changes of " (waiting.join(", ")) " are not in force on this node." }
+            }
+        }
     }
 }
 

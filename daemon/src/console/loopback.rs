@@ -14,6 +14,7 @@ use hyper_util::{
 };
 use proto::admin::dashboard::{Link, NewLink, VALID_S_MAX};
 use std::{
+    collections::VecDeque,
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener as StdTcpListener},
     sync::{
@@ -25,7 +26,7 @@ use std::{
 use tokio::{
     net::TcpListener,
     sync::mpsc,
-    task::JoinSet,
+    task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
 
@@ -237,10 +238,18 @@ async fn accept(console: Arc<Console>, api: Api, socket: StdTcpListener) {
         guard::serve(served.clone(), api.clone(), listener.clone(), request)
     });
     let mut connections = JoinSet::new();
+    let mut oldest_first = VecDeque::<AbortHandle>::new();
     while !console.loopback.closes() {
         while connections.try_join_next().is_some() {}
         match timeout(TICK, socket.accept()).await {
-            Ok(Ok((stream, _))) if connections.len() < CONNECTIONS_MAX => {
+            Ok(Ok((stream, _))) => {
+                // Any program of this machine can connect, and a browser whose connection is closed opens another.
+                oldest_first.retain(|connection| !connection.is_finished());
+                if oldest_first.len() >= CONNECTIONS_MAX
+                    && let Some(oldest) = oldest_first.pop_front()
+                {
+                    oldest.abort();
+                }
                 let _ = stream.set_nodelay(true);
                 let service = TowerToHyperService::new(service.clone());
                 let connection = http1::Builder::new()
@@ -248,11 +257,11 @@ async fn accept(console: Arc<Console>, api: Api, socket: StdTcpListener) {
                     .header_read_timeout(HEAD_WAIT)
                     .max_buf_size(HEAD_BYTES)
                     .serve_connection(TokioIo::new(stream), service);
-                connections.spawn(timeout(CONNECTION_LIFE, connection));
+                oldest_first.push_back(connections.spawn(timeout(CONNECTION_LIFE, connection)));
             }
             // The process has no file descriptor left.
             Ok(Err(_)) => sleep(TICK).await,
-            Ok(Ok(_)) | Err(_) => {}
+            Err(_) => {}
         }
     }
 }

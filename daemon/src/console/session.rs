@@ -53,7 +53,7 @@ impl Credential {
     }
 }
 
-/// The names are short because a sealed text is.
+/// The names are short because every request carries the cookie.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Session {
     /// Without TLS also the first part of every path: cookies ignore ports, and other programs listen on loopback too.
@@ -65,16 +65,27 @@ pub(super) struct Session {
     until_ms: u64,
     #[serde(rename = "c")]
     pub credential: Credential,
+    /// Who has signed in. The same proofs may mean somebody else later, and the session ends then.
+    #[serde(rename = "n")]
+    name: String,
 }
 
 impl Session {
-    pub fn new(credential: Credential) -> Self {
+    pub fn new(credential: Credential, caller: &Caller) -> Self {
         Self {
             id: secret(),
             form_token: secret(),
             until_ms: clock::now().unix_ms + LIFE_S * 1_000,
             credential,
+            name: caller.name.to_string(),
         }
+    }
+
+    /// Whoever has signed in, with the role of this moment.
+    pub fn caller(&self, api: &Api, browser: Option<&Browser>) -> Option<Caller> {
+        self.credential
+            .caller(api, browser)
+            .filter(|caller| *caller.name == self.name)
     }
 
     /// What the paths of its pages begin with, up to a slash.
@@ -135,7 +146,7 @@ impl Sessions {
         let name = cookie_name(is_tls).as_bytes();
         cookies
             .filter_map(|cookie| cookie.trim_ascii().strip_prefix(name)?.strip_prefix(b"="))
-            .filter_map(|sealed| self.sealer.open(sealed, &context, now_ms))
+            .filter_map(|sealed| self.sealer.open_any_length(sealed, &context, now_ms))
             .filter_map(|plain| serde_json::from_slice::<Session>(&plain).ok())
             .filter(|session| now_ms < session.until_ms && !lock(&self.ended).contains(&session.id))
             .collect()

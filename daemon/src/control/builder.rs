@@ -241,6 +241,7 @@ impl ViewBuilder {
             policies: View::used_policies(grants.values(), origin),
             policy_texts: files.view.policy_texts.clone(),
             admin_people: files.view.admin_people.clone(),
+            admin_access: files.view.admin_access.clone(),
             stops: None,
             control: control.version(),
             unresolved: failures.0.into_values().collect(),

@@ -12,6 +12,7 @@ use super::{
     stops::StopKeeper,
 };
 use crate::{
+    bounds::Bounds,
     clock,
     config::{self, Attempt, FileProblem, Loaded, watch::Seen},
     freshness::Freshness,
@@ -21,7 +22,7 @@ use crate::{
     tls::ListenerTls,
     view::{ActiveView, Server, View},
 };
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use cluster::handle::Handle;
 use proto::{
     control::{Change, Control},
@@ -80,7 +81,7 @@ pub struct Targets {
     pub freshness: Arc<Freshness>,
     pub limiter: Arc<Limiter>,
     pub metrics: Arc<Metrics>,
-    pub reload_error: Arc<ReloadError>,
+    pub reload_state: Arc<ReloadState>,
     pub cluster: Handle,
     /// TLS of each listener, in the configuration's order.
     pub tls: Vec<Option<ListenerTls>>,
@@ -88,18 +89,22 @@ pub struct Targets {
     pub sweep_sessions: Box<dyn Fn(Now)>,
 }
 
-/// Why the last reload was rejected, for operators.
+/// What the last reload could not do, for operators.
 #[derive(Debug, Default)]
-pub struct ReloadError(ArcSwapOption<String>);
+pub struct ReloadState {
+    error: ArcSwapOption<String>,
+    needs_restart: ArcSwap<Vec<String>>,
+}
 
-impl ReloadError {
-    fn set(&self, error: Option<&str>) {
-        self.0.store(error.map(|error| Arc::new(error.to_owned())));
+impl ReloadState {
+    /// Why it was rejected, if it was.
+    pub fn error(&self) -> Option<String> {
+        self.error.load().as_deref().cloned()
     }
 
-    /// `None`: it was not rejected.
-    pub fn get(&self) -> Option<String> {
-        self.0.load().as_deref().cloned()
+    /// The keys that have changed in the files, and take effect only with a restart.
+    pub fn needs_restart(&self) -> Vec<String> {
+        self.needs_restart.load().to_vec()
     }
 }
 
@@ -108,6 +113,7 @@ pub struct ViewManager {
     path: Option<PathBuf>,
     /// Those with which the process was started.
     settings: Settings,
+    first_bounds: Arc<Bounds>,
     watched: Option<mpsc::Sender<Vec<Seen>>>,
     /// What the watcher has: files of the configuration, files that the cluster's servers refer to.
     seen: (Vec<Seen>, Vec<Seen>),
@@ -146,6 +152,7 @@ impl ViewManager {
             targets,
             path,
             settings: loaded.settings.clone(),
+            first_bounds: loaded.view.bounds.clone(),
             watched: None,
             seen: Default::default(),
             files: Arc::new(loaded),
@@ -368,7 +375,10 @@ impl ViewManager {
     }
 
     fn reloaded(&self, error: Option<&str>) {
-        self.targets.reload_error.set(error);
+        self.targets
+            .reload_state
+            .error
+            .store(error.map(|error| error.to_owned().into()));
         let metrics = &self.targets.metrics;
         metrics.reloaded(error.is_none(), self.revision);
     }
@@ -450,11 +460,15 @@ impl ViewManager {
             .chain(revocations)
             .copied()
             .collect();
-        if gone.is_empty() && old.admin_people == next.admin_people {
+        if gone.is_empty()
+            && old.admin_people == next.admin_people
+            && old.admin_access == next.admin_access
+        {
             return;
         }
         let mut reduced = View::clone(&old);
         reduced.admin_people = next.admin_people.clone();
+        reduced.admin_access = next.admin_access.clone();
         for hash in gone {
             match next.grants.get(&hash) {
                 Some(grant) => reduced.insert_grant(hash, grant.clone()),
@@ -467,6 +481,11 @@ impl ViewManager {
     fn activate(&mut self, view: View) {
         // It may have been built before a revocation that is active already.
         let mut view = self.without_revoked(&view).unwrap_or(view);
+        if let Some((access, active)) = view.admin_access.as_ref().zip(self.targets.views.load())
+            && let Some(narrower) = access.without_widening(active.admin_access.as_deref())
+        {
+            view.admin_access = Some(narrower.into());
+        }
         view.revision = self.revision + 1;
         let targets = &self.targets;
         let (control, unresolved) = (view.control, view.unresolved.len());

@@ -22,5 +22,5 @@ mod tests;
 mod write;
 
 pub use check::Objection;
-pub use manager::{ReloadError, Targets, VIEW_REQUESTS_MAX, ViewManager, ViewRequest};
+pub use manager::{ReloadState, Targets, VIEW_REQUESTS_MAX, ViewManager, ViewRequest};
 pub use write::{WriteError, Writer};

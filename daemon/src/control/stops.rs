@@ -168,7 +168,9 @@ impl StopKeeper {
             true => control.iter(Kind::Stop).map(StoredStop::of).collect(),
             false => self.active.borrow().clone(),
         };
-        let at_ms = self.freshness.expiry_ms(clock::now());
+        let now = clock::now();
+        let at_ms = self.cluster.ledger_ms(now);
+        self.freshness.follow_ledger(at_ms, now);
         stops.retain(|stop| stop.read().is_in_force(at_ms));
         if stops != *self.active.borrow() {
             self.views

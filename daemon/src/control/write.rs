@@ -27,6 +27,8 @@ const CHECK_WAIT: Duration = Duration::from_secs(15);
 const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
 /// How long an acknowledgement waits until the change is active here.
 const ACTIVE_WAIT: Duration = Duration::from_secs(5);
+/// Most that a change takes in the log beside its texts, bytes.
+const CHANGE_BYTES: usize = 24;
 /// How often an unconditional change is tried when others change the same resource.
 const TRIES: usize = 4;
 
@@ -196,6 +198,26 @@ impl Writer<'_> {
     /// Makes a change that was checked, and returns the new version. It does not wait until that is active.
     pub async fn commit(&self, change: Change) -> Result<u64, WriteError> {
         match self.cluster.operate(Operate::Control(change)).await? {
+            OperateResult::Version(version) => Ok(version),
+            _ => Err(Error::Unreachable.into()),
+        }
+    }
+
+    /// Whether [`Self::commit_all`] can make these changes: they fit into one entry of the log, and every voter knows such entries.
+    pub async fn can_commit_all(&self, changes: &[Change]) -> Result<bool, WriteError> {
+        let bytes = |change: &Change| {
+            CHANGE_BYTES
+                + change.name.len()
+                + change.by.len()
+                + change.body.as_ref().map_or(0, |body| body.len())
+        };
+        Ok(changes.iter().map(bytes).sum::<usize>() <= BODY_BYTES_MAX
+            && self.cluster.keeps_details().await?)
+    }
+
+    /// Makes all of these changes or none, and returns the version after the last.
+    pub async fn commit_all(&self, changes: Vec<Change>) -> Result<u64, WriteError> {
+        match self.cluster.operate(Operate::ControlAll(changes)).await? {
             OperateResult::Version(version) => Ok(version),
             _ => Err(Error::Unreachable.into()),
         }

@@ -140,7 +140,7 @@ impl Credentials {
         view: &View,
         query: String,
         nonces: Vec<String>,
-    ) -> Result<String, Problem> {
+    ) -> Result<(String, String), Problem> {
         let unknown = || {
             Problem::NotConnected(
                 "This link was used already, or a newer one has replaced it.".into(),
@@ -168,7 +168,7 @@ impl Credentials {
             authorize::finish(&place, &oauth, pending, &query).await?;
             this.changed(&target, &holder);
             tracing::info!(server = %target.server, holder, "connected");
-            Ok(target.server.to_string())
+            Ok((target.server.to_string(), holder))
         })
         .await
     }

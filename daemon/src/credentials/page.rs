@@ -24,6 +24,7 @@ use http::{Method, StatusCode};
 use maud::html;
 use proto::http1::FieldName;
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::sync::Arc;
 
 const CONNECT: &str = "/connect/";
@@ -38,18 +39,28 @@ pub fn has(path: &str) -> bool {
     path.starts_with(CONNECT) || matches!(path, SIGN_IN | CALLBACK | CLIENT_DOCUMENT)
 }
 
+/// What a visitor has changed, for the audit trail.
+pub struct ConnectionChange {
+    /// The person's subject, or `link` for whoever has followed an operator's link.
+    pub by: String,
+    pub action: &'static str,
+    pub server: String,
+    pub holder: Option<String>,
+}
+
 /// `None`: this configuration has nothing there.
 pub async fn serve(
     credentials: &Arc<Credentials>,
     identities: &Identities,
     view: &View,
     visit: &Visit,
-) -> Option<Reply> {
+) -> Option<(Reply, Option<ConnectionChange>)> {
     let mut auths = view.servers.values().filter_map(|server| server.auth());
     if !has(&visit.path) || !auths.any(ServerAuth::is_stored) {
         return None;
     }
     let pages = Pages {
+        change: Cell::default(),
         credentials,
         identities,
         view,
@@ -67,7 +78,9 @@ pub async fn serve(
         (&Method::POST, _, Some(server)) => pages.submit(server).await,
         _ => return None,
     };
-    Some(served.unwrap_or_else(|(status, why)| page(status, html::notice("Not connected", &why))))
+    let reply =
+        served.unwrap_or_else(|(status, why)| page(status, html::notice("Not connected", &why)));
+    Some((reply, pages.change.take()))
 }
 
 /// A status, and a sentence for the visitor.
@@ -120,11 +133,23 @@ struct Pages<'a> {
     identities: &'a Identities,
     view: &'a View,
     visit: &'a Visit,
+    change: Cell<Option<ConnectionChange>>,
 }
 
 impl Pages<'_> {
     fn url(&self, path: &str) -> String {
         format!("{}{path}", self.visit.base)
+    }
+
+    fn note(&self, action: &'static str, server: &str, visitor: Option<&Visitor>) {
+        self.change.set(Some(ConnectionChange {
+            by: visitor
+                .map_or("link", |visitor| &visitor.subject)
+                .to_owned(),
+            action,
+            server: server.to_owned(),
+            holder: visitor.map(|visitor| person_holder(&visitor.key)),
+        }));
     }
 
     fn client_document(&self) -> Reply {
@@ -282,6 +307,7 @@ impl Pages<'_> {
                 .disconnect(target, &holder.key)
                 .await
                 .map_err(failed)?;
+            self.note("person.disconnect", server, Some(&visitor));
             let notice = html::notice(
                 &format!("{server} is disconnected"),
                 "Your agents can no longer use it in your name.",
@@ -302,6 +328,7 @@ impl Pages<'_> {
                 .enter_keys(target, holder.clone(), keys)
                 .await
                 .map_err(failed)?;
+            self.note("person.secret", server, Some(&visitor));
         }
         if auth.mode() != Some(OAuthMode::Person) {
             return Ok(page(StatusCode::OK, html::connected(server)));
@@ -323,10 +350,12 @@ impl Pages<'_> {
             .credentials
             .finish(self.view, self.visit.query.clone(), nonces)
             .await;
-        Ok(page(
-            StatusCode::OK,
-            html::connected(&finished.map_err(failed)?),
-        ))
+        let (server, holder) = finished.map_err(failed)?;
+        let visitor = self
+            .visitors()
+            .find(|visitor| person_holder(&visitor.key) == holder);
+        self.note("person.connect", &server, visitor.as_ref());
+        Ok(page(StatusCode::OK, html::connected(&server)))
     }
 
     /// With `__Host-`, no other host can set the cookie. Browsers take that prefix only over TLS.

@@ -10,10 +10,7 @@ use super::{
     store::Place,
     tokens::{Client, Endpoint, NoToken, Tokens},
 };
-use crate::{
-    clock,
-    view::{Hidden, HttpTarget, Issuer, OAuth, OAuthMode},
-};
+use crate::view::{Hidden, HttpTarget, Issuer, OAuth, OAuthMode};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use url::{Position, Url};
@@ -51,7 +48,7 @@ pub(super) async fn current(
         };
         let is_refused = refused == Some(&connection.tokens.access);
         let is_usable = !is_refused && !connection.tokens.has_expired();
-        let now_ms = clock::now().unix_ms;
+        let now_ms = place.store.now_ms();
         let is_claimed = connection.claimed_ms > now_ms;
         let refresh = connection.tokens.refresh.clone();
         if is_usable && (is_claimed || refresh.is_none() || !connection.tokens.is_due()) {
@@ -63,7 +60,7 @@ pub(super) async fn current(
         };
         if !is_claimed {
             let fetcher = Fetcher::new(place.target, oauth.issuer.as_deref()).await?;
-            connection.claimed_ms = clock::now().unix_ms + CLAIM_MS;
+            connection.claimed_ms = place.store.now_ms() + CLAIM_MS;
             let connection = connection.clone();
             if place.write(version, &record).await? {
                 return match spend(place, &fetcher, oauth, &connection, &refresh).await {

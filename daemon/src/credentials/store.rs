@@ -49,6 +49,15 @@ pub(super) struct Place<'a> {
 }
 
 impl Store {
+    /// The time on which all who share the records agree, milliseconds since 1970.
+    pub fn now_ms(&self) -> u64 {
+        let now = crate::clock::now();
+        match self {
+            Self::Vault(peers, _) => peers.handle().ledger_ms(now),
+            Self::Directory(_) => now.unix_ms,
+        }
+    }
+
     /// The first seals, and all open.
     pub fn keys(&self) -> Result<Arc<[Hidden]>, Problem> {
         let view = match self {

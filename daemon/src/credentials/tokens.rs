@@ -157,14 +157,7 @@ impl Endpoint<'_> {
         let Some(access) = text(&reply, "access_token").filter(|_| status.is_success()) else {
             let error = reply["error"].as_str();
             let error = error.filter(|_| !status.is_server_error());
-            let mut said = refusal(status, &reply);
-            // Some authorization servers quote what they refuse.
-            for (_, value) in fields.iter().filter(|(name, value)| {
-                !value.is_empty()
-                    && (name.ends_with("_token") || ["code", "assertion"].contains(name))
-            }) {
-                said = said.replace(value, "…");
-            }
+            let said = refusal(status, &reply);
             return Err(NoToken {
                 error: error.unwrap_or_default().to_owned(),
                 why: format!("{:.200} gave no token ({said:.300})", self.issuer),
@@ -194,6 +187,11 @@ impl Endpoint<'_> {
             Some(self.oauth).filter(|oauth| oauth.client_id.as_ref() == Some(&client.id));
         let key = configured.and_then(|oauth| oauth.client_key.as_ref());
         let secret = configured.and_then(|oauth| oauth.client_secret.as_ref());
+        let mut sent = Vec::from_iter(
+            secret
+                .or(client.secret.as_ref())
+                .map(|secret| secret.0.clone()),
+        );
         let mut form = Serializer::new(String::new());
         form.extend_pairs(fields.iter().filter(|(_, value)| !value.is_empty()));
         match (key, secret.or(client.secret.as_ref())) {
@@ -201,12 +199,15 @@ impl Endpoint<'_> {
                 let kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
                 form.append_pair("client_id", &client.id);
                 form.append_pair("client_assertion_type", kind);
-                form.append_pair("client_assertion", &self.assertion(key)?);
+                let assertion = self.assertion(key)?;
+                form.append_pair("client_assertion", &assertion);
+                sent.push(assertion);
             }
             (None, Some(secret)) if !client.posts_secret => {
                 let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
                 let pair = format!("{}:{}", encoded(&client.id), encoded(&secret.0));
-                let value = format!("Basic {}", STANDARD.encode(pair));
+                let value = format!("Basic {}", STANDARD.encode(&pair));
+                sent.push(STANDARD.encode(pair));
                 headers.insert(FieldName::Authorization, &value);
             }
             (None, secret) => {
@@ -216,9 +217,28 @@ impl Endpoint<'_> {
         }
         headers.insert(FieldName::ContentType, "application/x-www-form-urlencoded");
         let body = form.finish().into();
-        self.fetcher
+        let (status, mut reply) = self
+            .fetcher
             .json(Method::POST, self.url, headers, body)
-            .await
+            .await?;
+        // Some authorization servers quote what they refuse.
+        let is_secret = |name: &str| {
+            name.ends_with("token") || ["code", "code_verifier", "assertion"].contains(&name)
+        };
+        sent.extend(
+            fields
+                .iter()
+                .filter(|(name, _)| is_secret(name))
+                .map(|(_, value)| (*value).to_owned()),
+        );
+        for key in ["error", "error_description"] {
+            if let Some(Value::String(said)) = reply.get_mut(key)
+                && (key != "error" || said.contains(|c: char| !c.is_ascii_lowercase() && c != '_'))
+            {
+                *said = masked(said, &sent);
+            }
+        }
+        Ok((status, reply))
     }
 
     /// A JWT with which the client proves who it is (RFC 7523 §2.2).
@@ -234,6 +254,14 @@ impl Endpoint<'_> {
         let signature = URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())?);
         Ok(format!("{signed}.{signature}"))
     }
+}
+
+/// The text without these secrets, as they are and as a form has them.
+fn masked(text: &str, secrets: &[String]) -> String {
+    let secrets = secrets.iter().filter(|secret| !secret.is_empty());
+    let spellings =
+        secrets.flat_map(|secret| [byte_serialize(secret.as_bytes()).collect(), secret.clone()]);
+    spellings.fold(text.to_owned(), |text, secret| text.replace(&secret, "…"))
 }
 
 /// 256 random bits.
@@ -254,5 +282,17 @@ fn refusal(status: StatusCode, reply: &Value) -> String {
         (Some(error), Some(description)) => format!("{error:.64}: {description}"),
         (Some(error), None) => format!("{error:.64}"),
         (None, _) => status.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_secret_is_masked_as_it_is_and_as_a_form_has_it() {
+        let said = super::masked(
+            "bad secret a b/c in a+b%2Fc",
+            &["a b/c".into(), String::new()],
+        );
+        assert_eq!(said, "bad secret … in …");
     }
 }

@@ -30,13 +30,25 @@ pub fn has(path: &str) -> bool {
 async fn reply(worker: &Rc<Worker>, view: &View, visit: &Visit) -> Option<Response<Bytes>> {
     let shared = &worker.shared;
     if credentials::page::has(&visit.path) {
-        return Box::pin(credentials::page::serve(
+        let served = Box::pin(credentials::page::serve(
             &shared.credentials,
             &shared.identities,
             view,
             visit,
-        ))
-        .await;
+        ));
+        let (reply, change) = served.await?;
+        if let Some(change) = change {
+            shared
+                .audit
+                .note(
+                    &change.by,
+                    change.action,
+                    Some(&change.server),
+                    change.holder,
+                )
+                .await;
+        }
+        return Some(reply);
     }
     let page = shared.identities.page(&view.auth, visit).await;
     page.or_else(|| (visit.path == REGISTER).then(|| no_registration(view)))

@@ -135,6 +135,7 @@ impl Caller {
             grant: &self.grant.id,
             label: self.grant.label.as_deref(),
             person: self.person.as_ref().map(|person| &*person.subject),
+            account: self.person.as_ref().map(|person| &*person.key),
         }
     }
 

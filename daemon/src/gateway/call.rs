@@ -205,6 +205,9 @@ pub async fn decide(
             ));
         }
     };
+    if envelope.method.is_empty() && protocol.answers_lost_session(context, envelope, &target) {
+        target = Target::Gateway(OwnMessage::Other);
+    }
     let mut is_for_all = protocol.session.is_some()
         && matches!(
             target,

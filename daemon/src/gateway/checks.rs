@@ -12,12 +12,12 @@ use crate::{
     clock,
     permit::Permit,
     sessions::{Claims, Session},
-    view::{Binding, View},
+    view::{Binding, Credential, View},
 };
 use futures_util::future::join_all;
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
-    held::HeldCall,
+    held::{HeldCall, Setting},
     limit::Outcome,
     mcp::{self, Era},
     policy::{Code, Denial, Hold, Policy, Verdict},
@@ -214,8 +214,23 @@ impl Checks<'_> {
         if self.is_resumed {
             return Ok(None);
         }
-        let origin = self.context.caller.origin();
-        let call = HeldCall::new(hold, self.message, policy, &origin, &self.shared.sealer)?;
+        let (caller, sealer) = (&self.context.caller, &self.shared.sealer);
+        let setting = Setting {
+            node: self.shared.approvals.node(),
+            grant_key: match &caller.credential {
+                Credential::Token(hash) => hash.0,
+                Credential::Person(_) => [0; 32],
+            },
+            target: crate::approvals::target(&caller.grant, self.binding, sealer),
+        };
+        let call = HeldCall::new(
+            hold,
+            self.message,
+            policy,
+            &caller.origin(),
+            setting,
+            sealer,
+        )?;
         if self
             .context
             .clearance

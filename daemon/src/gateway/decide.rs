@@ -313,6 +313,10 @@ fn edited(
     }
     if let Some(connection) = message.target.direct().filter(|_| !terms.is_translated) {
         edits.keep_ids_apart(terms, connection.session_id().is_some());
+        terms.generation = message.target.generation(message.protocol.session.as_ref());
+        if terms.generation.is_some() && envelope.method.is_empty() {
+            edits.unmark();
+        }
     }
     if recorder.trace().is_some() {
         edits.carry_trace(recorder, &message.target);
@@ -402,9 +406,16 @@ pub fn decide_stream(
         timeout: binding.server.timeout,
         latest: terms.latest,
     };
-    if matches!(&target, Target::Server(server_route) if server_route.is_restarted) {
-        // That event was one of the lost session.
-        call.headers.remove(FieldName::LastEventId);
+    terms.generation = target.generation(protocol.session.as_ref());
+    if let (Some(generation), Some(last)) = (
+        terms.generation,
+        context.headers.get(FieldName::LastEventId),
+    ) {
+        match generation.own_event(last) {
+            Some(own) => call.headers.insert(FieldName::LastEventId, own),
+            None if context.resumes_call => return Err(error::STREAM_LOST.reply(None)),
+            None => call.headers.remove(FieldName::LastEventId),
+        }
     }
     terms.outgoing = Some(outgoing::of(&mut terms, target, call, &protocol, None));
     Ok(Admitted(terms))
@@ -429,6 +440,7 @@ pub fn decide_own(
 pub fn check_access(shared: &SharedState, caller: &Caller) -> Result<(), Rejection> {
     let (view, now) = (shared.views.load().ok_or(error::NO_VIEW)?, clock::now());
     let at_ms = shared.freshness.expiry_ms(now);
+    shared.check_token_again(&view, caller.person.as_ref(), at_ms);
     let grant = match caller.is_merged() && view.endpoints.contains_key(&caller.endpoint) {
         true => view.grant(&caller.credential, at_ms),
         false => view

@@ -11,7 +11,7 @@ use proto::{
         merged::Naming,
     },
     scan::{self, Body, Envelope, Refusal, Sender, splice},
-    tagged_id::tagged,
+    tagged_id::{restored, tagged},
 };
 
 /// A message, and what it has become so far.
@@ -75,6 +75,12 @@ impl<'a> Edits<'a> {
                     .map(|()| edited),
             )
         });
+    }
+
+    /// Gives an answer the id that its server has chosen for the question.
+    #[cold]
+    pub fn unmark(&mut self) {
+        self.apply(|message, _| restored(message.raw).map(Ok));
     }
 
     /// Makes a Legacy request a Modern one. This must be the last edit, since it may leave out the second scan.

@@ -25,6 +25,7 @@ use crate::{
 use bytes::Bytes;
 use proto::{
     admit::PaidCall,
+    generation::Generation,
     held::ForwardedCall,
     http1::Fields,
     mcp::{Era, merged::Naming},
@@ -163,6 +164,8 @@ pub struct Terms {
     /// At an endpoint for several servers: see [`Naming`].
     pub names_in_requests: bool,
     pub names_in_result: bool,
+    /// See [`Target::generation`](super::route::Target::generation).
+    pub generation: Option<Generation>,
     /// The server may ask the user something while the call is open, so the gateway alone keeps its deadline.
     pub may_be_asked: bool,
     /// The revision of the view that the exchange was last checked by.
@@ -255,6 +258,7 @@ impl Terms {
             is_translated: false,
             names_in_requests: false,
             names_in_result: false,
+            generation: None,
             may_be_asked: false,
             policy: binding.policy.clone(),
             view: view.revision,
@@ -410,6 +414,7 @@ impl Exchange {
                 in_requests: terms.names_in_requests,
                 in_result: terms.names_in_result,
             }),
+            generation: terms.generation,
             bounds: &terms.scan,
             bytes_max: terms.reply_bytes,
         }

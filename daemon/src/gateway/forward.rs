@@ -53,6 +53,11 @@ pub async fn forward(
     let (mut cut, caller) = (take(&mut exchange.terms.cut), exchange.terms.caller.clone());
     let sent = {
         let mut sending = pin!(async {
+            if let Some(permit) = exchange.recorder.permit_to_sync()
+                && Box::pin(permit.sync()).await.is_err()
+            {
+                return Err(error::AUDIT.reply(exchange.terms.id.as_deref()).into());
+            }
             match exchange.terms.may_be_asked || exchange.terms.is_translated {
                 true => Box::pin(send_watched(worker, &mut exchange, &bounds)).await,
                 false => send(worker, &mut exchange, &bounds).await,

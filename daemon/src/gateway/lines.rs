@@ -71,6 +71,8 @@ struct OpenRequest {
     task: AbortHandle,
     /// A cancellation ends its task. In a command's session, the notification itself ends the request.
     is_aborted: bool,
+    /// It is a subscription, which has no response while its client is there.
+    is_endless: bool,
     is_cancelled: Rc<Cell<bool>>,
 }
 
@@ -149,6 +151,24 @@ impl LineFront {
     pub async fn replied(&self) {
         let all = u32::try_from(self.caller.view.bounds.calls_grant).unwrap_or(u32::MAX);
         let _ = self.tasks.acquire_many(all).await;
+    }
+
+    /// Answers the requests that are still open with this error, and returns how many there were.
+    pub async fn give_up(&self, why: &str) -> usize {
+        let mut open = self.open.take();
+        open.retain(|_, request| !request.is_endless);
+        self.client.end();
+        open.values().for_each(|request| request.task.abort());
+        for id in open.keys() {
+            self.print(mcp::error(
+                Some(id.to_json().as_bytes()),
+                INTERNAL_ERROR,
+                why,
+                None,
+            ))
+            .await;
+        }
+        open.len()
     }
 
     /// Ends the session at the server.
@@ -234,6 +254,7 @@ impl LineFront {
             let request = OpenRequest {
                 task: task.abort_handle(),
                 is_aborted: !is_command || message.meta_version.is_some(),
+                is_endless: message.method == outgoing::LISTEN,
                 is_cancelled,
             };
             self.open.borrow_mut().insert(key, request);

@@ -1,10 +1,11 @@
 //! One audit line and one count for every request whose caller was identified, written when its exchange ends.
 
+mod end;
+
+pub use end::reject_unidentified;
+
 use super::{
-    access::Caller,
-    context::{ConnectionInfo, RequestContext},
-    error::LocalReply,
-    sole_client::RequestReport,
+    access::Caller, context::RequestContext, error::LocalReply, sole_client::RequestReport,
     state::SharedState,
 };
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
     bounds::Bound,
     clock,
     limiter::{Charged, Reservation},
-    metrics::{HTTP_ERROR, Metrics, ServerMetrics, Stage},
+    metrics::{HTTP_ERROR, Metrics, ServerMetrics},
     sessions::Session,
     spans::Trace,
     view::ALL_SERVERS,
@@ -20,8 +21,8 @@ use crate::{
 use http::Method;
 use proto::{
     approval::ApprovalId,
-    audit::{ArgumentKeys, LimitLine, Record, Rejection, bounded_tool},
-    id::{GrantId, RequestId},
+    audit::{ArgumentKeys, LimitLine, Record, bounded_tool},
+    id::RequestId,
     limit::{Outcome, Settled},
     mcp::{Era, MODERN},
     policy::{Denial, Policy},
@@ -78,6 +79,11 @@ impl Recorder {
             grant: caller.grant.name().clone(),
             label: caller.grant.label.clone(),
             person: caller.person.as_ref().map(|person| person.subject.clone()),
+            issuer: caller
+                .person
+                .as_ref()
+                .filter(|_| context.view.auth.issuers.len() > 1)
+                .map(|person| person.issuer.clone()),
             approval: None,
             session: None,
             server: caller.server.clone(),
@@ -101,6 +107,7 @@ impl Recorder {
             upstream_status: None,
             side: None,
             end: "cancelled",
+            result: None,
             latency_us: 0,
             decide_us: 0,
             bytes_in: 0,
@@ -246,11 +253,22 @@ impl Recorder {
     /// Notes that the request goes upstream.
     pub fn forwarding(&mut self) {
         self.forwarded = true;
+        if let Some(permit) = &mut self.permit
+            && self.record.method.is_some()
+        {
+            permit.note_forwarding(&self.record);
+        }
         if let Some(report) = &self.report {
             report.note_forwarding();
         }
         self.server.call_started();
     }
+    /// The permit of a call whose entry in the journal must be synced before it is sent: one that a person has approved.
+    #[inline]
+    pub fn permit_to_sync(&self) -> Option<&AuditPermit> {
+        self.record.approval.and(self.permit.as_ref())
+    }
+
     /// Notes the gateway's own answer, which ends the request.
     pub fn answered(&mut self, reply: &LocalReply) {
         let record = &mut self.record;
@@ -301,6 +319,11 @@ impl Recorder {
     /// Notes the reply to the request, and settles. `was_sent`: it went to the server or to the bridge.
     #[inline]
     pub fn result(&mut self, outcome: Outcome, kind: Kind, was_sent: bool) {
+        self.record.result = Some(match (kind, outcome) {
+            (Kind::Error(_), _) => "rpc_error",
+            (_, Outcome::ToolError) => "tool_error",
+            _ => "ok",
+        });
         if self.record.tool.is_some() || was_sent && !self.may_be_answered_here() {
             let took_ms = self.read_ns.wrapping_sub(self.arrived.boot_ns) / 1_000_000;
             self.server.health.succeeded(self.arrived.unix_ms + took_ms);
@@ -429,68 +452,5 @@ impl Recorder {
                 },
             )
             .collect();
-    }
-}
-
-/// Records a request that ends before its caller is identified: this waits for nobody and delays nobody. `grant` is that of a
-/// token that is known but not accepted.
-pub fn reject_unidentified(
-    shared: &SharedState,
-    connection: ConnectionInfo,
-    path: &str,
-    reply: &LocalReply,
-    grant: Option<GrantId>,
-) {
-    shared.metrics.identify_failed(reply.label);
-    let (source, status) = (connection.peer.ip(), reply.status.as_u16());
-    let unix_ms = clock::now().unix_ms;
-    if let Some(bound) = reply.bound {
-        shared
-            .metrics
-            .bounds
-            .note(bound, grant.as_deref(), None, unix_ms);
-    }
-    let mut rejection = Rejection::new(unix_ms, reply.label, source, path, status);
-    rejection.grant = grant;
-    shared.audit.count_rejection(rejection);
-}
-
-impl Drop for Recorder {
-    fn drop(&mut self) {
-        self.settle(Outcome::Acted);
-        if self.is_passed_on {
-            return;
-        }
-        if let Some(status @ 404..) = self.record.upstream_status {
-            self.relayed_error(status);
-        }
-        let record = &mut self.record;
-        let now_ns = self.left_ns.unwrap_or_else(clock::boot_ns);
-        record.latency_us = now_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
-        if self.forwarded {
-            self.server.call_ended();
-        }
-        if let Some(relayed_ns) = self.relayed_ns {
-            self.metrics
-                .stage(Stage::Relay, now_ns.saturating_sub(relayed_ns));
-        }
-        self.server.finished(
-            record.decision,
-            record.code.unwrap_or("none"),
-            record.latency_us,
-            record.tool.is_some(),
-        );
-        if (self.trace.as_mut()).is_some_and(|trace| trace.finish(record, self.arrived.boot_ns))
-            && let Some(trace) = self.trace.take()
-        {
-            trace.export(record, self.arrived.boot_ns);
-        }
-        if let Some(permit) = self.permit.take() {
-            permit.write(record);
-        } else if let Some(audit) = self.late.take() {
-            audit.write_late(record);
-        } else if let Some(report) = &self.report {
-            report.finish(record);
-        }
     }
 }

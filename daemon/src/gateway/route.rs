@@ -19,10 +19,12 @@ use crate::{
     clock,
     credentials::stand_in,
     sessions::{Access, ConnectionOwner, ServerLink, ServerRoute, Unavailable, Whereabouts},
+    sessions::{Location, Session},
     upstream::{Connection, Error, ErrorKind},
 };
 use http::Method;
 use proto::{
+    generation::Generation,
     id::NodeId,
     mcp::{Capabilities, Era, MODERN, bridge::LogLevel},
     scan::{Envelope, Kind},
@@ -75,6 +77,22 @@ impl Target {
     pub fn translates(&self, era: Era) -> bool {
         era == Era::Legacy
             && matches!(self, Self::Server(server_route) if server_route.version == Some(MODERN[0]))
+    }
+
+    /// What marks the ids of the server's questions and events. `None`: this is the session that its client has begun, or
+    /// the gateway chooses those ids itself.
+    #[inline]
+    pub fn generation(&self, session: Option<&Session>) -> Option<Generation> {
+        let (Self::Server(server_route), Some(session)) = (self, session) else {
+            return None;
+        };
+        match (self.direct()?.session_id(), &session.location) {
+            (None, _) => server_route
+                .generation
+                .filter(|_| server_route.version != Some(MODERN[0])),
+            (Some(id), Some(Location::Server(Some(first)))) if id == first => None,
+            (Some(id), _) => Some(Generation::of_session(id)),
+        }
     }
 
     /// The connection to the server, unless the message goes through the bridge.

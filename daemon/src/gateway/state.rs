@@ -16,6 +16,7 @@ use crate::{
     drain::Drain,
     freshness::Freshness,
     identity::Identities,
+    identity::TokenError,
     limiter::Limiter,
     metrics::Metrics,
     peers::Peers,
@@ -25,6 +26,7 @@ use crate::{
     spans::Spans,
     upstream::{Upstreams, bridge::WaitingCalls, stdio},
     view::{ActiveView, Grant, split_grant_id},
+    view::{Person, View},
 };
 use bytes::Bytes;
 use dashmap::DashMap;
@@ -102,6 +104,25 @@ impl std::fmt::Debug for SharedState {
 }
 
 impl SharedState {
+    /// Asks the issuer again about an opaque token whose stream or held call has outlasted the last answer. If the token is no
+    /// longer active, the next check of the caller's access fails.
+    #[inline]
+    pub fn check_token_again(&self, view: &Arc<View>, person: Option<&Arc<Person>>, at_ms: u64) {
+        let Some(person) =
+            person.filter(|person| at_ms >= person.checked_until_ms && person.lives(at_ms))
+        else {
+            return;
+        };
+        let (identities, view, person) = (self.identities.clone(), view.clone(), person.clone());
+        tokio::spawn(async move {
+            if let Err(TokenError::Refused(_)) =
+                identities.verify(&view.auth, &person.token, at_ms).await
+            {
+                person.withdraw();
+            }
+        });
+    }
+
     pub fn new(
         freshness: Arc<Freshness>,
         limiter: Arc<Limiter>,

@@ -94,7 +94,7 @@ fn denial(
     stops: &Stops,
     subject: StopSubject<'_>,
 ) -> Option<Denial<'static>> {
-    let at_ms = shared.freshness.expiry_ms(clock::now());
+    let at_ms = shared.freshness.stop_ms(clock::now());
     let end = |stop: &&Stop| stop.until_ms.unwrap_or(u64::MAX);
     let stop = stops.covering(subject, at_ms).max_by_key(end)?;
     let what = match stop.target {
@@ -115,7 +115,7 @@ fn denial(
 pub fn cuts(shared: &SharedState, caller: &Caller, tool: Option<&str>) -> bool {
     let stops = shared.views.load().and_then(|view| view.stops.clone());
     stops.is_some_and(|stops| {
-        let at_ms = shared.freshness.expiry_ms(clock::now());
+        let at_ms = shared.freshness.stop_ms(clock::now());
         let mut covering = stops.covering(subject(caller, tool), at_ms);
         covering.any(|stop| stop.cuts)
     })

@@ -65,7 +65,7 @@ fn worker(bounds: &str) -> Rc<Worker> {
     let shared = SharedState::new(
         Arc::new(Freshness::new(Duration::from_secs(5))),
         Arc::new(limiter::tests::idle()),
-        Audit::start(loaded.settings.audit.clone()).unwrap(),
+        Audit::start(loaded.settings.audit.clone(), None).unwrap(),
         metrics,
         stdio.clone(),
         crate::peers::Peers::none(),

@@ -260,6 +260,9 @@ fn miss(grant: &Grant, claims: &Claims, at_ms: u64) -> String {
         return String::new();
     };
     match who.fit(claims) {
+        Fit::No(claim) if claims.is_unverified(claim) => {
+            format!("is for {who}, and the provider has not verified the token's `{claim}`")
+        }
         Fit::No(claim) if claims.get(&format!("_claim_names.{claim}")).is_some() => {
             format!(
                 "is for {who}, and the provider left `{claim}` out because there are too many: match `roles`"

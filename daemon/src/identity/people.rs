@@ -3,6 +3,7 @@
 use crate::view::{Identity, View};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
+use proto::identity::Claims;
 use proto::{admin::people::Person, id::GrantId, printable, time::rfc3339};
 use std::sync::{Arc, Weak};
 
@@ -27,6 +28,20 @@ struct Seen {
     seen_ms: u64,
     /// The last token, while it is known.
     identity: Weak<Identity>,
+}
+
+impl Seen {
+    /// Of a token that is forgotten, issuer and subject are left to be compared.
+    fn claims(&self) -> Claims {
+        let mut claims = self
+            .identity
+            .upgrade()
+            .map(|last| last.claims())
+            .unwrap_or_default();
+        claims.set("iss", &self.issuer);
+        claims.set("sub", self.texts.split_once('\n').unwrap_or_default().1);
+        claims
+    }
 }
 
 fn number(key: &str) -> u128 {
@@ -77,26 +92,39 @@ impl People {
         identity.is_some_and(|last| last.is_none_or(|last| !view.is_revoked(&last)))
     }
 
+    /// Whether a revocation covers the person with this key, as far as this node knows them.
+    pub fn is_revoked(&self, key: &str, view: &View) -> bool {
+        self.0
+            .get(&number(key))
+            .is_some_and(|seen| view.revocation(&seen.claims()).is_some())
+    }
+
     /// At most `most` whose subject, name or key contains `filter`, the latest first, and how many there are.
-    pub fn list(&self, view: &View, filter: &str, most: usize) -> (Vec<Person>, usize) {
+    /// With `revoked_by`, only those count whom that grant revokes.
+    pub fn list(
+        &self,
+        view: &View,
+        filter: &str,
+        revoked_by: Option<&str>,
+        most: usize,
+    ) -> (Vec<Person>, usize) {
         let filter = filter.to_lowercase();
+        let revocation = view
+            .grants_of_people()
+            .find(|grant| grant.revoked && Some(&*grant.id) == revoked_by);
+        let who = revocation.and_then(|grant| grant.who.as_ref());
         let fitting = self.0.iter().filter(|seen| {
             filter.is_empty()
                 || format!("{}\n{:032x}", seen.texts.to_lowercase(), seen.key()).contains(&filter)
+        });
+        let fitting = fitting.filter(|seen| {
+            revoked_by.is_none() || who.is_some_and(|who| who.revokes(&seen.claims()))
         });
         let mut found: Vec<_> = fitting.map(|seen| (seen.seen_ms, *seen.key())).collect();
         found.sort_unstable_by(|a, b| b.cmp(a));
         let rows = found.iter().take(most).filter_map(|(_, key)| {
             let seen = self.0.get(key)?;
             let (name, subject) = seen.texts.split_once('\n')?;
-            // Of a token that is forgotten, issuer and subject are left to be compared.
-            let mut claims = seen
-                .identity
-                .upgrade()
-                .map(|last| last.claims())
-                .unwrap_or_default();
-            claims.set("iss", &seen.issuer);
-            claims.set("sub", subject);
             Some(Person {
                 key: format!("{key:032x}"),
                 issuer: seen.issuer.to_string(),
@@ -104,7 +132,9 @@ impl People {
                 name: (!name.is_empty()).then(|| name.into()),
                 grant: seen.grant.as_ref().map(ToString::to_string),
                 last_seen: rfc3339(seen.seen_ms),
-                revoked_by: view.revocation(&claims).map(|grant| grant.id.to_string()),
+                revoked_by: view
+                    .revocation(&seen.claims())
+                    .map(|grant| grant.id.to_string()),
             })
         });
         (rows.collect(), found.len())

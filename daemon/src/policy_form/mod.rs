@@ -15,6 +15,7 @@ pub mod draft;
 mod merge;
 mod row;
 mod span;
+mod switch;
 mod text;
 mod value;
 mod write;

@@ -11,8 +11,8 @@ use proto::{
     policy::{dialect, ir},
 };
 
-const TOOLS: Step<'static> = Step::Field("tools");
-const HIDE: Step<'static> = Step::Field("hide");
+pub(super) const TOOLS: Step<'static> = Step::Field("tools");
+pub(super) const HIDE: Step<'static> = Step::Field("hide");
 
 /// Most limits, rules and conditions in a row that is changed. Each change reads the whole document again.
 const PARTS_MAX: usize = 48;
@@ -123,6 +123,22 @@ impl PolicyForm {
         }
     }
 
+    /// Whether the row's new action takes away more than the parts that an action adds by itself.
+    pub(super) fn switch_drops_work(&self, tool: &str, row: &Row) -> bool {
+        let (entry, mut switched) = (self.entry(tool).map(|(_, entry)| entry), row.clone());
+        switch(&mut switched, entry);
+        let mut limits = row
+            .limits
+            .iter()
+            .filter(|limit| !switched.limits.contains(limit));
+        let mut rules = row
+            .rules
+            .iter()
+            .filter(|rule| !switched.rules.contains(rule));
+        limits.any(|limit| !is_plain_limit(limit, entry))
+            || rules.any(|rule| !is_plain_rule(rule, entry))
+    }
+
     /// The document that no longer names a tool.
     pub fn without(&self, tool: &str) -> Result<Self, Refusal> {
         let mut text = self.editable()?;
@@ -157,14 +173,14 @@ impl PolicyForm {
         Self::read(&text.text).map_err(|problems| first_error(Field::Row, &problems))
     }
 
-    fn editable(&self) -> Result<Text, Refusal> {
+    pub(super) fn editable(&self) -> Result<Text, Refusal> {
         let why = "Rows change only the native format: convert the policy, or change its text.";
         let text = self.is_native().then(|| self.document.clone());
         text.ok_or_else(|| Refusal::new(Field::Row, why))
     }
 
     /// Removes a name from `hide`, and returns its comments.
-    fn unhide(&self, text: &mut Text, tool: &str) -> Result<Vec<String>, Obstacle> {
+    pub(super) fn unhide(&self, text: &mut Text, tool: &str) -> Result<Vec<String>, Obstacle> {
         let mut comments = Vec::new();
         let hidden = self.loaded.policy.hide.iter().enumerate().rev();
         for (at, _) in hidden.filter(|(_, hidden)| hidden.name == tool) {
@@ -175,7 +191,7 @@ impl PolicyForm {
     }
 
     /// Loads the changed text, which must say the same as this one about everything but the tool.
-    fn checked(&self, text: &Text, tool: &str) -> Result<Self, Refusal> {
+    pub(super) fn checked(&self, text: &Text, tool: &str) -> Result<Self, Refusal> {
         let changed = Self::read(&text.text);
         let changed = changed.map_err(|problems| first_error(Field::Row, &problems))?;
         let rest = |policy: &ir::Policy| {
@@ -202,30 +218,45 @@ fn would_lose_keys(rule: &Rule, entry: Option<(&str, &Node)>) -> bool {
     node.is_some_and(|node| node.entries().iter().any(|entry| !has_field(&entry.key)))
 }
 
+fn has_only(entry: Option<&Node>, list: &str, index: Option<usize>, keys: &[&str]) -> bool {
+    let node = index.and_then(|at| items(entry?.field(list)).get(at));
+    node.map_or(&[][..], Node::entries)
+        .iter()
+        .all(|entry| keys.contains(&&*entry.key))
+}
+
+fn is_plain_limit(limit: &Limit, entry: Option<&Node>) -> bool {
+    let is_as_offered = Limit {
+        index: limit.index,
+        ..Limit::new(30, "minute")
+    } == *limit;
+    is_as_offered
+        && has_only(
+            entry,
+            "limits",
+            limit.index,
+            &["counter", "window", "max", "scope"],
+        )
+}
+
+fn is_plain_rule(rule: &Rule, entry: Option<&Node>) -> bool {
+    let index = rule.source.map(|(_, index)| index);
+    rule.conditions.is_empty()
+        && rule.message.is_empty()
+        && has_only(entry, rule.effect.key(), index, &["conditions"])
+}
+
 /// Gives a row what its new action needs, and takes away what contradicts it. Of what only becomes idle, the plain parts
 /// go too: a person who steps through the actions leaves nothing behind, and loses nothing that took thought.
 fn switch(row: &mut Row, entry: Option<&Node>) {
     let action = row.action;
-    let has_only = |list: &str, index: Option<usize>, keys: &[&str]| {
-        let node = index.and_then(|at| items(entry?.field(list)).get(at));
-        let entries = node.map_or(&[][..], Node::entries);
-        entries.iter().all(|entry| keys.contains(&&*entry.key))
-    };
     let is_alone = row.limits.len() == 1;
     row.limits.retain(|limit| {
-        let keys = ["counter", "window", "max", "scope"];
-        let is_as_offered = Limit {
-            index: limit.index,
-            ..Limit::new(30, "minute")
-        } == *limit;
-        let is_plain = is_alone && is_as_offered && has_only("limits", limit.index, &keys);
+        let is_plain = is_alone && is_plain_limit(limit, entry);
         action == Action::Limit || (action != Action::Allow && !is_plain)
     });
     row.rules.retain(|rule| {
-        let index = rule.source.map(|(_, index)| index);
-        let is_plain = rule.conditions.is_empty()
-            && rule.message.is_empty()
-            && has_only(rule.effect.key(), index, &["conditions"]);
+        let is_plain = is_plain_rule(rule, entry);
         match (rule.effect, action) {
             (Effect::Approve, Action::Allow | Action::Limit) => false,
             (Effect::Approve, Action::Deny | Action::Hide) => !is_plain,

@@ -11,6 +11,7 @@ use super::{
     slot::{HeldConnection, Presence, RoomPermits, ServerLink, Slot},
 };
 use crate::{
+    clock,
     permit::Permit,
     upstream::{
         Connection, Context, Error, ErrorKind,
@@ -20,6 +21,7 @@ use crate::{
     view::State,
 };
 use proto::{
+    generation::Generation,
     id::NodeId,
     mcp::{Capabilities, Era, LEGACY},
 };
@@ -43,6 +45,8 @@ pub struct ServerRoute {
     pub first_call: Option<Arc<Slot>>,
     /// It replaces one that was lost, and no tool was called since.
     pub is_restarted: bool,
+    /// That of a process or a stream of HTTP+SSE that the gateway has opened.
+    pub generation: Option<Generation>,
 }
 
 impl ServerRoute {
@@ -63,6 +67,7 @@ impl ServerRoute {
             permit: None,
             first_call: None,
             is_restarted: false,
+            generation: None,
         }
     }
 }
@@ -104,7 +109,10 @@ impl Sessions {
         }
         slot.confirm(&mut state, &self.peers, access.bounds.session_life);
         let server_route = match &state.held {
-            Some(held) if !held.link.has_ended() => ServerRoute::over(held.link.clone()),
+            Some(held) if !held.link.has_ended() => ServerRoute {
+                generation: held.generation,
+                ..ServerRoute::over(held.link.clone())
+            },
             _ => match self.reach(state.location().filter(|_| !state.is_lost)?, access)? {
                 Whereabouts::Here(server_route) => server_route,
                 other @ (Whereabouts::Node(_) | Whereabouts::Ended) => return Some(other),
@@ -328,7 +336,14 @@ impl Sessions {
             state.is_lost = false;
             state.held = room
                 .filter(|_| matches!(location, Location::Node(..)))
-                .map(|room| held(link, room, access));
+                .map(|room| {
+                    held(
+                        link,
+                        room,
+                        access,
+                        Some(Generation(clock::request_id().0 as u32)),
+                    )
+                });
         }
 
         if former.is_some() && !is_same && (!slot.is_shared || usage == Usage::Restarted) {
@@ -384,9 +399,15 @@ impl Sessions {
     }
 }
 
-pub(super) fn held(link: ServerLink, room: RoomPermits, access: &Access<'_>) -> HeldConnection {
+pub(super) fn held(
+    link: ServerLink,
+    room: RoomPermits,
+    access: &Access<'_>,
+    generation: Option<Generation>,
+) -> HeldConnection {
     HeldConnection {
         link,
+        generation,
         server: access.server.clone(),
         _room: room,
     }

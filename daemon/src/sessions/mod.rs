@@ -13,7 +13,7 @@ mod slot;
 
 pub use claims::Claims;
 pub use find::{ServerRoute, Whereabouts};
-pub use id::{Holder, Session, SessionName, Ticket};
+pub use id::{Holder, Location, Session, SessionName, Ticket};
 pub use members::LastKey;
 pub use requests::{RequestIds, RequestInFlight};
 pub use slot::{ServerLink, Slot};
@@ -28,7 +28,7 @@ use crate::{
 };
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
-use id::{Located, Location, Usage};
+use id::{Located, Usage};
 use proto::{
     admin::SessionRow,
     id::{GrantId, ServerName},
@@ -314,6 +314,7 @@ impl Sessions {
                 ServerLink::Direct(opening.connection),
                 room,
                 access,
+                None,
             ));
         } else if !location.fits_id() {
             let located = Located::new(location, Usage::Used);

@@ -9,6 +9,7 @@ use crate::{
     view::Server,
 };
 use proto::{
+    generation::Generation,
     id::{GrantId, ServerName},
     location::{Locate, LocationKey},
     mcp::bridge::LogLevel,
@@ -51,6 +52,8 @@ pub(super) struct HeldConnection {
     pub(super) link: ServerLink,
     /// As it was configured then.
     pub(super) server: Arc<Server>,
+    /// `None`: the client has opened it with its own `initialize`.
+    pub(super) generation: Option<Generation>,
     pub(super) _room: RoomPermits,
 }
 

@@ -55,6 +55,14 @@ impl Identity {
         Claims::read(self.claims_json.as_bytes()).unwrap_or_default()
     }
 
+    /// For an opaque token that its issuer no longer calls active.
+    pub fn withdraw(&self) {
+        // A JWT shares the flag with all tokens of its key, and is checked until it expires.
+        if self.checked_until_ms < self.expires_ms {
+            self.is_withdrawn.store(true, Relaxed);
+        }
+    }
+
     #[inline]
     pub fn lives(&self, at_ms: u64) -> bool {
         at_ms < self.expires_ms && !self.is_withdrawn.load(Relaxed)
@@ -150,7 +158,18 @@ impl View {
     /// A revoked grant that matches these claims.
     pub fn revocation(&self, claims: &Claims) -> Option<&Arc<Grant>> {
         let mut revoked = self.grants_of_people().filter(|grant| grant.revoked);
-        revoked.find(|grant| grant.who.as_ref().is_some_and(|who| who.matches(claims)))
+        revoked.find(|grant| grant.who.as_ref().is_some_and(|who| who.revokes(claims)))
+    }
+
+    /// Changes whenever a revocation of people comes or goes. A session that keeps too few claims to be compared with a new one
+    /// keeps a hash of this instead.
+    pub fn revocations_text(&self) -> String {
+        let revoked = self.grants_of_people().filter(|grant| grant.revoked);
+        let mut all: Vec<_> = revoked
+            .filter_map(|grant| Some(grant.who.as_ref()?.to_value().to_string()))
+            .collect();
+        all.sort();
+        all.join("\n")
     }
 
     /// Adds or replaces a grant. A new one with `who` is tried last.
@@ -174,14 +193,22 @@ impl View {
         }
         let (claims, mut is_revoked, mut grants) = (identity.claims(), false, Vec::new());
         for (place, key) in self.people.iter().enumerate() {
-            let grant = self.grants.get(key);
-            let fit =
-                grant.and_then(|grant| Some((grant.who.as_ref()?.fit(&claims), grant.revoked)));
-            match fit {
-                Some((Fit::Yes, true)) => is_revoked = true,
-                Some((Fit::Yes, false)) => grants.push((place, None)),
-                Some((Fit::LacksScope(scope), false)) => grants.push((place, Some(scope.into()))),
-                Some((Fit::LacksScope(_) | Fit::No(_), _)) | None => {}
+            let Some(Grant {
+                who: Some(who),
+                revoked,
+                ..
+            }) = self.grants.get(key).map(Arc::as_ref)
+            else {
+                continue;
+            };
+            if *revoked {
+                is_revoked |= who.revokes(&claims);
+                continue;
+            }
+            match who.fit(&claims) {
+                Fit::Yes => grants.push((place, None)),
+                Fit::LacksScope(scope) => grants.push((place, Some(scope.into()))),
+                Fit::No(_) => {}
             }
         }
         let issuer = self.auth.issuer(&identity.issuer);

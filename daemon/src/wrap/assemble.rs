@@ -214,6 +214,7 @@ fn view(binding: Binding, label: String, hold: Duration, bounds: Bounds) -> View
         policies: Default::default(),
         policy_texts: Arc::default(),
         admin_people: Arc::default(),
+        admin_access: None,
         stops: None,
         control: 0,
         unresolved: Arc::default(),

@@ -5,6 +5,7 @@ use super::{
     assemble::{Gateway, Upstream},
     client::StdioClient,
 };
+use crate::logs::tell_user;
 use crate::{credentials::user::Browser, sys::guarded_child::EndSignals, view::Server};
 use anyhow::Context as _;
 use std::{process::ExitCode, time::Duration};
@@ -33,13 +34,23 @@ pub async fn serve(
             front.end_input().await;
             front.replied().await;
         };
-        let _ = timeout(LAST_REPLIES_WAIT, last_replies).await;
+        if timeout(LAST_REPLIES_WAIT, last_replies).await.is_ok() {
+            return ExitCode::SUCCESS;
+        }
+        let why = format!(
+            "No reply within {LAST_REPLIES_WAIT:?} after the end of the input. Keep the input open until the reply has come"
+        );
+        if let Ok(0) = timeout(CLOSE_WAIT, front.give_up(&why)).await {
+            return ExitCode::SUCCESS;
+        }
+        tell_user(&why);
+        ExitCode::FAILURE
     };
-    let flush_wait = tokio::select! {
-        () = serving => LAST_REPLIES_WAIT,
-        _ = signals.next() => CLOSE_WAIT,
+    let (code, flush_wait) = tokio::select! {
+        code = serving => (code, LAST_REPLIES_WAIT),
+        _ = signals.next() => (ExitCode::SUCCESS, CLOSE_WAIT),
     };
     let _ = timeout(CLOSE_WAIT, front.end_session()).await;
     let _ = timeout(flush_wait, client.flush()).await;
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
 }

@@ -6,6 +6,7 @@ use std::{
     fs,
     io::Write as _,
     process::{Command, Output, Stdio},
+    sync::atomic::Ordering::Relaxed,
 };
 use tempfile::TempDir;
 use test_server::Running;
@@ -133,11 +134,17 @@ fn the_cluster_becomes_equal_to_the_folder_and_a_dry_run_only_says_how() {
         ]
     );
     assert!(world.admits(&a) && !world.admits(&b));
-    let lines = world.gate.audit(10, |line| line["event"] == "admin");
-    let actions: Vec<_> = lines[6..].iter().map(|line| &line["action"]).collect();
+    let lines = world.gate.audit(12, |line| line["event"] == "admin");
+    let actions: Vec<_> = lines[7..].iter().map(|line| &line["action"]).collect();
     assert_eq!(
         actions,
-        ["grant.delete", "policy.put", "grant.put", "policy.delete"]
+        [
+            "apply",
+            "grant.delete",
+            "policy.put",
+            "grant.put",
+            "policy.delete"
+        ]
     );
 }
 
@@ -252,4 +259,34 @@ fn a_packed_folder_is_applied_from_standard_input() {
         "{said}"
     );
     assert!(world.admits(&world.rotate("a")));
+}
+
+#[test]
+fn no_call_passes_in_between_that_both_folders_deny() {
+    let world = World::new();
+    let denying = "version: '1'\ndefault: deny\n";
+    world.write("policies/p.yml", denying);
+    world.write("policies/q.yml", POLICY);
+    world.apply(&[]);
+    let token = world.rotate("a");
+    let client = world.gate.client("s", &token);
+    let is_done = std::sync::atomic::AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let until = std::time::Instant::now() + 3 * PATIENCE;
+            while !is_done.load(Relaxed) && std::time::Instant::now() < until {
+                client.call("echo", json!({}));
+            }
+        });
+        for (own, other) in [("q", "p"), ("p", "q")].repeat(3) {
+            world.write(&format!("policies/{own}.yml"), denying);
+            world.write(&format!("policies/{other}.yml"), POLICY);
+            world.write("grants/a.yaml", &format!("servers: {{ s: {own} }}"));
+            let before = world.version();
+            assert_eq!(world.apply(&[]).len(), 3);
+            assert_eq!(world.version(), before + 3);
+        }
+        is_done.store(true, Relaxed);
+    });
+    assert_eq!(world.upstream.recorder().count("echo"), 0);
 }

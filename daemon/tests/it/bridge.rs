@@ -209,7 +209,9 @@ fn a_question_keeps_its_call_in_flight_is_charged_once_and_takes_only_its_own_an
 #[test]
 fn a_question_of_a_command_reaches_nobody_while_two_calls_are_under_way() {
     let token = new_token();
-    let gate = Gate::start(&config(&json!({ "s": command() }), &json!({}), &[&token]));
+    let mut legacy = command();
+    legacy["args"] = json!(["upstream", "--stdio", "--eras", "legacy"]);
+    let gate = Gate::start(&config(&json!({ "s": legacy }), &json!({}), &[&token]));
     let (client, ask) = (gate.client("s", &token), json!({ "name": "ask" }));
     assert_eq!(
         call(&client, &ask).message()["result"]["resultType"],

@@ -61,8 +61,8 @@ fn served(client: &Client) -> (String, u32) {
 
 #[test]
 fn a_command_of_both_eras_gets_each_clients_own_and_serves_one_grant() {
-    for (endpoint, start_s) in [("s", 0), ("", 0), ("s", 3)] {
-        let (gate, tokens) = gate("both", start_s);
+    for endpoint in ["s", ""] {
+        let (gate, tokens) = gate("both", 0);
         let first = served(&gate.client(endpoint, &tokens[0]));
         let second = served(&gate.client(endpoint, &tokens[1]));
         let session = served(&askable(gate.client(endpoint, &tokens[2])));
@@ -107,5 +107,15 @@ fn grants_share_a_modern_command_once_it_has_declined_a_session() {
     let shared = served(&gate.client("s", &tokens[1]));
     for token in &tokens {
         assert_eq!(served(&gate.client("s", token)), shared);
+    }
+}
+
+#[test]
+fn a_command_that_is_slow_to_start_is_started_once() {
+    for (behaviour, first_era) in [("both", "legacy"), ("modern", "modern")] {
+        let (gate, tokens) = gate(behaviour, 3);
+        assert_eq!(served(&gate.client("s", &tokens[0])).0, first_era);
+        assert_eq!(gate.log().matches("started a server process").count(), 1);
+        assert_eq!(served(&gate.client("s", &tokens[1])).0, "modern");
     }
 }

@@ -150,7 +150,7 @@ fn approvals() -> Vec<Case> {
         charge(
             json!({ "amount": 6, "notes": vec!["x".repeat(2_000); 9] }),
             Denied("approval"),
-            "too large to be shown",
+            "[APPROVAL REQUIRED] Large",
         ),
         call(
             "create_charge",

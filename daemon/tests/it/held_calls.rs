@@ -21,7 +21,7 @@ pub fn state(response: &Value) -> &str {
     denial["state"].as_str().unwrap_or_default()
 }
 
-fn files(url: &str, echo: &Value, tokens: &[&Token], hold: &str) -> String {
+pub fn files(url: &str, echo: &Value, tokens: &[&Token], hold: &str) -> String {
     let files = config(
         &json!({ "s": { "url": url } }),
         &json!({ "echo": echo }),
@@ -30,21 +30,21 @@ fn files(url: &str, echo: &Value, tokens: &[&Token], hold: &str) -> String {
     format!("{files}approvals: {{ hold: {hold} }}\nreload_interval: 0s\n")
 }
 
-fn always() -> Value {
+pub fn always() -> Value {
     json!({ "approve": [{}] })
 }
 
 /// A gateway with two grants, and these rules for the tool `echo`.
-struct Setup {
-    server: Running,
-    gate: Gate,
-    tokens: [Token; 2],
-    client: Client,
-    approver: Approver,
+pub struct Setup {
+    pub server: Running,
+    pub gate: Gate,
+    pub tokens: [Token; 2],
+    pub client: Client,
+    pub approver: Approver,
 }
 
 impl Setup {
-    fn start(echo: &Value, hold: &str) -> Self {
+    pub fn start(echo: &Value, hold: &str) -> Self {
         Self::with(echo, hold, "")
     }
 
@@ -60,7 +60,7 @@ impl Setup {
         }
     }
 
-    fn echo(&self, message: &str) -> Value {
+    pub fn echo(&self, message: &str) -> Value {
         self.client
             .call("echo", json!({ "message": message }))
             .message()
@@ -70,7 +70,7 @@ impl Setup {
         self.reload(&self.server.url(), echo, hold);
     }
 
-    fn reload(&self, url: &str, echo: &Value, hold: &str) {
+    pub fn reload(&self, url: &str, echo: &Value, hold: &str) {
         let revision = || {
             let metrics = self.gate.metrics();
             let line = metrics
@@ -85,7 +85,7 @@ impl Setup {
         eventually("the change is active", || revision() != before);
     }
 
-    fn executions(&self) -> usize {
+    pub fn executions(&self) -> usize {
         self.server.recorder().count("echo")
     }
 }
@@ -121,11 +121,7 @@ fn the_person_sees_what_will_be_sent_but_not_what_the_rule_hides() {
         shown["cards"],
         json!([{ "number": "(hidden)", "name": "A" }])
     );
-    let beginning = format!("{}… (4000 bytes, SHA-256 ", "é".repeat(512));
-    assert!(
-        shown["text"].as_str().unwrap().starts_with(&beginning),
-        "{shown}"
-    );
+    assert_eq!(shown["text"], "é".repeat(2_000));
 }
 
 #[test]
@@ -368,19 +364,22 @@ fn nobody_is_asked_once_a_limit_is_known_to_be_used_up() {
 #[test]
 fn a_yes_is_given_back_only_if_the_server_was_not_reached() {
     let setup = Setup::start(&always(), "0s");
-    setup.reload(
-        &format!("http://127.0.0.1:{}/mcp", free_port()),
-        &always(),
-        "0s",
-    );
+    let port = free_port();
+    setup.reload(&format!("http://127.0.0.1:{port}/mcp"), &always(), "0s");
     setup.echo("m");
     setup.approver.approve("m");
     assert!(setup.echo("m")["error"].is_object());
 
-    setup.change(&always(), "0s");
-    setup
-        .server
-        .fault("tools/call", Some(test_server::Fault::ServerError));
+    let listener = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(8).map_while(Result::ok) {
+            let _ = std::io::Read::read(&mut stream, &mut [0; 4_096]);
+            let _ = std::io::Write::write_all(
+                &mut stream,
+                b"HTTP/1.1 500 No\r\ncontent-length: 0\r\nconnection: close\r\n\r\n",
+            );
+        }
+    });
     assert_eq!(
         setup.client.call("echo", json!({ "message": "m" })).status,
         500

@@ -80,7 +80,7 @@ fn a_policy_that_is_replaced_by_mistake_is_announced_recorded_and_brought_back()
     let made = done(put(&gate, open, &[]));
     assert_eq!(denial(), None);
     for line in [
-        "default: deny → allow",
+        "default: allows more: deny → allow",
         "its counter ends",
         "grants that have it (1): shop",
     ] {

@@ -286,7 +286,7 @@ fn over_tls_a_person_needs_only_a_token_or_a_certificate_of_any_issuer() {
         ),
         ("--admin-token-file", &wrong, None),
         ("--admin-cert-file", &bens, Some("ben, role viewer")),
-        ("--admin-cert-file", &issued, Some(", role admin")),
+        ("--admin-cert-file", &issued, None),
         ("--admin-cert-file", &unknown, None),
     ] {
         let me = tollgate(&[

@@ -242,6 +242,8 @@ fn audit_lines() -> Vec<u8> {
         upstream_status: Some(200),
         side: Some("upstream"),
         end: "complete",
+        result: Some("ok"),
+        issuer: Some("i".into()),
         latency_us: 1,
         decide_us: 1,
         bytes_in: 1,
@@ -256,6 +258,7 @@ fn audit_lines() -> Vec<u8> {
     record.write_line(&mut out);
     let mut rejection = Rejection::new(1, "r", source, "/", 401);
     rejection.grant = Some(GrantId::new("g"));
+    rejection.by = Some("b".into());
     rejection.write_line(&mut out);
     let operation = Operation {
         unix_ms: 1,
@@ -273,6 +276,11 @@ fn audit_lines() -> Vec<u8> {
         count: 1,
     };
     suppressed.write_line(&mut out);
+    proto::audit::UncleanEnd {
+        unix_ms: 1,
+        recovered: 1,
+    }
+    .write_line(&mut out);
     out
 }
 

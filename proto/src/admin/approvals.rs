@@ -20,6 +20,20 @@ pub struct GetApproval {
     pub id: String,
 }
 
+/// Asks one node for the large arguments that it keeps. Only approvers and voters get them.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GetArguments {
+    /// Of the arguments as they are shown, as `sha256:` and 64 hexadecimal digits.
+    pub sha256: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Arguments {
+    /// As JSON text.
+    pub arguments: String,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerApproval {
@@ -55,6 +69,18 @@ pub struct Approval {
     pub message: String,
     /// As JSON text; none for a viewer.
     pub arguments: Option<String>,
+    /// Set if `arguments` is only an excerpt. The request for a single approval has them whole, while a node keeps them.
+    #[serde(default)]
+    pub is_excerpt: bool,
+    /// An equal call that was approved and sent shortly before: its approval's id, and the time as RFC 3339.
+    #[serde(default)]
+    pub repeats: Option<(String, String)>,
+    /// The caller's own account may not approve.
+    #[serde(default)]
+    pub excludes_caller: bool,
+    /// Different accounts count as different people, also under one name.
+    #[serde(default)]
+    pub counts_accounts: bool,
     /// The people who may answer; empty: every approver.
     pub by: Vec<String>,
     /// How many different people must say yes.
@@ -71,6 +97,9 @@ pub struct Approval {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Answer {
     pub by: String,
+    /// The subject of the account, for somebody who has signed in with one.
+    #[serde(default)]
+    pub account: Option<String>,
     pub yes: bool,
     pub note: String,
     /// RFC 3339.
@@ -78,14 +107,27 @@ pub struct Answer {
 }
 
 impl Approval {
+    /// The sentence that an approver must read if an equal call was sent shortly before.
+    pub fn repeat_warning(&self) -> Option<String> {
+        let (id, time) = self.repeats.as_ref()?;
+        Some(format!(
+            "An equal call was approved ({id}) and sent at {time}. Its client may only have missed the result: approving runs it a second time."
+        ))
+    }
+
     pub fn new(approval: &approval::Approval, with_arguments: bool) -> Self {
         let question = (*approval.question).clone();
         let answers = approval.answers.iter().map(|(at_ms, answer)| Answer {
             by: answer.by.clone(),
+            account: approval
+                .details
+                .account_of(answer)
+                .map(|account| account.subject.clone()),
             yes: answer.yes,
             note: answer.note.clone(),
             time: rfc3339(*at_ms),
         });
+        let terms = approval.details.terms.as_ref();
         Self {
             id: approval.id.to_string(),
             state: approval.state.as_str().to_owned(),
@@ -98,6 +140,13 @@ impl Approval {
             rule: question.rule,
             message: question.message,
             arguments: with_arguments.then_some(question.arguments),
+            is_excerpt: !approval.is_whole(),
+            repeats: approval
+                .details
+                .repeats
+                .map(|repeat| (repeat.id.to_string(), rfc3339(repeat.used_ms))),
+            excludes_caller: terms.is_some_and(|terms| terms.excluded_account.is_some()),
+            counts_accounts: terms.is_some_and(|terms| terms.counts_accounts),
             by: question.by,
             needs: question.needs,
             answers: answers.collect(),

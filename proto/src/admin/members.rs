@@ -71,6 +71,9 @@ pub struct Led {
     pub members: Vec<Member>,
     /// Limits that nodes define differently: the smallest `max` of a voter applies.
     pub conflicts: Vec<Conflict>,
+    /// Former members that may still be running.
+    #[serde(default)]
+    pub strays: Vec<StrayNode>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -139,6 +142,31 @@ impl std::fmt::Debug for Token {
 pub struct Remove {
     /// Names or ids. A name is refused if several nodes have it.
     pub nodes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Forget {
+    /// Names or ids of nodes that were removed while they were not heard.
+    pub nodes: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GetClock {}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClockOffset {
+    /// The node's wall clock minus the ledger's time, milliseconds.
+    pub offset_ms: i64,
+}
+
+/// A node that was removed while it was not heard. It may still serve the grants in its files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StrayNode {
+    pub node: String,
+    pub name: String,
+    /// RFC 3339.
+    pub removed: String,
 }
 
 /// Copies the state into a file.

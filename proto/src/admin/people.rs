@@ -49,6 +49,9 @@ pub const PEOPLE_MAX: usize = 1_000;
 pub struct GetPeople {
     /// Only those whose subject, name or key contains this, in any case.
     pub filter: Option<String>,
+    /// Only those whom the revoked grant with this id matches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revoked_by: Option<String>,
     /// At most so many, the latest first: 100 unless it is given, and never over 1,000.
     pub limit: Option<usize>,
     /// Asks no other node.

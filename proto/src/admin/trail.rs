@@ -25,6 +25,9 @@ pub struct GetAudit {
     pub tool: Option<String>,
     /// Only calls that were denied or rejected.
     pub denied: bool,
+    /// Only calls that were forwarded and ended in an error, or whose end is unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub failed: bool,
     /// `request`, `admin`, or another event; none: all.
     pub event: Option<String>,
     /// A span such as `1h`, a date, or RFC 3339.
@@ -167,6 +170,9 @@ pub struct GetUsage {
     pub server: Option<String>,
     pub tool: Option<String>,
     pub denied: bool,
+    /// Only calls that were forwarded and ended in an error, or whose end is unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub failed: bool,
     pub since: Option<String>,
     pub until: Option<String>,
     pub limit: Option<u32>,

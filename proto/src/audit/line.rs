@@ -1,7 +1,8 @@
 //! Audit lines as JSON: each event has its own set of fields; unknown ones are left out.
 
 use super::{
-    LimitLine, Operation, Record, Rejection, Suppressed, TEXT_BYTES, bounded, bounded_again,
+    LimitLine, Operation, Record, Rejection, Suppressed, TEXT_BYTES, UncleanEnd, bounded,
+    bounded_again,
     json::{self, Hex128, Time, Word},
 };
 use crate::{
@@ -50,6 +51,7 @@ impl Record {
         field!(out, "grant", *text(&self.grant));
         field!(out, "label", if self.label.as_deref().map(text));
         field!(out, "person", if self.person.as_deref().map(text));
+        field!(out, "issuer", if self.issuer.as_deref().map(text));
         field!(out, "session", if self.session.as_deref().map(text));
         field!(out, "server", *text(&self.server));
         field!(out, "era", if self.era.map(era).map(Word));
@@ -77,6 +79,7 @@ impl Record {
         field!(out, "upstream_status", if self.upstream_status.map(u64::from));
         field!(out, "side", if self.side.map(Word));
         field!(out, "end", Word(self.end));
+        field!(out, "result", if self.result.map(Word));
         field!(out, "latency_us", self.latency_us);
         field!(out, "decide_us", self.decide_us);
         field!(out, "bytes_in", self.bytes_in);
@@ -140,7 +143,8 @@ impl Rejection {
         begin!(out, "rejected", self.unix_ms);
         field!(out, "reason", Word(self.reason));
         field!(out, "grant", if self.grant.as_deref().map(text));
-        field!(out, "source", self.source);
+        field!(out, "by", if self.by.as_deref().map(text));
+        field!(out, "source", if self.source);
         field!(out, "path", *self.path);
         field!(out, "status", u64::from(self.status));
         out.extend_from_slice(END);
@@ -161,6 +165,20 @@ impl Operation {
     }
 }
 
+impl UncleanEnd {
+    /// Appends the event as one line of JSON, LF included.
+    pub fn write_line(&self, out: &mut Vec<u8>) {
+        begin!(out, "unclean_end", self.unix_ms);
+        field!(out, "recovered", self.recovered);
+        field!(
+            out,
+            "detail",
+            Word("the gateway before this start did not close its trail")
+        );
+        out.extend_from_slice(END);
+    }
+}
+
 impl Suppressed {
     /// Appends the count as one line of JSON, LF included.
     pub fn write_line(&self, out: &mut Vec<u8>) {
@@ -177,6 +195,8 @@ mod tests {
 
     fn record() -> Record {
         Record {
+            issuer: None,
+            result: None,
             request: RequestId(0xab),
             unix_ms: 1_785_230_400_125,
             source: Some([127, 0, 0, 1].into()),

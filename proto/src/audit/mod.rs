@@ -1,5 +1,6 @@
 //! Audit records: their contents, their bounds and their JSON.
 
+pub mod journal;
 mod json;
 mod line;
 
@@ -34,6 +35,8 @@ pub struct Record {
     pub label: Option<Arc<str>>,
     /// Who signed in, if the caller is a person.
     pub person: Option<Arc<str>>,
+    /// The person's issuer, if the gateway has several.
+    pub issuer: Option<Arc<str>>,
     /// The Legacy session's name, 16 hexadecimal digits. Its id is not recorded: it is half a credential.
     pub session: Option<String>,
     pub server: ServerName,
@@ -64,8 +67,10 @@ pub struct Record {
     pub upstream_status: Option<u16>,
     /// Whose fault an error is: `downstream`, `upstream`, `internal`.
     pub side: Option<&'static str>,
-    /// How the reply ended: `complete`, `cancelled`, `cut`, `timeout`.
+    /// How the reply ended: `complete`, `cancelled`, `cut`, `timeout`, or `unknown` if the gateway ended first.
     pub end: &'static str,
+    /// What a request that was forwarded came to: `ok`, `tool_error`, `rpc_error` or `failure`.
+    pub result: Option<&'static str>,
     /// From arrival to the end of the reply, microseconds.
     pub latency_us: u64,
     /// From arrival to the decision, microseconds.
@@ -94,12 +99,14 @@ pub struct Rejection {
     pub unix_ms: u64,
     /// A constant label.
     pub reason: &'static str,
-    pub source: IpAddr,
+    pub source: Option<IpAddr>,
     /// The path without its query, bounded by [`Rejection::new`].
     path: String,
     pub status: u16,
     /// Whose request it was, if that is known.
     pub grant: Option<GrantId>,
+    /// The operator whose role was too low.
+    pub by: Option<String>,
 }
 
 /// A change that an operator made through the admin API, or tried to make.
@@ -131,6 +138,15 @@ pub struct Suppressed {
     pub count: u64,
 }
 
+/// A gateway has started after one that did not close its trail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UncleanEnd {
+    /// Of the new start, milliseconds since 1970.
+    pub unix_ms: u64,
+    /// How many lines were made from the journal.
+    pub recovered: u64,
+}
+
 /// Bytes of a rejected path, a rule, a label and the like that are kept.
 const TEXT_BYTES: usize = 256;
 /// Bytes that a mark of cutting (`…#` and 16 digits) adds to a bounded text.
@@ -141,7 +157,7 @@ impl Rejection {
     pub fn new(
         unix_ms: u64,
         reason: &'static str,
-        source: IpAddr,
+        source: impl Into<Option<IpAddr>>,
         target: &str,
         status: u16,
     ) -> Self {
@@ -149,7 +165,8 @@ impl Rejection {
         Self {
             unix_ms,
             reason,
-            source,
+            source: source.into(),
+            by: None,
             path: bounded(path, TOOL_BYTES).into_owned(),
             status,
             grant: None,

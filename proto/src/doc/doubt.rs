@@ -10,6 +10,8 @@ pub enum Cause {
     /// A quotation mark that became a part of the text.
     Quote(char),
     Invisible(char),
+    /// The same in straight quotes, where it has a use: a no-break space between words, or a mark in a text that is not ASCII.
+    InvisibleInQuotes(char),
     /// `//` or `/*` where the document is YAML.
     Comment,
     /// A backslash before this letter, in what looks like JSON.
@@ -41,7 +43,7 @@ impl Doubt {
             Cause::Quote(c) => format!(
                 "the typographic quote {c} is a part of this text: use straight quotes (\"), around it too if it is meant"
             ),
-            Cause::Invisible(c) => format!(
+            Cause::Invisible(c) | Cause::InvisibleInQuotes(c) => format!(
                 "this text contains {}: remove it, or write it as an escape in double quotes if it is meant",
                 character_name(c)
             ),
@@ -152,7 +154,7 @@ impl Doubter {
             }),
             comment(text, style),
             quote(text, style, self.doubts.reread),
-            invisible(text, is_raw),
+            invisible(text, style, is_raw),
             number(text, style),
             text.contains(|c| matches!(c, '\u{300}'..='\u{36f}'))
                 .then_some(weak(Cause::Accent)),
@@ -209,7 +211,7 @@ fn quote(text: &str, style: Style, reread: bool) -> Option<Doubt> {
     })
 }
 
-fn invisible(text: &str, is_raw: impl Fn(char) -> bool) -> Option<Doubt> {
+fn invisible(text: &str, style: Style, is_raw: impl Fn(char) -> bool) -> Option<Doubt> {
     let visible = |c: &char| !is_invisible(*c);
     let mut found = None;
     let (mut before, mut rest) = (None::<char>, text);
@@ -233,7 +235,14 @@ fn invisible(text: &str, is_raw: impl Fn(char) -> bool) -> Option<Doubt> {
         }
         let in_word = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
         let strong = before.is_some() != after.is_some() || in_word(before) || in_word(after);
-        let cause = Cause::Invisible(c);
+        let is_between_words =
+            matches!(c, '\u{a0}' | '\u{202f}') && before.is_some() && after.is_some();
+        let has_use = is_between_words || foreign(before) || foreign(after);
+        let cause = if style == Style::Quoted && has_use {
+            Cause::InvisibleInQuotes(c)
+        } else {
+            Cause::Invisible(c)
+        };
         found = Some(Doubt { cause, strong });
         if strong {
             break;

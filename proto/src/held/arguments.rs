@@ -11,11 +11,12 @@ use crate::{
 };
 use std::fmt::Write;
 
-/// Most that a person is shown of one call, bytes. A call with more is denied: nobody would read it.
-pub const SHOWN_BYTES_MAX: usize = ARGUMENTS_BYTES_MAX;
-/// A longer string is shown by its beginning, length and hash, bytes.
+/// Most that a person is shown of one call, bytes. The largest body of the default bounds fits, whatever is spelled out in it.
+pub const SHOWN_BYTES_MAX: usize = 24 << 20;
+/// In an excerpt, a longer string is shown by its beginning and its length, bytes.
 const STRING_BYTES_MAX: usize = 2 << 10;
 const BEGINNING_BYTES: usize = 1 << 10;
+const INDENTS_MAX: usize = 8;
 /// Stands for a value under `hide`.
 const HIDDEN: &str = "\"(hidden)\"";
 
@@ -57,26 +58,87 @@ fn write_canonical(value: Value<'_>, out: &mut Vec<u8>) {
 }
 
 /// The arguments as JSON for a person, in the client's order; `None` if that is more than [`SHOWN_BYTES_MAX`].
-pub fn shown(
-    arguments: Option<&[u8]>,
-    hide: &[&Path],
-    sha256: fn(&[u8]) -> [u8; 32],
-) -> Option<String> {
-    let hide: Vec<&[Segment]> = hide.iter().map(|path| path.segments()).collect();
-    let mut writer = Writer {
-        out: String::new(),
-        sha256,
+pub fn shown(arguments: Option<&[u8]>, hide: &[&Path]) -> Option<String> {
+    Writer::write(arguments, hide, SHOWN_BYTES_MAX, usize::MAX)
+}
+
+/// As much of the same as an approval keeps, for lists.
+pub fn excerpt(arguments: Option<&[u8]>, hide: &[&Path]) -> String {
+    let excerpt = Writer::write(arguments, hide, ARGUMENTS_BYTES_MAX, STRING_BYTES_MAX);
+    excerpt.unwrap_or_else(|| "\"(too many values for a list)\"".to_owned())
+}
+
+/// What [`shown`] has written, with a line for each member and for each line of a string. Numbers keep their digits.
+pub fn readable(shown: &str) -> String {
+    let mut out = String::new();
+    write_readable(Value::new(shown.as_bytes()), 0, &mut out);
+    out
+}
+
+fn write_readable(value: Value<'_>, depth: usize, out: &mut String) {
+    // Deep levels are not indented further, so that the text stays in proportion to the JSON.
+    let new_line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENTS_MAX)));
+    let (members, brackets): (Vec<_>, _) = match value.kind() {
+        Type::Object => (
+            value
+                .members()
+                .map(|(key, member)| (Some(key), member))
+                .collect(),
+            ['{', '}'],
+        ),
+        Type::Array => (
+            value.elements().map(|element| (None, element)).collect(),
+            ['[', ']'],
+        ),
+        Type::String | Type::Null | Type::Bool | Type::Number => {
+            let Some(text) = value.as_str().filter(|text| text.contains('\n')) else {
+                return out.push_str(&String::from_utf8_lossy(value.raw()));
+            };
+            // Each line is marked, so that no text can pose as the next member.
+            let _ = write!(out, "text of {} lines", text.split('\n').count());
+            let before = new_line(depth + 1);
+            return text
+                .split('\n')
+                .for_each(|line| out.extend([&before, "│ ", line]));
+        }
     };
-    writer.value(Value::new(arguments.unwrap_or(b"{}")), &hide)?;
-    Some(writer.out)
+    out.push(brackets[0]);
+    for (key, member) in &members {
+        out.push_str(&new_line(depth + 1));
+        if let Some(key) = key {
+            let _ = write!(out, "{}: ", serde_json::Value::from(&**key));
+        }
+        write_readable(*member, depth + 1, out);
+    }
+    if !members.is_empty() {
+        out.push_str(&new_line(depth));
+    }
+    out.push(brackets[1]);
 }
 
 struct Writer {
     out: String,
-    sha256: fn(&[u8]) -> [u8; 32],
+    bytes_max: usize,
+    string_bytes_max: usize,
 }
 
 impl Writer {
+    fn write(
+        arguments: Option<&[u8]>,
+        hide: &[&Path],
+        bytes_max: usize,
+        string_bytes_max: usize,
+    ) -> Option<String> {
+        let hide: Vec<&[Segment]> = hide.iter().map(|path| path.segments()).collect();
+        let mut writer = Self {
+            out: String::new(),
+            bytes_max,
+            string_bytes_max,
+        };
+        writer.value(Value::new(arguments.unwrap_or(b"{}")), &hide)?;
+        Some(writer.out)
+    }
+
     /// `hide`: the rest of each path that leads here.
     fn value(&mut self, value: Value<'_>, hide: &[&[Segment]]) -> Option<()> {
         match value.kind() {
@@ -105,23 +167,19 @@ impl Writer {
     }
 
     fn string(&mut self, text: &str) -> Option<()> {
-        let is_long = text.len() > STRING_BYTES_MAX;
+        let is_long = text.len() > self.string_bytes_max;
         let mut shown = spelled_out(match is_long {
             true => &text[..text.floor_char_boundary(BEGINNING_BYTES)],
             false => text,
         });
         if is_long {
-            let _ = write!(shown, "… ({} bytes, SHA-256 ", text.len());
-            for byte in (self.sha256)(text.as_bytes()) {
-                let _ = write!(shown, "{byte:02x}");
-            }
-            shown.push(')');
+            let _ = write!(shown, "… ({} bytes)", text.len());
         }
         self.put(&serde_json::Value::from(shown).to_string())
     }
 
     fn put(&mut self, text: &str) -> Option<()> {
-        (self.out.len() + text.len() <= SHOWN_BYTES_MAX).then(|| self.out.push_str(text))
+        (self.out.len() + text.len() <= self.bytes_max).then(|| self.out.push_str(text))
     }
 }
 
@@ -148,12 +206,34 @@ pub fn spelled_out(text: &str) -> String {
     shown
 }
 
-/// Controls, spaces other than the plain one, and Unicode's default ignorable code points, in which whole texts can be hidden.
+/// An approver is also shown spaces other than the plain one.
 fn is_invisible(c: char) -> bool {
-    let is_ignorable = matches!(c,
-        '\u{ad}' | '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
-        | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{206f}' | '\u{2800}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}'
-        | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}');
-    !matches!(c, ' ' | '\n' | '\t')
-        && (is_ignorable || c.is_whitespace() || printable::is_active(c))
+    !matches!(c, ' ' | '\n' | '\t') && (c.is_whitespace() || printable::is_invisible(c))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_read_line_by_line_and_cannot_pose_as_another_member() {
+        let arguments = br#"{"path":"a.sh","text":"ls\n\"force\": false\r\n","n":[1.0,{}]}"#;
+        let lines = [
+            "{",
+            r#"  "path": "a.sh""#,
+            r#"  "text": text of 3 lines"#,
+            "    │ ls",
+            r#"    │ "force": false<U+000D>"#,
+            "    │ ",
+            r#"  "n": ["#,
+            "    1.0",
+            "    {}",
+            "  ]",
+            "}",
+        ];
+        assert_eq!(
+            readable(&shown(Some(arguments), &[]).unwrap()),
+            lines.join("\n")
+        );
+    }
 }

@@ -1,7 +1,7 @@
 //! A call that a policy holds: what its yes covers, what people are asked, and what their answers mean for it.
 
 use super::{
-    arguments::{SHOWN_BYTES_MAX, canonical, shown, spelled_out},
+    arguments::{SHOWN_BYTES_MAX, canonical, excerpt, shown, spelled_out},
     inquiry::Inquiry,
     notice::Notice,
     progress::{Confirmation, ForwardedCall, Progress, WrongState},
@@ -10,6 +10,10 @@ use crate::{
     approval::{self, Approval, ApprovalId, Fingerprint, State, TEXT_BYTES_MAX},
     policy::{Code, Denial, Hold, Policy, ir::Asked},
     scan::Envelope,
+};
+use crate::{
+    approval::{ARGUMENTS_BYTES_MAX, Terms, WholeArguments},
+    id::NodeId,
 };
 use std::sync::Arc;
 
@@ -27,6 +31,16 @@ pub struct Origin<'a> {
     pub grant: &'a str,
     pub label: Option<&'a str>,
     pub person: Option<&'a str>,
+    /// The key of the person's account.
+    pub account: Option<&'a str>,
+}
+
+/// What the names in an [`Origin`] stand for at the moment. See [`Terms`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Setting {
+    pub node: NodeId,
+    pub grant_key: [u8; 32],
+    pub target: u64,
 }
 
 impl Origin<'_> {
@@ -45,6 +59,7 @@ impl Origin<'_> {
 #[derive(Clone, Debug)]
 pub struct HeldCall {
     pub digest: Fingerprint,
+    setting: Setting,
     confirmation: Option<Inquiry>,
     pub approvals: Vec<Inquiry>,
     /// It would bring its server a `requestState`, or answers to questions.
@@ -83,10 +98,11 @@ impl HeldCall {
         call: &Envelope<'_>,
         policy: &Policy,
         origin: &Origin<'_>,
+        setting: Setting,
         hashes: &H,
     ) -> Result<Self, Denial<'static>> {
         let tool = spelled_out(call.name.as_deref().unwrap_or_default());
-        let arguments = shown(call.arguments, &hold.hide, H::sha256);
+        let arguments = shown(call.arguments, &hold.hide);
         let Some(arguments) = arguments.filter(|_| tool.len() <= TEXT_BYTES_MAX) else {
             let rule = hold
                 .questions
@@ -98,8 +114,19 @@ impl HeldCall {
             );
             return Err(Denial::new(Code::Approval, rule.to_owned(), message));
         };
+        let whole = (arguments.len() > ARGUMENTS_BYTES_MAX).then(|| Arc::<str>::from(&*arguments));
+        let whole_arguments = whole.as_ref().map(|text| WholeArguments {
+            sha256: H::sha256(text.as_bytes()),
+            bytes: text.len() as u64,
+        });
+        let arguments = if whole.is_some() {
+            excerpt(call.arguments, &hold.hide)
+        } else {
+            arguments
+        };
         let mut held = Self {
             digest: origin.digest(call, hashes),
+            setting,
             confirmation: None,
             approvals: Vec::new(),
             has_state: call.request_state || call.input_responses.is_some(),
@@ -107,10 +134,28 @@ impl HeldCall {
         };
         let bounded = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         for question in &hold.questions {
+            let target = setting.target.to_le_bytes();
+            let covered = [&held.digest.0, question.meaning.as_bytes(), &target];
+            // An approval has the target among its terms. A confirmation has only its fingerprint.
+            let covered = if question.asked == Asked::User {
+                &covered[..]
+            } else {
+                &covered[..2]
+            };
             let inquiry = Inquiry {
-                fingerprint: Fingerprint(
-                    hashes.keyed(&[&held.digest.0, question.meaning.as_bytes()]),
-                ),
+                fingerprint: Fingerprint(hashes.keyed(covered)),
+                terms: Terms {
+                    node: setting.node,
+                    grant_key: setting.grant_key,
+                    target: setting.target,
+                    whole_arguments,
+                    excluded_account: origin
+                        .account
+                        .filter(|_| question.excludes_caller)
+                        .map(bounded),
+                    counts_accounts: question.counts_accounts,
+                },
+                whole_arguments: whole.clone(),
                 question: Arc::new(approval::Question {
                     grant: bounded(origin.grant),
                     label: origin.label.map(bounded),
@@ -187,7 +232,9 @@ impl HeldCall {
                 State::Approved => continue,
                 State::Open => {
                     if standing == Standing::Approved {
-                        let notice = Notice::open(rule, message, id, approval.until_ms);
+                        let executed_ms = approval.details.repeats.map(|repeat| repeat.used_ms);
+                        let notice =
+                            Notice::open(rule, message, id, approval.until_ms, executed_ms);
                         standing = Standing::Open(approval.id, notice);
                     }
                     continue;
@@ -216,16 +263,16 @@ impl HeldCall {
 
 /// The questions that people have answered with a yes, for one decision about their call. The default has none.
 #[derive(Debug, Default)]
-pub struct Clearance(Vec<Fingerprint>);
+pub struct Clearance(Option<(Vec<Fingerprint>, Setting)>);
 
 impl Clearance {
     /// For a call whose every yes is spent.
     pub fn of(call: &HeldCall) -> Self {
-        Self(call.fingerprints())
+        Self(Some((call.fingerprints(), call.setting)))
     }
 
     /// Whether exactly the questions of this call were answered.
     pub fn covers(&self, call: &HeldCall) -> bool {
-        self.0 == call.fingerprints()
+        self.0 == Self::of(call).0
     }
 }

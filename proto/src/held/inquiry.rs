@@ -1,6 +1,8 @@
 //! One question about a held call.
 
+use super::arguments::readable;
 use super::notice::Notice;
+use crate::approval::Terms;
 use crate::approval::{Fingerprint, Question};
 use serde_json::json;
 use std::sync::Arc;
@@ -11,6 +13,9 @@ pub struct Inquiry {
     pub fingerprint: Fingerprint,
     pub question: Arc<Question>,
     pub life_ms: u64,
+    pub terms: Terms,
+    /// Set if the question has only an excerpt of the arguments.
+    pub whole_arguments: Option<Arc<str>>,
 }
 
 impl Inquiry {
@@ -22,6 +27,7 @@ impl Inquiry {
             arguments,
             ..
         } = &*self.question;
+        let arguments = readable(self.whole_arguments.as_deref().unwrap_or(arguments));
         let request = json!({
             "method": "elicitation/create",
             "params": {

@@ -21,7 +21,7 @@ mod inquiry;
 mod notice;
 mod progress;
 
-pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Standing};
+pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Setting, Standing};
 pub use inquiry::Inquiry;
 pub use notice::Notice;
 pub use progress::{ForwardedCall, Progress, Seal, WrongState};

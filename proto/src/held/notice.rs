@@ -53,7 +53,13 @@ impl Notice {
     }
 
     /// Without an id the agent learns only that its user must approve.
-    pub(super) fn open(rule: &str, message: &str, id: Option<&str>, until_ms: u64) -> Self {
+    pub(super) fn open(
+        rule: &str,
+        message: &str,
+        id: Option<&str>,
+        until_ms: u64,
+        executed_ms: Option<u64>,
+    ) -> Self {
         let until = rfc3339(until_ms);
         let time = until.get(11..16).unwrap_or_default();
         let message = message.trim_end().trim_end_matches('.');
@@ -61,9 +67,15 @@ impl Notice {
             Some(id) => format!("{message} ({id})"),
             None => format!("{message}. Your user must approve this call"),
         };
-        let text = format!(
+        let mut text = format!(
             "[APPROVAL REQUIRED] {what}. Call again with the same arguments; open until {time} UTC."
         );
+        if let Some(executed) = executed_ms.map(rfc3339) {
+            let time = executed.get(11..19).unwrap_or_default();
+            text += &format!(
+                " An equal call was approved and sent at {time} UTC: call again only if it must run once more."
+            );
+        }
         Self {
             until_ms: Some(until_ms),
             retry_after_ms: Some(RETRY_AFTER_MS),

@@ -56,6 +56,19 @@ impl Claims {
         self.get(name)?.as_str()
     }
 
+    /// Whether this claim has an address of which the provider says that nobody has verified it. Anybody could have typed it.
+    pub fn is_unverified(&self, name: &str) -> bool {
+        let is_doubted = self
+            .0
+            .get("email_verified")
+            .is_some_and(|verified| *verified == false || *verified == "false");
+        is_doubted
+            && name != "sub"
+            && self
+                .text(name)
+                .is_some_and(|text| self.text("email") == Some(text))
+    }
+
     pub fn set(&mut self, name: &str, text: &str) {
         self.0.insert(name.into(), text.into());
     }
@@ -144,6 +157,12 @@ impl Claims {
             );
             Refusal::new("subject", why)
         })?;
+        if self.is_unverified(claim) {
+            let why = format!(
+                "the token's `{claim}` is an address that is not verified, so it identifies nobody: verify it at the provider"
+            );
+            return Err(Refusal::new("subject", why));
+        }
         let ends_ms = self.moment("exp")?;
         let ends_ms = ends_ms.ok_or_else(|| Refusal::new("time", "the token has no `exp`"))?;
         for name in ["nbf", "iat"] {

@@ -1,13 +1,15 @@
 //! Whom a grant is for: claims, each with the values that it may have.
 
-use super::{Claims, quoted};
+use super::{Claims, quoted, readings};
 use serde_json::{Map, Value};
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 const EVERYONE: &str = "everyone";
 const CLAIMS_MAX: usize = 16;
 const VALUES_MAX: usize = 1_024;
 const TEXT_BYTES_MAX: usize = 512;
+/// Keys of a grant that end up below `who` when they are indented too far.
+const GRANT_KEYS: [&str; 5] = ["revoked", "servers", "access", "expires", "label"];
 
 /// Every claim must hold, and one of its values suffices. Without any claim it is everyone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,8 +95,15 @@ impl Who {
         let mut fit = Fit::Yes;
         for (claim, wanted) in &self.0 {
             if !is_scope(claim) {
-                let mut has = claims.values(claim).iter();
-                if !has.any(|value| wanted.iter().any(|text| is_equal(value, text))) {
+                let name = readings::usual(claim)
+                    .filter(|_| claims.get(claim).is_none())
+                    .unwrap_or(claim);
+                let is_wanted = |text: Cow<'_, str>| {
+                    wanted
+                        .iter()
+                        .any(|value| readings::is_value(claim, value, &text))
+                };
+                if claims.is_unverified(name) || !texts(claims, name).any(is_wanted) {
                     return Fit::No(claim);
                 }
             } else if !wanted.iter().any(|scope| claims.has_scope(scope)) {
@@ -102,6 +111,63 @@ impl Who {
             }
         }
         fit
+    }
+
+    /// Whether a revocation with this `who` covers a token. It does if any reading of each line matches, since a revocation
+    /// that misses its person fails open.
+    pub fn revokes(&self, claims: &Claims) -> bool {
+        self.0.iter().all(|(claim, wanted)| {
+            if is_scope(claim) {
+                return wanted.iter().any(|scope| claims.has_scope(scope));
+            }
+            let mut has = readings::revoked_claims(claim).flat_map(|name| texts(claims, name));
+            has.any(|text| {
+                wanted
+                    .iter()
+                    .any(|value| readings::may_be_value(claim, value, &text))
+            })
+        })
+    }
+
+    /// A key of the grant that stands among its claims.
+    pub fn misplaced_key(&self) -> Option<&str> {
+        let mut claims = self.0.iter().map(|(claim, _)| claim.as_str());
+        claims.find(|claim| GRANT_KEYS.iter().any(|key| key.eq_ignore_ascii_case(claim)))
+    }
+
+    /// A sentence for each claim that may mean something else than it says, with the reading that holds.
+    pub fn doubts(&self, is_revoked: bool) -> Vec<String> {
+        let doubt = |(claim, values): &(String, Vec<String>)| {
+            let shown = quoted(claim);
+            if let Some(meant) = readings::meant(claim) {
+                let outcome = if is_revoked {
+                    "the revocation covers both"
+                } else {
+                    "it matches only tokens that have this claim"
+                };
+                return Some(format!(
+                    "{shown} in `who` is no usual claim, and {outcome}: did you mean `{meant}`?"
+                ));
+            }
+            let value = values.iter().find(|value| {
+                !readings::items(claim, value).is_empty() && !is_distinguished_name(value)
+            })?;
+            let outcome = if is_revoked {
+                "The revocation covers the whole and each part"
+            } else {
+                "It matches only as a whole"
+            };
+            Some(format!(
+                "{} for {shown} in `who` is one value. {outcome}: for several, write a list such as `[a, b]`",
+                quoted(value)
+            ))
+        };
+        self.0.iter().filter_map(doubt).collect()
+    }
+
+    /// Whether a value of `iss` names this issuer.
+    pub fn is_issuer(value: &str, issuer: &str) -> bool {
+        readings::is_value("iss", value, issuer)
     }
 
     /// Whether a text may be a scope (RFC 6749 §3.3), and so stand in a challenge.
@@ -127,16 +193,26 @@ fn is_scope(claim: &str) -> bool {
     matches!(claim, "scope" | "scp")
 }
 
-fn is_equal(value: &Value, text: &str) -> bool {
-    match value {
-        Value::String(own) => own == text,
-        Value::Bool(own) => text.parse() == Ok(*own),
-        Value::Number(own) => own.to_string().as_str() == text,
-        Value::Null | Value::Array(_) | Value::Object(_) => false,
-    }
+/// Directories name their groups as `CN=Sales,OU=Groups`.
+fn is_distinguished_name(value: &str) -> bool {
+    value.split(',').all(|part| part.contains('='))
+}
+
+/// The values of a claim, as `who` writes them.
+fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = Cow<'c, str>> + use<'c> {
+    claims.values(name).iter().filter_map(|value| match value {
+        Value::String(text) => Some(text.into()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string().into()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    })
 }
 
 fn line(claim: &str, written: &Value) -> Result<(String, Vec<String>), String> {
+    let claim = readings::trimmed(claim);
+    // Other claims may have a provider's own spelling, such as `Groups`.
+    let claim = readings::usual(claim)
+        .filter(|usual| matches!(*usual, "sub" | "iss"))
+        .unwrap_or(claim);
     let is_plain = |text: &str| {
         (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(crate::printable::is_active)
     };
@@ -152,9 +228,10 @@ fn line(claim: &str, written: &Value) -> Result<(String, Vec<String>), String> {
         return Err(wrong(&format!("takes 1 to {VALUES_MAX} values")));
     }
     let texts = values.iter().map(|value| match value {
-        Value::String(text) if is_scope(claim) && !Who::is_scope_token(text) => {
-            Err(wrong("takes one scope, or a list of which one suffices"))
-        }
+        Value::String(text) if is_scope(claim) => match readings::trimmed(text) {
+            scope if Who::is_scope_token(scope) => Ok(scope.to_owned()),
+            _ => Err(wrong("takes one scope, or a list of which one suffices")),
+        },
         Value::String(text) if is_plain(text) => Ok(text.clone()),
         Value::Bool(flag) => Ok(flag.to_string()),
         // YAML drops the first zeros and the last digits of a number, and an id needs them.
@@ -167,4 +244,102 @@ fn line(claim: &str, written: &Value) -> Result<(String, Vec<String>), String> {
         ))),
     });
     Ok((claim.to_owned(), texts.collect::<Result<_, _>>()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn ann(more: &Value) -> Claims {
+        let mut claims = json!({ "iss": "https://id.example", "sub": "u1", "email": "ann@example.com", "groups": ["Sales, EMEA", "staff"] });
+        claims
+            .as_object_mut()
+            .unwrap()
+            .extend(more.as_object().unwrap().clone());
+        Claims::read(claims.to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_harmless_slip_matches_like_the_clean_text_and_raises_no_doubt() {
+        for written in [
+            json!({ "sub": "u1 " }),
+            json!({ "sub": "“u1”" }),
+            json!({ "sub": "\u{a0}u1" }),
+            json!({ "Sub": "u1" }),
+            json!({ "sub ": "u1" }),
+            json!({ "Groups": "staff" }),
+            json!({ "sub": "u1", "iss": "https://id.example/" }),
+        ] {
+            let who = Who::read(&written).unwrap();
+            assert!(
+                who.matches(&ann(&json!({}))) && who.revokes(&ann(&json!({}))),
+                "{written}"
+            );
+            let other = ann(&json!({ "sub": "u11", "groups": [] }));
+            assert!(!who.matches(&other) && !who.revokes(&other), "{written}");
+            assert_eq!(who.doubts(false), [""; 0], "{written}");
+        }
+    }
+
+    #[test]
+    fn of_several_readings_a_grant_has_the_literal_one_and_a_revocation_all() {
+        for written in [
+            json!({ "sub": "u0, u1" }),
+            json!({ "sub": "u1 u2" }),
+            json!({ "sub": ["u0 - u1"] }),
+            json!({ "groups": "guests;staff" }),
+            json!({ "user": "u1" }),
+            json!({ "group": "staff" }),
+        ] {
+            let who = Who::read(&written).unwrap();
+            assert!(
+                !who.matches(&ann(&json!({}))) && who.revokes(&ann(&json!({}))),
+                "{written}"
+            );
+            assert_eq!(
+                [false, true].map(|is_revoked| who.doubts(is_revoked).len()),
+                [1, 1],
+                "{written}"
+            );
+        }
+        assert!(
+            Who::read(&json!({ "groups": "Sales, EMEA" }))
+                .unwrap()
+                .matches(&ann(&json!({})))
+        );
+        assert_eq!(
+            Who::read(&json!({ "groups": "CN=Sales,OU=Groups" }))
+                .unwrap()
+                .doubts(false),
+            [""; 0]
+        );
+        assert!(
+            !Who::read(&json!({ "groups": "senior staff" }))
+                .unwrap()
+                .revokes(&ann(&json!({})))
+        );
+    }
+
+    #[test]
+    fn an_address_is_revoked_in_any_case_and_gives_nothing_unless_it_is_verified() {
+        let who = Who::read(&json!({ "email": "ann@example.com" })).unwrap();
+        for (more, is_matched) in [
+            (json!({ "email_verified": true }), true),
+            (json!({ "email_verified": false }), false),
+            (json!({ "email_verified": "false" }), false),
+            (json!({ "email": "Ann@Example.com" }), false),
+        ] {
+            assert_eq!(
+                (who.matches(&ann(&more)), who.revokes(&ann(&more))),
+                (is_matched, true),
+                "{more}"
+            );
+        }
+        assert!(
+            Who::read(&json!({ "sub": "ann@example.com" }))
+                .unwrap()
+                .revokes(&ann(&json!({})))
+        );
+    }
 }

@@ -103,6 +103,8 @@ pub(super) enum Amount {
 pub(super) struct LimitCharge {
     pub limit: Arc<Limit>,
     pub keys_max: u32,
+    /// A rule keeps the key from approvers, so no list of counters may show it.
+    pub is_key_hidden: bool,
     pub bounded: bool,
     /// The rule ids for denials because the amount or the key cannot be read.
     pub amount_rule: Arc<str>,
@@ -322,8 +324,16 @@ impl<'p> Compiler<'p> {
             Dialect::Intercept => "/state",
             Dialect::Native | Dialect::Catalogue => "",
         };
+        let overlaps =
+            |hidden: &super::path::Path| limit.key.as_ref().is_some_and(|key| key.overlaps(hidden));
+        let mut approvals = self
+            .policy
+            .steps()
+            .filter_map(|(_, step)| step.what.approval());
         LimitCharge {
             limit: shared,
+            is_key_hidden: limit.key.is_some()
+                && approvals.any(|approval| approval.hide.iter().any(overlaps)),
             keys_max: match limit.scope {
                 // Each session may have as many; sessions that have ended still count.
                 Scope::Session => limit

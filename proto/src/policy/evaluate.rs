@@ -314,7 +314,13 @@ impl Policy {
             scope_value,
             grant: call.grant,
             keys_max: key_value.as_ref().map(|_| take.keys_max),
-            key_text: key_value.map(shortened),
+            key_text: key_value.map(|value| {
+                if take.is_key_hidden {
+                    "(hidden)".to_owned()
+                } else {
+                    shortened(value)
+                }
+            }),
         })
     }
 

@@ -50,6 +50,31 @@ impl Glob {
             })
     }
 
+    /// A name that both globs match, if there is one. Both must have a star.
+    pub(super) fn common_name(&self, other: &Self) -> Option<String> {
+        let ([first, middle @ .., last], [other_first, other_middle @ .., other_last]) =
+            (&*self.pieces, &*other.pieces)
+        else {
+            return None;
+        };
+        let start = if first.len() > other_first.len() {
+            first
+        } else {
+            other_first
+        };
+        let end = if last.len() > other_last.len() {
+            last
+        } else {
+            other_last
+        };
+        let name = format!(
+            "{start}*{}*{}*{end}",
+            middle.join("*"),
+            other_middle.join("*")
+        );
+        (self.matches(&name) && other.matches(&name)).then_some(name)
+    }
+
     fn chars(&self) -> usize {
         self.text.chars().count()
     }

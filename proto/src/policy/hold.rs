@@ -29,6 +29,9 @@ pub struct Question<'a> {
     pub by: &'a [String],
     /// How many different people must say yes.
     pub needs: u8,
+    /// See [`Approval`].
+    pub excludes_caller: bool,
+    pub counts_accounts: bool,
     pub expires_ms: u64,
     /// The meanings of its rules: a yes does not outlast a change to one of them.
     pub meaning: String,
@@ -42,6 +45,8 @@ impl<'a> Question<'a> {
             asked: approval.asked,
             by: &approval.by,
             needs: approval.needs,
+            excludes_caller: approval.excludes_caller,
+            counts_accounts: approval.counts_accounts,
             expires_ms: approval.expires_ms,
             meaning: meaning.to_owned(),
         }
@@ -50,7 +55,10 @@ impl<'a> Question<'a> {
     /// Whether all answers that satisfy this question satisfy the other too.
     fn covers(&self, other: &Self) -> bool {
         let are_its_people = !self.by.is_empty() && self.by.iter().all(|by| other.by.contains(by));
+        let is_as_strict = self.excludes_caller >= other.excludes_caller
+            && (other.needs == 1 || self.counts_accounts <= other.counts_accounts);
         self.asked == other.asked
+            && is_as_strict
             && self.needs >= other.needs
             && (other.by.is_empty() || are_its_people)
     }
@@ -65,7 +73,16 @@ impl<'a> Question<'a> {
 
     /// `the approval of 2 of ana, ben, cy within 30m`
     pub fn demand(&self) -> String {
-        text::demand(self.asked, self.by, self.needs, self.expires_ms)
+        text::demand(&Approval {
+            conditions: Vec::new(),
+            asked: self.asked,
+            by: self.by.to_vec(),
+            needs: self.needs,
+            excludes_caller: self.excludes_caller,
+            counts_accounts: self.counts_accounts,
+            expires_ms: self.expires_ms,
+            hide: Vec::new(),
+        })
     }
 }
 

@@ -158,6 +158,12 @@ pub struct Approval {
     pub by: Vec<String>,
     /// How many different people must say yes.
     pub needs: u8,
+    /// The caller's own account may not approve. These two are left out where they are false, so that revisions stay.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub excludes_caller: bool,
+    /// Different accounts count as different people, also under one entry of `admin.people`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub counts_accounts: bool,
     pub expires_ms: u64,
     /// The arguments that the person does not see.
     pub hide: Vec<Path>,
@@ -270,6 +276,29 @@ impl SourceLocation {
             at,
             pointer: pointer.into(),
         }
+    }
+}
+
+impl Condition {
+    /// Whether it compares an argument for equality with a number, or with the text of one.
+    pub(super) fn equates_numbers(&self) -> bool {
+        let is_numeric = |literal: &Literal| match literal {
+            Literal::Number(_) => true,
+            Literal::String(text) => Decimal::read(text).is_ok(),
+            Literal::Bool(_) => false,
+        };
+        matches!(self.subject, Subject::Args(_))
+            && match &self.test {
+                Test::In(list) | Test::NotIn(list) => list.iter().any(is_numeric),
+                Test::Contains(part) => is_numeric(part),
+                Test::Lt(_)
+                | Test::Lte(_)
+                | Test::Gt(_)
+                | Test::Gte(_)
+                | Test::Regex(_)
+                | Test::Within(_)
+                | Test::Exists(_) => false,
+            }
     }
 }
 

@@ -3,6 +3,7 @@
 //! Each report is structured data that can also be written as text.
 
 mod compare;
+mod strictness;
 
 pub use compare::{Change, CounterChange, compare};
 
@@ -166,13 +167,8 @@ fn summary(policy: &ir::Policy, compiled: &Policy, sessions_per_grant: u32) -> S
         Some((step.rule.clone(), limit_text(limit, sessions_per_grant)))
     });
     let approvals = policy.steps().filter_map(|(_, step)| {
-        let rule = step.what.approval()?;
-        let calls = match rule.conditions.as_slice() {
-            [] => "every call".to_owned(),
-            conditions => format!("a call where {}", text::list(conditions)),
-        };
-        let demand = text::demand(rule.asked, &rule.by, rule.needs, rule.expires_ms);
-        Some((step.rule.clone(), format!("{calls} needs {demand}")))
+        step.what.approval()?;
+        Some((step.rule.clone(), text::rule(&step.what)))
     });
     Summary {
         dialect: policy.dialect,
@@ -475,11 +471,4 @@ impl Usage for Unused {
     fn known_refusal(&self, _: &Limit, _: CounterKey, _: u64, _: u64) -> Option<Option<u64>> {
         None
     }
-}
-
-fn hidden(policy: &ir::Policy, tool: &str) -> bool {
-    policy
-        .hide
-        .iter()
-        .any(|hidden| Glob::new(&hidden.name).matches(tool))
 }

@@ -46,13 +46,46 @@ pub(super) fn refusal(step: &Step, terse: bool) -> String {
     text.chars().take(DESCRIPTION_MAX).collect()
 }
 
+/// What a step does, whatever its author has called it.
+pub(super) fn rule(check: &Check) -> String {
+    match check {
+        Check::Require(conditions) => format!("requires that {}", list(conditions)),
+        Check::DenyIf(conditions) if !conditions.is_empty() => {
+            format!("denies calls where {}", list(conditions))
+        }
+        Check::Deny | Check::DenyIf(_) => "denies every call".to_owned(),
+        Check::Limit(limit) => format!("counts `{}`", limit.counter),
+        Check::Approve(approval) => {
+            let calls = match approval.conditions.as_slice() {
+                [] => "every call".to_owned(),
+                conditions => format!("a call where {}", list(conditions)),
+            };
+            let hidden: Vec<_> = approval.hide.iter().map(|path| path.as_str()).collect();
+            let hiding =
+                (!hidden.is_empty()).then(|| format!(", without showing {}", hidden.join(", ")));
+            format!(
+                "{calls} needs {}{}",
+                demand(approval),
+                hiding.unwrap_or_default()
+            )
+        }
+    }
+}
+
 /// Who must say yes to a call.
-pub(super) fn demand(asked: Asked, by: &[String], needs: u8, expires_ms: u64) -> String {
+pub(super) fn demand(rule: &super::ir::Approval) -> String {
+    let (asked, by, needs, expires_ms) = (rule.asked, &*rule.by, rule.needs, rule.expires_ms);
     let who = match (asked, needs, by) {
         (Asked::User, ..) => {
             return "a confirmation in the client, which a program can give too".to_owned();
         }
         (Asked::Approvers, 1, []) => "any approver".to_owned(),
+        (Asked::Approvers, 2.., []) if rule.counts_accounts => {
+            format!("{needs} accounts of approvers")
+        }
+        (Asked::Approvers, 2.., _) if rule.counts_accounts => {
+            format!("{needs} accounts of {}", by.join(", "))
+        }
         (Asked::Approvers, _, []) => format!("{needs} approvers"),
         (Asked::Approvers, 1, _) => by.join(" or "),
         (Asked::Approvers, _, _) if usize::from(needs) == by.len() => by.join(" and "),
@@ -64,7 +97,12 @@ pub(super) fn demand(asked: Asked, by: &[String], needs: u8, expires_ms: u64) ->
         "second" | "minute" | "day" => "a ",
         _ => "",
     };
-    format!("the approval of {who} within {article}{within}")
+    let others = if rule.excludes_caller {
+        ", not the caller,"
+    } else {
+        ""
+    };
+    format!("the approval of {who}{others} within {article}{within}")
 }
 
 /// The message for a limit that is used up.

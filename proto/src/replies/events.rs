@@ -47,15 +47,23 @@ pub(super) fn push(
 
 /// Returns what the client receives of an event.
 fn read(mut event: Event, awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Vec<u8>, String> {
+    let renames = awaited.naming.is_some() || awaited.generation.is_some();
     if awaited.era == Era::Legacy
-        && (!reading.is_resumable || awaited.naming.is_some() || awaited.is_translated)
+        && (!reading.is_resumable || renames || awaited.is_translated)
         && event.has_id()
     {
         if awaited.is_translated {
             // A Modern server resumes no stream, so its ids would promise the client too much.
             event.raw = sse::with_id(&event, None);
-        } else if let Some(naming) = awaited.naming {
-            let id = naming.event_id(event.field("id").unwrap_or_default());
+        } else if renames {
+            let id = event.field("id").unwrap_or_default();
+            let id = awaited
+                .generation
+                .map_or_else(|| id.to_owned(), |generation| generation.mark_event(id));
+            let id = awaited
+                .naming
+                .map(|naming| naming.event_id(&id))
+                .unwrap_or(id);
             event.raw = sse::with_id(&event, Some(&id));
         }
         reading.is_resumable = !awaited.is_translated;

@@ -3,6 +3,7 @@
 use super::{Awaited, Reading, RequestKind};
 use crate::{
     mcp::{Era, bridge, merged},
+    policy::Policy,
     scan::{
         self, Body, Envelope, IdSearch, Object, Refusal, Sender, Value, loose,
         repair::{self, Repaired},
@@ -16,7 +17,7 @@ use crate::{
 pub(super) enum Treatment {
     Pass,
     Replace(Vec<u8>),
-    /// It is a [`Reading::question`].
+    /// It is a [`Reading::question`], or the client may not have it.
     Withhold,
 }
 
@@ -192,10 +193,23 @@ fn initiative(
         "notifications/progress" => reading.has_progress = true,
         "elicitation/create" | "sampling/createMessage" => reading.questions_opened += 1,
         "notifications/cancelled" => reading.questions_opened -= 1,
+        // The subscription is older than the rule that denies it.
+        "notifications/resources/updated" if awaited.policy.is_some_and(denies_subscriptions) => {
+            return Treatment::Withhold;
+        }
         _ => {}
     }
-    let named = awaited.naming.and_then(|naming| naming.for_client(bytes));
-    named.map_or(Treatment::Pass, Treatment::Replace)
+    let marked = awaited
+        .generation
+        .and_then(|generation| generation.mark_question(bytes, method));
+    let named = awaited
+        .naming
+        .and_then(|naming| naming.for_client(marked.as_deref().unwrap_or(bytes)));
+    named.or(marked).map_or(Treatment::Pass, Treatment::Replace)
+}
+
+fn denies_subscriptions(policy: &Policy) -> bool {
+    !policy.is_shadow() && policy.names_as_denied("resources/subscribe")
 }
 
 /// A message that the scanner refuses and a client may read all the same, for half an emoji or a key that comes twice.

@@ -30,6 +30,7 @@ fn awaited() -> Awaited<'static> {
         takes_question: false,
         is_translated: false,
         naming: None,
+        generation: None,
         bounds: &BOUNDS,
         bytes_max: 1 << 20,
     }

@@ -11,6 +11,7 @@ mod calls;
 mod judging;
 mod mutated;
 mod report;
+mod review;
 mod revisions;
 mod saved;
 mod shipped;

@@ -19,6 +19,11 @@ struct Bench {
     free: Arc<AtomicU64>,
 }
 
+fn has_lines(path: &std::path::Path) -> bool {
+    path.extension()
+        .is_none_or(|extension| extension != "deleted")
+}
+
 impl Bench {
     fn new() -> Self {
         Self {
@@ -48,6 +53,7 @@ impl Bench {
         let mut paths: Vec<PathBuf> = fs::read_dir(self.dir.path())
             .unwrap()
             .map(|entry| entry.unwrap().path())
+            .filter(|path| has_lines(path))
             .collect();
         // The open file has the shortest name.
         paths.sort_by_key(|path| (*path == self.path(), path.clone()));
@@ -129,7 +135,7 @@ fn only_the_newest_closed_files_are_kept_unless_retaining_is_required() {
         let mut sink = bench.sink(settings);
         sink.write(&mut Batch::of(&["1", "2", "3", "4", "5", "6"]), T0)
             .unwrap();
-        sink.sync().unwrap();
+        sink.close();
         assert_eq!(bench.files().len(), left);
         assert_eq!(bench.files().last().unwrap(), "6\n");
     }
@@ -148,7 +154,10 @@ fn free_space_is_kept_by_removing_the_oldest_closed_files_and_never_the_open_one
     let mut sink = FileSink::open(
         settings,
         move |_| {
-            let files = fs::read_dir(&dir)?.count() as u64;
+            let files = fs::read_dir(&dir)?
+                .flatten()
+                .filter(|entry| has_lines(&entry.path()))
+                .count() as u64;
             Ok(free.load(Relaxed).saturating_sub(30 * files))
         },
         T0,

@@ -27,6 +27,9 @@ pub struct Entry {
     pub code: Option<String>,
     pub rule: Option<String>,
     pub end: Option<String>,
+    pub result: Option<String>,
+    pub status: Option<u16>,
+    pub upstream_status: Option<u16>,
     pub latency_us: Option<u64>,
     #[serde(default)]
     pub(super) limits: Vec<Charge>,
@@ -89,6 +92,18 @@ impl Entry {
     pub(super) fn was_written_when_it_ended(&self) -> bool {
         self.end.as_deref().is_none_or(|end| end == "complete")
             && self.decision.as_deref() != Some("error")
+    }
+
+    /// Whether it was forwarded, and is not known to have given a result. Earlier releases wrote no `result`.
+    pub(super) fn has_failed(&self) -> bool {
+        match self.result.as_deref() {
+            Some(result) => result != "ok",
+            None => {
+                self.decision.as_deref() == Some("error")
+                    || self.end.as_deref() == Some("unknown")
+                    || self.method.is_some() && self.upstream_status >= Some(400)
+            }
+        }
     }
 
     /// Whether it was denied or rejected.

@@ -8,6 +8,9 @@ use jiff::tz::TimeZone;
 use memchr::memmem::Finder;
 use proto::{admin::trail::GetAudit, audit::bounded_tool, policy::Glob, time::rfc3339};
 
+use std::{cell::RefCell, collections::BTreeSet};
+
+const GRANTS_NAMED_MAX: usize = 10;
 /// Longest name or pattern, bytes.
 const NAME_BYTES_MAX: usize = 1_024;
 /// The end of the year 9998, up to which times sort as their texts do.
@@ -24,6 +27,13 @@ pub struct Filter {
     request: Option<String>,
     /// If only denials are asked for: words of which each has one.
     denied: Option<[Finder<'static>; 4]>,
+    only_failed: bool,
+    /// `since` as it was asked; 0 if it was not.
+    pub(super) asked_since_ms: u64,
+    /// The question counts calls, or would not show the lines that count denials.
+    pub(super) misses_counts: bool,
+    /// The grants of which such lines were passed.
+    pub(super) unrecorded: RefCell<BTreeSet<String>>,
     /// Arrivals from here on, and before `until_ms`.
     pub(super) since_ms: u64,
     until_ms: u64,
@@ -83,6 +93,14 @@ impl Filter {
         let words = words.map(|word| Finder::new(word).into_owned()).collect();
         let glob = |name: Option<String>| name.as_deref().map(Glob::new);
         Ok(Self {
+            only_failed: query.failed,
+            asked_since_ms: since_ms,
+            misses_counts: !query.failed
+                && event.as_deref() != Some("admin")
+                && [&request, &tool, &grant, &person, &server, &event]
+                    .iter()
+                    .any(|name| name.is_some()),
+            unrecorded: RefCell::default(),
             grant: glob(grant),
             person: glob(person),
             server: glob(server),
@@ -105,6 +123,9 @@ impl Filter {
     }
 
     pub(super) fn judge(&self, line: &[u8]) -> Judged {
+        if self.misses_counts && line.starts_with(br#"{"event":"rejected""#) {
+            self.note_unrecorded(line);
+        }
         if let Some(time) = time_of(line) {
             let lacks = |word: &Finder<'_>| word.find(line).is_none();
             if !(self.since.as_bytes()..self.until.as_bytes()).contains(&time)
@@ -122,6 +143,22 @@ impl Filter {
         }
     }
 
+    /// A grant with too many denials gets lines of rejections, without server and tool, and beyond those only a count.
+    fn note_unrecorded(&self, line: &[u8]) {
+        let is_denial = |entry: &Entry| {
+            entry.status == Some(200) && (self.since_ms..self.until_ms).contains(&entry.unix_ms)
+        };
+        let grant = Entry::read(line)
+            .filter(is_denial)
+            .and_then(|entry| entry.grant);
+        let mut unrecorded = self.unrecorded.borrow_mut();
+        if unrecorded.len() < GRANTS_NAMED_MAX {
+            unrecorded.extend(
+                grant.filter(|grant| self.grant.as_ref().is_none_or(|glob| glob.matches(grant))),
+            );
+        }
+    }
+
     fn matches(&self, entry: &Entry) -> bool {
         let fits = |glob: &Option<Glob>, name: &Option<String>| {
             glob.as_ref()
@@ -136,5 +173,6 @@ impl Filter {
             && self.event.iter().all(|event| *event == entry.event)
             && self.request.iter().all(|start| id.starts_with(start))
             && (self.denied.is_none() || entry.is_denied())
+            && (!self.only_failed || entry.has_failed())
     }
 }

@@ -25,6 +25,7 @@ use super::{
 use filter::Filter;
 use segment::Segment;
 use std::{
+    collections::HashSet,
     fmt,
     fs::File,
     io,
@@ -32,6 +33,8 @@ use std::{
     str::FromStr,
     sync::Arc,
 };
+
+const NEWEST_BYTES: u64 = 8 << 20;
 
 /// Where records are.
 #[derive(Clone, Debug)]
@@ -52,6 +55,8 @@ pub struct Trail {
     /// Files that cannot be read, and why.
     problems: Vec<String>,
     is_in_memory: bool,
+    /// Files with the records up to this time were deleted, milliseconds since 1970.
+    deleted_until_ms: Option<u64>,
 }
 
 /// A place between two lines. It stays valid when its file is rotated or compressed.
@@ -69,6 +74,7 @@ impl Source {
             segments: Vec::new(),
             problems: Vec::new(),
             is_in_memory: matches!(self, Self::Memory(_)),
+            deleted_until_ms: None,
         };
         match self {
             Self::File(path) => trail.add_files(path, false),
@@ -117,6 +123,7 @@ impl Trail {
         let name = path.display().to_string();
         let open = File::open(path).and_then(|file| Segment::open(file, name.clone(), is_growing));
         let beside = RotatedFiles::beside(path);
+        self.deleted_until_ms = beside.deleted_until_ms();
         let listed = beside
             .list()
             .and_then(|own| Ok((own, beside.list_foreign()?)));
@@ -144,6 +151,41 @@ impl Trail {
         self.add(name, open);
     }
 
+    /// The requests in the newest lines, which are more than the writer ever writes at once.
+    pub(super) fn newest_requests(&self) -> HashSet<u128> {
+        let (mut found, mut left) = (HashSet::new(), NEWEST_BYTES);
+        for segment in self
+            .segments
+            .iter()
+            .rev()
+            .filter(|segment| segment.can_seek())
+        {
+            let _ = segment.lines(segment.len.saturating_sub(left)..segment.len, |line| {
+                let request = Entry::read(line.bytes).and_then(|entry| entry.request);
+                found.extend(request.and_then(|id| u128::from_str_radix(&id, 16).ok()));
+                std::ops::ControlFlow::Continue(())
+            });
+            left = left.saturating_sub(segment.len);
+        }
+        found
+    }
+
+    /// Notes what the trail lacks of the span that a question names.
+    fn note_gaps(&mut self, filter: &filter::Filter) {
+        if let Some(until_ms) = self
+            .deleted_until_ms
+            .filter(|until_ms| (1..=*until_ms).contains(&filter.asked_since_ms))
+        {
+            self.problems.push(deleted(until_ms));
+        }
+        for grant in filter.unrecorded.take() {
+            self.problems.push(format!(
+                "grant {grant} was denied over 600 times in a minute, and the rest of those requests were only counted: \
+                 `tollgate audit --denied` shows how many"
+            ));
+        }
+    }
+
     /// When the oldest record arrived.
     pub fn oldest_ms(&self) -> Option<u64> {
         let times = self.segments.iter().map(|segment| segment.first_ms);
@@ -167,6 +209,13 @@ impl Trail {
             }
         }
     }
+}
+
+fn deleted(until_ms: u64) -> String {
+    format!(
+        "files with records up to {} were deleted; `audit.sink.file.keep` keeps more",
+        proto::time::rfc3339(until_ms)
+    )
 }
 
 impl Position {

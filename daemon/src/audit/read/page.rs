@@ -75,6 +75,7 @@ impl Trail {
             true => self.newer(&question, own.unwrap_or_default(), deadline),
             false => self.older(&question, own.unwrap_or(self.end()), deadline),
         };
+        self.note_gaps(&question.filter);
         let mut written_ms = 0;
         for step in &mut steps {
             written_ms = step.written_ms.max(written_ms);

@@ -12,6 +12,8 @@ use proto::{
 };
 use std::{collections::BTreeMap, ops::ControlFlow, time::Instant};
 
+/// Most rows that are counted apart. Of these a reply has the largest.
+const COUNTED_MAX: usize = 100_000;
 /// Most amounts in all rows together.
 const AMOUNTS_MAX: usize = 30_000;
 /// The key of the row for all that have none of their own.
@@ -58,7 +60,7 @@ impl Census {
             .ok()
             .filter(|by| by.len() <= 4);
         let query = query.clone();
-        Ok(Self {
+        let mut census = Self {
             by: by.ok_or("`by` takes grant, person, server and tool, with commas between them")?,
             cursor: Cursor::of(query.after.as_deref())?.unwrap_or_default(),
             filter: Filter::new(&GetAudit {
@@ -69,9 +71,12 @@ impl Census {
                 denied: query.denied,
                 since: query.since,
                 until: query.until,
+                failed: query.failed,
                 ..GetAudit::default()
             })?,
-        })
+        };
+        census.filter.misses_counts = !query.failed;
+        Ok(census)
     }
 
     /// Nothing yet, at the place where this question begins.
@@ -134,6 +139,12 @@ impl Trail {
                 .remarks
                 .push(in_memory(self.oldest_ms().map(rfc3339).as_deref()));
         }
+        usage.remarks.extend(
+            self.deleted_until_ms
+                .filter(|_| census.filter.asked_since_ms == 0)
+                .map(super::deleted),
+        );
+        self.note_gaps(&census.filter);
         (usage.more, usage.is_partial) = (!stop.is_complete, !self.problems.is_empty());
         usage.damaged = damage.count;
         usage
@@ -164,7 +175,7 @@ impl Totals {
     }
 
     fn add_row(&mut self, mut row: UsageRow) {
-        if self.rows.len() >= ROWS_MAX && !self.rows.contains_key(&row.key) {
+        if self.rows.len() >= COUNTED_MAX && !self.rows.contains_key(&row.key) {
             row.key.fill(OTHERS.into());
             self.is_cut = true;
         }
@@ -191,8 +202,25 @@ impl Totals {
         }
     }
 
+    /// Adds up the rows beyond the [`ROWS_MAX`] largest.
+    fn keep_largest(&mut self) {
+        if self.rows.len() <= ROWS_MAX {
+            return;
+        }
+        let mut rows: Vec<_> = std::mem::take(&mut self.rows).into_iter().collect();
+        rows.sort_by_key(|(_, row)| std::cmp::Reverse(row.calls));
+        (self.amounts, self.is_cut) = (0, true);
+        for (rank, (mut key, row)) in rows.into_iter().enumerate() {
+            if rank >= ROWS_MAX {
+                key.fill(OTHERS.into());
+            }
+            self.add_row(UsageRow { key, ..row });
+        }
+    }
+
     /// The rows with the most calls.
-    pub fn finish(self, limit: Option<u32>) -> Usage {
+    pub fn finish(mut self, limit: Option<u32>) -> Usage {
+        self.keep_largest();
         let rows = self
             .rows
             .into_iter()
@@ -217,7 +245,7 @@ impl Totals {
         if self.is_cut {
             usage.is_partial = true;
             usage.remarks.push(format!(
-                "there are more than {ROWS_MAX} rows or {AMOUNTS_MAX} amounts: further calls count as {OTHERS}, and further \
+                "there are more than {ROWS_MAX} rows or {AMOUNTS_MAX} amounts: the smallest rows count as {OTHERS}, and further \
                  amounts not at all; narrow the question"
             ));
         }

@@ -31,7 +31,7 @@ const NODE: usize = 1;
 const TOOK: usize = 6;
 
 /// The fields of all events. A new column goes to the end.
-const CSV_COLUMNS: [&str; 33] = [
+const CSV_COLUMNS: [&str; 35] = [
     "time",
     "event",
     "node",
@@ -65,6 +65,8 @@ const CSV_COLUMNS: [&str; 33] = [
     "outcome",
     "version",
     "detail",
+    "result",
+    "issuer",
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -228,7 +230,12 @@ impl Output {
             who.unwrap_or_else(|| "-".into()),
             entry.server.unwrap_or_else(|| "-".into()),
             words(&[what, entry.target]),
-            entry.decision.or(entry.outcome).unwrap_or(entry.event),
+            entry
+                .result
+                .filter(|result| result != "ok" && entry.decision.as_deref() == Some("allow"))
+                .or(entry.decision)
+                .or(entry.outcome)
+                .unwrap_or(entry.event),
             took.unwrap_or_default(),
             words(&[entry.code, entry.rule, entry.reason, entry.detail, end]),
         ]

@@ -8,6 +8,9 @@ use proto::{
 };
 use std::fmt::Write as _;
 
+/// A clock that is further off than this is named as a problem.
+const CLOCK_OFFSET_MS_MAX: i64 = 5_000;
+
 pub(super) fn text(cluster: &Cluster) -> String {
     let role = role(cluster.role);
     let mut out = format!(
@@ -167,6 +170,18 @@ fn problems(led: &Led) -> Vec<String> {
             names.join(" ")
         ));
     }
+    for stray in &led.strays {
+        let name = &stray.name;
+        problems.push(format!("{name} MAY STILL SERVE: it was removed at {} without hearing of that, and follows no stop. If it no longer runs: `tollgate cluster forget {name}`.", stray.removed));
+    }
+    let is_off = |member: &&Member| {
+        member
+            .clock_offset_ms
+            .is_some_and(|ms| ms.abs() > CLOCK_OFFSET_MS_MAX)
+    };
+    for member in led.members.iter().filter(is_off) {
+        problems.push(format!("WRONG CLOCK on {}: its audit lines have wrong times, and it may reject valid tokens. Run NTP there.", member.name));
+    }
     for conflict in &led.conflicts {
         let sources: Vec<String> = conflict
             .sources
@@ -226,6 +241,7 @@ mod tests {
                 control_version: 5,
                 clock_problem: None,
                 members,
+                strays: Vec::new(),
                 conflicts: Vec::new(),
             }),
         }

@@ -17,6 +17,22 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
         "# The state is that of {}, {age} ago. Every later change is undone, REVOCATIONS TOO.\n",
         rfc3339(state_ms)
     );
+    let stops = control.iter(Kind::Stop).map(crate::control::stops::read);
+    let stops: Vec<_> = stops
+        .filter(|stop| stop.is_in_force(now_ms))
+        .take(NAMED_MAX)
+        .map(|stop| plain(&stop.target.to_string()))
+        .collect();
+    text += &match stops.is_empty() {
+        true => {
+            "# NOTHING IS STOPPED in it: repeat a later `tollgate stop` before you admit traffic.\n"
+                .to_owned()
+        }
+        false => format!(
+            "# These stops are in force, and no later one: {}\n",
+            stops.join(", ")
+        ),
+    };
     let valid = control.iter(Kind::Grant).filter(|grant| !is_revoked(grant));
     let mut names: Vec<String> = valid.map(|grant| plain(&grant.name)).collect();
     if names.is_empty() {

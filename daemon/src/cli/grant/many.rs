@@ -104,9 +104,19 @@ impl Tokens {
 /// `tollgate grant new --csv`
 pub(super) fn for_files(path: &Path, defaults: &New) -> anyhow::Result<ExitCode> {
     let (minted, mut tokens) = (mint_all(path, defaults)?, Tokens::new(false));
-    eprintln!("# Save this as a file of `grants_files`.");
+
     let stanzas: Vec<_> = minted.iter().map(|grant| &grant.stanza).collect();
-    eprint!("{}", config::yaml(&stanzas));
+    let text = format!(
+        "# Save this as a file of `grants_files`.\n{}",
+        config::yaml(&stanzas)
+    );
+    let files = text.len().div_ceil(proto::doc::BYTES_MAX);
+    ensure!(
+        files == 1,
+        "{}: no grant was made: a file of grants has at most 4 MiB, so split the table into {files} parts",
+        path.display()
+    );
+    eprint!("{text}");
     minted.iter().try_for_each(|grant| tokens.print(grant))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,17 +1,23 @@
 //! Grants of the cluster for people who sign in at an issuer, and the revocation of people.
 
 use crate::{
-    cli::{resources, status::Gateway},
+    cli::{resources, status::Gateway, table::plain},
     hash::fingerprint,
 };
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use proto::{
-    admin::people::{GetPeople, PEOPLE_MAX},
+    admin::{
+        GetStatus,
+        people::{GetPeople, Person},
+    },
     control::Kind,
     identity::Who,
 };
 use serde_json::{Value, json};
 use std::process::ExitCode;
+
+/// Most people whom a revocation names.
+const NAMED_MAX: usize = 20;
 
 pub(super) fn who(pairs: &[String]) -> anyhow::Result<Who> {
     Who::from_pairs(pairs).map_err(|why| anyhow!("--who: {why}"))
@@ -27,6 +33,7 @@ pub(super) fn create(id: &str, document: &Value, gateway: &Gateway) -> anyhow::R
 /// Stores a revoked grant, which wins over all others. Its id follows from the claims, so a second run changes nothing.
 pub(super) fn revoke(pairs: &[String], gateway: &Gateway) -> anyhow::Result<ExitCode> {
     let who = who(pairs)?;
+    check_issuer(&who, gateway)?;
     let value = pairs[0]
         .split_once('=')
         .map_or("everyone", |(_, value)| value);
@@ -49,28 +56,59 @@ pub(super) fn revoke(pairs: &[String], gateway: &Gateway) -> anyhow::Result<Exit
     )?;
     let code = resources::report(gateway, &format!("{who}: revoked"), &written)?;
     if !gateway.json() {
-        for subject in who
-            .values("sub")
-            .iter()
-            .filter(|subject| !has_called(subject, gateway))
-        {
-            eprintln!(
-                "warning: nobody with the subject `{subject}` has called lately: `tollgate auth people NAME` shows a person's subject"
-            );
-        }
+        eprintln!("{}", plain(&matched_text(&id, gateway)));
         eprintln!("To let them in again: tollgate grant delete {id}");
     }
     Ok(code)
 }
 
-/// A name or an e-mail address in the place of the subject revokes nobody. Where the gateway cannot say, there is no doubt.
-fn has_called(subject: &str, gateway: &Gateway) -> bool {
-    let found = gateway.call(&GetPeople {
-        filter: Some(subject.into()),
-        limit: Some(PEOPLE_MAX),
-        local: false,
-    });
-    found
-        .ok()
-        .is_none_or(|found| found.people.iter().any(|person| person.subject == subject))
+/// A revocation that names an issuer which the gateway does not have would match nobody.
+fn check_issuer(who: &Who, gateway: &Gateway) -> anyhow::Result<()> {
+    if who.values("iss").is_empty() {
+        return Ok(());
+    }
+    let issuers = gateway.call(&GetStatus {})?.issuers;
+    let issuers: Vec<_> = issuers
+        .iter()
+        .map(|status| status.issuer.as_str())
+        .collect();
+    for named in who.values("iss") {
+        ensure!(
+            issuers.iter().any(|issuer| Who::is_issuer(named, issuer)),
+            "nobody was revoked: `{named}` is no issuer of this gateway, which has [{}]. Without `iss` a revocation holds for all",
+            issuers.join(", ")
+        );
+    }
+    Ok(())
+}
+
+/// Names the people whom the revocation with this id matches, among those who have called lately.
+fn matched_text(id: &str, gateway: &Gateway) -> String {
+    let request = GetPeople {
+        revoked_by: Some(id.to_owned()),
+        limit: Some(NAMED_MAX),
+        ..GetPeople::default()
+    };
+    let Ok(found) = gateway.call(&request) else {
+        return "warning: this gateway cannot say whom it matches: `tollgate auth people` shows who is revoked".into();
+    };
+    let unheard: String = found
+        .unheard
+        .iter()
+        .map(|node| format!("; {} was not heard", node.node))
+        .collect();
+    let name = |person: &Person| match &person.name {
+        Some(name) => format!("{} ({name})", person.subject),
+        None => person.subject.clone(),
+    };
+    let names = found.people.iter().map(name).collect::<Vec<_>>().join(", ");
+    match found.total.saturating_sub(found.people.len()) {
+        _ if found.people.is_empty() => format!(
+            "warning: it matches NOBODY who has called lately{unheard}. `tollgate auth people NAME` shows a person's subject"
+        ),
+        0 => format!("Of those who have called lately it matches {names}{unheard}"),
+        more => format!(
+            "Of those who have called lately it matches {names} and at least {more} more{unheard}"
+        ),
+    }
 }

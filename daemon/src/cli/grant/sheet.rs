@@ -42,6 +42,14 @@ fn rows(text: &str, defaults: &New) -> anyhow::Result<Vec<(usize, New)>> {
             .map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
         let blank = text[at.1..].bytes().take_while(|byte| *byte == b'\n');
         let number = at.0 + blank.count();
+        // The reader takes the rest of the file for a cell whose quote is never closed.
+        let is_last_cell_open = record.iter().next_back().is_some_and(|cell| {
+            cell.contains('\n') && text.ends_with(&format!("\"{}", cell.replace('"', "\"\"")))
+        });
+        ensure!(
+            !is_last_cell_open,
+            "row {number}: a quotation mark is not closed, so all later rows would be a part of that cell"
+        );
         let cells: Vec<&str> = record.iter().map(trimmed).collect();
         if cells.iter().all(|cell| cell.is_empty()) {
             continue;
@@ -184,4 +192,26 @@ fn date(cell: &str) -> anyhow::Result<String> {
     let without_zone = cell.parse::<jiff::civil::DateTime>().ok();
     let without_zone = without_zone.filter(|_| cell.parse::<jiff::Timestamp>().is_err());
     Ok(without_zone.map_or_else(|| cell.to_owned(), |at| format!("{at}Z")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quote_that_is_never_closed_is_an_error_and_a_note_with_lines_is_none() {
+        let table = |note: &str| {
+            rows(
+                &format!("id,access,#note\na,support,{note}\nb,support,\n"),
+                &New::default(),
+            )
+        };
+        assert!(
+            table("\"left in May")
+                .unwrap_err()
+                .to_string()
+                .contains("row 2: a quotation mark is not closed")
+        );
+        assert_eq!(table("\"left\nin May\"").unwrap().len(), 2);
+    }
 }

@@ -103,10 +103,15 @@ impl App {
 
     /// How long this client waits for a call, if the entry says so.
     pub(super) fn timeout(self, entry: &Value) -> Option<Duration> {
+        let number = |key: &str| {
+            entry[key]
+                .as_f64()
+                .or_else(|| entry[key].as_str()?.trim().parse().ok())
+        };
         let seconds = match self {
-            Self::ClaudeCode | Self::Gemini => entry["timeout"].as_f64()? / 1000.0,
-            Self::Codex => entry["tool_timeout_sec"].as_f64()?,
-            Self::Zed => entry["timeout"].as_f64()?,
+            Self::ClaudeCode | Self::Gemini => number("timeout")? / 1000.0,
+            Self::Codex => number("tool_timeout_sec")?,
+            Self::Zed => number("timeout")?,
             _ => return None,
         };
         Duration::try_from_secs_f64(seconds).ok()

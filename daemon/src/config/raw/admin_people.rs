@@ -21,3 +21,31 @@ pub struct AdminPerson {
     /// first entry that matches holds. Default: none.
     pub who: Option<super::Who>,
 }
+
+/// The role of a client certificate that is no person's.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CertificateRole {
+    /// It gives no role.
+    None,
+    /// Sees all but the arguments of calls.
+    Viewer,
+    /// Answers approvals.
+    Approver,
+    /// Stops, resumes, credits and reloads.
+    Operator,
+    /// Changes grants, policies, servers and nodes.
+    Admin,
+}
+
+impl CertificateRole {
+    pub fn role(self) -> Option<AdminRole> {
+        match self {
+            Self::None => None,
+            Self::Viewer => Some(AdminRole::Viewer),
+            Self::Approver => Some(AdminRole::Approver),
+            Self::Operator => Some(AdminRole::Operator),
+            Self::Admin => Some(AdminRole::Admin),
+        }
+    }
+}

@@ -12,7 +12,7 @@ mod telemetry;
 
 pub use self::cluster::{Cluster, Join, Role, WhenSilent};
 pub use access::Access;
-pub use admin_people::AdminPerson;
+pub use admin_people::{AdminPerson, CertificateRole};
 pub use approvals::{Approvals, Webhook};
 pub use auth::{Issuer, Lend, LentClient, Who};
 pub use bounds::Bounds;
@@ -315,8 +315,11 @@ pub struct AdminTls {
     pub cert: Spanned<String>,
     /// PEM file with the private key. Required.
     pub key: Spanned<String>,
-    /// PEM file with the authorities whose client certificates make their holders admin. Default: none.
+    /// PEM file with the authorities whose client certificates are accepted. Default: none.
     pub client_ca: Option<Spanned<String>>,
+    /// The role that a certificate of `client_ca` gives by itself, or `none`. Default: `admin` without `admin.people` and
+    /// `token_sha256`, and otherwise `none`.
+    pub client_ca_role: Option<Spanned<CertificateRole>>,
 }
 
 /// The gateway's log messages.

@@ -5,7 +5,7 @@ use crate::{
     config::raw,
     view::{AdminPerson, Auth},
 };
-use proto::{admin::people::AdminRole, doc::Spanned, grant::TokenHash, identity::Who};
+use proto::{doc::Spanned, grant::TokenHash, identity::Who};
 use std::collections::{HashMap, HashSet};
 
 const PEOPLE_MAX: usize = 1_000;
@@ -51,7 +51,14 @@ impl Resolver<'_> {
                 let message = "a grant has this token, so its agent could act as this person: `tollgate person new` makes another";
                 self.error(written.at, message);
             }
-            self.warn_of_certificate(raw, tcp.map(|tcp| &tcp.value));
+            if let Some(hash) = &raw.certificate_sha256
+                && tcp.is_some_and(|tcp| tcp.tls.is_none())
+            {
+                self.warning(
+                    hash.at,
+                    "without `admin.tcp.tls` nobody can show a certificate",
+                );
+            }
             people.push(AdminPerson {
                 name: name.as_str().into(),
                 role: raw.role,
@@ -64,7 +71,7 @@ impl Resolver<'_> {
     }
 
     fn accounts(&mut self, written: &raw::Who, auth: &Auth) -> Option<Who> {
-        let (who, at) = (self.who(written)?, written.0.at);
+        let (who, at) = (self.who(written, false)?, written.0.at);
         if let Some(why) = who_problem(&who, false, auth) {
             self.error(at, why);
         } else if auth.for_browsers().is_none() {
@@ -98,24 +105,5 @@ impl Resolver<'_> {
             self.error(written.at, message);
         }
         Some(hash)
-    }
-
-    fn warn_of_certificate(&mut self, person: &raw::AdminPerson, tcp: Option<&raw::AdminTcp>) {
-        let (Some(hash), Some(tcp)) = (&person.certificate_sha256, tcp) else {
-            return;
-        };
-        let message = match &tcp.tls {
-            None => "without `admin.tcp.tls` nobody can show a certificate",
-            Some(tls)
-                if tls.client_ca.is_some()
-                    && tcp.token_sha256.is_none()
-                    && person.role < AdminRole::Admin =>
-            {
-                "every certificate of `client_ca` that is not listed here is admin: if it issued this one, removing the \
-                 entry raises its role. List all people and remove `client_ca`"
-            }
-            Some(_) => return,
-        };
-        self.warning(hash.at, message);
     }
 }

@@ -18,12 +18,13 @@ const ISSUERS_MAX: usize = 16;
 const NAMES_MAX: usize = 16;
 /// Largest file with a key set, bytes.
 const KEYS_BYTES_MAX: u64 = 256 << 10;
+/// Claims that people can often choose themselves.
+const CHANGEABLE: [&str; 3] = ["email", "preferred_username", "upn"];
 
 /// Why a grant with this `who` can match nobody, or more people than it means. A revocation holds for all issuers.
 pub(crate) fn who_problem(who: &Who, is_revoked: bool, auth: &Auth) -> Option<String> {
     let named = who.values("iss");
-    let unknown = named.iter().find(|name| auth.issuer(name).is_none());
-    match (auth.issuers.len(), unknown) {
+    match (auth.issuers.len(), unknown_issuer(who, auth)) {
         _ if is_revoked => None,
         (0, _) => Some(
             "`who` needs an issuer: add `auth: { issuer: https://… }` to the configuration".into(),
@@ -39,10 +40,23 @@ pub(crate) fn who_problem(who: &Who, is_revoked: bool, auth: &Auth) -> Option<St
     }
 }
 
+/// A value of `iss` that no token of a configured issuer has.
+pub(crate) fn unknown_issuer<'w>(who: &'w Who, auth: &Auth) -> Option<&'w String> {
+    let is_known = |name: &String| {
+        auth.issuers
+            .iter()
+            .any(|issuer| Who::is_issuer(name, &issuer.name))
+    };
+    who.values("iss").iter().find(|name| !is_known(name))
+}
+
 impl Resolver<'_> {
     pub(super) fn auth(&mut self, config: &raw::Config) -> Auth {
-        let (mut auth, written) = (Auth::default(), &config.auth.0);
-        for raw in written {
+        let mut auth = Auth::default();
+        for raw in &config.auth.0 {
+            if auth.issuers.len() > ISSUERS_MAX {
+                break;
+            }
             if let Some(typed) = &raw.url
                 && let Some(url) = self.own_url(typed)
                 && *auth.url.get_or_insert_with(|| url.clone()) != url
@@ -89,9 +103,23 @@ impl Resolver<'_> {
         hosts
     }
 
-    pub(super) fn who(&mut self, written: &raw::Who) -> Option<Who> {
+    pub(super) fn who(&mut self, written: &raw::Who, is_revoked: bool) -> Option<Who> {
         let read = Who::read(&written.0.value);
-        read.map_err(|why| self.error(written.0.at, why)).ok()
+        let who = read.map_err(|why| self.error(written.0.at, why)).ok()?;
+        if let Some(key) = who.misplaced_key() {
+            let message = format!(
+                "`{key}` stands below `who`, where it is the name of a claim: indent it as far as `who` itself"
+            );
+            // A grant that matches nobody gives nothing, but a revocation that matches nobody fails open.
+            match is_revoked || key.eq_ignore_ascii_case("revoked") {
+                true => self.error(written.0.at, message),
+                false => self.warning(written.0.at, message),
+            }
+        }
+        for doubt in who.doubts(is_revoked) {
+            self.warning(written.0.at, doubt);
+        }
+        Some(who)
     }
 
     /// What is doubtful about the people of a grant that is not revoked.
@@ -101,7 +129,7 @@ impl Resolver<'_> {
                            there, each new identity has limits of its own: name a group, or add a limit with `scope: server`";
             self.warning(at, message);
         }
-        let mut claims = ["email", "preferred_username", "upn"].into_iter();
+        let mut claims = CHANGEABLE.into_iter();
         if let Some(claim) = claims.find(|claim| !who.values(claim).is_empty()) {
             let message =
                 format!("people can often change their `{claim}`: match `sub`, or a group");
@@ -162,6 +190,18 @@ impl Resolver<'_> {
             self.client(&lent.client_id, lend.at, lent.client_secret.as_ref())
         });
         self.at_most(&raw.audience.0, NAMES_MAX, "audiences");
+        for typed in raw
+            .audience
+            .0
+            .iter()
+            .chain(&raw.scopes.0)
+            .filter(|typed| typed.contains(','))
+        {
+            self.warning(
+                typed.at,
+                "the comma is a part of this value: write several as a list, as in `[a, b]`",
+            );
+        }
         let audiences = raw.audience.0.iter();
         let audiences = audiences.map(|audience| self.with_variables(audience).to_string());
         let issuer = Issuer {
@@ -194,6 +234,18 @@ impl Resolver<'_> {
             || issuer.audiences.contains(&String::new())
         {
             self.error(at, "`issuer`, `audience` and `subject` cannot be empty");
+        }
+        if let Some(claim) = raw
+            .subject
+            .as_ref()
+            .filter(|claim| CHANGEABLE.contains(&claim.as_str()))
+        {
+            let message = format!(
+                "people can often change their `{}`, and whoever takes one over gets its grants and stored credentials: \
+     use a claim that the provider assigns",
+                claim.value
+            );
+            self.warning(claim.at, message);
         }
         if let (None, Some(secret)) = (&raw.client_id, &raw.client_secret) {
             self.error(secret.at, "`client_secret` needs a `client_id`");

@@ -180,6 +180,20 @@ impl Resolver<'_> {
         let mut env = Vec::new();
         for (name, text) in entries() {
             self.variable_name(name);
+            if [
+                "state",
+                "timeout",
+                "args",
+                "cwd",
+                "same_user",
+                "pass_env",
+                "prefix",
+                "roots",
+            ]
+            .contains(&name.as_str())
+            {
+                self.warning(name.at, format!("`{}` is a variable of the environment here: if the server's key is meant, indent it as far as `env`", name.value));
+            }
             if text.value.is_in_clear() && is_secret(name) {
                 self.secret_in_clear(name, text.at);
             }

@@ -59,6 +59,7 @@ impl Resolver<'_> {
                 continue;
             };
             let prefix = caller.prefix.clone().unwrap_or_default();
+            self.check_value_prefix(&prefix, value.at);
             let (list, source) = match (&caller.claim, &caller.personal) {
                 (Some(claim), _) => (&mut auth.claims, claim),
                 (None, Some(label)) => (&mut auth.personal, label),
@@ -201,6 +202,15 @@ impl Resolver<'_> {
     pub(super) fn vault(&mut self, config: &raw::Config, auth: &mut Auth) {
         let written = config.auth.0.iter().flat_map(|entry| &entry.vault_key);
         let (written, mut keys) = (Vec::from_iter(written.flat_map(|list| &list.0)), Vec::new());
+        for key in &written {
+            if matches!(&key.value, crate::config::units::Text::Literal(text) if ["/", "./", "../", "~/"].iter().any(|start| text.starts_with(start)))
+            {
+                self.warning(
+                    key.at,
+                    "this text is the key itself: if it is a path, write `{ file: … }`",
+                );
+            }
+        }
         for (_, server) in config.servers.iter() {
             let mode = server.oauth.iter().map(|mode| {
                 (

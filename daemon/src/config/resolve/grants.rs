@@ -1,6 +1,6 @@
 //! Grants: whose token opens which server under which policy.
 
-use super::{Bindings, Resolver, Resources, who_problem};
+use super::{Bindings, Resolver, Resources, auth::unknown_issuer, who_problem};
 use crate::{
     config::raw,
     hash::hash_token,
@@ -195,6 +195,16 @@ impl Resolver<'_> {
         {
             self.error(written.0.at, why);
         }
+        if let Some((who, written)) = grant
+            .who
+            .as_ref()
+            .zip(raw.who.as_ref())
+            .filter(|_| grant.revoked)
+            && let Some(name) = unknown_issuer(who, known.auth)
+        {
+            // This is no error, because an issuer may be removed while its revocations stay.
+            self.warning(written.0.at, format!("`iss` in `who` is `{name}`, which is no issuer of `auth`, so this revokes nobody"));
+        }
         if grant.servers.is_empty()
             && grant.access.is_empty()
             && !(grant.revoked && grant.who.is_some())
@@ -262,7 +272,7 @@ impl Resolver<'_> {
             let message = "a grant has tokens or `who`, not both: make two grants";
             self.error(written.0.at, message);
         }
-        let who = self.who(written)?;
+        let who = self.who(written, raw.revoked)?;
         if !raw.revoked {
             self.doubt_who(&who, written.0.at);
         }

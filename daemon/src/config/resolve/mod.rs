@@ -1,6 +1,7 @@
 //! From the configuration as typed to settings and a view, with every problem and its place.
 
 mod access;
+mod admin_access;
 mod admin_people;
 mod approvals;
 mod auth;
@@ -187,6 +188,7 @@ impl Resolver<'_> {
         };
         let admin_people =
             self.admin_people(&config.admin, &auth, |hash| grants.contains_key(hash));
+        let admin_access = self.admin_access(&config.admin, &settings.admin, node);
         let (hosts, origins) = (self.hosts_with(&config, &auth), self.origins(&config));
         self.fill_pointers(node);
         self.settle()?;
@@ -195,6 +197,7 @@ impl Resolver<'_> {
             policies: View::used_policies(grants.values(), |_| DefinedIn::File),
             policy_texts: Arc::new(policy_texts),
             admin_people: admin_people.into(),
+            admin_access: admin_access.map(Arc::new),
             stops: None,
             control: 0,
             unresolved: Arc::default(),

@@ -128,7 +128,20 @@ impl Resolver<'_> {
             }
         };
         let prefix = reference.prefix.as_deref().unwrap_or_default();
+        self.check_value_prefix(prefix, at);
         Some(format!("{prefix}{value}"))
+    }
+
+    pub(super) fn check_value_prefix(&mut self, prefix: &str, at: Pos) {
+        if ["bearer", "basic", "token"]
+            .iter()
+            .any(|scheme| prefix.eq_ignore_ascii_case(scheme))
+        {
+            self.warning(
+                at,
+                format!("no space follows this prefix: write `prefix: \"{prefix} \"`"),
+            );
+        }
     }
 
     fn secret_file(&mut self, file: &str, at: Pos) -> Option<String> {

@@ -11,7 +11,7 @@ use crate::{
     tls,
 };
 use ipnet::IpNet;
-use proto::{doc::Spanned, grant::TokenHash};
+use proto::doc::Spanned;
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     num::NonZero,
@@ -236,10 +236,7 @@ impl Resolver<'_> {
     pub(super) fn admin(&mut self, raw: &raw::Admin) -> AdminSettings {
         AdminSettings {
             unix: self.admin_socket(raw),
-            tcp: raw
-                .tcp
-                .as_ref()
-                .and_then(|tcp| self.admin_tcp(tcp, raw.people.is_some())),
+            tcp: raw.tcp.as_ref().and_then(|tcp| self.admin_tcp(tcp)),
         }
     }
 
@@ -258,21 +255,9 @@ impl Resolver<'_> {
         }
     }
 
-    fn admin_tcp(&mut self, raw: &Spanned<raw::AdminTcp>, has_people: bool) -> Option<AdminTcp> {
+    fn admin_tcp(&mut self, raw: &raw::AdminTcp) -> Option<AdminTcp> {
         let tls = raw.tls.as_ref();
         let tls = tls.map(|tls| self.tls_files(&tls.cert, &tls.key, tls.client_ca.as_ref(), true));
-        let token_sha256 = raw.token_sha256.as_ref().and_then(|token| {
-            TokenHash::parse(token)
-                .map_err(|why| self.error(token.at, why))
-                .ok()
-        });
-        let has_authority = tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
-        if !has_authority && raw.token_sha256.is_none() && !has_people {
-            self.error(
-                raw.at,
-                "the admin API over TCP needs `tls` with `client_ca`, `token_sha256` or `admin.people`; with `people: []` nobody can use it",
-            );
-        }
         let address = self.address(&raw.address)?;
         if raw.tls.is_none() && !address.ip().to_canonical().is_loopback() {
             self.error(
@@ -280,11 +265,7 @@ impl Resolver<'_> {
                 "without `tls` the admin API stays on loopback",
             );
         }
-        Some(AdminTcp {
-            address,
-            tls,
-            token_sha256,
-        })
+        Some(AdminTcp { address, tls })
     }
 
     pub(super) fn hosts(&mut self, config: &raw::Config) -> Vec<String> {

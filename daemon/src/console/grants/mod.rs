@@ -208,6 +208,7 @@ async fn with_subjects(visit: &Visit, mut counters: Vec<Counter>) -> Vec<Counter
         filter: None,
         limit: Some(1_000),
         local: false,
+        revoked_by: None,
     };
     let people = visit
         .call(request)

@@ -186,10 +186,12 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
                 @for difference in differences.iter().take(DIFFERENCES_MAX) {
                     li { @match difference.split_once(": ") {
                         Some((subject, what)) => {
+                                @let (allows_more, what) = what.strip_prefix("allows more: ").map_or((false, what), |what| (true, what));
+                                @let mark = html! { @if allows_more { (ui::badge(Tone::Warn, "allows more")) " " } };
                             @if let Some(tool) = subject.strip_prefix("limit ").and_then(tool_of) {
-                                code { (ui::text(&tool)) } " " span { span.badge.accent { "limit" } " " (ui::message(what)) }
+                                code { (ui::text(&tool)) } " " span { (mark) span.badge.accent { "limit" } " " (ui::message(what)) }
                             } @else {
-                                code { (ui::text(subject.strip_prefix("tool ").unwrap_or(subject))) } " " span { (ui::message(what)) }
+                                code { (ui::text(subject.strip_prefix("tool ").unwrap_or(subject))) } " " span { (mark) (ui::message(what)) }
                             }
                         }
                         None => { span { (ui::message(difference)) } }

@@ -124,7 +124,7 @@ impl View<'_> {
     fn about(&self, tool: Option<&Tool>) -> Markup {
         html! {
             @if let Some(tool) = tool {
-                @if !tool.description.trim().is_empty() { p.muted { (brief(&tool.description, 200)) } }
+                @if !tool.description.trim().is_empty() { (ui::description(tool, &brief(&tool.description, 200))) }
             } @else if self.shown.tool.contains('*') {
                 p.muted { "A pattern: it covers the tools that match and have no rule of their own." }
             } @else if self.work.tools.is_some() {

@@ -14,6 +14,7 @@ use crate::{
 use proto::{admin::servers::Tool, doc::Problem};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
+use std::{cell::LazyCell, ops::Deref};
 
 /// Rows of a page.
 pub(super) const ROWS: usize = 25;
@@ -68,9 +69,10 @@ impl Work {
         };
         // Whether the text was changed too is asked first: one row's edit can show in another's, through a pattern.
         let stale: Vec<bool> = sent.rows.iter().map(|row| work.is_stale(row)).collect();
+        let saved_form = LazyCell::new(|| PolicyForm::read(saved).ok());
         let rows = sent.rows.into_iter().zip(stale);
         let typed = rows
-            .filter_map(|(row, is_stale)| work.apply(row, is_stale))
+            .filter_map(|(row, is_stale)| work.apply(row, is_stale, &saved_form))
             .collect();
         work.apply_to_all(&sent.button, sent.allows_others, draft);
         work.list(typed);
@@ -102,7 +104,12 @@ impl Work {
     }
 
     /// Writes a row into the text. Returns it if it is to be shown as it was typed, and not as the text has it.
-    fn apply(&mut self, sent: SentRow, is_stale: bool) -> Option<ShownRow> {
+    fn apply(
+        &mut self,
+        sent: SentRow,
+        is_stale: bool,
+        saved: &impl Deref<Target = Option<PolicyForm>>,
+    ) -> Option<ShownRow> {
         let SentRow {
             tool,
             mut row,
@@ -146,7 +153,7 @@ impl Work {
                 Field::Row,
                 "This tool was changed both here and in the text. Apply this row, or undo it to keep the text.",
             )),
-            _ => form.with_row(&tool, &tidied(row.clone()), &known),
+            _ => form.with_row_since(saved.as_ref(), &tool, &tidied(row.clone()), &known),
         };
         match changed {
             Ok(form) => {

@@ -273,7 +273,7 @@ fn tool_row(tool: &Tool) -> Markup {
         .collect();
     html! {
         tr {
-            td.fill.most { b.clip { (ui::text(&tool.name)) } span.clip.muted.small { (ui::text(&description)) } }
+            td.fill.most { b.clip { (ui::text(&tool.name)) } (ui::description(tool, &description)) }
             td.wide.nowrap { (ui::text(&tool.class)) }
             td { (ui::badge(tone, tool.risk.as_str())) }
             td.wider.muted.small { (ui::message(&tool.reason)) }

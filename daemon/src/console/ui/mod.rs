@@ -68,6 +68,28 @@ pub fn message(message: &str) -> Markup {
     }
 }
 
+/// The beginning of a tool's description, which opens to all that a model reads of the tool.
+pub fn description(tool: &proto::admin::servers::Tool, brief: &str) -> Markup {
+    let whole = format!(
+        "{}\n\n{:#}",
+        tool.description
+            .replace("\r\n", "\n")
+            .replace('\t', "    ")
+            .trim(),
+        tool.input_schema
+    );
+    let shown = lines(whole.trim_start());
+    html! {
+        details.description {
+            summary.muted.small {
+                @if shown.len() > whole.trim_start().len() { (badge(Tone::Warn, "invisible characters")) " " }
+                @if brief.trim().is_empty() { "No description" } @else { (text(brief)) }
+            }
+            pre { (shown) }
+        }
+    }
+}
+
 pub fn badge(tone: Tone, word: &str) -> Markup {
     html! { span.badge.(tone.class()) { (text(word)) } }
 }

@@ -41,10 +41,30 @@ impl ViewManager {
                 *held = fresh;
             }
         }
-        for setting in needs_restart(&self.settings, &self.files.settings) {
+        let waiting = self.waiting_for_restart();
+        for setting in &waiting {
             tracing::warn!(setting, "changed in the file, takes effect with a restart");
         }
+        self.targets
+            .reload_state
+            .needs_restart
+            .store(waiting.into());
         Ok(())
+    }
+
+    /// The keys whose values in the files are not in force.
+    fn waiting_for_restart(&self) -> Vec<String> {
+        let mut keys = needs_restart(&self.settings, &self.files.settings);
+        keys.extend(self.files.view.bounds.needs_restart(&self.first_bounds));
+        let active = self
+            .targets
+            .views
+            .load()
+            .and_then(|view| view.admin_access.clone());
+        if active != self.files.view.admin_access {
+            keys.push("admin.tcp.tls.client_ca_role".into());
+        }
+        keys
     }
 
     /// The files may not take a name that the cluster has.

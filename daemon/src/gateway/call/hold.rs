@@ -1,38 +1,39 @@
 //! Calls that wait for a person (docs/src/approvals.md). A held call has no permit and no quota. It is routed and judged anew
 //! whenever it wakes, so all that has changed meanwhile applies to it.
 
+mod stream;
+
+use self::stream::FirstStep;
 use super::{Attempt, NextStep, Request, begin_request, exchange, pass_on, reject};
 use crate::{
     approvals::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter},
     clock,
     drain::{Drain, Phase},
     gateway::{
-        body::{ResponseBody, event_stream, pipe},
+        access::Caller,
+        body::{ResponseBody, event_stream},
         checks::MissingFact,
         context::RequestContext,
-        decide::Admitted,
+        decide::{self, Admitted},
         error::{self, LocalReply},
         record::Recorder,
         route::{self, ClientProtocol},
         scan,
-        state::{EventSender, SharedState, Worker},
-        stream::KEEP_ALIVE,
+        state::{SharedState, Worker},
     },
     http_io::Response,
     permit::Permit,
-    sessions::Ticket,
-    upstream::messages::event,
 };
 use bytes::Bytes;
+use proto::http1::FieldName;
 use proto::{
     approval::ApprovalId,
     held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
-    mcp::{Era, bridge::legacy_question},
+    mcp::Era,
     policy::{Code, Denial},
-    scan::Object,
 };
-use std::{cell::Cell, rc::Rc, time::Duration};
-use tokio::time::{Instant, sleep, sleep_until};
+use std::{cell::Cell, rc::Rc};
+use tokio::time::{Instant, sleep_until};
 
 /// Most calls of one grant that a node holds, so that one agent cannot keep the others from waiting.
 const HELD_GRANT_MAX: usize = 64;
@@ -65,16 +66,21 @@ pub async fn run(
         MissingFact::Approval(call) => Some(call),
         MissingFact::SealedState => None,
     };
+    if request.progress_token.is_some() {
+        return request.in_stream(context.another(), FirstStep::Wait(held));
+    }
     match request.advance(context, held).await {
         Step::Reply(response) => response,
-        Step::Confirm(inquiry) => request.confirm_in_stream(context.another(), inquiry),
+        Step::Confirm(inquiry) => {
+            request.in_stream(context.another(), FirstStep::Confirm(*inquiry))
+        }
     }
 }
 
 enum Step {
     Reply(Response<ResponseBody>),
     /// The user of a session is to be asked.
-    Confirm(Inquiry),
+    Confirm(Box<Inquiry>),
 }
 
 struct HeldRequest {
@@ -87,11 +93,16 @@ struct HeldRequest {
     id: Vec<u8>,
     protocol: ClientProtocol,
     can_confirm: bool,
+    /// Set if the client has asked for progress, and can get it while the call waits.
+    progress_token: Option<serde_json::Value>,
+    /// It waits for approvers at the moment.
+    is_waiting: Rc<Cell<bool>>,
     progress: Progress,
     /// It has taken the claim of its server's question.
     has_claim: bool,
-    /// The rule that holds it.
+    /// The rule that holds it, and whether the agent may not know that.
     rule: String,
+    hides_rule: bool,
     /// Until the request is answered or forwarded.
     recorder: Option<Box<Recorder>>,
 }
@@ -124,17 +135,28 @@ impl HeldRequest {
             Some(Ok((progress, inner))) => (progress, caller.bytes.counted(inner.into())),
             Some(Err(WrongState)) => return Err(wrong_state(id)),
         };
+        let takes_events = context
+            .headers
+            .get(FieldName::Accept)
+            .is_none_or(|accepted| {
+                accepted.contains("text/event-stream") || accepted.contains("*/*")
+            });
+        let can_wait = context.batch_index.is_none() && !context.view.approvals.hold.is_zero();
+        let token = message.progress_token.filter(|_| takes_events && can_wait);
         Ok(Self {
             worker: worker.clone(),
             original: Request::Message(body.clone()),
             inner: Request::Message(inner),
             id: id.to_vec(),
+            progress_token: token.and_then(|token| serde_json::from_slice(token).ok()),
+            is_waiting: Rc::default(),
             can_confirm: context.batch_index.is_none()
                 && protocol.capabilities(Some(&message)).shows_forms(),
             protocol,
             progress,
             has_claim: false,
             rule: String::new(),
+            hides_rule: false,
             recorder: None,
         })
     }
@@ -222,6 +244,7 @@ impl HeldRequest {
         let may_wait = context.batch_index.is_none() && !context.view.approvals.hold.is_zero();
         let place = may_wait.then(|| place(&shared, context)).flatten();
         call.rule().clone_into(&mut self.rule);
+        self.hides_rule = call.hides_rule;
         context.permit = None;
         if place.is_none() {
             // It only asks, and that is bounded as any call is.
@@ -243,6 +266,7 @@ impl HeldRequest {
         };
         let waiter = Waiter {
             store: &shared.approvals,
+            views: &shared.views,
             request: (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request()),
             can_confirm: self.can_confirm,
             names_approvals: shared.sole_client.is_none(),
@@ -251,11 +275,16 @@ impl HeldRequest {
             },
         };
         let session = self.protocol.session.as_ref().map(|session| session.key);
-        let settled = tokio::select! {
-            biased;
+        self.is_waiting.set(true);
+        let settled = tokio::select! { biased;
             () = shared.waiting.cancellation(session, &self.id) => return Err(Step::Reply(cancelled())),
+            rejection = lost_access(&shared, &context.caller) => {
+                let reply = rejection.reply(Some(&self.id));
+                return Err(Step::Reply(self.reply(context, None, reply)));
+            }
             settled = waiter.settle(call, &mut self.progress, patience) => settled,
         };
+        self.is_waiting.set(false);
         let is_modern = self.protocol.era == Era::Modern;
         let (approval, inquiry, notice) = match settled {
             Settled::Cleared(yes) => return Ok(Some(yes)),
@@ -269,7 +298,9 @@ impl HeldRequest {
                 let reply = wrong_state(&self.id);
                 return Err(Step::Reply(self.reply(context, None, reply)));
             }
-            Settled::Confirm(inquiry) if !is_modern => return Err(Step::Confirm(inquiry.clone())),
+            Settled::Confirm(inquiry) if !is_modern => {
+                return Err(Step::Confirm(inquiry.clone().into()));
+            }
             Settled::Confirm(inquiry) => (None, Some(inquiry), inquiry.unanswered()),
             Settled::Open(id, notice) if is_modern && place.is_some() => (Some(id), None, notice),
             Settled::Open(id, notice) => {
@@ -303,86 +334,6 @@ impl HeldRequest {
             }
             None => self.tell(context, approval, &notice, call.hides_rule),
         }))
-    }
-
-    /// In a session the question is a request on the call's own stream, and the reply follows it there.
-    fn confirm_in_stream(
-        mut self,
-        mut context: Box<RequestContext>,
-        mut inquiry: Inquiry,
-    ) -> Response<ResponseBody> {
-        let phases = self.worker.shared.drain.subscribe();
-        event_stream(ResponseBody::relayed(phases, None, |out| async move {
-            let replying = async {
-                loop {
-                    if let Err(reply) = self.confirm(&context, &inquiry, &out).await {
-                        return reply;
-                    }
-                    match self.advance(&mut context, None).await {
-                        Step::Reply(reply) => return reply,
-                        Step::Confirm(changed) => inquiry = changed,
-                    }
-                }
-            };
-            let keeping_alive = async {
-                while !out.is_closed() {
-                    let _ = tokio::time::timeout(KEEP_ALIVE, out.closed()).await;
-                    let _ = out.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
-                }
-            };
-            let reply = tokio::select! {
-                biased;
-                () = keeping_alive => return,
-                reply = replying => reply,
-            };
-            tokio::select! {
-                () = pipe(reply, &self.id, &context, &out) => {}
-                () = out.closed() => {}
-            }
-        }))
-    }
-
-    /// Asks the user of a session, and notes the answer. `Err`: none came.
-    async fn confirm(
-        &mut self,
-        context: &RequestContext,
-        inquiry: &Inquiry,
-        out: &EventSender,
-    ) -> Result<(), Response<ResponseBody>> {
-        let shared = self.worker.shared.clone();
-        let session = self.protocol.session.as_ref().map(|session| session.key);
-        let (Some(_place), Some(purpose)) =
-            (place(&shared, context), session.map(u64::to_le_bytes))
-        else {
-            return Err(self.overloaded(context, "Too many calls wait for a person"));
-        };
-        let ticket = Ticket {
-            node: shared.peers.own(),
-            key: clock::request_id().0,
-            server: context.caller.server.to_string(),
-        };
-        let answer = shared.waiting.answer_to(ticket.key);
-        let ticket = ticket.seal(shared.holder(&context.caller, clock::now()), &purpose);
-        let question = legacy_question(&inquiry.elicitation(), &ticket);
-        self.progress.note_question(inquiry);
-        let asking = async {
-            let _ = out.send(Ok(event(&question).into())).await;
-            answer.await
-        };
-        let mut phases = shared.drain.subscribe();
-        let answer = tokio::select! {
-            biased;
-            () = shared.waiting.cancellation(session, &self.id) => return Err(cancelled()),
-            answer = asking => Some(answer.message),
-            () = sleep(Duration::from_millis(inquiry.life_ms)) => None,
-            () = Drain::reached(&mut phases, Phase::Draining) => None,
-        };
-        let Some(answer) = answer else {
-            return Err(self.tell(context, None, &inquiry.unanswered(), true));
-        };
-        let answer = Object::read(&answer).unwrap_or_default();
-        self.progress.note_answer(answer.get("result"));
-        Ok(())
     }
 
     fn overloaded(&mut self, context: &RequestContext, why: &str) -> Response<ResponseBody> {
@@ -448,6 +399,19 @@ async fn send(
         yes.release().await;
     }
     attempt
+}
+
+/// Returns once a view has taken the caller's access away.
+async fn lost_access(shared: &SharedState, caller: &Caller) -> error::Rejection {
+    let mut views = shared.views.subscribe();
+    loop {
+        if views.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+        if let Err(rejection) = decide::check_access(shared, caller) {
+            return rejection;
+        }
+    }
 }
 
 /// Takes the claim of a server's question to an approved call. Of all nodes that try, one gets it.

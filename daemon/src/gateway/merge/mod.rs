@@ -81,6 +81,7 @@ pub async fn run(
     }
     match choose::resumed(context) {
         Some((server, event)) => {
+            context.resumes_call = true;
             Box::pin(single::resume(worker, context, &server, &event, recorder)).await
         }
         None => Box::pin(listen::open(worker, context, &protocol, None, recorder)).await,

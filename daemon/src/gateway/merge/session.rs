@@ -282,5 +282,5 @@ async fn end_here(members: &Members<'_>, is_first: bool) {
             .shared
             .sessions
             .note_end(session, caller.owner(), &caller.endpoint, life);
-    tokio::join!(noting, join_all(ending));
+    let _ = tokio::join!(noting, timeout(LIST_WAIT, join_all(ending)));
 }

@@ -15,8 +15,10 @@ use crate::{
 };
 use proto::{
     http1::FieldName,
+    mcp::merged,
     mcp::{self, Capabilities, Era},
-    scan::{Envelope, Value},
+    scan::Envelope,
+    scan::Value,
 };
 
 /// What a request's headers and `_meta` say about its client.
@@ -93,6 +95,23 @@ pub fn stream_session(
 }
 
 impl ClientProtocol {
+    /// Whether a response is for a question of a session that the server has lost since.
+    #[cold]
+    pub fn answers_lost_session(
+        &self,
+        context: &RequestContext,
+        answer: &Envelope<'_>,
+        target: &super::Target,
+    ) -> bool {
+        let (Some(generation), Some(id)) = (target.generation(self.session.as_ref()), answer.id)
+        else {
+            return false;
+        };
+        let named = Value::new(id).as_str().filter(|_| context.caller.is_member);
+        let unnamed = named.as_deref().and_then(merged::split_id);
+        !generation.has_asked(unnamed.map_or(id, |(_, id)| id.as_bytes()))
+    }
+
     /// That of a GET or DELETE.
     pub fn of_stream(session: Session) -> Self {
         Self {

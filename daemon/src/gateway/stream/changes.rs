@@ -51,6 +51,9 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
         true => freshness.expiry_ms(now),
         false => terms.caller.finishing_ms(freshness.expiry_ms(now)),
     };
+    terms
+        .shared
+        .check_token_again(&view, terms.caller.person.as_ref(), at_ms);
     let (credential, server) = (&terms.caller.credential, &terms.caller.server);
     let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
         return Reevaluation::Gone;

@@ -253,7 +253,9 @@ impl BridgedCall {
         if let Some(responder) = &mut self.responder {
             responder.retry_after = retry_after.take();
         }
-        if self.requester.log_level.is_some() && bridge.client.era() == Era::Legacy {
+        if self.requester.log_level.is_some()
+            && (bridge.client.era() == Era::Legacy || bridge.client.connection.is_held())
+        {
             sleep(LOG_WAIT).await;
         }
         inbox.close();

@@ -46,9 +46,9 @@ pub async fn open_command(
             if !got_initialize.get() {
                 return Ok(greeted);
             }
-            // The command was only slow to start, and the `initialize` behind the request may change its era.
-            connection.make_room().await;
-            return Box::pin(open_command(server, profile, capabilities, context)).await;
+            // The command was only slow to start, and has the era of the last greeting that it accepts. Starting it again would
+            // double its client's wait.
+            return Ok(initializing.await?.unwrap_or(greeted));
         }
         Either::Left(Err(error)) if is_known => return Err(error),
         Either::Left(_) => initializing.await,

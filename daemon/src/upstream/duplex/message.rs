@@ -55,6 +55,8 @@ impl RequestKey {
                 .map(|text| RequestKey::Text(text.into())),
             b'-' | b'0'..=b'9' => {
                 let digits = std::str::from_utf8(raw).ok()?;
+                // A server that reads all numbers as floats echoes `1` as `1.0`.
+                let digits = digits.strip_suffix(".0").unwrap_or(digits);
                 let digits = if digits == "-0" { "0" } else { digits };
                 Some(RequestKey::Number(digits.into()))
             }

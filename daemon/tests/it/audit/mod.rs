@@ -2,6 +2,7 @@
 
 mod files;
 mod gateways;
+mod whole;
 mod wrap;
 
 use serde_json::Value;

@@ -220,3 +220,47 @@ fn the_operator_connects_a_personal_server_for_a_grant_with_a_token() {
     Browser::of("robot").connect(&operate(&gate, "server connect s --grant g0", "").unwrap());
     assert_eq!(whoami(&client)["account"], "robot");
 }
+
+#[test]
+fn a_grant_with_the_id_of_a_deleted_one_does_not_get_its_key() {
+    let (Some(site), tokens) = (Site::accounts(), [new_token(), new_token()]) else {
+        return;
+    };
+    let server = open(
+        &site,
+        json!({ "headers": { "X-Api-Key": { "personal": "Your key" } }, "state": "none" }),
+    );
+    let gate = Gate::start(&config(&server, &[&tokens[0]], &vault()));
+    let is_asked = |token: &str| {
+        text(
+            &client_with(&gate, "/mcp/s", token)
+                .call("whoami", json!({}))
+                .message(),
+        )
+        .contains("tollgate grant secret")
+    };
+    let create = || {
+        operate(&gate, "grant create --id ci --server s=all", "")
+            .unwrap()
+            .trim()
+            .to_owned()
+    };
+    crate::approver::Approver::at(&gate);
+    let first = create();
+    for (grant, token) in [("ci", &first), ("g0", &tokens[0].text)] {
+        operate(&gate, &format!("grant secret {grant} s"), "key").unwrap();
+        assert!(!is_asked(token));
+    }
+    operate(&gate, "grant delete ci", "").unwrap();
+    assert!(is_asked(&create()));
+
+    gate.rewrite(&config(&server, &[], &vault()));
+    crate::harness::eventually("its key is deleted", || {
+        !operate(&gate, "server connections s", "")
+            .unwrap()
+            .contains("g0")
+    });
+    gate.rewrite(&config(&server, &[&tokens[1]], &vault()));
+    crate::withdrawn::reload(&gate);
+    assert!(is_asked(&tokens[1].text));
+}

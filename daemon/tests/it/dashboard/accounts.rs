@@ -80,12 +80,13 @@ fn an_account_that_matches_gets_its_role_until_it_is_revoked_or_its_entry_change
     );
     assert!(stranger.text().contains("mallory"));
 
-    let [alice, bob] = ["alice", "bob"].map(|sub| {
+    let sign_in = |sub| {
         tab(
             &office,
             &arrive(&office, &issuer, json!({ "sub": sub, "groups": ["audit"] })),
         )
-    });
+    };
+    let alice = sign_in("alice");
     let page = alice.page("grants");
     assert!(page.contains(">ana<") && !page.contains("Create grant"));
     office.gate.audit(1, |line| {
@@ -95,11 +96,26 @@ fn an_account_that_matches_gets_its_role_until_it_is_revoked_or_its_entry_change
     let revoked = "grants: [{ id: gone, who: { sub: alice }, revoked: true }]\n";
     office.gate.rewrite(&format!("{revoked}{}", office.config));
     eventually("alice is out", || alice.get("grants", &[]).status == 403);
+    let bob = sign_in("bob");
     bob.page("grants");
     office
         .gate
         .rewrite(&office.config.replace("groups: audit", "groups: board"));
     eventually("bob is out", || bob.get("grants", &[]).status == 403);
+}
+
+#[test]
+fn a_revocation_by_any_claim_ends_a_session() {
+    let issuer = Issuer::start();
+    let auth = format!("auth: {{ issuer: '{}', client_id: gate }}", issuer.url);
+    let office = Office::start("viewer, who: { groups: audit }", &auth);
+    let claims = json!({ "sub": "alice", "groups": ["audit"], "email": "alice@example.com" });
+    let alice = tab(&office, &arrive(&office, &issuer, claims.clone()));
+    alice.page("grants");
+    let revoked = "grants: [{ id: gone, who: { email: alice@example.com }, revoked: true }]\n";
+    office.gate.rewrite(&format!("{revoked}{}", office.config));
+    eventually("she is out", || alice.get("grants", &[]).status == 403);
+    assert_eq!(arrive(&office, &issuer, claims).status, 403);
 }
 
 #[test]

@@ -142,7 +142,7 @@ impl Case {
             seed,
             is_modern,
             is_command,
-            has_both_eras: rng.below(2) == 0 && !(is_modern && is_command),
+            has_both_eras: rng.below(2) == 0,
             hears_roots: rng.below(2) == 0,
             reply_bytes: [1 << 20, REPLY_BYTES][rng.below(2) as usize],
             steps: Vec::new(),

@@ -32,7 +32,7 @@ pub const EVERYWHERE: [(&str, Allowance); 8] = [
     ("Statuses and event ids", statuses_and_event_ids),
     ("A command's streams", streams_of_a_command),
     ("A command's odd lines", odd_lines),
-    // The generator gives a Modern client no such command.
+    // The servers here have `state: grant`, and their clients one era.
     ("A command of both eras", |_| {}),
 ];
 

@@ -6,6 +6,7 @@ mod grants;
 pub mod issuer;
 mod keys;
 mod real;
+mod revocations;
 mod stops;
 mod tokens;
 pub mod web;

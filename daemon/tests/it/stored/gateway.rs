@@ -178,3 +178,25 @@ fn the_approvals_of_wrap_are_read_with_their_answers() {
     ];
     assert_eq!(rows, wanted);
 }
+
+#[test]
+fn the_approvals_of_wrap_are_read_with_their_details() {
+    let directory = format!("{FIXTURES}/approvals-2");
+    let store = daemon::approvals::ApprovalStore::in_directory(directory.into());
+    let closed = proto::approval::Query::List {
+        open: false,
+        skip: 0,
+        most: 9,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    let page = runtime.unwrap().block_on(store.read(closed)).unwrap();
+    let rows = page.approvals.iter().map(|approval| {
+        let details = &approval.details;
+        let has_terms = details.terms.is_some();
+        (approval.state.as_str(), has_terms, details.approvers.len())
+    });
+    assert_eq!(
+        Vec::from_iter(rows),
+        [("expired", true, 0), ("refused", true, 1)]
+    );
+}

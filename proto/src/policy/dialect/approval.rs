@@ -35,12 +35,27 @@ pub(super) struct ApproveIn {
     /// How many different people must approve, 1 to 16. Default: 1.
     #[schemars(with = "Option<u8>", range(min = 1, max = 16))]
     needs: Option<Spanned<Any>>,
+    /// Whether the account that makes a call may approve it. Default: true.
+    #[serde(rename = "self")]
+    by_caller: Option<bool>,
+    /// What the people of `needs` must differ in. Default: `entries`.
+    distinct: Option<Distinct>,
     /// How long the question stays open and a yes can be used, `1s` to `24h`. Default: `30m`.
     #[schemars(with = "Option<String>")]
     expires: Option<Spanned<Any>>,
     /// Arguments that the approver does not see, such as `args.card`. Default: none.
     #[serde(default)]
     hide: Vec<Spanned<String>>,
+}
+
+/// What tells the people apart who approve one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Distinct {
+    /// Each has another entry of `admin.people`, and another account if they sign in with one.
+    Entries,
+    /// Different accounts are enough, also under one entry.
+    Accounts,
 }
 
 /// Calls that the client's own user must confirm. A program can answer in the user's place.
@@ -77,6 +92,8 @@ pub(super) fn steps(
             reason: value.reason,
             by: None,
             needs: None,
+            by_caller: None,
+            distinct: None,
             expires: value.expires,
             hide: value.hide,
         },
@@ -104,11 +121,23 @@ fn step(
     let expires_ms = duration(rule.expires.as_ref(), &pointer("expires"), diagnostics);
     let mut approval = of(&rule.conditions, false, expires_ms, &place, diagnostics);
     approval.asked = asked;
+    approval.excludes_caller = rule.by_caller == Some(false);
+    approval.counts_accounts = rule.distinct == Some(Distinct::Accounts);
     if let Some(by) = &rule.by {
         approval.by = people(by, &pointer("by"), diagnostics);
     }
     if let Some(needs) = &rule.needs {
-        approval.needs = self::needs(needs, &approval.by, &pointer("needs"), diagnostics);
+        // One entry may stand for any number of accounts.
+        let by = if approval.counts_accounts {
+            &[]
+        } else {
+            &approval.by[..]
+        };
+        approval.needs = self::needs(needs, by, &pointer("needs"), diagnostics);
+        if approval.needs > 1 && rule.by_caller.is_none() {
+            let message = "whoever makes a call can be one of those who approve it: add `self: false` to exclude their account";
+            diagnostics.note(needs.at, pointer("needs"), message);
+        }
     }
     approval.hide = (rule.hide.iter().enumerate())
         .filter_map(|(i, path)| condition::argument(path, below(&pointer("hide"), i), diagnostics))
@@ -138,6 +167,8 @@ pub(super) fn of(
         asked: Asked::Approvers,
         by: Vec::new(),
         needs: 1,
+        excludes_caller: false,
+        counts_accounts: false,
         expires_ms: expires_ms.unwrap_or(APPROVAL_MS),
         hide: Vec::new(),
     }

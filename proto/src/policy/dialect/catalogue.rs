@@ -201,6 +201,14 @@ fn rule(rule: RuleIn, place: &SourceLocation, diagnostics: &mut Diagnostics) -> 
         }
         return vec![Check::Deny];
     }
+    if rule.action.is_none()
+        && rule.reason.is_some()
+        && rule.conditions.is_empty()
+        && rule.rate_limit.is_none()
+    {
+        let message = "this rule has no `action`, so it allows every call and its `reason` is never shown: add `action: deny`";
+        diagnostics.warning(place.at, place.pointer.as_str(), message);
+    }
     let check = if asks {
         let approval = approval::of(&rule.conditions, false, timeout_ms, place, diagnostics);
         Some(Check::Approve(approval))

@@ -9,6 +9,7 @@ mod catalogue;
 mod condition;
 mod detect;
 mod flat;
+mod idle_rules;
 mod intercept;
 mod limit;
 mod names;

@@ -18,6 +18,10 @@ pub(super) fn check(name: &str, at: Pos, pointer: &str, diagnostics: &mut Diagno
         None if name.ends_with(['.', ':']) || name.contains("_.*") => {
             "a dot or a colon is a part of this name; the one wildcard is `*`".to_owned()
         }
+        None if name.contains(".*") => {
+            let message = "this matches only names with a dot in that place: the wildcard is `*` alone";
+            return diagnostics.note(at, pointer, message);
+        }
         None => return,
     };
     diagnostics.warning(at, pointer, message);

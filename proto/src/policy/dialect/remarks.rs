@@ -5,8 +5,7 @@ use crate::{
     limit::Scope,
     policy::{
         glob::{Glob, PAIRS_MAX},
-        ir::{Check, Literal, Policy, Step, Subject, Test, Unlisted},
-        number::Decimal,
+        ir::{Check, Policy, Step, Subject, Test, Unlisted},
         path::{Path, Segment},
     },
 };
@@ -19,6 +18,7 @@ pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     keys_alone(policy, diagnostics);
     hidden_tools(policy, diagnostics);
     globs(policy, diagnostics);
+    super::idle_rules::add(policy, diagnostics);
     if policy.dialect == Dialect::Intercept {
         approximate_reads(policy, diagnostics);
         loose_equality(policy, diagnostics);
@@ -222,30 +222,9 @@ fn approximate_reads(policy: &Policy, diagnostics: &mut Diagnostics) {
 }
 
 fn loose_equality(policy: &Policy, diagnostics: &mut Diagnostics) {
-    let numeric = |literal: &Literal| match literal {
-        Literal::Number(_) => true,
-        Literal::String(text) => Decimal::read(text).is_ok(),
-        Literal::Bool(_) => false,
-    };
     for (_, step) in policy.steps() {
-        for condition in step
-            .what
-            .conditions()
-            .iter()
-            .filter(|c| matches!(c.subject, Subject::Args(_)))
-        {
-            let loose = match &condition.test {
-                Test::In(list) | Test::NotIn(list) => list.iter().any(numeric),
-                Test::Contains(part) => numeric(part),
-                Test::Lt(_)
-                | Test::Lte(_)
-                | Test::Gt(_)
-                | Test::Gte(_)
-                | Test::Regex(_)
-                | Test::Within(_)
-                | Test::Exists(_) => false,
-            };
-            if loose {
+        for condition in step.what.conditions() {
+            if condition.equates_numbers() {
                 diagnostics.note(
                     condition.place.at,
                     condition.place.pointer.as_str(),

@@ -208,8 +208,10 @@ impl Speller<'_> {
         match (doubt.cause, doubt.strong) {
             // Elsewhere the type or the name says more.
             (Cause::Grouped | Cause::Comma | Cause::Folded, false) if key != "value" => {}
-            // The catalogue's windows may have three decimals.
-            (Cause::Point, _) if key == "window" => {
+            // These may mean what they say, and earlier releases have loaded them.
+            (Cause::Point | Cause::InvisibleInQuotes(_), _)
+                if key == "value" || doubt.cause == Cause::Point =>
+            {
                 self.diagnostics.warning(at, pointer, doubt.message());
             }
             (_, true) => self.diagnostics.error(at, pointer, doubt.message()),

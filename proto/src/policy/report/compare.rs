@@ -1,9 +1,9 @@
 //! What changes when one policy replaces another.
 
-use super::{Loaded, hidden};
+use super::Loaded;
 use crate::policy::{
     glob::Names,
-    ir::{self, Check, Limit, Step},
+    ir::{self, Limit, Step},
 };
 use crate::{
     limit::{Kind, Scale},
@@ -14,15 +14,26 @@ use std::{
     fmt,
 };
 
+use super::strictness::{always_denies, is_as_strict, json, limits_as_much};
+use crate::policy::glob::Glob;
+
+/// Most pairs of an old and a new pattern that are compared.
+const PAIRS_MAX: usize = 250_000;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A property of the whole policy: its default, mode, methods, or the detail of denials.
-    Policy(String),
-    /// The treatment of a tool, or its rules.
+    Policy {
+        name: &'static str,
+        what: String,
+        allows_more: bool,
+    },
+    /// The treatment of a tool, or one of its rules.
     Tool {
         /// The tool's name or glob; `*` = the rules for every tool.
         tool: String,
         what: String,
+        allows_more: bool,
     },
     /// A limit and its counter.
     Limit {
@@ -30,7 +41,18 @@ pub enum Change {
         rule: String,
         counter: CounterChange,
         what: String,
+        allows_more: bool,
     },
+}
+
+impl Change {
+    /// Whether a call may pass because of it that was denied or held. In doubt it may.
+    pub fn allows_more(&self) -> bool {
+        let (Self::Policy { allows_more, .. }
+        | Self::Tool { allows_more, .. }
+        | Self::Limit { allows_more, .. }) = self;
+        *allows_more
+    }
 }
 
 /// What happens to a limit's counter.
@@ -44,114 +66,350 @@ pub enum CounterChange {
     Ends,
 }
 
-/// All changes: first those of the whole policy, then tools by name, then limits.
+/// All changes, those that allow more first. Within both groups, those of the whole policy come first, then tools by name,
+/// then limits.
 pub fn compare(old: &Loaded, new: &Loaded) -> Vec<Change> {
-    let (old, new) = (&old.policy, &new.policy);
-    let mut changes = whole(old, new);
-    tools(old, new, &mut changes);
-    limits(old, new, &mut changes);
+    let (old, new) = (Entries::of(&old.policy), Entries::of(&new.policy));
+    let mut changes = whole(old.policy, new.policy);
+    rules("*", &old.policy.all, &new.policy.all, &[], &mut changes);
+    for tool in BTreeSet::from_iter(old.names().chain(new.names())) {
+        standings(
+            tool,
+            old.standing(tool),
+            new.standing(tool),
+            new.policy,
+            &mut changes,
+        );
+    }
+    overlaps(&old, &new, &mut changes);
+    limits(old.policy, &new, &mut changes);
+    changes.sort_by_key(|change| !change.allows_more());
     changes
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let more = if self.allows_more() {
+            "allows more: "
+        } else {
+            ""
+        };
         match self {
-            Change::Policy(what) => f.write_str(what),
-            Change::Tool { tool, what } => write!(f, "tool {tool}: {what}"),
+            Change::Policy { name, what, .. } => write!(f, "{name}: {more}{what}"),
+            Change::Tool { tool, what, .. } => write!(f, "tool {tool}: {more}{what}"),
             Change::Limit {
                 rule,
                 counter,
                 what,
+                ..
             } => {
                 let counter = match counter {
                     CounterChange::Kept => "its counter is kept",
                     CounterChange::StartsOver => "its counter starts at zero",
                     CounterChange::Ends => "its counter ends",
                 };
-                write!(f, "limit {rule}: {what}; {counter}")
+                write!(f, "limit {rule}: {more}{what}; {counter}")
             }
         }
     }
 }
 
-fn json(value: &impl serde::Serialize) -> String {
-    serde_json::to_string(value).unwrap_or_default()
-}
-
 fn whole(old: &ir::Policy, new: &ir::Policy) -> Vec<Change> {
-    let word = |is: bool, yes: &'static str, no: &'static str| if is { yes } else { no };
-    let mode = |p: &ir::Policy| word(p.shadow, "shadow", "enforce").to_owned();
-    let listed = |p: &ir::Policy| word(p.list_denied, "show", "hide").to_owned();
-    let detail = |p: &ir::Policy| word(p.terse, "code", "full").to_owned();
-    let facts: [(&str, [String; 2]); 6] = [
-        ("dialect", [old, new].map(|p| p.dialect.name().to_owned())),
+    let word = |is: bool, yes: &'static str, no: &'static str| if is { yes } else { no }.to_owned();
+    let has_fewer_methods = match (&old.methods, &new.methods) {
+        (ir::Methods::All, _) => true,
+        (ir::Methods::Deny { names: old, .. }, ir::Methods::Deny { names: new, .. })
+        | (ir::Methods::Allow { names: new, .. }, ir::Methods::Allow { names: old, .. }) => {
+            old.iter().all(|name| new.contains(name))
+        }
+        (ir::Methods::Deny { .. } | ir::Methods::Allow { .. }, _) => false,
+    };
+    let is_loose = |policy: &ir::Policy| {
+        policy.dialect == ir::Dialect::Intercept
+            && policy.steps().any(|(_, step)| {
+                step.what
+                    .conditions()
+                    .iter()
+                    .any(ir::Condition::equates_numbers)
+            })
+    };
+    let dialect = |policy: &ir::Policy| {
+        format!(
+            "{}{}",
+            policy.dialect.name(),
+            word(is_loose(policy), " (in which 5 and \"5\" are equal)", "")
+        )
+    };
+    let both = [old, new];
+    let facts = [
+        ("dialect", both.map(dialect), is_loose(new)),
         (
             "default",
-            [old, new].map(|p| json(&p.unlisted).trim_matches('"').to_owned()),
+            both.map(|policy| word(policy.unlisted == ir::Unlisted::Allow, "allow", "deny")),
+            new.unlisted == ir::Unlisted::Allow,
         ),
-        ("mode", [old, new].map(mode)),
-        ("methods", [old, new].map(|p| json(&p.methods))),
-        ("list_denied", [old, new].map(listed)),
-        ("denial_detail", [old, new].map(detail)),
+        (
+            "mode",
+            both.map(|policy| word(policy.shadow, "shadow", "enforce")),
+            new.shadow,
+        ),
+        (
+            "methods",
+            both.map(|policy| json(&policy.methods)),
+            !has_fewer_methods,
+        ),
+        (
+            "list_denied",
+            both.map(|policy| word(policy.list_denied, "show", "hide")),
+            false,
+        ),
+        (
+            "denial_detail",
+            both.map(|policy| word(policy.terse, "code", "full")),
+            false,
+        ),
     ];
-    facts
-        .into_iter()
-        .filter(|(_, [before, after])| before != after)
-        .map(|(name, [before, after])| Change::Policy(format!("{name}: {before} → {after}")))
+    let changed = facts.into_iter().filter(|(name, [before, after], _)| {
+        before != after && (*name != "dialect" || old.dialect != new.dialect)
+    });
+    changed
+        .map(|(name, [before, after], allows_more)| Change::Policy {
+            name,
+            what: format!("{before} → {after}"),
+            allows_more,
+        })
         .collect()
 }
 
-fn tools(old: &ir::Policy, new: &ir::Policy, changes: &mut Vec<Change>) {
-    let names = |p: &ir::Policy| -> Vec<String> {
-        p.tools
+/// The names and patterns of a policy, ready for many questions.
+struct Entries<'p> {
+    policy: &'p ir::Policy,
+    hidden: Names<()>,
+    listed: Names<&'p ir::Tool>,
+}
+
+impl<'p> Entries<'p> {
+    fn of(policy: &'p ir::Policy) -> Self {
+        Self {
+            policy,
+            hidden: Names::new(policy.hide.iter().map(|hidden| (&*hidden.name, ()))),
+            listed: Names::new(policy.tools.iter().map(|tool| (&*tool.name, tool))),
+        }
+    }
+
+    fn names(&self) -> impl Iterator<Item = &'p str> + use<'p> {
+        let hidden = self.policy.hide.iter().map(|hidden| &*hidden.name);
+        self.policy
+            .tools
             .iter()
-            .map(|t| t.name.clone())
-            .chain(p.hide.iter().map(|h| h.name.clone()))
+            .map(|tool| &*tool.name)
+            .chain(hidden)
+    }
+
+    /// Of a tool, or of the tools that match a pattern and no more exact entry.
+    fn standing(&self, tool: &str) -> Standing<'p> {
+        match (self.hidden.find(tool), self.listed.find(tool)) {
+            (Some(()), _) => Standing::Hidden,
+            (None, Some(tool)) => Standing::Listed(tool),
+            (None, None) => Standing::Unlisted(self.policy.unlisted),
+        }
+    }
+
+    /// Its patterns with what each does, in the order in which they are tried.
+    fn patterns(&self) -> Vec<(&'p str, Standing<'p>)> {
+        let mut listed: Vec<_> = self
+            .policy
+            .tools
+            .iter()
+            .map(|tool| (&*tool.name, Standing::Listed(tool)))
+            .collect();
+        listed.sort_by_key(|(name, _)| std::cmp::Reverse(name.chars().count()));
+        let hidden = self
+            .policy
+            .hide
+            .iter()
+            .map(|hidden| (&*hidden.name, Standing::Hidden));
+        hidden
+            .chain(listed)
+            .filter(|(name, _)| Glob::is_glob(name))
             .collect()
+    }
+}
+
+/// Tools that match two patterns go from the one to the other if a pattern comes, goes or moves.
+fn overlaps(old: &Entries<'_>, new: &Entries<'_>, changes: &mut Vec<Change>) {
+    let (before, after) = (old.patterns(), new.patterns());
+    let key = |(name, standing): &(&str, Standing<'_>)| {
+        ((*name).to_owned(), matches!(standing, Standing::Hidden))
     };
-    let all: BTreeSet<String> = names(old).into_iter().chain(names(new)).collect();
-    let mut tell = |tool: &str, what: Option<String>| {
-        changes.extend(what.map(|what| Change::Tool {
+    if before.iter().map(key).eq(after.iter().map(key)) {
+        return;
+    }
+    if before.len() * after.len() > PAIRS_MAX {
+        let what =
+            "there are too many to compare, and tools that match several may follow another one"
+                .to_owned();
+        return changes.push(Change::Policy {
+            name: "patterns",
+            what,
+            allows_more: true,
+        });
+    }
+    let [old_ranks, new_ranks] =
+        [&before, &after].map(|patterns| BTreeMap::from_iter(patterns.iter().map(key).zip(0..)));
+    let newer: Vec<_> = after
+        .iter()
+        .map(|pattern| (Glob::new(pattern.0), old_ranks.get(&key(pattern))))
+        .collect();
+    for (old_rank, former) in before.iter().enumerate() {
+        let (glob, rank_now) = (Glob::new(former.0), new_ranks.get(&key(former)));
+        for (new_rank, (present, (other, rank_then))) in after.iter().zip(&newer).enumerate() {
+            let moves = rank_now.is_none_or(|rank| new_rank < *rank)
+                && rank_then.is_none_or(|rank| old_rank < *rank);
+            // Where one pattern covers the other, the comparison by names has found the same.
+            let is_known = old.standing(present.0).is_same(former.1)
+                && new.standing(present.0).is_same(present.1)
+                || old.standing(former.0).is_same(former.1)
+                    && new.standing(former.0).is_same(present.1);
+            if moves && !is_known && glob.common_name(other).is_some() {
+                standings(
+                    &format!("{} and {}", former.0, present.0),
+                    former.1,
+                    present.1,
+                    new.policy,
+                    changes,
+                );
+            }
+        }
+    }
+}
+
+fn standings(
+    tool: &str,
+    before: Standing<'_>,
+    after: Standing<'_>,
+    new: &ir::Policy,
+    changes: &mut Vec<Change>,
+) {
+    let mut tell = |what, allows_more| {
+        changes.push(Change::Tool {
             tool: tool.to_owned(),
             what,
-        }));
+            allows_more,
+        })
     };
-    tell("*", rules_change(&old.all, &new.all));
-    for tool in &all {
-        let (before, after) = (Standing::of(old, tool), Standing::of(new, tool));
-        if before.word() != after.word() {
-            tell(tool, Some(format!("{} → {}", before.word(), after.word())));
-        } else {
-            tell(tool, rules_change(before.steps(), after.steps()));
+    if before.word() != after.word() {
+        tell(
+            format!("{} → {}", before.word(), after.word()),
+            before.is_closed() && !after.is_closed(),
+        );
+    }
+    let is_open = !before.is_closed() && !after.is_closed();
+    if let Standing::Listed(former) = before
+        && is_open
+        && after.entry() != Some(&former.name)
+    {
+        for limit in former
+            .steps
+            .iter()
+            .filter_map(|step| step.what.limit())
+            .filter(|_| former.name != tool || Glob::is_glob(tool) || after.entry().is_some())
+        {
+            tell(
+                format!(
+                    "its calls no longer count towards the limit of `{}`, {}",
+                    former.name,
+                    short(limit)
+                ),
+                true,
+            );
         }
+    }
+    let first = changes.len();
+    rules(tool, before.steps(), after.steps(), &new.all, changes);
+    for change in changes.iter_mut().skip(first) {
+        if let Change::Tool { allows_more, .. } = change {
+            *allows_more &= is_open;
+        }
+    }
+}
+
+/// Tells of each rule other than a limit that goes or comes. `everywhere` are the new rules for every tool.
+fn rules(tool: &str, old: &[Step], new: &[Step], everywhere: &[Step], changes: &mut Vec<Change>) {
+    let mut tell = |what, allows_more| {
+        changes.push(Change::Tool {
+            tool: tool.to_owned(),
+            what,
+            allows_more,
+        })
+    };
+    let [old, new] = [old, new]
+        .map(|steps| Vec::from_iter(steps.iter().filter(|step| step.what.limit().is_none())));
+    let meaning = |step: &&Step| {
+        if always_denies(&step.what) {
+            String::new()
+        } else {
+            json(&step.what)
+        }
+    };
+    let [had, has] = [&old, &new].map(|steps| BTreeSet::from_iter(steps.iter().map(meaning)));
+    for step in old.iter().filter(|step| !has.contains(&meaning(step))) {
+        let mut present = new.iter().copied().chain(everywhere);
+        let is_replaced = present.any(|other| is_as_strict(&other.what, &step.what));
+        tell(
+            format!("removed rule: {}", text::rule(&step.what)),
+            !is_replaced,
+        );
+    }
+    for step in new.iter().filter(|step| !had.contains(&meaning(step))) {
+        tell(format!("new rule: {}", text::rule(&step.what)), false);
+    }
+    if had == has && !old.iter().map(meaning).eq(new.iter().map(meaning)) {
+        tell("the same rules in another order".to_owned(), false);
+    } else if had == has
+        && !old
+            .iter()
+            .map(|step| (&step.name, &step.message))
+            .eq(new.iter().map(|step| (&step.name, &step.message)))
+    {
+        tell(
+            "the name or the message of a rule changes".to_owned(),
+            false,
+        );
     }
 }
 
 /// How a tool is treated before its arguments are read.
+#[derive(Clone, Copy)]
 enum Standing<'p> {
     Hidden,
     Unlisted(ir::Unlisted),
-    Listed(&'p [Step]),
+    Listed(&'p ir::Tool),
 }
 
 impl<'p> Standing<'p> {
-    fn of(policy: &'p ir::Policy, tool: &str) -> Self {
-        if hidden(policy, tool) {
-            return Standing::Hidden;
-        }
-        let tools = Names::new(policy.tools.iter().map(|t| (t.name.as_str(), t)));
-        match tools.find(tool) {
-            Some(tool) => Standing::Listed(&tool.steps),
-            None => Standing::Unlisted(policy.unlisted),
+    /// The name or pattern under `tools`.
+    fn entry(&self) -> Option<&'p str> {
+        match self {
+            Standing::Listed(tool) => Some(&tool.name),
+            Standing::Hidden | Standing::Unlisted(_) => None,
         }
     }
 
+    fn is_same(&self, other: Self) -> bool {
+        self.entry() == other.entry()
+            && std::mem::discriminant(self) == std::mem::discriminant(&other)
+    }
+
+    /// Whether no call passes.
+    fn is_closed(&self) -> bool {
+        matches!(
+            self,
+            Standing::Hidden | Standing::Unlisted(ir::Unlisted::Deny)
+        ) || self.steps().iter().any(|step| always_denies(&step.what))
+    }
+
     fn word(&self) -> &'static str {
-        let always = |step: &Step| match &step.what {
-            Check::Deny => true,
-            Check::DenyIf(conditions) => conditions.is_empty(),
-            Check::Require(_) | Check::Limit(_) | Check::Approve(_) => false,
-        };
         // Whether all calls of the tool are asked about, or some; `None` if none is.
         let asks = |whom: ir::Asked| {
             let rules = self.steps().iter().filter_map(|step| step.what.approval());
@@ -162,8 +420,8 @@ impl<'p> Standing<'p> {
             Standing::Hidden => "hidden",
             Standing::Unlisted(ir::Unlisted::Deny) => "denied by default",
             Standing::Unlisted(ir::Unlisted::Allow) => "allowed",
-            Standing::Listed([]) => "allowed",
-            Standing::Listed(steps) if steps.iter().any(always) => "always denied",
+            Standing::Listed(tool) if tool.steps.is_empty() => "allowed",
+            Standing::Listed(_) if self.is_closed() => "always denied",
             Standing::Listed(_) => match (asks(ir::Asked::Approvers), asks(ir::Asked::User)) {
                 (Some(true), _) => "needs approval",
                 (Some(false), _) => "needs approval for some calls",
@@ -176,43 +434,10 @@ impl<'p> Standing<'p> {
 
     fn steps(&self) -> &'p [Step] {
         match self {
-            Standing::Listed(steps) => steps,
+            Standing::Listed(tool) => &tool.steps,
             Standing::Hidden | Standing::Unlisted(_) => &[],
         }
     }
-}
-
-/// Which rules other than limits were added, removed or moved.
-fn rules_change(old: &[Step], new: &[Step]) -> Option<String> {
-    let rules = |steps: &'_ [Step]| -> Vec<(String, String)> {
-        let rules = steps.iter().filter(|step| step.what.limit().is_none());
-        rules.map(|step| (step.rule.clone(), json(step))).collect()
-    };
-    let (old, new) = (rules(old), rules(new));
-    let lacking = |these: &[(String, String)], those: &[(String, String)]| -> Vec<String> {
-        let lacks =
-            |(_, meaning): &&(String, String)| !those.iter().any(|(_, other)| other == meaning);
-        these
-            .iter()
-            .filter(lacks)
-            .map(|(rule, _)| rule.clone())
-            .collect()
-    };
-    let (gone, come) = (lacking(&old, &new), lacking(&new, &old));
-    let mut parts = Vec::new();
-    if !gone.is_empty() {
-        parts.push(format!("removed or changed: {}", gone.join(", ")));
-    }
-    if !come.is_empty() {
-        parts.push(format!("new or changed: {}", come.join(", ")));
-    }
-    let order = |rules: &[(String, String)]| -> Vec<String> {
-        rules.iter().map(|(_, meaning)| meaning.clone()).collect()
-    };
-    if parts.is_empty() && order(&old) != order(&new) {
-        parts.push("the same rules in another order".to_owned());
-    }
-    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 /// A limit's identity within a policy on a server (docs/src/limits.md).
@@ -244,13 +469,14 @@ fn window(limit: &Limit) -> String {
     }
 }
 
-fn limits(old: &ir::Policy, new: &ir::Policy, changes: &mut Vec<Change>) {
-    let (before, after) = (identities(old), identities(new));
-    let mut tell = |rule: &str, counter, what| {
+fn limits(old: &ir::Policy, new: &Entries<'_>, changes: &mut Vec<Change>) {
+    let (before, after) = (identities(old), identities(new.policy));
+    let mut tell = |rule: &str, counter, what, allows_more| {
         changes.push(Change::Limit {
             rule: rule.to_owned(),
             counter,
             what,
+            allows_more,
         });
     };
     for (identity, (step, limit)) in &after {
@@ -264,7 +490,7 @@ fn limits(old: &ir::Policy, new: &ir::Policy, changes: &mut Vec<Change>) {
                 Some((_, (_, was))) => format!("{} → {}", short(was), short(limit)),
                 None => format!("new: {}", short(limit)),
             };
-            tell(&step.rule, CounterChange::StartsOver, what);
+            tell(&step.rule, CounterChange::StartsOver, what, false);
             continue;
         };
         if short(was) != short(limit) {
@@ -272,16 +498,18 @@ fn limits(old: &ir::Policy, new: &ir::Policy, changes: &mut Vec<Change>) {
                 &step.rule,
                 CounterChange::Kept,
                 format!("{} → {}", short(was), short(limit)),
+                !limits_as_much(limit, was),
             );
         } else if json(was) != json(limit) || was_step.message != step.message {
             tell(
                 &step.rule,
                 CounterChange::Kept,
                 "its message, amount, key or refunds change".to_owned(),
+                !limits_as_much(limit, was),
             );
         }
     }
-    for (_, (step, limit)) in before
+    for ((tool, ..), (step, limit)) in before
         .iter()
         .filter(|(identity, _)| !after.contains_key(*identity))
     {
@@ -289,6 +517,7 @@ fn limits(old: &ir::Policy, new: &ir::Policy, changes: &mut Vec<Change>) {
             &step.rule,
             CounterChange::Ends,
             format!("gone: {}", short(limit)),
+            tool == "*" || !new.standing(tool).is_closed(),
         );
     }
 }
@@ -301,5 +530,9 @@ fn short(limit: &Limit) -> String {
         Kind::Rate(window) => text::per(&window.name()),
         Kind::InFlight => "in flight".to_owned(),
     };
-    format!("{max} {per} and {}", limit.scope.as_str())
+    let of = match &limit.amount {
+        ir::Amount::From(path) => format!(" of {path}"),
+        ir::Amount::Fixed(_) => String::new(),
+    };
+    format!("{max}{of} {per} and {}", limit.scope.as_str())
 }

@@ -130,16 +130,18 @@ fn what_changes_is_told_tool_by_tool_and_counter_by_counter() {
     assert_eq!(
         lines,
         [
-            "default: deny → allow",
-            "tool charge: removed or changed: /tools/charge/deny_if/0; new or changed: /tools/charge/deny_if/0",
-            "tool delete_account: hidden → allowed",
+            "default: allows more: deny → allow",
+            "tool delete_account: allows more: hidden → allowed",
+            "limit /tools/charge/limits/2: allows more: gone: 2 in flight and server; its counter ends",
+            "limit /tools/charge/limits/rate: allows more: gone: 3 per minute and session; its counter ends",
+            "tool charge: removed rule: denies calls where args.amount is more than 50000",
+            "tool charge: new rule: denies calls where args.amount is more than 40000",
             "tool drop: denied by default → always denied",
+            "tool drop: new rule: denies every call",
             "tool list: allowed → hidden",
             "limit /tools/charge/limits/new: new: 5 per day and grant; its counter starts at zero",
             "limit /tools/charge/limits/rate: 3 per minute and session → 3 per hour and session; its counter starts at zero",
-            "limit /tools/charge/limits/spend: 1000000 per day and grant → 500000 per day and grant; its counter is kept",
-            "limit /tools/charge/limits/2: gone: 2 in flight and server; its counter ends",
-            "limit /tools/charge/limits/rate: gone: 3 per minute and session; its counter ends",
+            "limit /tools/charge/limits/spend: 1000000 of args.amount per day and grant → 500000 of args.amount per day and grant; its counter is kept",
         ]
     );
     assert!(changes.iter().any(|c| matches!(
@@ -167,9 +169,9 @@ fn a_policy_that_moves_to_another_dialect_starts_its_counters_over() {
     assert_eq!(
         lines,
         [
+            "limit /tools/t/limits/_rate_minute: allows more: gone: 3 per minute and grant; its counter ends",
             "dialect: native → intercept",
             "limit /tools/t/rules/0: 3 per minute and grant → 3 per minute and server; its counter starts at zero",
-            "limit /tools/t/limits/_rate_minute: gone: 3 per minute and grant; its counter ends",
         ]
     );
 }

@@ -241,19 +241,16 @@ fn what_is_ambiguous_is_refused_with_cause_and_line() {
         (flow("\"hide\": [ // never\n \"a\"]"), 2, "comment"),
         (flow(pattern), 2, "JSON has no escape `\\_`"),
         (deny_if("eq", "\u{a0}prod"), 9, "no-break space"),
-        (deny_if("eq", "\"New\u{a0}York\""), 9, "no-break space"),
         (deny_if("eq", "prod // the live one"), 9, "comment"),
         (deny_if("in", "[a, „b“]"), 9, "typographic quote"),
         (deny_if("regex", "“prod”"), 9, "typographic quote"),
         (deny_if("within", "«docs»"), 9, "typographic quote"),
         (deny_if("gt", "1,000"), 9, "without a separator"),
-        (deny_if("lt", "1.000"), 9, "decimal point"),
         (
             deny_if("eq", "a").replace("args.a", "args.a\u{200b}"),
             7,
             "U+200B",
         ),
-        (limit("max: 1.000\n      window: day"), 7, "decimal point"),
         (
             limit("max: '1.000'\n      window: day"),
             7,
@@ -297,6 +294,12 @@ fn what_is_ambiguous_is_refused_with_cause_and_line() {
 #[test]
 fn what_may_be_meant_loads_with_a_warning_at_most() {
     for (text, call) in [
+        (deny_if("eq", "\"10\u{a0}€\""), "t {\"a\":\"10\u{a0}€\"}"),
+        (
+            deny_if("eq", "\"שלום\u{200f}\""),
+            "t {\"a\":\"שלום\u{200f}\"}",
+        ),
+        (deny_if("lt", "1.000"), r#"t {"a":0.5}"#),
         (deny_if("contains", r#""\u200b""#), r#"t {"a":"x\u200by"}"#),
         (deny_if("contains", "rm -rf /*"), r#"t {"a":"rm -rf /*"}"#),
         (deny_if("contains", "//"), r#"t {"a":"a//b"}"#),

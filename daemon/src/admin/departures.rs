@@ -1,0 +1,104 @@
+//! Former members of the cluster. No request reaches them, so replies that speak for all nodes must name them.
+
+use super::{
+    AdminState,
+    error::{AdminError, bad},
+    guard::Caller,
+    names,
+    operate::{ChangeError, ChangeResult, audited},
+    quorum,
+};
+use ::cluster::wire::{Departure, Operate};
+use http::StatusCode;
+use proto::{
+    admin::{
+        Unheard,
+        members::{Done, Forget, StrayNode},
+    },
+    time::rfc3339,
+};
+
+/// Most nodes that are forgotten at once.
+const FORGOTTEN_MAX: usize = 64;
+
+/// The nodes that were removed while they were not heard.
+pub(super) async fn strays(state: &AdminState) -> Result<Vec<StrayNode>, Unheard> {
+    let strays = all(state)
+        .await?
+        .into_iter()
+        .filter(|known| known.may_serve);
+    let shown = strays.map(|known| StrayNode {
+        node: names::id(known.node),
+        name: known.name,
+        removed: rfc3339(known.removed_ms),
+    });
+    Ok(shown.collect())
+}
+
+/// The same as nodes that have not confirmed a change.
+pub(super) async fn unconfirmed(state: &AdminState) -> Vec<Unheard> {
+    let unheard = |stray: StrayNode| Unheard {
+        why: format!(
+            "it was removed at {} without hearing of that, and may still serve the grants in its files. If it no longer runs: \
+             tollgate cluster forget {}",
+            stray.removed, stray.name
+        ),
+        node: stray.name,
+    };
+    strays(state).await.map_or_else(
+        |unknown| vec![unknown],
+        |strays| strays.into_iter().map(unheard).collect(),
+    )
+}
+
+async fn all(state: &AdminState) -> Result<Vec<Departure>, Unheard> {
+    state.cluster.departures().await.map_err(|_| Unheard {
+        node: "(removed nodes)".to_owned(),
+        why: "the leader did not say whether there are any".to_owned(),
+    })
+}
+
+pub(super) async fn forget(
+    state: &AdminState,
+    caller: &Caller,
+    request: Forget,
+) -> Result<Done, AdminError> {
+    if !(1..=FORGOTTEN_MAX).contains(&request.nodes.len()) {
+        return Err(bad(format!("name 1 to {FORGOTTEN_MAX} nodes")));
+    }
+    let change = quorum::change(&state.cluster, async {
+        let mut known = state.cluster.departures().await?;
+        let is_called = |known: &Departure, name: &String| {
+            known.name == *name || names::id(known.node) == *name
+        };
+        if let Some(name) = request
+            .nodes
+            .iter()
+            .find(|name| !known.iter().any(|known| is_called(known, name)))
+        {
+            let why = format!(
+                "`{name}` is no removed node: `tollgate cluster status` names those that may still run"
+            );
+            return Err(ChangeError::refused((StatusCode::NOT_FOUND, why)));
+        }
+        known.retain(|known| {
+            known.may_serve && request.nodes.iter().any(|name| is_called(known, name))
+        });
+        for some in known.chunks(FORGOTTEN_MAX) {
+            let nodes = some.iter().map(|known| known.node).collect();
+            state
+                .cluster
+                .operate(Operate::ForgetNodes { nodes })
+                .await?;
+        }
+        Ok(ChangeResult::plain(Done {}))
+    });
+    audited(
+        state,
+        caller,
+        "cluster.forget",
+        Some(&request.nodes.join(" ")),
+        change,
+    )
+    .await
+}

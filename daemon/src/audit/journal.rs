@@ -1,0 +1,166 @@
+//! The journal of calls and changes in flight: a file in the data directory, mapped into memory.
+//!
+//! The kernel keeps what was written to a mapping when its process is killed, so an entry costs no system call. Each permit of
+//! the trail has a [`JournalSlot`], which is freed only when the sink has the line. The file is removed at an orderly end. If a
+//! start finds it, its entries become the missing lines. `proto::audit::journal` has the format.
+
+use super::{batch::Batch, read::Source};
+use crate::lock;
+use memmap2::MmapOptions;
+use proto::audit::{
+    UncleanEnd,
+    journal::{self, SLOT_BYTES, Slot, Unfinished},
+};
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
+
+const FILE: &str = "journal";
+/// The file grows in these steps, which are a multiple of every size of page.
+const STEP_BYTES: usize = 64 << 10;
+
+/// Mappings are never undone, so that a slot can be passed between threads as a plain reference.
+pub(super) type JournalSlot = &'static mut Slot;
+
+#[derive(Debug)]
+pub(super) struct Journal {
+    file: File,
+    path: PathBuf,
+    room: Mutex<Room>,
+}
+
+#[derive(Debug, Default)]
+struct Room {
+    free: Vec<JournalSlot>,
+    mapped_bytes: u64,
+}
+
+impl Journal {
+    /// Also returns the lines that an unclean end has left unwritten. The caller must hold the lock of the directory.
+    pub(super) fn open(directory: &Path, trail: &Source, now_ms: u64) -> io::Result<(Self, Batch)> {
+        let path = directory.join(FILE);
+        let was_left = path.try_exists()?;
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&path)?;
+        File::open(directory)?.sync_all()?;
+        let bytes = file.metadata()?.len();
+        let journal = Self {
+            file,
+            path,
+            room: Mutex::default(),
+        };
+        let mut room = Room::default();
+        while room.mapped_bytes < bytes {
+            journal.grow(&mut room)?;
+        }
+        let (free, used) = room
+            .free
+            .into_iter()
+            .partition(|slot| journal::is_free(slot));
+        *lock(&journal.room) = Room {
+            free,
+            mapped_bytes: room.mapped_bytes,
+        };
+        let batch = match was_left {
+            true => recovered(used, trail, now_ms),
+            false => Batch::default(),
+        };
+        Ok((journal, batch))
+    }
+
+    /// Maps the next step of the file. Zeros are written first, because a full disk is an error there and a signal in a mapping.
+    #[cold]
+    #[expect(unsafe_code, reason = "a mapping has no safe interface")]
+    fn grow(&self, room: &mut Room) -> io::Result<()> {
+        let (start, present) = (room.mapped_bytes, self.file.metadata()?.len());
+        let end = start + STEP_BYTES as u64;
+        self.file
+            .write_all_at(&vec![0; end.saturating_sub(present) as usize], present)?;
+        // SAFETY: Nothing else changes or shortens the file while it is mapped. It has mode 0600 in a directory that this process
+        // has locked, and each range is mapped once.
+        let mapping = unsafe {
+            MmapOptions::new()
+                .offset(start)
+                .len(STEP_BYTES)
+                .map_mut(&self.file)?
+        };
+        room.free.extend(
+            Box::leak(Box::new(mapping))
+                .as_chunks_mut::<SLOT_BYTES>()
+                .0
+                .iter_mut()
+                .rev(),
+        );
+        room.mapped_bytes = end;
+        Ok(())
+    }
+
+    /// `None`: the disk has no room for another slot.
+    #[inline]
+    pub(super) fn take(&self) -> Option<JournalSlot> {
+        let mut room = lock(&self.room);
+        if room.free.is_empty() {
+            self.grow(&mut room).ok()?;
+        }
+        room.free.pop()
+    }
+
+    pub(super) fn give_back(&self, slots: impl IntoIterator<Item = JournalSlot>) {
+        let mut room = lock(&self.room);
+        for slot in slots {
+            journal::free(slot);
+            room.free.push(slot);
+        }
+    }
+
+    /// Makes the entries outlast a power cut.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    /// Notes that the trail has every line.
+    pub(super) fn close(&self) {
+        if let Err(error) = fs::remove_file(&self.path) {
+            tracing::warn!(%error, "audit: the journal cannot be removed, so the next start will report an unclean end");
+        }
+    }
+}
+
+/// The process may have been killed between writing a line and freeing its slot, so the end of the trail is compared.
+fn recovered(slots: Vec<JournalSlot>, trail: &Source, now_ms: u64) -> Batch {
+    let (written, mut batch) = (trail.open().newest_requests(), Batch::default());
+    for slot in slots {
+        match journal::read(slot, now_ms) {
+            Some(Unfinished::Call(record)) if written.contains(&record.request.0) => {}
+            Some(Unfinished::Call(record)) => batch.push(|out| record.write_line(out)),
+            Some(Unfinished::Change(operation)) => batch.push(|out| operation.write_line(out)),
+            None => tracing::error!(
+                "audit: an entry of the journal cannot be read, so its line is lost"
+            ),
+        }
+        batch.slots.push(slot);
+    }
+    let recovered = batch.len() as u64;
+    tracing::warn!(
+        recovered,
+        "audit: the last gateway did not close its trail; what it had under way is recorded as unknown"
+    );
+    batch.push(|out| {
+        UncleanEnd {
+            unix_ms: now_ms,
+            recovered,
+        }
+        .write_line(out)
+    });
+    batch.needs_sync = true;
+    batch
+}

@@ -1,0 +1,115 @@
+//! Room for one line, acquired before a call is forwarded or a change is tried, so that the line cannot be lost.
+
+use super::{AuditFull, Shared, journal::JournalSlot};
+use proto::audit::{Operation, Record, journal};
+use std::sync::Arc;
+use tokio::{sync::mpsc::OwnedPermit, task::spawn_blocking};
+
+/// For the line of a request. Dropping it releases the room.
+#[derive(Debug)]
+pub struct AuditPermit {
+    /// `None`: the line has taken the room over.
+    shared: Option<Arc<Shared>>,
+    slot: Option<JournalSlot>,
+}
+
+/// For the line of an operator's change.
+#[derive(Debug)]
+pub struct OperationPermit {
+    shared: Arc<Shared>,
+    room: OwnedPermit<(Operation, Option<JournalSlot>)>,
+    slot: Option<JournalSlot>,
+}
+
+impl AuditPermit {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared: Some(shared),
+            slot: None,
+        }
+    }
+
+    /// `None`: the journal has no room.
+    #[inline]
+    pub(super) fn with_slot(mut self) -> Option<Self> {
+        if let Some(journal) = &self.shared.as_ref()?.journal {
+            self.slot = Some(journal.take()?);
+        }
+        Some(self)
+    }
+
+    /// Enters a request in the journal, before its server can have it.
+    #[inline]
+    pub fn note_forwarding(&mut self, record: &Record) {
+        if let Some(slot) = &mut self.slot {
+            journal::note_call(slot, record);
+        }
+    }
+
+    /// Waits until that entry is on the disk.
+    pub async fn sync(&self) -> Result<(), AuditFull> {
+        sync(self.shared.clone().ok_or(AuditFull)?).await
+    }
+
+    /// Queues the record. Never waits, never fails.
+    pub fn write(mut self, record: &Record) {
+        if let Some(shared) = self.shared.take() {
+            shared.queue.push(record, self.slot.take());
+        }
+    }
+}
+
+impl Drop for AuditPermit {
+    fn drop(&mut self) {
+        if let Some(shared) = &self.shared {
+            shared
+                .journal
+                .iter()
+                .for_each(|journal| journal.give_back(self.slot.take()));
+            shared.queue.room.add_permits(1);
+        }
+    }
+}
+
+impl OperationPermit {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        room: OwnedPermit<(Operation, Option<JournalSlot>)>,
+    ) -> Self {
+        Self {
+            shared,
+            room,
+            slot: None,
+        }
+    }
+
+    /// Enters a change in the journal, and waits until that is on the disk. A line must be written afterwards in any case.
+    pub async fn announce(&mut self, operation: &Operation) -> Result<(), AuditFull> {
+        if let Some(journal) = &self.shared.journal {
+            journal::note_change(
+                self.slot.insert(journal.take().ok_or(AuditFull)?),
+                operation,
+            );
+        }
+        sync(self.shared.clone()).await
+    }
+
+    /// Queues the line. Never waits, never fails.
+    pub fn write(self, operation: Operation) {
+        self.room.send((operation, self.slot));
+    }
+}
+
+async fn sync(shared: Arc<Shared>) -> Result<(), AuditFull> {
+    let synced = spawn_blocking(move || {
+        shared
+            .journal
+            .as_ref()
+            .map_or(Ok(()), |journal| journal.sync())
+    })
+    .await;
+    synced.map_err(|_| AuditFull)?.map_err(|error| {
+        tracing::error!(%error, "audit: the journal cannot be synced");
+        AuditFull
+    })
+}

@@ -1,0 +1,95 @@
+//! Gives a tool another action without losing what its row does not show.
+//!
+//! An action takes away the rules that contradict it. So each switch starts from the saved policy, as long as the row has had
+//! only switches since, and going back restores every key. Once a row has other changes, a switch that would drop one of its
+//! rules or limits is refused.
+
+use super::{
+    Action, Argument, Field, PolicyForm, Refusal, Row,
+    text::Step,
+    value,
+    write::{HIDE, TOOLS},
+};
+
+impl PolicyForm {
+    /// Like [`Self::with_row`], for a document that is being edited since it was `saved`.
+    pub fn with_row_since(
+        &self,
+        saved: Option<&Self>,
+        tool: &str,
+        row: &Row,
+        arguments: &[Argument],
+    ) -> Result<Self, Refusal> {
+        let now = self.row(tool);
+        if row.action == now.action {
+            return self.with_row(tool, row, arguments);
+        }
+        let is_only_switch = (&row.limits, &row.rules) == (&now.limits, &now.rules);
+        let start = saved
+            .filter(|_| is_only_switch)
+            .and_then(|saved| self.as_saved(saved, tool, now.action));
+        if let Some(start) = start.filter(|start| {
+            start
+                .switched(tool, now.action)
+                .is_ok_and(|form| form.meaning(tool) == self.meaning(tool))
+        }) {
+            return start.switched(tool, row.action);
+        }
+        if self.switch_drops_work(tool, row) {
+            let why = "This would remove a rule or a limit that is not saved yet: remove that first, or change the text.";
+            return Err(Refusal::new(Field::Row, why));
+        }
+        self.with_row(tool, row, arguments)
+    }
+
+    fn switched(&self, tool: &str, action: Action) -> Result<Self, Refusal> {
+        match self.row(tool) {
+            row if row.action == action => self.copy(),
+            row => self.with_row(tool, &Row { action, ..row }, &[]),
+        }
+    }
+
+    fn copy(&self) -> Result<Self, Refusal> {
+        Self::read(self.text()).map_err(|_| Refusal::new(Field::Row, "The text cannot be read."))
+    }
+
+    /// What the document says under this very name.
+    fn meaning(&self, tool: &str) -> (bool, Option<String>) {
+        let policy = &self.loaded.policy;
+        let listed = policy.tools.iter().find(|listed| listed.name == tool);
+        (
+            policy.hide.iter().any(|hidden| hidden.name == tool),
+            serde_json::to_string(&listed).ok(),
+        )
+    }
+
+    /// This document with what `saved` says under the tool's name. `action` is the tool's present one.
+    fn as_saved(&self, saved: &Self, tool: &str, action: Action) -> Option<Self> {
+        // With nothing else changed, the saved text also brings back the comments.
+        if saved
+            .switched(tool, action)
+            .is_ok_and(|form| form.text() == self.text())
+        {
+            return saved.copy().ok();
+        }
+        let (mut text, path) = (self.editable().ok()?, [TOOLS, Step::Name(tool)]);
+        let ((is_hidden, listed), (was_hidden, was_listed)) =
+            (self.meaning(tool), saved.meaning(tool));
+        match saved.entry(tool).filter(|(name, _)| *name == tool) {
+            _ if listed == was_listed => {}
+            Some((_, rules)) if text.get(&path).is_some() => text.set(&path, rules.clone()).ok()?,
+            Some((_, rules)) => text
+                .extend(&[TOOLS], value::map([(tool, rules.clone())]), &[])
+                .ok()?,
+            None => text.remove(&path).ok()?,
+        }
+        match (is_hidden, was_hidden) {
+            (true, false) => drop(self.unhide(&mut text, tool).ok()?),
+            (false, true) => text
+                .extend(&[HIDE], value::list([value::text(tool)]), &[])
+                .ok()?,
+            _ => {}
+        }
+        self.checked(&text, tool).ok()
+    }
+}

@@ -1,0 +1,261 @@
+//! The trail is whole, or says what it lacks (docs/src/audit.md#when-records-can-be-lost).
+
+use super::{column, err, records};
+use crate::{
+    bridge::config,
+    commands::ask,
+    dashboard::{Tab, encoded, request},
+    harness::*,
+    played::played,
+    withdrawn::plain,
+};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeMap,
+    io::Write,
+    net::TcpStream,
+    sync::{Arc, Mutex},
+    thread::{scope, sleep},
+    time::Duration,
+};
+
+/// `None`: the gateway has gone. The harness would take that for a fault.
+fn try_call(client: &Client, tool: &str) -> Option<usize> {
+    let body =
+        Client::modern_body("tools/call", json!({ "name": tool, "arguments": {} })).to_string();
+    let headers = [
+        ("MCP-Protocol-Version", "2026-07-28"),
+        ("Mcp-Method", "tools/call"),
+        ("Mcp-Name", tool),
+    ];
+    let mut stream = TcpStream::connect(client.address).ok()?;
+    stream
+        .write_all(&client.bytes("POST", &headers, body.as_bytes()))
+        .ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    std::io::Read::read(&mut stream, &mut [0; 1_024])
+        .ok()
+        .filter(|read| *read > 0)
+}
+
+#[test]
+fn every_call_that_was_executed_has_one_line_after_twenty_kills() {
+    let executed = Arc::new(Mutex::new(Vec::<String>::new()));
+    let noted = executed.clone();
+    let server = played(true, move |asked| {
+        let tool = asked.params["name"].as_str().unwrap_or_default();
+        noted.lock().unwrap().push(tool.to_owned());
+        sleep(Duration::from_secs(if tool.starts_with("slow") {
+            2
+        } else {
+            0
+        }));
+        let response =
+            json!({ "jsonrpc": "2.0", "id": asked.message["id"], "result": { "content": [] } });
+        asked.raw(
+            "200 OK\r\ncontent-type: application/json",
+            &response.to_string(),
+        );
+    });
+    let token = new_token();
+    let mut gate = Gate::start(&config(
+        &json!({ "s": server.entry() }),
+        &json!({}),
+        &[&token],
+    ));
+    for round in 0..20 {
+        let (client, before) = (gate.client("s", &token), executed.lock().unwrap().len());
+        scope(|scope| {
+            for (caller, kind) in ["slow", "slow", "quick", "quick", "quick"]
+                .into_iter()
+                .enumerate()
+            {
+                let client = &client;
+                scope.spawn(move || {
+                    (0..2_000).all(|call| {
+                        try_call(client, &format!("{kind}-{round}-{caller}-{call}")).is_some()
+                    })
+                });
+            }
+            eventually("calls flow", || {
+                executed.lock().unwrap().len() > before + 20 + round
+            });
+            gate.signal(Signal::KILL);
+        });
+        gate = gate.restart(Signal::KILL);
+    }
+    let gate = gate.restart(Signal::INT);
+    let trail = records(&ask(&gate, &["audit", "--json"]));
+    let mut lines = BTreeMap::<_, Vec<&Value>>::new();
+    trail.iter().for_each(|line| {
+        lines
+            .entry(line["tool"].as_str())
+            .or_default()
+            .push(&line["end"])
+    });
+    for tool in executed
+        .lock()
+        .unwrap()
+        .iter()
+        .filter(|tool| !tool.is_empty())
+    {
+        assert_eq!(lines.get(&Some(tool)).map_or(0, Vec::len), 1, "{tool}");
+    }
+    assert!(trail.iter().filter(|line| line["end"] == "unknown").count() >= 20);
+    assert_eq!(
+        trail
+            .iter()
+            .filter(|line| line["event"] == "unclean_end")
+            .count(),
+        20
+    );
+}
+
+#[test]
+fn a_journal_of_the_first_format_yields_its_lines() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = format!("cluster: {{ data_dir: {:?} }}\n", dir.path().join("data"));
+    let mut gate = Gate::start(&config);
+    gate.signal(Signal::KILL);
+    gate.wait();
+    let journal = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/stored/journal-1/journal"
+    );
+    std::fs::copy(journal, dir.path().join("data/journal")).unwrap();
+    let lines = Gate::start(&config).audit(3, |_| true);
+    let row = |line: &Value| {
+        json!([
+            line["event"],
+            line["grant"],
+            line["tool"],
+            line["end"],
+            line["action"],
+            line["outcome"],
+            line["recovered"]
+        ])
+    };
+    assert_eq!(
+        Vec::from_iter(lines.iter().map(row)),
+        [
+            json!(["request", "ci", "deploy", "unknown", null, null, null]),
+            json!(["admin", null, null, null, "grant.revoke", "unknown", null]),
+            json!(["unclean_end", null, null, null, null, null, 2]),
+        ]
+    );
+}
+
+#[test]
+fn a_line_says_how_its_call_ended_and_failures_can_be_found() {
+    let server = played(true, |asked| match asked.params["name"].as_str() {
+        Some("tool_error") => asked.result(json!({ "content": [], "isError": true })),
+        Some("rpc_error") => asked.error(-32000),
+        Some("failure") => asked.raw("500 No\r\ncontent-length: 0", ""),
+        _ => asked.text("done"),
+    });
+    let token = new_token();
+    let gate = Gate::start(&config(
+        &json!({ "s": server.entry() }),
+        &json!({}),
+        &[&token],
+    ));
+    let ends = ["ok", "tool_error", "rpc_error", "failure"];
+    for (count, tool) in (1..).zip(ends) {
+        gate.client("s", &token).call(tool, json!({}));
+        gate.audit(count, |line| line["tool"].is_string());
+    }
+    assert_eq!(
+        column(&records(&ask(&gate, &["audit", "--json"])), "result"),
+        ends
+    );
+    assert_eq!(
+        column(
+            &records(&ask(&gate, &["audit", "--json", "--failed"])),
+            "tool"
+        ),
+        ends[1..]
+    );
+    let page = Tab::open(&gate).page("activity?show=failed");
+    assert!(
+        page.contains("tool error") && !page.contains(">allowed<"),
+        "{page}"
+    );
+}
+
+#[test]
+fn deleted_files_and_denials_that_were_only_counted_make_an_answer_partial() {
+    let (server, token) = (upstream(), new_token());
+    let files = config(
+        &json!({ "s": { "url": server.url() } }),
+        &json!({}),
+        &[&token],
+    );
+    for (sink, tool, said) in [
+        ("rotate_bytes: 64KiB, keep: 1", "echo", "were deleted"),
+        (
+            "keep: 9",
+            "delete_account",
+            "grant g0 was denied over 600 times",
+        ),
+    ] {
+        let gate = Gate::start(&format!(
+            "{files}audit: {{ sink: {{ file: {{ path: audit.jsonl, {sink} }} }} }}\n"
+        ));
+        let count = || ask(&gate, &["audit", "--by", "grant", "--since", "1h"]);
+        assert!(count().status.success());
+        eventually(said, || {
+            (0..620).for_each(|_| drop(gate.client("s", &token).call(tool, json!({}))));
+            let counted = count();
+            counted.status.code() == Some(1) && err(&counted).contains(said)
+        });
+        assert!(
+            ask(&gate, &["audit"]).status.success(),
+            "the newest records are all there"
+        );
+    }
+}
+
+#[test]
+fn refused_operators_and_sign_ins_are_recorded() {
+    let (token, wrong) = (new_token(), new_token());
+    let (gate, address, _) =
+        plain(&json!([{ "name": "vic", "role": "viewer", "token_sha256": token.sha256 }]));
+    let reload = |token: &Token| {
+        request(
+            address,
+            "POST /v1/reload",
+            &[("Authorization", &format!("Bearer {}", token.text))],
+            "",
+        )
+        .status
+    };
+    assert_eq!([reload(&token), reload(&wrong)], [403, 401]);
+    let origin = format!("http://{address}");
+    request(
+        address,
+        "POST /sign-in",
+        &[("Origin", &origin)],
+        &encoded(&[("token", &wrong.text)]),
+    );
+    Tab::sign_in(address, &token);
+    let lines = gate.audit(4, |_| true);
+    let mut seen = Vec::from_iter(lines.iter().map(|line| {
+        json!([
+            line["reason"].as_str().or(line["action"].as_str()),
+            line["by"]
+        ])
+        .to_string()
+    }));
+    seen.sort();
+    assert_eq!(
+        seen,
+        [
+            r#"["admin_credentials",null]"#,
+            r#"["admin_role","vic"]"#,
+            r#"["admin_sign_in",null]"#,
+            r#"["dashboard.sign_in","vic"]"#
+        ]
+    );
+    assert!(!json!(lines).to_string().contains(&wrong.text));
+}

@@ -1,0 +1,225 @@
+//! What a client has from a session that its server has lost does not reach the next one (docs/src/protocol.md#sessions).
+
+use crate::{
+    bridge::{Open, askable, config},
+    harness::*,
+    merged_lists::gate,
+    piped::Piped,
+    played::{Played, played},
+};
+use serde_json::{Value, json};
+use std::{
+    io::BufReader,
+    io::Write,
+    process::Command,
+    sync::{Arc, Mutex},
+};
+
+const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
+
+#[derive(Default)]
+struct Seen {
+    /// The session that has called last.
+    session: Option<usize>,
+    lost: Option<usize>,
+    answers: Vec<Value>,
+    last_events: Vec<Option<String>>,
+}
+
+/// Each call asks question 0 in event 7. The stream of the session that has called has event 8, a change of a resource.
+fn server() -> (Played, Arc<Mutex<Seen>>) {
+    let shared = Arc::new(Mutex::new(Seen::default()));
+    let seen = shared.clone();
+    let server = played(false, move |asked| {
+        let mut seen = seen.lock().unwrap();
+        match asked.method {
+            _ if asked.session == seen.lost => asked.raw("404 Not Found", ""),
+            "GET" if asked.head.starts_with("post") => {
+                seen.answers
+                    .push(json!([asked.message["id"], asked.message["result"]]));
+                asked.raw("202 Accepted", "");
+            }
+            "GET" if asked.session == seen.session => {
+                let last = asked
+                    .head
+                    .lines()
+                    .find_map(|line| line.strip_prefix("last-event-id: "));
+                seen.last_events.push(last.map(Into::into));
+                let note = |method| json!({ "jsonrpc": "2.0", "method": method, "params": { "uri": "a:b" } });
+                let (updated, other) = (
+                    note("notifications/resources/updated"),
+                    note("notifications/acme"),
+                );
+                asked.raw(
+                    EVENTS,
+                    &format!("data: {updated}\n\nid: 8\ndata: {other}\n\n"),
+                );
+            }
+            "tools/call" if asked.params["name"] == "hang" => {
+                drop(seen);
+                std::thread::sleep(PATIENCE);
+            }
+            "tools/call" => {
+                seen.session = asked.session;
+                let question = json!({ "jsonrpc": "2.0", "id": 0, "method": "elicitation/create", "params": { "message": "Sure?" } });
+                asked.raw(EVENTS, &format!("id: 7\ndata: {question}\n\n"));
+            }
+            _ => asked.error(-32601),
+        }
+    });
+    (server, shared)
+}
+
+fn question(client: &Client) -> Value {
+    let tool = if client.path == "/mcp/" {
+        "s_ask"
+    } else {
+        "ask"
+    };
+    let mut messages = std::iter::repeat_with(|| client.legacy_call(tool, json!({})).messages())
+        .take(3)
+        .flatten();
+    messages
+        .find(|message| message["method"] == "elicitation/create")
+        .unwrap()
+}
+
+/// The session's stream up to the server's last event, and the id of that.
+fn heard(client: &Client, last: Option<&str>) -> (String, String) {
+    let headers = Vec::from_iter(last.map(|last| ("Last-Event-ID", last)));
+    let mut stream = open(client.address);
+    stream
+        .write_all(&client.bytes("GET", &headers, b""))
+        .unwrap();
+    let mut reader = BufReader::new(stream);
+    assert_eq!(read_head(&mut reader).unwrap().status, 200);
+    let mut text = String::new();
+    while !text.contains("acme") {
+        text += &String::from_utf8(read_chunk(&mut reader).unwrap()).unwrap();
+    }
+    let id = text
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("id: "))
+        .unwrap()
+        .to_owned();
+    (text, id)
+}
+
+#[test]
+fn an_answer_to_a_lost_sessions_question_answers_no_other() {
+    for endpoint in ["s", ""] {
+        let (server, seen) = server();
+        let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+        let client = askable(gate.client(endpoint, &token));
+        let mut questions = Vec::new();
+        for _ in 0..3 {
+            let session = seen.lock().unwrap().session;
+            seen.lock().unwrap().lost = session;
+            questions.push(question(&client));
+        }
+        for (number, question) in questions.iter().enumerate() {
+            let answer =
+                json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "for": number } });
+            assert_eq!(client.post(answer.to_string().as_bytes()).status, 202);
+        }
+        assert_eq!(
+            seen.lock().unwrap().answers,
+            [json!([0, { "for": 2 }])],
+            "at /mcp/{endpoint}"
+        );
+    }
+}
+
+#[test]
+fn an_answer_to_a_dead_process_does_not_reach_the_next() {
+    for endpoint in ["s", ""] {
+        let (gate, token) = gate(&json!({ "s": crate::bridge::command() }), "");
+        let client = askable(gate.client(endpoint, &token));
+        let tool = if endpoint.is_empty() { "s_ask" } else { "ask" };
+        let ask = || {
+            let echo = tool.replace("ask", "echo");
+            eventually("a process answers", || {
+                client.legacy_call(&echo, json!({})).message()["result"]["content"][0]["text"]
+                    == "{}"
+            });
+            let mut call = Open::call(&client, tool, json!({ "question": "Sure?" }));
+            (call.next(), call)
+        };
+        let (old, _call) = ask();
+        for pid in gate.commands() {
+            let pid = rustix::process::Pid::from_raw(pid as i32).unwrap();
+            rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
+        }
+        eventually("the process has ended", || gate.commands().is_empty());
+        let (new, mut call) = ask();
+        for (question, action) in [(old, "accept"), (new, "decline")] {
+            let answer =
+                json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": action } });
+            assert_eq!(client.post(answer.to_string().as_bytes()).status, 202);
+        }
+        let result = call.next().to_string();
+        assert!(result.contains("decline"), "{result}");
+    }
+}
+
+#[test]
+fn a_stream_resumes_only_in_the_session_that_has_sent_its_last_event() {
+    for endpoint in ["s", ""] {
+        let (server, seen) = server();
+        let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+        let client = askable(gate.client(endpoint, &token));
+        question(&client);
+        let (_, old) = heard(&client, None);
+        let session = seen.lock().unwrap().session;
+        seen.lock().unwrap().lost = session;
+        question(&client);
+        let mut last = old;
+        for wanted in [None, Some("8".to_owned())] {
+            seen.lock().unwrap().last_events.clear();
+            last = heard(&client, Some(&last)).1;
+            assert!(
+                seen.lock().unwrap().last_events.contains(&wanted),
+                "at /mcp/{endpoint}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_subscription_ends_when_a_reload_denies_subscribing() {
+    for endpoint in ["s", ""] {
+        let (server, _) = server();
+        let servers = json!({ "s": server.entry() });
+        let (gate, token) = gate(&servers, "");
+        let client = askable(gate.client(endpoint, &token));
+        question(&client);
+        assert!(heard(&client, None).0.contains("resources/updated"));
+        let denying = r#""methods":{"deny":["resources/subscribe"]},"hide""#;
+        gate.rewrite(&config(&servers, &json!({}), &[&token]).replace(r#""hide""#, denying));
+        eventually("no change is heard", || {
+            !heard(&client, None).0.contains("resources/updated")
+        });
+    }
+}
+
+#[test]
+fn a_call_that_outlasts_the_input_of_connect_gets_an_error_and_the_command_fails() {
+    let (server, _) = server();
+    let mut connect = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+    let mut connect =
+        Piped::start(connect.args(["connect", server.entry()["url"].as_str().unwrap()]))
+            .initialized();
+    connect.send(json!({ "jsonrpc": "2.0", "id": "last", "method": "tools/call", "params": { "name": "hang" } }));
+    drop(connect.child.stdin.take());
+    let reply = std::iter::repeat_with(|| connect.receive())
+        .find(|message| message["id"] == "last")
+        .unwrap();
+    assert!(
+        reply["error"]["message"]
+            .to_string()
+            .contains("Keep the input open"),
+        "{reply}"
+    );
+    assert_eq!(connect.finish().0, Some(1));
+}

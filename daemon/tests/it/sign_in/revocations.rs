@@ -1,0 +1,150 @@
+//! A revocation of people takes effect, or says that it does not (docs/src/identity.md#revoking-a-person).
+
+use super::{config, done, echo, issuer::Issuer, staff, start};
+use crate::{
+    commands::{ask, tollgate},
+    control_cluster::told,
+    harness::*,
+    withdrawn::reload,
+};
+use serde_json::json;
+
+#[test]
+fn a_revocation_with_a_slip_revokes_or_does_not_load() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let base = config(&server, &issuer.auth(), &staff("open"));
+    let gate = start(&base);
+    let [alice, carol] = ["alice", "carol"]
+        .map(|sub| issuer.token(json!({ "sub": sub, "email": format!("{sub}@example.com") })));
+    let with = |entry: &str| {
+        std::fs::write(gate.path("revoked.yaml"), format!("- id: gone\n{entry}\n")).unwrap();
+        format!("{base}grants_files: [revoked.yaml]\n")
+    };
+    for who in [
+        "sub: bob, alice",
+        "sub: 'alice '",
+        "Sub: alice",
+        "sub: “alice”",
+        "sub: alice\u{a0}",
+        "sub:\n      - bob\n        - alice",
+        "user: alice",
+        "email: Alice@Example.com",
+        &format!("sub: alice\n    iss: {}/", issuer.url),
+    ] {
+        gate.rewrite(&with(&format!("  revoked: true\n  who:\n    {who}")));
+        reload(&gate);
+        assert_eq!(
+            [&alice, &carol].map(|token| echo(&gate, token).status),
+            [403, 200],
+            "{who}"
+        );
+    }
+    for (entry, is_error, said) in [
+        (
+            "  who:\n    sub: alice\n    revoked: true",
+            true,
+            "indent it as far as `who`",
+        ),
+        (
+            "  revoked: true\n  who: { sub: alice, iss: 'https://other.example' }",
+            false,
+            "revokes nobody",
+        ),
+        (
+            "  servers: { s: quiet }\n  who:\n    groups: a, b",
+            false,
+            "matches only as a whole",
+        ),
+    ] {
+        gate.rewrite(&with(entry));
+        let checked = tollgate(&["check", gate.path("tollgate.yaml").to_str().unwrap()]);
+        assert!(
+            checked.status.success() != is_error && told(&checked).contains(said),
+            "{}",
+            told(&checked)
+        );
+    }
+}
+
+#[test]
+fn the_command_says_whom_it_has_matched() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let alice = issuer.token(json!({ "sub": "u1", "name": "Alice", "email": "alice@example.com" }));
+    assert_eq!(echo(&gate, &alice).status, 200);
+
+    let refused = ask(
+        &gate,
+        &[
+            "grant",
+            "revoke",
+            "--who",
+            "sub=u1",
+            "--who",
+            "iss=https://other.example",
+        ],
+    );
+    assert!(
+        !refused.status.success() && told(&refused).contains("nobody was revoked"),
+        "{}",
+        told(&refused)
+    );
+    assert!(done(&gate, &["grant", "revoke", "--who", "team=none"]).contains("matches NOBODY"));
+    assert_eq!(echo(&gate, &alice).status, 200);
+    assert!(
+        done(
+            &gate,
+            &["grant", "revoke", "--who", "email=Alice@example.com"]
+        )
+        .contains("it matches u1 (Alice)")
+    );
+    assert_eq!(echo(&gate, &alice).status, 403);
+}
+
+#[test]
+fn an_address_that_is_not_verified_identifies_nobody() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let by_address =
+        json!([{ "id": "ann", "who": { "email": "ann@example.com" }, "servers": { "s": "open" } }]);
+    let mut as_subject = issuer.auth();
+    as_subject["subject"] = json!("email");
+    for (auth, grants, refusal) in [
+        (issuer.auth(), by_address, 403),
+        (as_subject, staff("open"), 401),
+    ] {
+        let gate = start(&config(&server, &auth, &grants));
+        let status = |is_verified: bool| {
+            let claims = json!({ "email": "ann@example.com", "email_verified": is_verified });
+            echo(&gate, &issuer.token(claims)).status
+        };
+        assert_eq!([true, false].map(status), [200, refusal]);
+    }
+}
+
+#[test]
+fn a_stream_ends_when_the_issuer_calls_its_opaque_token_inactive() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let auth = super::issuer::changed(
+        issuer.auth(),
+        &json!({ "introspect": true, "client_id": "gate", "client_secret": "s" }),
+    );
+    let gate = start(&config(&server, &auth, &staff("open")));
+    issuer.change(|state| state.answer = issuer.claims(&json!({ "active": true })));
+    let streams = ["/mcp/s", "/mcp"].map(|path| {
+        let client = crate::bridge::askable(super::client(&gate, path, "opaque"));
+        let mut stream = open(gate.address);
+        std::io::Write::write_all(&mut stream, &client.bytes("GET", &[], b"")).unwrap();
+        let mut stream = std::io::BufReader::new(stream);
+        assert_eq!(read_head(&mut stream).unwrap().status, 200);
+        stream
+    });
+    issuer.change(|state| state.answer = json!({ "active": false }));
+    for mut stream in streams {
+        // A comment comes every 15 seconds.
+        assert!(
+            std::iter::from_fn(|| read_chunk(&mut stream))
+                .nth(10)
+                .is_none()
+        );
+    }
+}

@@ -1,0 +1,278 @@
+//! Authority at `admin.tcp` that a reload withdraws is gone, and no reload widens it (docs/src/roles.md).
+
+use crate::{
+    commands::{ask, tollgate},
+    control_cluster::told,
+    dashboard::Tab,
+    harness::*,
+    ports::free_port,
+};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use serde_json::{Value, json};
+use std::{io::Read, net::TcpStream, path::PathBuf};
+use tempfile::TempDir;
+
+/// An authority, whose files are in a directory of their own.
+pub struct Authority {
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    dir: TempDir,
+}
+
+/// A certificate with its key, and the hash by which a person's entry names it.
+pub struct Issued {
+    pub file: PathBuf,
+    pub sha256: String,
+}
+
+impl Authority {
+    pub fn new() -> Self {
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let dir = TempDir::new().unwrap();
+        std::fs::write(dir.path().join("ca.pem"), issuer.pem()).unwrap();
+        Self { issuer, dir }
+    }
+
+    pub fn file(&self) -> PathBuf {
+        self.dir.path().join("ca.pem")
+    }
+
+    pub fn issue(&self, name: &str) -> Issued {
+        let key = KeyPair::generate().unwrap();
+        let params = CertificateParams::new(vec!["127.0.0.1".into()]).unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
+        let file = self.dir.path().join(name);
+        std::fs::write(&file, certificate.pem() + &key.serialize_pem()).unwrap();
+        let sha256 = daemon::hash::hash_token(certificate.der()).to_string();
+        Issued { file, sha256 }
+    }
+}
+
+/// A gateway whose `admin.tcp` has a certificate of `authority`.
+pub struct Secured {
+    pub gate: Gate,
+    pub authority: Authority,
+    address: String,
+    own: Issued,
+}
+
+impl Secured {
+    /// `admin` has the keys beside the socket, the address and the listener's own certificate.
+    pub fn start(authority: Authority, admin: &Value, more: &str) -> Self {
+        let (dir, own) = (TempDir::new().unwrap(), authority.issue("own"));
+        let address = format!("127.0.0.1:{}", free_port());
+        let config = Self::config(dir.path(), &address, &own, admin) + more;
+        let gate = Gate::start_in(dir, &config);
+        eventually("it listens", || TcpStream::connect(&address).is_ok());
+        Self {
+            gate,
+            authority,
+            address,
+            own,
+        }
+    }
+
+    fn config(dir: &std::path::Path, address: &str, own: &Issued, admin: &Value) -> String {
+        let mut admin = admin.clone();
+        admin["socket"] = json!(dir.join("admin/admin.sock"));
+        admin["tcp"]["address"] = json!(address);
+        admin["tcp"]["tls"]["cert"] = json!(own.file);
+        admin["tcp"]["tls"]["key"] = json!(own.file);
+        format!("admin: {admin}\nreload_interval: 0s\n")
+    }
+
+    /// Returns the reply to the reload.
+    #[track_caller]
+    pub fn reload(&self, admin: &Value, more: &str) -> Value {
+        let config = Self::config(self.gate.dir.path(), &self.address, &self.own, admin);
+        self.gate.rewrite(&(config + more));
+        reload(&self.gate)
+    }
+
+    /// The role that these proofs have.
+    pub fn role(&self, token: Option<&Token>, certificate: Option<&Issued>) -> Option<String> {
+        let me: Value =
+            serde_json::from_slice(&self.run("whoami --json", token, certificate).stdout).ok()?;
+        Some(me["role"].as_str()?.to_owned())
+    }
+
+    /// Runs a command at `admin.tcp`.
+    pub fn run(
+        &self,
+        line: &str,
+        token: Option<&Token>,
+        certificate: Option<&Issued>,
+    ) -> std::process::Output {
+        let (url, authority) = (format!("https://{}", self.address), self.authority.file());
+        let mut arguments = Vec::from_iter(line.split(' '));
+        arguments.extend([
+            "--admin-url",
+            &url,
+            "--admin-ca-file",
+            authority.to_str().unwrap(),
+        ]);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        if let Some(token) = token {
+            std::fs::write(&file, &token.text).unwrap();
+            arguments.extend(["--admin-token-file", file.path().to_str().unwrap()]);
+        }
+        if let Some(certificate) = certificate {
+            arguments.extend(["--admin-cert-file", certificate.file.to_str().unwrap()]);
+        }
+        tollgate(&arguments)
+    }
+}
+
+#[track_caller]
+pub fn reload(gate: &Gate) -> Value {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let socket = gate.path("admin/admin.sock");
+    let reloaded = runtime
+        .unwrap()
+        .block_on(daemon::admin::call(&socket, &proto::admin::Reload {}));
+    serde_json::to_value(reloaded.unwrap()).unwrap()
+}
+
+#[test]
+fn a_certificate_of_the_authority_gains_no_role_when_its_person_or_the_token_goes() {
+    let (authority, token) = (Authority::new(), new_token());
+    let [listed, renewed] = ["listed", "renewed"].map(|name| authority.issue(name));
+    let tcp = json!({ "tls": { "client_ca": authority.file() } });
+    let ana = json!({ "name": "ana", "role": "viewer", "certificate_sha256": listed.sha256, "token_sha256": token.sha256 });
+    let office = Secured::start(authority, &json!({ "tcp": tcp, "people": [ana] }), "");
+    assert_eq!(office.role(None, Some(&listed)).as_deref(), Some("viewer"));
+    assert_eq!(
+        office.role(Some(&token), Some(&renewed)).as_deref(),
+        Some("viewer")
+    );
+    assert_eq!(office.role(None, Some(&renewed)), None);
+    assert_eq!(
+        office.role(Some(&new_token()), Some(&listed)),
+        None,
+        "a wrong token"
+    );
+
+    for people in [json!([]), Value::Null] {
+        let reloaded = office.reload(&json!({ "tcp": tcp, "people": people }), "");
+        assert_eq!(reloaded["needs_restart"], json!([]));
+        assert_eq!(office.role(None, Some(&listed)), None);
+    }
+    let reloaded = office.reload(&json!({ "tcp": tcp }), "");
+    assert_eq!(
+        reloaded["needs_restart"],
+        json!(["admin.tcp.tls.client_ca_role"])
+    );
+    assert_eq!(office.role(None, Some(&listed)), None);
+
+    let mut named = json!({ "tcp": tcp, "people": [] });
+    named["tcp"]["tls"]["client_ca_role"] = json!("operator");
+    assert_eq!(office.reload(&named, "")["needs_restart"], json!([]));
+    assert_eq!(
+        office.role(None, Some(&listed)).as_deref(),
+        Some("operator")
+    );
+}
+
+#[test]
+fn the_admin_token_and_the_authority_follow_a_reload() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let (first, second) = (authority.issue("first"), other.issue("second"));
+    let with_authority = |file: PathBuf| json!({ "tcp": { "tls": { "client_ca": file } } });
+    let start = with_authority(authority.file());
+    let office = Secured::start(authority, &start, "");
+    let roles = || [&first, &second].map(|certificate| office.role(None, Some(certificate)));
+    assert_eq!(roles(), [Some("admin".into()), None]);
+    office.reload(&with_authority(other.file()), "");
+    assert_eq!(roles(), [None, Some("admin".into())]);
+
+    let tokens = [new_token(), new_token()];
+    for (at, token) in tokens.iter().enumerate() {
+        let reloaded = office.reload(&json!({ "tcp": { "token_sha256": token.sha256 } }), "");
+        assert_eq!(reloaded["needs_restart"], json!([]));
+        assert_eq!(roles(), [None, None]);
+        assert_eq!(office.role(Some(token), None).as_deref(), Some("admin"));
+        assert_eq!(office.role(Some(&tokens[1 - at]), None), None);
+    }
+    office.reload(&json!({}), "");
+    assert_eq!(
+        office.role(Some(&tokens[1]), None),
+        None,
+        "the last proof was deleted"
+    );
+}
+
+/// A gateway with a plain `admin.tcp`, and the text of its configuration with these people.
+pub fn plain(
+    people: &Value,
+) -> (
+    Gate,
+    std::net::SocketAddr,
+    impl Fn(&Value) -> String + use<>,
+) {
+    let dir = TempDir::new().unwrap();
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let socket = dir.path().join("admin/admin.sock");
+    let config = move |people: &Value| {
+        format!(
+            "admin: {}\n",
+            json!({ "socket": socket, "tcp": { "address": address }, "people": people })
+        )
+    };
+    let gate = Gate::start_in(dir, &config(people));
+    eventually("it listens", || TcpStream::connect(address).is_ok());
+    (gate, address, config)
+}
+
+#[test]
+fn a_session_of_the_dashboard_never_changes_its_person_and_hears_what_a_reload_could_not_do() {
+    let token = new_token();
+    let person = |name| json!([{ "name": name, "role": "admin", "token_sha256": token.sha256 }]);
+    let (gate, address, config) = plain(&person("ana"));
+    let tab = Tab::sign_in(address, &token);
+
+    gate.rewrite(&(config(&person("ana")) + "runtimes: 7\nbounds: { quota_wait: 1500ms }\n"));
+    assert_eq!(
+        reload(&gate)["needs_restart"],
+        json!(["runtimes", "bounds.quota_wait"])
+    );
+    assert!(
+        told(&ask(&gate, &["status"]))
+            .contains("NEEDED for the changes of runtimes, bounds.quota_wait")
+    );
+    assert!(tab.page("").contains("A restart is needed"));
+    gate.rewrite(&(config(&json!([])) + "no_such_key: 1\n"));
+    eventually("every page says that the people stay", || {
+        tab.page("").contains("The last reload was rejected")
+    });
+
+    gate.rewrite(&config(&person("ben")));
+    assert_eq!(reload(&gate)["needs_restart"], json!([]));
+    assert_eq!(tab.get("grants", &[]).status, 403);
+}
+
+#[test]
+fn idle_connections_give_their_places_to_an_operator() {
+    let token = new_token();
+    let (gate, address, _) =
+        plain(&json!([{ "name": "ana", "role": "operator", "token_sha256": token.sha256 }]));
+    let mut idle: Vec<_> = (0..300).map(|_| open(address)).collect();
+    let request = format!(
+        "GET /v1/me HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {}\r\n\r\n",
+        token.text
+    );
+    assert_eq!(send(address, request).status, 200);
+    assert!(
+        ask(&gate, &["stop", "all", "--reason", "Drill"])
+            .status
+            .success()
+    );
+    // Neither has waited for the newest of them to reach its timeout.
+    let newest = idle.last_mut().unwrap();
+    newest.set_nonblocking(true).unwrap();
+    let still_open = newest.read(&mut [0]).unwrap_err();
+    assert_eq!(still_open.kind(), std::io::ErrorKind::WouldBlock);
+    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0);
+}

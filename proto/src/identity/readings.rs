@@ -1,0 +1,102 @@
+//! What the claims and values in a `who` may have been meant as.
+//!
+//! A slip that has one reading, such as a space behind a value, is harmless: that reading matches too. A value with a comma
+//! has several. A grant then matches only the whole value, and a revocation matches every reading.
+
+use crate::printable;
+
+/// Claims that tokens have in lower case.
+const USUAL: [&str; 12] = [
+    "sub",
+    "iss",
+    "aud",
+    "azp",
+    "client_id",
+    "email",
+    "groups",
+    "oid",
+    "preferred_username",
+    "roles",
+    "tid",
+    "upn",
+];
+/// Claims that name one person, and have no spaces.
+const PERSONAL: [&str; 5] = ["sub", "email", "preferred_username", "upn", "oid"];
+/// Words that people write for a claim, each with the claim.
+const MISTAKEN: [(&str, &str); 12] = [
+    ("subject", "sub"),
+    ("user", "sub"),
+    ("users", "sub"),
+    ("username", "sub"),
+    ("person", "sub"),
+    ("people", "sub"),
+    ("issuer", "iss"),
+    ("mail", "email"),
+    ("e-mail", "email"),
+    ("emails", "email"),
+    ("group", "groups"),
+    ("role", "roles"),
+];
+const QUOTES: [char; 10] = ['"', '\'', '‘', '’', '‚', '“', '”', '„', '«', '»'];
+/// YAML joins an item that is indented too far to the one before, with its dash.
+const JOINED_ITEM: &str = " - ";
+
+/// A text without the spaces, invisible characters and quotes around it.
+pub(super) fn trimmed(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_whitespace() || printable::is_active(c) || QUOTES.contains(&c))
+}
+
+/// The usual claim whose name differs from this one only in case.
+pub(super) fn usual(claim: &str) -> Option<&'static str> {
+    USUAL
+        .into_iter()
+        .find(|usual| usual.eq_ignore_ascii_case(claim))
+}
+
+/// The claim for which people write this word.
+pub(super) fn meant(claim: &str) -> Option<&'static str> {
+    let found = MISTAKEN
+        .iter()
+        .find(|(word, _)| word.eq_ignore_ascii_case(claim));
+    found.map(|(_, claim)| *claim)
+}
+
+/// The claims in which a revocation looks for the values of this one. People name each other by whatever they know.
+pub(super) fn revoked_claims(claim: &str) -> impl Iterator<Item = &str> {
+    let others = meant(claim).or(usual(claim));
+    let is_personal = others.is_some_and(|claim| PERSONAL.contains(&claim));
+    let personal = PERSONAL.into_iter().filter(move |_| is_personal);
+    [claim].into_iter().chain(others).chain(personal)
+}
+
+/// Whether a token's text is this value, or the value without a harmless slip.
+pub(super) fn is_value(claim: &str, value: &str, text: &str) -> bool {
+    let is_same_issuer = || trimmed(value).trim_end_matches('/') == text.trim_end_matches('/');
+    value == text
+        || !text.is_empty() && (trimmed(value) == text || claim == "iss" && is_same_issuer())
+}
+
+/// The values that one value stands for if it was meant as a list. There are none if it cannot be read as one.
+pub(super) fn items<'v>(claim: &str, value: &'v str) -> Vec<&'v str> {
+    let has_no_spaces = meant(claim)
+        .or(usual(claim))
+        .is_some_and(|claim| PERSONAL.contains(&claim));
+    let is_separator = |c: char| matches!(c, ',' | ';') || has_no_spaces && c.is_whitespace();
+    let items = value
+        .split(JOINED_ITEM)
+        .flat_map(|part| part.split(is_separator));
+    let items: Vec<_> = items.map(trimmed).filter(|item| !item.is_empty()).collect();
+    if items == [trimmed(value)] {
+        Vec::new()
+    } else {
+        items
+    }
+}
+
+/// Whether a token's text is any reading of this value, in any case.
+pub(super) fn may_be_value(claim: &str, value: &str, text: &str) -> bool {
+    let claim = meant(claim).unwrap_or(claim);
+    let (value, text) = (value.to_lowercase(), text.to_lowercase());
+    let mut readings = items(claim, &value).into_iter().chain([value.as_str()]);
+    readings.any(|reading| is_value(claim, reading, &text))
+}
