@@ -140,10 +140,13 @@ async fn check(
         }
         Box::pin(checks.own_tasks()).await?;
     }
-    if message.target.translates(era)
-        && envelope.method == "tools/call"
+    let has_param_headers = match message.target.translates(era) && envelope.method == "tools/call"
+    {
+        true => outgoing::has_param_headers(shared, caller, envelope),
+        false => Some(false),
+    };
+    if has_param_headers.is_none()
         && let Some(connection) = direct
-        && !outgoing::knows_tool(shared, caller, envelope)
         && let Some(access) = worker.access(caller, &view.bounds)
     {
         Box::pin(outgoing::learn_tools(
@@ -167,6 +170,7 @@ async fn check(
         message,
         (binding, &view),
         admission,
+        has_param_headers != Some(false),
         recorder,
     ) {
         Ok(terms) => Ok(Decision::Admit(Admitted(terms))),
@@ -190,6 +194,7 @@ fn terms(
     message: &mut Message<'_>,
     (binding, view): (&Binding, &View),
     admission: Admission,
+    adds_param_headers: bool,
     recorder: &mut Recorder,
 ) -> Result<Box<Terms>, LocalReply> {
     let Message {
@@ -254,7 +259,7 @@ fn terms(
         timeout: binding.server.timeout,
         latest: terms.latest,
     };
-    if calls_tool && terms.is_translated {
+    if adds_param_headers {
         outgoing::add_param_headers(shared, caller, envelope, &mut call.headers);
     } else if calls_tool && era == Era::Modern && message.target.is_bridge() {
         outgoing::check_param_headers(&terms, envelope, &call.headers)?;

@@ -101,7 +101,10 @@ pub fn of(
 fn make_modern(headers: &mut Fields, request: &Envelope<'_>) {
     headers.remove(FieldName::LastEventId);
     headers.insert(FieldName::McpProtocolVersion, MODERN[0]);
-    headers.insert(FieldName::McpMethod, &mcp::encode_header(request.method));
+    match request.method {
+        "tools/call" => headers.insert(FieldName::McpMethod, "tools/call"),
+        method => headers.insert(FieldName::McpMethod, &mcp::encode_header(method)),
+    }
     if let Some(name) = mcp::mirrored_name(request) {
         headers.insert(FieldName::McpName, &mcp::encode_header(&name));
     }
@@ -213,8 +216,13 @@ fn with_declared<T>(
     tools.param_headers(call.name.as_deref()?).map(each)
 }
 
-pub fn knows_tool(shared: &SharedState, caller: &Caller, call: &Envelope<'_>) -> bool {
-    with_declared(shared, caller, call, |_| ()).is_some()
+/// Whether the tool of a call declares `Mcp-Param-*` headers. `None`: no list has shown that tool.
+pub fn has_param_headers(
+    shared: &SharedState,
+    caller: &Caller,
+    call: &Envelope<'_>,
+) -> Option<bool> {
+    with_declared(shared, caller, call, |declared| !declared.is_empty())
 }
 
 /// Adds the `Mcp-Param-*` headers of a call whose client cannot know them.

@@ -166,27 +166,28 @@ fn with_modern_members(
     capabilities: &Capabilities,
     level: Option<LogLevel>,
 ) -> Option<Vec<u8>> {
-    let params = request.params?;
-    let mut meta = None;
-    for (key, value) in scan::Value::new(params).members() {
-        match &*key {
-            "task" => return None,
-            "_meta" => meta = Some(value),
-            _ => {}
-        }
-    }
+    let (params, meta) = (request.params.filter(|_| !request.task)?, request.meta);
     let is_plain = |key: &str| {
         key.is_ascii()
             && !key
                 .get(..META_PREFIX.len())
                 .is_some_and(|start| start.eq_ignore_ascii_case(META_PREFIX))
     };
-    if meta.is_some_and(|meta| {
-        !meta.raw().starts_with(b"{") || !meta.members().all(|(key, _)| is_plain(&key))
-    }) {
+    // Most objects have nothing that could be the end of the prefix, so their keys need not be read.
+    let ends_prefix = |meta: &[u8], at: usize| {
+        meta.get(..=at)
+            .is_some_and(|start| matches!(start, [.., b'l' | b'L', b'/'] | [.., b'\\']))
+    };
+    let has_plain_keys = |meta: &[u8]| {
+        meta.is_ascii() && !memchr::memchr2_iter(b'/', b'\\', meta).any(|at| ends_prefix(meta, at))
+            || scan::Value::new(meta)
+                .members()
+                .all(|(key, _)| is_plain(&key))
+    };
+    if meta.is_some_and(|meta| !meta.starts_with(b"{") || !has_plain_keys(meta)) {
         return None;
     }
-    let object = meta.map_or(params, |meta| meta.raw());
+    let object = meta.unwrap_or(params);
     let (before, after) = request
         .raw
         .split_at_checked(request.raw.element_offset(object.first()?)? + 1)?;
@@ -250,12 +251,19 @@ pub fn modern_response(response: &[u8], method: &str, server: &Description) -> V
     })
 }
 
+/// Whether a plain search finds that key. No other result than a list of tools needs [`legacy_response`] without it.
+pub fn has_structured_content(response: &[u8]) -> bool {
+    static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#"structuredContent""#));
+    KEY.find(response).is_some()
+}
+
 /// A Modern server's response for a Legacy client; `None`: it needs no change.
 pub fn legacy_response(response: &[u8]) -> Option<Vec<u8>> {
-    static KEYS: LazyLock<[Finder<'static>; 3]> = LazyLock::new(|| {
-        [r#"structuredContent""#, r#"outputSchema""#, r#""error""#].map(Finder::new)
-    });
-    KEYS.iter().find_map(|key| key.find(response))?;
+    static KEYS: LazyLock<[Finder<'static>; 2]> =
+        LazyLock::new(|| [r#"outputSchema""#, r#""error""#].map(Finder::new));
+    if !has_structured_content(response) {
+        KEYS.iter().find_map(|key| key.find(response))?;
+    }
     Object::changed(response, |response| {
         response.edit("result", |result| {
             if result

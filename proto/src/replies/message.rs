@@ -157,7 +157,12 @@ fn for_client(
     reading.sequel = sequel.or(reading.sequel.take());
     if awaited.is_translated {
         let message = edited.as_deref().unwrap_or(response.bytes);
-        edited = bridge::legacy_response(message).or(edited);
+        if response.result.is_none()
+            || awaited.request != RequestKind::Other
+            || bridge::has_structured_content(message)
+        {
+            edited = bridge::legacy_response(message).or(edited);
+        }
     }
     if let Some(naming) = awaited.naming.filter(|naming| naming.in_result) {
         let message = edited.as_deref().unwrap_or(response.bytes);

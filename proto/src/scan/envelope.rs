@@ -51,6 +51,8 @@ pub struct Envelope<'a> {
     pub task: bool,
     /// Whether `params.requestState` is present and not null.
     pub request_state: bool,
+    /// `params._meta` as written (an object or `null`), if present.
+    pub meta: Option<&'a [u8]>,
     /// `params._meta["io.modelcontextprotocol/protocolVersion"]`, decoded: its presence makes the request modern.
     pub meta_version: Option<Cow<'a, str>>,
     /// Whether `params._meta["io.modelcontextprotocol/clientCapabilities"]` is an object.

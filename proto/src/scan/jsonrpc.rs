@@ -230,7 +230,11 @@ fn params<'a, K: Kernel>(
             (b"uri", Type::String) => e.uri = Some(name(r)?),
             (b"arguments", Type::Object) => e.arguments = Some(r.value(true)?),
             (b"inputResponses", Type::Object) => e.input_responses = Some(r.value(false)?),
-            (b"_meta", Type::Object) => meta(r, e)?,
+            (b"_meta", Type::Object) => {
+                let start = r.at();
+                meta(r, e)?;
+                e.meta = Some(r.since(start));
+            }
             (b"task", _) => {
                 e.task = kind != Type::Null;
                 r.value(false)?;
@@ -239,7 +243,8 @@ fn params<'a, K: Kernel>(
                 e.request_state = kind != Type::Null;
                 r.value(false)?;
             }
-            (b"arguments" | b"_meta", Type::Null) => drop(r.value(false)?),
+            (b"_meta", Type::Null) => e.meta = Some(r.value(false)?),
+            (b"arguments", Type::Null) => drop(r.value(false)?),
             (b"name", _) if from == Sender::Client => return Err(misfit(r, Reason::NameType)),
             (b"uri", _) if from == Sender::Client => return Err(misfit(r, Reason::UriType)),
             (b"arguments", _) if from == Sender::Client => {

@@ -5,6 +5,7 @@ use super::responder::Responder;
 use crate::upstream::{Call, Context, Error, Reply, duplex::message::RequestKey};
 use bytes::Bytes;
 use dashmap::DashMap;
+use foldhash::fast::RandomState;
 use std::hash::Hash;
 use tokio::sync::oneshot;
 
@@ -18,9 +19,9 @@ pub struct Answer {
 
 #[derive(Default)]
 pub struct WaitingCalls {
-    questions: DashMap<u128, oneshot::Sender<Answer>>,
+    questions: DashMap<u128, oneshot::Sender<Answer>, RandomState>,
     /// By the key of the session and the id of the request.
-    cancellable: DashMap<(u64, RequestKey), oneshot::Sender<()>>,
+    cancellable: DashMap<(u64, RequestKey), oneshot::Sender<()>, RandomState>,
 }
 
 impl WaitingCalls {
@@ -74,11 +75,11 @@ impl WaitingCalls {
 }
 
 fn wait<K: Clone + Eq + Hash, T>(
-    table: &DashMap<K, oneshot::Sender<T>>,
+    table: &DashMap<K, oneshot::Sender<T>, RandomState>,
     key: K,
 ) -> impl Future<Output = T> {
     struct Entry<'t, K: Eq + Hash, T> {
-        table: &'t DashMap<K, oneshot::Sender<T>>,
+        table: &'t DashMap<K, oneshot::Sender<T>, RandomState>,
         key: K,
         receiver: oneshot::Receiver<T>,
     }
