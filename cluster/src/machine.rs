@@ -294,8 +294,13 @@ impl Machine {
             Command::Member(member) => {
                 match self.members.apply(member, self.ledger.now_ms(), rules) {
                     Ok(None) => {
-                        if let proto::command::Member::Join { name, .. } = member {
-                            // A node that joins under the name of a removed one is that node, started again.
+                        if let proto::command::Member::Join {
+                            name,
+                            role: proto::command::Role::Voter,
+                            ..
+                        } = member
+                        {
+                            // A voter is replaced under its name and address. The name of a lease client says nothing of its machine.
                             self.departures.forget(|known| known.name == *name);
                         }
                         Reply::Done

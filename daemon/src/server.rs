@@ -320,6 +320,7 @@ impl Running {
         tokio::task::spawn_local(crate::admin::leftovers::watch(
             shared.views.clone(),
             shared.credentials.clone(),
+            self.handle.clone(),
         ));
         let (views, store) = (shared.views.clone(), shared.approvals.clone());
         tokio::task::spawn_local(approvals::notify(views, store, self.handle.clone()));

@@ -6,6 +6,9 @@
 
 use crate::{digest::Digest, scan::Object, tagged_id};
 
+/// Begins the ids of events on a session's own stream. That stream outlasts a lost session, and the stream of a call does not.
+pub const OWN_STREAM: &str = "own~";
+
 /// Names one of the sessions that a server has had for the same client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation(pub u32);

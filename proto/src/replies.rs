@@ -79,6 +79,8 @@ pub struct Awaited<'a> {
     pub naming: Option<Naming<'a>>,
     /// Set if the client may have ids from an earlier session of the server.
     pub generation: Option<Generation>,
+    /// It is the session's own stream, and not that of a resumed call.
+    pub is_own_stream: bool,
     pub bounds: &'a scan::Bounds,
     /// The most bytes that are held of one message.
     pub bytes_max: usize,

@@ -21,7 +21,7 @@ const SUBJECT_BYTES: usize = 120;
 /// What is remembered of a sign-in.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Account {
-    /// A hash of the issuer, and of the name and the `who` of the entry that matched. A change of one ends the session.
+    /// A hash of the issuer, the name of the entry that matched, and its `who` with those before it. A change of one ends the session.
     #[serde(rename = "e")]
     entry: String,
     #[serde(rename = "s")]
@@ -40,8 +40,11 @@ pub struct SignedIn {
     pub set_cookie: String,
 }
 
-fn entry(issuer: &str, person: &AdminPerson) -> Option<String> {
-    let who = person.who.as_ref()?.to_value();
+fn entry(view: &View, issuer: &str, person: &AdminPerson) -> Option<String> {
+    let who = person
+        .who
+        .as_ref()
+        .map(|_| view.admin_claims_up_to(person))?;
     Some(fingerprint(
         &json!([issuer, &*person.name, who]).to_string(),
     ))
@@ -104,7 +107,8 @@ impl Api {
             ))
         })?;
         let account = async {
-            let entry = entry(&identity.issuer, person).filter(|_| subject.len() <= SUBJECT_BYTES);
+            let entry =
+                entry(&view, &identity.issuer, person).filter(|_| subject.len() <= SUBJECT_BYTES);
             let why = || format!("the account's subject has more than {SUBJECT_BYTES} bytes");
             let entry =
                 entry.ok_or_else(|| ChangeError::refused((StatusCode::FORBIDDEN, why())))?;
@@ -135,7 +139,7 @@ impl Api {
         let issuer = &view.auth.for_browsers()?.name;
         let mut people = view.admin_people.iter();
         let person =
-            people.find(|person| entry(issuer, person).as_ref() == Some(&account.entry))?;
+            people.find(|person| entry(&view, issuer, person).as_ref() == Some(&account.entry))?;
         (account.revocations == fingerprint(&view.revocations_text()))
             .then(|| caller(person, issuer, &account.subject))
     }

@@ -58,10 +58,11 @@ impl Api {
                 .rejected("admin_sign_in", source, "/sign-in", 403);
             return;
         };
-        let account = caller
-            .account
-            .map(|account| format!(" as {}", account.subject));
-        let detail = format!("from {source}{}", account.unwrap_or_default());
+        // The sign-in of an account is recorded where it is checked.
+        if caller.account.is_some() {
+            return;
+        }
+        let detail = format!("from {source}");
         spawn_local(async move {
             audit
                 .note(&caller.name, "dashboard.sign_in", None, Some(detail))

@@ -31,6 +31,7 @@ use tokio::task::spawn_blocking;
 const TIME_MAX: Duration = Duration::from_secs(20);
 /// Most warnings and notes about documents in one reply.
 const REMARKS_MAX: usize = 100;
+const DIFFERENCES_MAX: usize = 1_000;
 
 pub(super) async fn apply(
     state: &AdminState,
@@ -74,6 +75,9 @@ pub(super) async fn apply(
     let checked = checked.iter().take(REMARKS_MAX);
     remarks.extend(checked.map(|remark| with_files(remark, &documents, &changes)));
 
+    if request.dry_run {
+        remarks.extend(differences(state, &changes).await);
+    }
     let together = last_of_each(&changes);
     let is_one_step = changes.len() < 2
         || writer
@@ -124,6 +128,30 @@ pub(super) async fn apply(
         active: writer.wait(version, Vec::new()).await.active,
         remarks,
     })
+}
+
+/// What the new documents of policies change in meaning.
+async fn differences(state: &AdminState, changes: &[(Action, Change)]) -> Vec<String> {
+    let (known, mut all) = (state.cluster.control().borrow().clone(), Vec::new());
+    for (_, change) in changes
+        .iter()
+        .filter(|(action, change)| matches!(action, Action::Update) && change.kind == Kind::Policy)
+    {
+        let old = known
+            .get(change.kind, &change.name)
+            .and_then(|old| old.body.clone());
+        let compared = compare::compare(None, &change.name, None, [old, change.body.clone()]).await;
+        all.extend(
+            compared
+                .differences
+                .iter()
+                .map(|difference| format!("policy {}: {difference}", change.name)),
+        );
+    }
+    all.sort_by_key(|line| !line.contains(": allows more: "));
+    let more = all.split_off(all.len().min(DIFFERENCES_MAX)).len();
+    all.extend((more > 0).then(|| format!("and {more} more changes of policies")));
+    all
 }
 
 /// A plan may revoke a grant before it changes it. Made in one step, only the last change of each resource counts.

@@ -9,10 +9,8 @@ use super::{
     quorum,
 };
 use crate::clock;
-use ::cluster::{
-    handle::KnownMember,
-    wire::{self, Operate},
-};
+use ::cluster::handle::KnownMember;
+use ::cluster::wire::{self, Operate};
 use http::StatusCode;
 use proto::{
     admin::members::{self as api, Cluster, Conflict, Led, Member},
@@ -34,6 +32,9 @@ const SNAPSHOT_WAIT: Duration = Duration::from_secs(30);
 const CLOCK_WAIT: Duration = Duration::from_millis(500);
 /// Longest life of a join token, seconds.
 const TOKEN_LIFE_MAX_S: u64 = 86_400;
+/// How long a node that is about to be removed may take to answer, and after how much more its leader has noticed a silence.
+const PROBE_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+const SILENCE_NOTICED: std::time::Duration = std::time::Duration::from_millis(3_200);
 /// Most nodes that are removed at once.
 const REMOVED_MAX: usize = 16;
 
@@ -243,6 +244,19 @@ pub(super) async fn remove(
 ) -> Result<api::Done, AdminError> {
     if !(1..=REMOVED_MAX).contains(&request.nodes.len()) {
         return Err(bad(format!("name 1 to {REMOVED_MAX} nodes")));
+    }
+    // The leader records whether it hears a node, and believes that for a while after the node was cut off.
+    let is_named = |member: &KnownMember| {
+        member.reachable != Some(false)
+            && request
+                .nodes
+                .iter()
+                .any(|name| member.name == *name || names::id(member.node) == *name)
+    };
+    if state.cluster.role() == Role::Voter
+        && !super::fleet::are_heard(state, is_named, PROBE_WAIT).await
+    {
+        tokio::time::sleep(SILENCE_NOTICED).await;
     }
     let change = quorum::change(&state.cluster, async {
         let status = state.cluster.status().await?;

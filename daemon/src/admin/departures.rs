@@ -51,6 +51,28 @@ pub(super) async fn unconfirmed(state: &AdminState) -> Vec<Unheard> {
     )
 }
 
+/// The nodes that have heard of their removal so lately that they may still be finishing calls. No stop reaches them.
+pub(super) async fn draining(state: &AdminState) -> Vec<Unheard> {
+    let drain = state
+        .views
+        .load()
+        .map(|view| view.bounds.drain_delay + view.bounds.drain_timeout);
+    let now_ms = state.cluster.ledger_ms(crate::clock::now());
+    let is_recent = |known: &Departure| {
+        !known.may_serve && now_ms < known.removed_ms + drain.unwrap_or_default().as_millis() as u64
+    };
+    let recent = all(state)
+        .await
+        .unwrap_or_default()
+        .into_iter()
+        .filter(is_recent);
+    let unheard = recent.map(|known| Unheard {
+        node: known.name,
+        why: "it has just been removed, and may still be finishing its calls".to_owned(),
+    });
+    unheard.collect()
+}
+
 async fn all(state: &AdminState) -> Result<Vec<Departure>, Unheard> {
     state.cluster.departures().await.map_err(|_| Unheard {
         node: "(removed nodes)".to_owned(),

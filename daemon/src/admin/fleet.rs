@@ -72,6 +72,22 @@ pub(super) async fn first<C: AdminCall>(
         .ok()?
 }
 
+/// Whether all of these members answer now. This node does.
+pub(super) async fn are_heard(
+    state: &AdminState,
+    is_asked: impl Fn(&KnownMember) -> bool,
+    patience: Duration,
+) -> bool {
+    let mut members = state.cluster.members().await;
+    members.retain(|member| member.node != state.cluster.node() && is_asked(member));
+    let request = proto::admin::people::GetMe {};
+    let asked = stream::iter(&members).map(|member| ask_one(state, member, &request));
+    let all = asked
+        .buffer_unordered(AT_ONCE)
+        .all(|reply| std::future::ready(reply.is_ok()));
+    timeout_at(Instant::now() + patience, all).await == Ok(true)
+}
+
 async fn ask_one<C: AdminCall>(
     state: &AdminState,
     member: &KnownMember,

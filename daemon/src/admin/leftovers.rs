@@ -5,7 +5,11 @@ use crate::{
     credentials::{Credentials, Problem, grant_holder},
     view::{ActiveView, View},
 };
+use ::cluster::handle::Handle;
+use proto::control::Kind;
 use std::{collections::HashSet, sync::Arc};
+
+const PAGE_MAX: u32 = 500;
 
 fn ids(view: &View) -> HashSet<&str> {
     view.grants.values().map(|grant| &*grant.id).collect()
@@ -45,10 +49,60 @@ pub(super) async fn clear<'a>(
     Ok(())
 }
 
+/// Deletes those of the grants that were taken out of the files while the gateway did not run. In a cluster another node may
+/// have such a grant.
+async fn sweep(
+    credentials: &Arc<Credentials>,
+    views: &ActiveView,
+    cluster: &Handle,
+) -> Result<(), Problem> {
+    let Some(view) = views.load() else {
+        return Ok(());
+    };
+    let personal = view
+        .servers
+        .values()
+        .filter(|server| server.auth().is_some_and(|auth| auth.is_personal()));
+    for target in personal.filter_map(|server| server.http()) {
+        let mut after = Some(grant_holder(""));
+        while let Some(holder) = after.filter(|holder| holder.starts_with(&grant_holder(""))) {
+            let (rows, next) = credentials.connections(target, &holder, PAGE_MAX).await?;
+            // The read above is linearizable, so the members and the stored grants are known by now.
+            if cluster.members().await.len() != 1 {
+                return Ok(());
+            }
+            let (control, newest) = (
+                cluster.control().borrow().clone(),
+                views.load().unwrap_or_else(|| view.clone()),
+            );
+            let present = ids(&newest);
+            let is_gone = |id: &&str| {
+                !present.contains(id)
+                    && control
+                        .get(Kind::Grant, id)
+                        .is_none_or(|stored| stored.body.is_none())
+            };
+            for id in rows
+                .iter()
+                .filter_map(|row| row.holder.strip_prefix(&grant_holder("")))
+                .filter(is_gone)
+            {
+                delete(credentials, &view, id).await?;
+            }
+            after = next;
+        }
+    }
+    Ok(())
+}
+
 /// Deletes the credentials of each grant that leaves this node's view.
-pub async fn watch(views: Arc<ActiveView>, credentials: Arc<Credentials>) {
+pub async fn watch(views: Arc<ActiveView>, credentials: Arc<Credentials>, cluster: Handle) {
     let mut changes = views.subscribe();
+    while views.load().is_none() && changes.changed().await.is_ok() {}
     let mut before = views.load();
+    if let Err(why) = sweep(&credentials, &views, &cluster).await {
+        tracing::warn!("the credentials of deleted grants were not looked for: {why}");
+    }
     while changes.changed().await.is_ok() {
         let now = views.load();
         if let Some((old, new)) = before.as_ref().zip(now.as_ref())

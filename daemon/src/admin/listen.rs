@@ -30,13 +30,11 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, UnixListener},
     runtime::LocalOptions,
-    sync::{Semaphore, oneshot, watch},
+    sync::{oneshot, watch},
     task::spawn_local,
     time::{sleep, timeout},
 };
 
-/// Most connections to the Unix socket at once; beyond, they wait in the backlog.
-const CONNECTIONS: usize = 32;
 /// Backlog of the sockets.
 const BACKLOG: i32 = 64;
 /// Largest request head, bytes, and most fields in it. An audit query has a cursor for each node, and a browser behind a proxy
@@ -112,23 +110,21 @@ impl Listeners {
         state: Arc<AdminState>,
         shutdown: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
-        let permits = Arc::new(Semaphore::new(CONNECTIONS));
         let unix = async {
             let Some((listener, _file)) = self.unix else {
                 return Ok(());
             };
             let listener = UnixListener::from_std(listener)?;
+            let mut places = Places::new();
             loop {
-                let permit = permits.clone().acquire_owned().await;
                 let Some((stream, _)) = accepted(listener.accept().await).await else {
                     continue;
                 };
                 let state = state.clone();
                 let caller = Caller::local(stream.peer_cred().ok().map(|peer| peer.uid()));
-                spawn_local(async move {
-                    converse(stream, state, Peer::Known(caller), None).await;
-                    drop(permit);
-                });
+                places
+                    .serve(|proven| converse(stream, state, Peer::Known(caller), None, proven))
+                    .await;
             }
         };
         let tcp = async {
@@ -148,14 +144,15 @@ impl Listeners {
                 let browser = Browser::new(peer, acceptor.is_some());
                 let state = state.clone();
                 let connection = async move |proven| {
-                    let remote = Some((browser, proven));
+                    let remote = Some(browser);
                     match acceptor {
-                        None => converse(stream, state, Peer::Remote(None), remote).await,
+                        None => converse(stream, state, Peer::Remote(None), remote, proven).await,
                         Some(acceptor) => {
                             if let Ok(Ok((stream, certificate))) =
                                 timeout(HEAD_WAIT, acceptor.accept(stream)).await
                             {
-                                converse(stream, state, Peer::Remote(certificate), remote).await;
+                                converse(stream, state, Peer::Remote(certificate), remote, proven)
+                                    .await;
                             }
                         }
                     }
@@ -184,7 +181,14 @@ async fn serve_voters(state: Arc<AdminState>) {
         let state = state.clone();
         spawn_local(async move {
             let (delivered, caller) = (relayed.delivered(), Caller::node(relayed.origin));
-            converse(&mut relayed.stream, state, Peer::Known(caller), None).await;
+            converse(
+                &mut relayed.stream,
+                state,
+                Peer::Known(caller),
+                None,
+                Proven::default(),
+            )
+            .await;
             drop(relayed);
             let _ = timeout(DELIVERY_WAIT, delivered).await;
         });
@@ -212,16 +216,14 @@ pub(super) async fn converse<S>(
     stream: S,
     state: Arc<AdminState>,
     peer: Peer,
-    remote: Option<(Browser, Proven)>,
+    browser: Option<Browser>,
+    proven: Proven,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let service = service_fn(|request: http::Request<Incoming>| {
         let (state, peer) = (state.clone(), peer.clone());
-        let browser = remote.as_ref().map(|(browser, proven)| {
-            proven.set(people::admit(&state, &peer, request.headers()).is_ok());
-            *browser
-        });
+        proven.set(people::admit(&state, &peer, request.headers()).is_ok());
         async move {
             let path = request.uri().path().to_owned();
             let reply = dashboard::reply(request, &state, &peer, browser).await;

@@ -1,4 +1,4 @@
-//! The places for connections to `admin.tcp`. Anybody can connect there, so a connection that has proved nothing gives its
+//! The places for the connections of one listener. Anybody can connect to `admin.tcp`, so a connection that has proved nothing gives its
 //! place to a newer one. Otherwise a few idle connections would keep an operator from stopping calls.
 
 use std::{cell::Cell, collections::VecDeque, rc::Rc, sync::Arc};

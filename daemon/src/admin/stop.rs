@@ -105,7 +105,12 @@ pub(super) async fn stop(
     });
     let name = target.to_string();
     let (version, remarks) = audited(state, caller, "stop", Some(&name), change).await?;
-    let confirmed = confirm(state, version).await;
+    let mut confirmed = confirm(state, version).await;
+    if request.cut {
+        confirmed
+            .unheard
+            .extend(super::departures::draining(state).await);
+    }
     delete_ended(state, caller);
     Ok(Confirmed {
         remarks,

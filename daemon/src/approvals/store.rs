@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{clock, lock};
 use cluster::handle::{Error, Handle};
-use proto::{approval::Approver, grant::TokenHash, held::Inquiry, id::NodeId};
+use proto::{approval::Approver, command::Role, grant::TokenHash, held::Inquiry, id::NodeId};
 use proto::{
     approval::{Answer, Approval, ApprovalId, Change, Fingerprint, Page, Query, Refusal},
     command::MemberRefusal,
@@ -113,6 +113,26 @@ impl ApprovalStore {
             Backing::Cluster(handle) => handle.control().borrow().version(),
             Backing::Directory(_) => 0,
         }
+    }
+
+    /// The other voters, each with whether this one reaches it. `None`: this is no voter.
+    pub(super) async fn other_voters(&self) -> Option<Vec<(NodeId, bool)>> {
+        let Backing::Cluster(handle) = &self.backing else {
+            return None;
+        };
+        if handle.role() != Role::Voter {
+            return None;
+        }
+        let others = handle
+            .members()
+            .await
+            .into_iter()
+            .filter(|member| member.role == Role::Voter && member.node != handle.node());
+        Some(
+            others
+                .map(|member| (member.node, member.reachable != Some(false)))
+                .collect(),
+        )
     }
 
     pub(super) fn note_pending(&self) {

@@ -13,6 +13,7 @@ use proto::{
     admin::people::AdminRole,
     approval::{Approval, Change, Query, Terms},
     grant::TokenHash,
+    id::NodeId,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -23,7 +24,17 @@ const LOOK_PAUSE: Duration = Duration::from_secs(5);
 /// The [`Terms::target`] of a call.
 pub fn target(grant: &Grant, binding: &Binding, sealer: &Sealer) -> u64 {
     let server = match &binding.server.transport {
-        Transport::Http(http) => http.url.to_string(),
+        Transport::Http(http) => {
+            // A header may choose the tenant. The gateway's own token can be replaced without asking anew.
+            let headers = http
+                .headers
+                .iter()
+                .filter(|(name, _)| name != http::header::AUTHORIZATION);
+            let headers = headers.map(|(name, value)| {
+                format!("\n{name}: {}", String::from_utf8_lossy(value.as_bytes()))
+            });
+            http.url.to_string() + &String::from_iter(headers)
+        }
         Transport::Stdio(stdio) => serde_json::json!([
             stdio.command,
             stdio.env,
@@ -52,11 +63,15 @@ pub fn proof(view: &View, name: &str, has_account: bool) -> Option<String> {
     let proofs = match person {
         Some(person) if person.role >= AdminRole::Approver => serde_json::json!([
             hashes([person.token, person.certificate]),
-            person.who.as_ref().map(|who| who.to_value()),
-            has_account.then(|| view.revocations_text()),
+            has_account.then(|| (
+                view.admin_claims_up_to(person),
+                view.revocations_text(),
+                view.auth.for_browsers().map(|issuer| &*issuer.name)
+            )),
         ]),
         None if name != "token" && !name.starts_with("certificate:") => return None,
         Some(_) | None => serde_json::json!([
+            name,
             hashes([access.token, access.authority]),
             access.certificate_role
         ]),
@@ -65,16 +80,31 @@ pub fn proof(view: &View, name: &str, has_account: bool) -> Option<String> {
 }
 
 impl ApprovalStore {
+    /// Picks the nodes whose approvers this one judges: its own, and if it has approvers, those of voters that cannot do so.
+    async fn judged_nodes(&self, view: &View) -> impl Fn(NodeId) -> bool + use<> {
+        let own = self.node();
+        let present = match view.admin_access {
+            Some(_) => self.other_voters().await,
+            None => None,
+        };
+        move |node| {
+            node == own
+                || present
+                    .as_ref()
+                    .is_some_and(|voters| !voters.contains(&(node, true)))
+        }
+    }
+
     /// Takes back each yes that this node has taken from somebody who may no longer give it. Returns whether there was one.
     pub(super) async fn retract_withdrawn(
         &self,
         approval: &Approval,
         view: &View,
     ) -> Result<bool, ApprovalError> {
-        let mut has_retracted = false;
+        let (mut has_retracted, vouchers) = (false, self.judged_nodes(view).await);
         for (_, answer) in &approval.answers {
             if let Some(approver) = approval.details.approvers.get(&answer.nonce)
-                && approver.node == self.node()
+                && vouchers(approver.node)
                 && !approver.proof.is_empty()
                 && proof(view, &answer.by, approver.account.is_some()).as_ref()
                     != Some(&approver.proof)
@@ -108,22 +138,39 @@ impl Withdrawals {
             if self.store.take_may_have_pending() && !matches!(self.look().await, Ok(0)) {
                 self.store.note_pending();
             }
-            let _ = timeout(LOOK_PAUSE, changes.changed()).await;
+            let has_changed = timeout(LOOK_PAUSE, changes.changed()).await.is_ok();
+            if has_changed
+                && self
+                    .views
+                    .load()
+                    .is_some_and(|view| view.admin_access.is_some())
+            {
+                self.store.note_pending();
+            }
         }
     }
 
     /// Returns how many approvals were pending.
     async fn look(&self) -> Result<usize, ApprovalError> {
         let node = self.store.node();
+        let silent = self
+            .store
+            .other_voters()
+            .await
+            .into_iter()
+            .flatten()
+            .filter(|(_, is_reachable)| !is_reachable);
         let mut pending = Vec::new();
-        loop {
-            let skip = pending.len() as u32;
-            let page = self.store.read(Query::PendingOf { node, skip }).await?;
-            let is_last =
-                page.approvals.is_empty() || skip + page.approvals.len() as u32 >= page.total;
-            pending.extend(page.approvals);
-            if is_last {
-                break;
+        for node in silent.map(|(node, _)| node).chain([node]) {
+            let mut skip = 0;
+            loop {
+                let page = self.store.read(Query::PendingOf { node, skip }).await?;
+                skip += page.approvals.len() as u32;
+                let is_last = page.approvals.is_empty() || skip >= page.total;
+                pending.extend(page.approvals);
+                if is_last {
+                    break;
+                }
             }
         }
         for approval in &pending {

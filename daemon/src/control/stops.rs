@@ -115,6 +115,7 @@ pub(super) struct StopKeeper {
     cluster: Handle,
     views: Arc<ActiveView>,
     freshness: Arc<Freshness>,
+    started: std::time::Instant,
     /// Those in force.
     active: watch::Sender<Vec<StoredStop>>,
 }
@@ -146,6 +147,7 @@ impl StopKeeper {
             views,
             freshness,
             active,
+            started: std::time::Instant::now(),
         };
         keeper.update(&mut control);
         tokio::spawn(store(path, to_store));
@@ -169,7 +171,16 @@ impl StopKeeper {
             false => self.active.borrow().clone(),
         };
         let now = clock::now();
-        let at_ms = self.cluster.ledger_ms(now);
+        let mut at_ms = self.cluster.ledger_ms(now);
+        if let Some(newest_ms) = stops
+            .iter()
+            .map(|stop| stop.since_ms)
+            .max()
+            .filter(|_| !is_confirmed)
+        {
+            // Until a leader replies this node has only its own clock, which may be ahead. Only this much time has certainly passed.
+            at_ms = at_ms.min(newest_ms.saturating_add(self.started.elapsed().as_millis() as u64));
+        }
         self.freshness.follow_ledger(at_ms, now);
         stops.retain(|stop| stop.read().is_in_force(at_ms));
         if stops != *self.active.borrow() {

@@ -397,7 +397,7 @@ fn exchange<F: FnOnce() + 'static>(
                     on_unsent();
                 }
                 if !exchange.terms.is_abandoned() {
-                    return Ok(respond(exchange.reject(reply)));
+                    return Ok(exchange.respond_locally(reply));
                 }
                 exchange.end_abandoned();
                 Ok(respond(reply))

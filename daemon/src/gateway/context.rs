@@ -43,8 +43,6 @@ pub struct RequestContext {
     pub batch_index: Option<u32>,
     /// The gateway sends this Modern request for a Legacy client.
     pub is_for_legacy_client: bool,
-    /// It is a GET that resumes the stream of a call, and not the session's own.
-    pub resumes_call: bool,
     /// What people have approved, for the one decision that follows a wait.
     pub clearance: Option<Box<Clearance>>,
 }
@@ -83,7 +81,7 @@ impl RequestContext {
             permit: None,
             batch_index: None,
             is_for_legacy_client: false,
-            resumes_call: false,
+
             clearance: None,
         })
     }

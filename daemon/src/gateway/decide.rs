@@ -412,15 +412,12 @@ pub fn decide_stream(
         latest: terms.latest,
     };
     terms.generation = target.generation(protocol.session.as_ref());
-    if let (Some(generation), Some(last)) = (
-        terms.generation,
-        context.headers.get(FieldName::LastEventId),
-    ) {
-        match generation.own_event(last) {
-            Some(own) => call.headers.insert(FieldName::LastEventId, own),
-            None if context.resumes_call => return Err(error::STREAM_LOST.reply(None)),
-            None => call.headers.remove(FieldName::LastEventId),
-        }
+    if terms.kind.is_endless() {
+        outgoing::resume(
+            &mut terms,
+            context.headers.get(FieldName::LastEventId),
+            &mut call.headers,
+        )?;
     }
     terms.outgoing = Some(outgoing::of(&mut terms, target, call, &protocol, None));
     Ok(Admitted(terms))

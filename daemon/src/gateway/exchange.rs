@@ -166,6 +166,8 @@ pub struct Terms {
     pub names_in_result: bool,
     /// See [`Target::generation`](super::route::Target::generation).
     pub generation: Option<Generation>,
+    /// It is a GET that resumes no call.
+    pub is_own_stream: bool,
     /// The server may ask the user something while the call is open, so the gateway alone keeps its deadline.
     pub may_be_asked: bool,
     /// The revision of the view that the exchange was last checked by.
@@ -259,6 +261,7 @@ impl Terms {
             names_in_requests: false,
             names_in_result: false,
             generation: None,
+            is_own_stream: false,
             may_be_asked: false,
             policy: binding.policy.clone(),
             view: view.revision,
@@ -415,6 +418,7 @@ impl Exchange {
                 in_result: terms.names_in_result,
             }),
             generation: terms.generation,
+            is_own_stream: terms.is_own_stream,
             bounds: &terms.scan,
             bytes_max: terms.reply_bytes,
         }

@@ -94,7 +94,7 @@ pub fn identify(
         permit,
         batch_index: None,
         is_for_legacy_client: false,
-        resumes_call: false,
+
         clearance: Default::default(),
     });
     account::bind(&mut context);

@@ -164,7 +164,7 @@ impl<'a> ReplyReader<'a> {
             sleep(pause.clamp(RETRY_MIN, RETRY_MAX)).await;
             let mut context = self.context.another();
             context.headers.insert(FieldName::LastEventId, &last_id);
-            context.resumes_call = true;
+
             let reply = without_body(self.worker, &mut context, Method::GET).await;
             if reply.status == StatusCode::OK && is_media(&reply.headers, "text/event-stream") {
                 self.messages = messages(reply, self.context);

@@ -15,6 +15,7 @@ use crate::{
     upstream::{Call, Connection, Context, bridge::Requester, client::Client},
 };
 use proto::{
+    generation::OWN_STREAM,
     http1::{FieldName, Fields},
     mcp::{
         self, Capabilities, Era, MODERN,
@@ -96,6 +97,29 @@ pub fn of(
         Some(_) => Outgoing::Call(connection, call),
         None => Outgoing::Stream(connection, call.headers),
     }
+}
+
+/// Gives a GET the server's own id of the client's last event. If a lost session has sent that event, the session's own stream
+/// begins afresh, and the stream of a call is refused.
+pub fn resume(
+    terms: &mut Terms,
+    last_event: Option<&str>,
+    headers: &mut Fields,
+) -> Result<(), LocalReply> {
+    let last_event = last_event.filter(|id| !id.is_empty());
+    terms.is_own_stream = last_event.is_none_or(|id| id.starts_with(OWN_STREAM));
+    let Some(id) = last_event.map(|id| id.strip_prefix(OWN_STREAM).unwrap_or(id)) else {
+        return Ok(());
+    };
+    match terms
+        .generation
+        .map_or(Some(id), |generation| generation.own_event(id))
+    {
+        Some(own) => headers.insert(FieldName::LastEventId, own),
+        None if terms.is_own_stream => headers.remove(FieldName::LastEventId),
+        None => return Err(error::STREAM_LOST.reply(None)),
+    }
+    Ok(())
 }
 
 fn make_modern(headers: &mut Fields, request: &Envelope<'_>) {

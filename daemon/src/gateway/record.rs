@@ -50,6 +50,8 @@ pub struct Recorder {
     relayed_ns: Option<u64>,
     left_ns: Option<u64>,
     forwarded: bool,
+    /// Its client will ask for the rest of the reply, with the response.
+    pub is_resumable: bool,
     reservation: Option<Reservation>,
     /// `None`: no spans are exported. The trace is boxed, since every idle stream keeps its recorder.
     trace: Option<Box<Trace>>,
@@ -126,6 +128,7 @@ impl Recorder {
             relayed_ns: None,
             left_ns: None,
             forwarded: false,
+            is_resumable: false,
             reservation: None,
             report: (shared.sole_client.as_ref()).map(|client| RequestReport::new(client).into()),
             trace: shared.spans.as_ref().map(|spans| {

@@ -3,6 +3,7 @@
 
 use super::{
     body::{Passing, ResponseBody, event_stream, respond},
+    error::LocalReply,
     error::{self, Rejection},
     exchange::{Exchange, ExchangeKind, Terms},
     headers, inspect, stream, unconnected,
@@ -157,6 +158,21 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
             )
         }
         Err(detail) => refuse(passing.exchange, &detail),
+    }
+}
+
+impl Exchange {
+    /// Ends with the gateway's own reply. A session outlasts a restart of its server, but clients give up its stream after two
+    /// errors. So while the server cannot be reached, that stream is opened and ended at once, and they keep coming back.
+    pub fn respond_locally(self, reply: LocalReply) -> Response<ResponseBody> {
+        let is_retried = self.terms.is_own_stream
+            && !self.terms.caller.is_member
+            && reply.label == "upstream_connect";
+        let reply = self.reject(reply);
+        match is_retried {
+            true => event_stream(ResponseBody::full(Bytes::from_static(b"retry: 1000\n\n"))),
+            false => respond(reply),
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //! rules or limits is refused.
 
 use super::{
-    Action, Argument, Field, PolicyForm, Refusal, Row,
+    Action, Argument, Effect, Field, PolicyForm, Refusal, Row,
     text::Step,
     value,
     write::{HIDE, TOOLS},
@@ -22,7 +22,12 @@ impl PolicyForm {
     ) -> Result<Self, Refusal> {
         let now = self.row(tool);
         if row.action == now.action {
-            return self.with_row(tool, row, arguments);
+            let changed = self.with_row(tool, row, arguments)?;
+            let has_gained_entry = saved.is_some_and(|saved| !saved.standing(tool).named);
+            return Ok(changed
+                .back_in_pattern(tool)
+                .filter(|_| has_gained_entry)
+                .unwrap_or(changed));
         }
         let is_only_switch = (&row.limits, &row.rules) == (&now.limits, &now.rules);
         let start = saved
@@ -39,7 +44,36 @@ impl PolicyForm {
             let why = "This would remove a rule or a limit that is not saved yet: remove that first, or change the text.";
             return Err(Refusal::new(Field::Row, why));
         }
-        self.with_row(tool, row, arguments)
+        let changed = self.with_row(tool, row, arguments)?;
+        let list = match row.action {
+            Action::Approve if row.rules.iter().all(|rule| rule.effect != Effect::Approve) => {
+                "approve"
+            }
+            Action::Limit if row.limits.is_empty() => "limits",
+            _ => return Ok(changed),
+        };
+        match saved
+            .and_then(|saved| saved.entry(tool)?.1.field(list))
+            .filter(|rules| !value::members(rules).is_empty())
+        {
+            // An earlier switch has taken these away.
+            Some(rules) => {
+                let mut text = changed.editable()?;
+                text.set(&[TOOLS, Step::Name(tool), Step::Field(list)], rules.clone())?;
+                changed.checked(&text, tool)
+            }
+            None => Ok(changed),
+        }
+    }
+
+    /// The document without a tool's entry that only repeats its pattern's, which would give it counters of its own.
+    fn back_in_pattern(&self, tool: &str) -> Option<Self> {
+        let steps = |form: &Self| {
+            serde_json::to_string(&form.loaded.policy.tools[*form.listed.find(tool)?].steps).ok()
+        };
+        self.without(tool)
+            .ok()
+            .filter(|without| steps(without).is_some() && steps(without) == steps(self))
     }
 
     fn switched(&self, tool: &str, action: Action) -> Result<Self, Refusal> {

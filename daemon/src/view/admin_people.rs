@@ -32,3 +32,17 @@ impl super::View {
         unknown.collect()
     }
 }
+
+impl super::View {
+    /// The `who` of this entry and of those before it. The first that matches decides, so each may take an account from it.
+    pub fn admin_claims_up_to(&self, person: &AdminPerson) -> Vec<serde_json::Value> {
+        let earlier = self
+            .admin_people
+            .iter()
+            .take_while(|other| other.name != person.name);
+        earlier
+            .chain([person])
+            .filter_map(|entry| Some(entry.who.as_ref()?.to_value()))
+            .collect()
+    }
+}

@@ -108,14 +108,14 @@ fn a_held_call_ends_with_its_grant_and_leaves_the_list() {
 fn an_argument_that_a_rule_hides_is_not_shown_as_the_key_of_a_limit() {
     let large = json!([{ "path": "args.amount", "op": "gt", "value": 50 }]);
     let rules = json!({
-        "limits": [{ "counter": "k", "window": "day", "max": 100, "key": "args.card" }],
-        "approve": [{ "conditions": large, "hide": ["args.card"] }],
+        "limits": [{ "counter": "k", "window": "day", "max": 100, "key": "args.cardNo" }],
+        "approve": [{ "conditions": large, "hide": ["args.card_no"] }],
     });
     let setup = Setup::start(&rules, "0s");
     assert_eq!(
         setup
             .client
-            .call("echo", json!({ "amount": 1, "card": "card-4242" }))
+            .call("echo", json!({ "amount": 1, "cardNo": "card-4242" }))
             .denial(),
         None
     );

@@ -128,6 +128,11 @@ impl Gate {
     pub fn restart(mut self, signal: rustix::process::Signal) -> Self {
         self.signal(signal);
         self.wait();
+        self.restart_ended()
+    }
+
+    /// The same for a process that has ended.
+    pub fn restart_ended(mut self) -> Self {
         let fresh = |dir| std::mem::replace(dir, tempfile::tempdir().unwrap());
         let (dir, state) = (fresh(&mut self.dir), fresh(&mut self.state));
         Self::spawn(tollgate(), dir, state, Stdio::null())

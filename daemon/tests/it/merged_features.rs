@@ -275,13 +275,10 @@ fn retry_after_is_passed_on_ids_are_integers_and_a_stream_that_its_server_closes
     }
     assert_eq!(text(&modern.call("s_poll", json!({})).message()), "polled");
     // A Legacy client resumes the stream itself, as it would without the gateway.
-    assert!(
-        legacy
-            .legacy_call("s_poll", json!({}))
-            .text()
-            .starts_with("id: s:7\n")
-    );
-    let resumed = legacy.request("GET", &[("Last-Event-ID", "s:7")], b"");
+    let broken = legacy.legacy_call("s_poll", json!({})).text();
+    let id = broken.lines().next().unwrap().strip_prefix("id: ").unwrap();
+    assert!(id.starts_with("s:") && id.ends_with(".7"), "{id}");
+    let resumed = legacy.request("GET", &[("Last-Event-ID", id)], b"");
     assert_eq!(text(&resumed.message()), "polled");
 }
 

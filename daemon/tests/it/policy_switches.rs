@@ -91,3 +91,36 @@ fn going_back_restores_the_text_and_unsaved_work_is_not_dropped() {
     let edited = saved.with_row("wire", &row, &[]).unwrap();
     assert!(switched(&edited, &saved, "wire", Action::Allow).is_none());
 }
+
+#[test]
+fn a_changed_maximum_in_between_loses_neither_approvers_nor_a_shared_budget() {
+    let saved = PolicyForm::read(CAREFUL).unwrap();
+    let with_max = |form: &PolicyForm, tool: &str, max: &str| {
+        let mut row = form.row(tool);
+        max.clone_into(&mut row.limits[0].max);
+        form.with_row_since(Some(&saved), tool, &row, &[]).unwrap()
+    };
+    let lowered = with_max(
+        &switched(&saved, &saved, "wire", Action::Limit).unwrap(),
+        "wire",
+        "4000",
+    );
+    let wire = with_max(
+        &switched(&lowered, &saved, "wire", Action::Approve).unwrap(),
+        "wire",
+        "5000",
+    );
+    let refund = with_max(
+        &with_max(&saved, "refund_card", "500"),
+        "refund_card",
+        "1000",
+    );
+    for end in [wire, refund] {
+        assert_eq!(
+            report::compare(saved.loaded(), end.loaded()),
+            [],
+            "{}",
+            end.text()
+        );
+    }
+}

@@ -223,3 +223,39 @@ fn a_call_that_outlasts_the_input_of_connect_gets_an_error_and_the_command_fails
     );
     assert_eq!(connect.finish().0, Some(1));
 }
+
+#[test]
+fn the_stream_of_a_lost_sessions_call_is_not_taken_for_the_sessions_own() {
+    for (endpoint, tool) in [("s", "ask"), ("", "s_ask")] {
+        let (server, seen) = server();
+        let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+        let client = askable(gate.client(endpoint, &token));
+        let stream = client.legacy_call(tool, json!({})).text();
+        let last = stream
+            .lines()
+            .find_map(|line| line.strip_prefix("id: "))
+            .unwrap();
+        let session = seen.lock().unwrap().session;
+        seen.lock().unwrap().lost = session;
+        question(&client);
+        assert_eq!(
+            client
+                .request("GET", &[("Last-Event-ID", last)], b"")
+                .status,
+            400
+        );
+    }
+}
+
+#[test]
+fn a_client_is_asked_to_open_its_stream_again_while_the_server_is_away() {
+    let server = upstream();
+    let (gate, token) = gate(&json!({ "s": { "url": server.url() } }), "");
+    let client = askable(gate.client("s", &token));
+    drop(server);
+    eventually("the server has gone", || {
+        client.legacy("ping", json!({})).status == 502
+    });
+    let reply = client.request("GET", &[], b"");
+    assert_eq!((reply.status, &*reply.text()), (200, "retry: 1000\n\n"));
+}

@@ -25,11 +25,6 @@ fn a_node_that_was_removed_unheard_is_named_until_an_operator_forgets_it() {
     client.join(&voter, "client");
     let run = |line: &str| ask(voter.gate(), &Vec::from_iter(line.split(' ')));
     client.gate().signal(Signal::STOP);
-    eventually("it is not heard", || {
-        told(&run("cluster status"))
-            .lines()
-            .any(|line| line.contains("far") && line.contains("UNREACHABLE"))
-    });
     let removed = run("cluster remove far");
     assert!(removed.status.success(), "{}", told(&removed));
 

@@ -110,12 +110,26 @@ impl Approval {
         if account.is_some() && account == terms.and_then(|terms| terms.excluded_account.as_ref()) {
             return Err(Refusal::OwnCall);
         }
+        let proof = approver
+            .map(|approver| &approver.proof)
+            .filter(|proof| !proof.is_empty());
         let is_same_person = |(_, earlier): &(u64, Answer)| {
             let theirs = self.details.account_of(earlier).map(|account| &account.key);
             match account.zip(theirs) {
                 Some((ours, theirs)) if ours == theirs => true,
                 Some(_) if terms.is_some_and(|terms| terms.counts_accounts) => false,
-                Some(_) | None => earlier.by == name,
+                Some(_) => earlier.by == name,
+                // A person who is being renamed has another name on some nodes.
+                None => {
+                    earlier.by == name
+                        || proof.is_some()
+                            && proof
+                                == self
+                                    .details
+                                    .approvers
+                                    .get(&earlier.nonce)
+                                    .map(|known| &known.proof)
+                }
             }
         };
         // Answers that were taken back stay among the approvers, which must have a bound.

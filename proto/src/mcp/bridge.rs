@@ -135,7 +135,9 @@ pub fn make_modern(params: &mut Object<'_>, capabilities: &Capabilities, level: 
     modern_members(&mut members, capabilities, level);
     members.push(b'}');
     let members = Object::of_valid(&members).unwrap_or_default();
-    params.remove("task");
+    if params.get("task").is_some_and(|task| task != b"null") {
+        params.remove("task");
+    }
     params.edit("_meta", |meta| {
         members
             .members()
@@ -493,7 +495,7 @@ mod tests {
                 assert_eq!(parsed(&quick), parsed(&careful), "{request}");
             }
         }
-        assert_eq!(inserted, 18);
+        assert_eq!(inserted, 24);
     }
 
     #[test]

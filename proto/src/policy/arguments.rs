@@ -408,6 +408,19 @@ fn ascii_letters(key: &[u8]) -> impl Iterator<Item = u8> {
     letters.map(u8::to_ascii_lowercase)
 }
 
+/// Whether one of two paths may lead to the other's value, or into it.
+pub(super) fn overlap(this: &super::path::Path, that: &super::path::Path) -> bool {
+    this.segments()
+        .iter()
+        .zip(that.segments())
+        .all(|pair| match pair {
+            (Segment::Key(this), Segment::Key(that)) => {
+                fold(this.as_bytes()) == fold(that.as_bytes())
+            }
+            (Segment::Each, _) | (_, Segment::Each) => true,
+        })
+}
+
 /// Two keys are equal to some server if they are equal when folded: Go and .NET ignore case, protobuf and many
 /// frameworks read `projectId` as `project_id`.
 pub(crate) fn fold(key: &[u8]) -> Folded {

@@ -324,8 +324,12 @@ impl<'p> Compiler<'p> {
             Dialect::Intercept => "/state",
             Dialect::Native | Dialect::Catalogue => "",
         };
-        let overlaps =
-            |hidden: &super::path::Path| limit.key.as_ref().is_some_and(|key| key.overlaps(hidden));
+        let overlaps = |hidden: &super::path::Path| {
+            limit
+                .key
+                .as_ref()
+                .is_some_and(|key| super::arguments::overlap(key, hidden))
+        };
         let mut approvals = self
             .policy
             .steps()

@@ -40,17 +40,6 @@ impl Path {
     pub fn segments(&self) -> &[Segment] {
         &self.segments
     }
-    /// Whether one of the two may lead to the other's value, or into it.
-    pub fn overlaps(&self, other: &Self) -> bool {
-        self.segments
-            .iter()
-            .zip(&other.segments)
-            .all(|pair| match pair {
-                (Segment::Key(this), Segment::Key(that)) => this.eq_ignore_ascii_case(that),
-                (Segment::Each, _) | (_, Segment::Each) => true,
-            })
-    }
-
     /// Whether it contains `[*]`.
     pub fn has_each(&self) -> bool {
         self.segments.contains(&Segment::Each)

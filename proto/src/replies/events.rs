@@ -5,6 +5,7 @@ use super::{
     message::{self, Treatment},
 };
 use crate::{
+    generation::OWN_STREAM,
     mcp::Era,
     scan::{
         IdSearch,
@@ -47,7 +48,7 @@ pub(super) fn push(
 
 /// Returns what the client receives of an event.
 fn read(mut event: Event, awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Vec<u8>, String> {
-    let renames = awaited.naming.is_some() || awaited.generation.is_some();
+    let renames = awaited.naming.is_some() || awaited.generation.is_some() || awaited.is_own_stream;
     if awaited.era == Era::Legacy
         && (!reading.is_resumable || renames || awaited.is_translated)
         && event.has_id()
@@ -60,6 +61,10 @@ fn read(mut event: Event, awaited: &Awaited<'_>, reading: &mut Reading) -> Resul
             let id = awaited
                 .generation
                 .map_or_else(|| id.to_owned(), |generation| generation.mark_event(id));
+            let id = match awaited.is_own_stream && !id.is_empty() {
+                true => format!("{OWN_STREAM}{id}"),
+                false => id,
+            };
             let id = awaited
                 .naming
                 .map(|naming| naming.event_id(&id))

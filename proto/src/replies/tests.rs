@@ -31,6 +31,7 @@ fn awaited() -> Awaited<'static> {
         is_translated: false,
         naming: None,
         generation: None,
+        is_own_stream: false,
         bounds: &BOUNDS,
         bytes_max: 1 << 20,
     }

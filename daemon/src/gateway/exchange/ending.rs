@@ -122,6 +122,7 @@ impl Exchange {
     /// The stream is over but the call is not: its client may fetch the reply from any node, or never. Limits on calls in flight
     /// count it for as long as it may last.
     pub fn detach(&mut self) {
+        self.recorder.is_resumable = true;
         let permits = self
             .recorder
             .take_permits()

@@ -81,7 +81,6 @@ pub async fn run(
     }
     match choose::resumed(context) {
         Some((server, event)) => {
-            context.resumes_call = true;
             Box::pin(single::resume(worker, context, &server, &event, recorder)).await
         }
         None => Box::pin(listen::open(worker, context, &protocol, None, recorder)).await,

@@ -41,9 +41,17 @@ impl Drop for Recorder {
             self.relayed_error(status);
         }
         let record = &mut self.record;
+        let has_no_response = || {
+            self.forwarded
+                && !self.is_resumable
+                && record.tool.is_some()
+                && record.end == "complete"
+                && record.upstream_status.is_some()
+        };
         if record.result.is_none()
             && (record.decision == "error"
-                || record.verb == "POST" && record.upstream_status >= Some(400))
+                || record.verb == "POST" && record.upstream_status >= Some(400)
+                || has_no_response())
         {
             record.result = Some("failure");
         }

@@ -152,6 +152,7 @@ fn a_line_says_how_its_call_ended_and_failures_can_be_found() {
         Some("tool_error") => asked.result(json!({ "content": [], "isError": true })),
         Some("rpc_error") => asked.error(-32000),
         Some("failure") => asked.raw("500 No\r\ncontent-length: 0", ""),
+        Some("page") => asked.raw("200 OK\r\ncontent-type: text/html", "<p>Sign in</p>"),
         _ => asked.text("done"),
     });
     let token = new_token();
@@ -180,6 +181,11 @@ fn a_line_says_how_its_call_ended_and_failures_can_be_found() {
     assert!(
         page.contains("tool error") && !page.contains(">allowed<"),
         "{page}"
+    );
+    gate.client("s", &token).call("page", json!({}));
+    assert_eq!(
+        gate.audit(1, |line| line["tool"] == "page")[0]["result"],
+        "failure"
     );
 }
 

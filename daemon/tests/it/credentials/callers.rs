@@ -263,4 +263,16 @@ fn a_grant_with_the_id_of_a_deleted_one_does_not_get_its_key() {
     gate.rewrite(&config(&server, &[&tokens[1]], &vault()));
     crate::withdrawn::reload(&gate);
     assert!(is_asked(&tokens[1].text));
+
+    operate(&gate, "grant secret g0 s", "key").unwrap();
+    operate(&gate, "grant secret ci s", "key").unwrap();
+    let mut gate = gate;
+    gate.signal(rustix::process::Signal::INT);
+    gate.wait();
+    gate.rewrite(&config(&server, &[], &vault()));
+    let gate = gate.restart_ended();
+    crate::harness::eventually("the start deletes it", || {
+        operate(&gate, "server connections s", "")
+            .is_ok_and(|rows| !rows.contains("g0") && rows.contains("grant/ci"))
+    });
 }

@@ -379,7 +379,7 @@ fn grants_for_people_are_made_in_the_cluster_and_mistakes_are_explained() {
     done(&gate, &["grant", "delete", "a"]);
     assert_eq!(calls("x"), 6);
     let doubt = "it matches NOBODY";
-    assert!(done(&gate, &["grant", "revoke", "--who", "sub=Alice"]).contains(doubt));
+    assert!(done(&gate, &["grant", "revoke", "--who", "sub=alicia"]).contains(doubt));
     assert_eq!(calls("x"), 6);
     assert!(!done(&gate, &["grant", "revoke", "--who", "sub=alice"]).contains("NOBODY"));
     assert_eq!(calls("x"), 0);

@@ -2,7 +2,7 @@
 
 use super::Diagnostics;
 use crate::policy::{
-    glob::{Glob, Names},
+    glob::Glob,
     ir::{Check, Condition, Dialect, Literal, Policy, Step, Subject, Test},
 };
 use std::mem::discriminant;
@@ -20,6 +20,8 @@ const KEYS: [&str; 8] = [
 ];
 /// Most conditions of a rule, and most values of a condition, that are compared with each other.
 const COMPARED_MAX: usize = 64;
+/// Most pairs of an entry and a pattern that are compared.
+const PAIRS_MAX: usize = 250_000;
 
 pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     policy
@@ -99,40 +101,65 @@ fn exclude_each_other(this: &Condition, that: &Condition) -> bool {
         }
 }
 
-/// A tool's own entry replaces that of its pattern. An empty entry is taken for an exception on purpose.
+/// A tool's own entry replaces that of its pattern, and a longer pattern that of a shorter one. An empty entry is taken for an
+/// exception on purpose.
 fn escapes_from_patterns(policy: &Policy, diagnostics: &mut Diagnostics) {
-    let patterns = Names::new(
-        policy
-            .tools
+    let mut patterns: Vec<_> = policy
+        .tools
+        .iter()
+        .filter(|tool| Glob::is_glob(&tool.name))
+        .map(|tool| (Glob::new(&tool.name), tool))
+        .collect();
+    patterns.sort_by_key(|(_, tool)| std::cmp::Reverse(tool.name.chars().count()));
+    let entries = policy.tools.iter().filter(|tool| !tool.steps.is_empty());
+    for tool in entries.take(PAIRS_MAX / patterns.len().max(1)) {
+        let own = patterns
             .iter()
-            .filter(|tool| Glob::is_glob(&tool.name))
-            .map(|tool| (&*tool.name, tool)),
-    );
-    let asks = |steps: &[Step]| steps.iter().any(|step| step.what.approval().is_some());
+            .position(|(_, pattern)| pattern.name == tool.name);
+        let (glob, mut later) = (
+            Glob::new(&tool.name),
+            patterns.iter().skip(own.map_or(0, |at| at + 1)),
+        );
+        let lost = match own {
+            Some(_) => later.find_map(|(other, pattern)| {
+                Some((
+                    pattern,
+                    lost(&pattern.steps, &tool.steps)
+                        .filter(|_| glob.common_name(other).is_some())?,
+                ))
+            }),
+            None => later
+                .find(|(other, _)| other.matches(&tool.name))
+                .and_then(|(_, pattern)| Some((pattern, lost(&pattern.steps, &tool.steps)?))),
+        };
+        if let Some((pattern, what)) = lost {
+            let message = format!(
+                "this entry replaces that of `{}`, so a tool that matches both is without its {what}: repeat here what should still apply",
+                pattern.name
+            );
+            diagnostics.warning(tool.place.at, tool.place.pointer.as_str(), message);
+        }
+    }
+}
+
+/// What a tool loses if it has these steps in the place of its pattern's.
+fn lost(pattern: &[Step], own: &[Step]) -> Option<&'static str> {
+    let demand = |steps: &[Step]| {
+        steps
+            .iter()
+            .filter_map(|step| step.what.approval())
+            .map(|rule| (rule.conditions.is_empty(), rule.needs))
+            .max()
+    };
     let only_counts = |steps: &[Step]| steps.iter().all(|step| step.what.limit().is_some());
     let denies = |step: &Step| {
         matches!(&step.what, Check::Deny)
             || matches!(&step.what, Check::DenyIf(all) if all.is_empty())
     };
-    for tool in policy
-        .tools
-        .iter()
-        .filter(|tool| !Glob::is_glob(&tool.name) && !tool.steps.is_empty())
-    {
-        let Some(pattern) = patterns.find(&tool.name) else {
-            continue;
-        };
-        let loses_approval =
-            asks(&pattern.steps) && !asks(&tool.steps) && !tool.steps.iter().any(denies);
-        if loses_approval || only_counts(&tool.steps) && !only_counts(&pattern.steps) {
-            let what = if loses_approval { "approval" } else { "rules" };
-            let message = format!(
-                "this entry replaces that of `{}`, so `{}` is without its {what}: repeat here what should still apply",
-                pattern.name, tool.name
-            );
-            diagnostics.warning(tool.place.at, tool.place.pointer.as_str(), message);
-        }
+    if demand(own) < demand(pattern) && !own.iter().any(denies) {
+        return Some("approval");
     }
+    (only_counts(own) && !only_counts(pattern)).then_some("rules")
 }
 
 #[cfg(test)]
@@ -177,6 +204,14 @@ mod tests {
             (
                 format!("'dep*': {{deny_if: [{{conditions: []}}]}}, deploy: {limit}"),
                 "without its rules",
+            ),
+            (
+                format!("'delete_*': {{approve: [{{}}]}}, '*_customers': {limit}"),
+                "without its approval",
+            ),
+            (
+                "'dep*': {approve: [{needs: 2}]}, deploy: {approve: [{}]}".to_owned(),
+                "without its approval",
             ),
             (
                 "all_tools: {approve: [{}]}".to_owned(),

@@ -441,7 +441,7 @@ impl<'p> Standing<'p> {
 }
 
 /// A limit's identity within a policy on a server (docs/src/limits.md).
-type Identity = (String, String, &'static str, String, bool, bool);
+type Identity = (Option<String>, String, &'static str, String, bool, bool);
 
 fn identities(policy: &ir::Policy) -> BTreeMap<Identity, (&Step, &Limit)> {
     let limits = policy
@@ -450,7 +450,7 @@ fn identities(policy: &ir::Policy) -> BTreeMap<Identity, (&Step, &Limit)> {
     limits
         .map(|(tool, step, limit)| {
             let identity = (
-                tool.unwrap_or("*").to_owned(),
+                tool.map(str::to_owned),
                 limit.counter.clone(),
                 limit.scope.as_str(),
                 window(limit),
@@ -504,7 +504,7 @@ fn limits(old: &ir::Policy, new: &Entries<'_>, changes: &mut Vec<Change>) {
             tell(
                 &step.rule,
                 CounterChange::Kept,
-                "its message, amount, key or refunds change".to_owned(),
+                "its message, increment, refunds or `on_unreachable` change".to_owned(),
                 !limits_as_much(limit, was),
             );
         }
@@ -517,7 +517,8 @@ fn limits(old: &ir::Policy, new: &Entries<'_>, changes: &mut Vec<Change>) {
             &step.rule,
             CounterChange::Ends,
             format!("gone: {}", short(limit)),
-            tool == "*" || !new.standing(tool).is_closed(),
+            tool.as_ref()
+                .is_none_or(|tool| !new.standing(tool).is_closed()),
         );
     }
 }
@@ -534,5 +535,13 @@ fn short(limit: &Limit) -> String {
         ir::Amount::From(path) => format!(" of {path}"),
         ir::Amount::Fixed(_) => String::new(),
     };
-    format!("{max}{of} {per} and {}", limit.scope.as_str())
+    let key = limit
+        .key
+        .as_ref()
+        .map(|key| format!(" and value of {key} (at most {})", limit.keys_max));
+    format!(
+        "{max}{of} {per} and {}{}",
+        limit.scope.as_str(),
+        key.unwrap_or_default()
+    )
 }

@@ -199,3 +199,19 @@ fn a_tool_that_leaves_a_shared_budget_allows_more() {
         "tool refund_card: allows more: its calls no longer count towards the limit of `refund_*`, 1000 per day and grant"
     );
 }
+
+#[test]
+fn a_limit_that_moves_from_all_tools_to_a_pattern_allows_more() {
+    let limits = "{limits: [{counter: c, window: day, max: 2}]}";
+    let texts = [
+        format!("all_tools: {limits}\ntools: {{t: {{}}}}"),
+        format!("tools: {{t: {{}}, '*': {limits}}}"),
+    ];
+    let [old, new] =
+        texts.map(|rest| load(&format!("version: '1'\ndefault: allow\n{rest}")).unwrap());
+    assert!(
+        report::compare(&old, &new)
+            .iter()
+            .any(|change| change.allows_more() && is_about(change, "t"))
+    );
+}
