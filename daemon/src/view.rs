@@ -8,6 +8,7 @@ mod credentials;
 mod people;
 mod remote;
 mod stops;
+mod withdrawn_proofs;
 mod zone;
 
 pub use admin_access::AdminAccess;
@@ -18,9 +19,10 @@ pub use credentials::{Account, CallerHeader, Hidden, NO_VAULT_KEY, OAuth, OAuthM
 pub use people::{Identity, Person, PersonalGrant, Standing, split_grant_id};
 pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
+pub use withdrawn_proofs::DASHBOARD_SESSION_S;
 pub use zone::Zone;
 
-use crate::bounds::Bounds;
+use crate::{bounds::Bounds, clock, lock};
 use arc_swap::ArcSwapOption;
 use proto::{
     grant::TokenHash,
@@ -39,6 +41,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::watch;
+use withdrawn_proofs::WithdrawnProofs;
 
 /// Where a resource is defined. A name that is defined in both places is an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -419,6 +422,7 @@ pub struct ActiveView {
     stops: Mutex<Option<Arc<Stops>>>,
     /// The version of the control plane whose stops are in force.
     stops_version: watch::Sender<u64>,
+    withdrawn: Mutex<WithdrawnProofs>,
 }
 
 impl Default for ActiveView {
@@ -429,6 +433,7 @@ impl Default for ActiveView {
             changed: watch::channel(0).0,
             stops: Mutex::default(),
             stops_version: watch::channel(0).0,
+            withdrawn: Mutex::default(),
         }
     }
 }
@@ -449,7 +454,12 @@ impl ActiveView {
     /// Replaces the active view and notifies the streams. Returns its revision, which is higher than any before.
     pub fn activate(&self, view: Arc<View>) -> u64 {
         let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        lock(&self.withdrawn).follow(view.admin_proofs(), clock::now().unix_ms);
         self.replace(view, stops.clone())
+    }
+    /// Whether a view since this time has lacked this proof of an operator, after an earlier one had it.
+    pub fn was_withdrawn(&self, proof: &str, since_ms: u64) -> bool {
+        lock(&self.withdrawn).has_since(proof, since_ms)
     }
     /// Puts these stops into the active view and all later ones.
     pub fn set_stops(&self, new: Option<Stops>) {

@@ -12,7 +12,6 @@ use crate::{
 };
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use std::sync::Arc;
 
 /// Longest subject, bytes: an [`Account`] must fit into a cookie.
@@ -31,6 +30,13 @@ pub struct Account {
     revocations: String,
 }
 
+impl Account {
+    /// What the sign-in rests on, for [`Api::was_withdrawn`].
+    pub fn proofs(&self) -> [&str; 2] {
+        [&self.entry, &self.revocations]
+    }
+}
+
 /// Who came back from the provider.
 pub struct SignedIn {
     pub account: Account,
@@ -38,16 +44,6 @@ pub struct SignedIn {
     pub carried: String,
     /// Removes the cookie of the departure.
     pub set_cookie: String,
-}
-
-fn entry(view: &View, issuer: &str, person: &AdminPerson) -> Option<String> {
-    let who = person
-        .who
-        .as_ref()
-        .map(|_| view.admin_claims_up_to(person))?;
-    Some(fingerprint(
-        &json!([issuer, &*person.name, who]).to_string(),
-    ))
 }
 
 fn caller(person: &AdminPerson, issuer: &str, subject: &str) -> Caller {
@@ -98,20 +94,21 @@ impl Api {
         let (identity, claims) = (&arrival.identity, arrival.identity.claims());
         let subject = &*identity.subject;
         let matches =
-            |person: &&AdminPerson| person.who.as_ref().is_some_and(|who| who.matches(&claims));
-        let person = view.admin_people.iter().find(matches);
-        let person = person.ok_or_else(|| {
+            |person: &AdminPerson| person.who.as_ref().is_some_and(|who| who.matches(&claims));
+        let found = view
+            .account_entries(&identity.issuer)
+            .find(|(person, _)| matches(person));
+        let (person, entry) = found.ok_or_else(|| {
             SignInError::Refused(format!(
                 "no `who` of `admin.people` matches the account `{}`",
                 proto::printable::line(subject)
             ))
         })?;
         let account = async {
-            let entry =
-                entry(&view, &identity.issuer, person).filter(|_| subject.len() <= SUBJECT_BYTES);
-            let why = || format!("the account's subject has more than {SUBJECT_BYTES} bytes");
-            let entry =
-                entry.ok_or_else(|| ChangeError::refused((StatusCode::FORBIDDEN, why())))?;
+            if subject.len() > SUBJECT_BYTES {
+                let why = format!("the account's subject has more than {SUBJECT_BYTES} bytes");
+                return Err(ChangeError::refused((StatusCode::FORBIDDEN, why)));
+            }
             Ok(ChangeResult::plain(Account {
                 entry,
                 subject: subject.to_owned(),
@@ -137,9 +134,9 @@ impl Api {
     pub fn caller_of(&self, account: &Account) -> Option<Caller> {
         let view = self.0.views.load()?;
         let issuer = &view.auth.for_browsers()?.name;
-        let mut people = view.admin_people.iter();
-        let person =
-            people.find(|person| entry(&view, issuer, person).as_ref() == Some(&account.entry))?;
+        let (person, _) = view
+            .account_entries(issuer)
+            .find(|(_, entry)| *entry == account.entry)?;
         (account.revocations == fingerprint(&view.revocations_text()))
             .then(|| caller(person, issuer, &account.subject))
     }

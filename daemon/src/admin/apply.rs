@@ -11,7 +11,8 @@ use super::{
 };
 use crate::control::{
     Objection, WriteError, Writer,
-    plan::{Action, Plan, plan, with_files},
+    access_changes::access_changes,
+    plan::{Action, Plan, is_for_people, plan, with_files},
 };
 use ::cluster::handle::Error;
 use http::StatusCode;
@@ -130,7 +131,7 @@ pub(super) async fn apply(
     })
 }
 
-/// What the new documents of policies change in meaning.
+/// What the new documents change in meaning, with all that allows more first.
 async fn differences(state: &AdminState, changes: &[(Action, Change)]) -> Vec<String> {
     let (known, mut all) = (state.cluster.control().borrow().clone(), Vec::new());
     for (_, change) in changes
@@ -148,9 +149,26 @@ async fn differences(state: &AdminState, changes: &[(Action, Change)]) -> Vec<St
                 .map(|difference| format!("policy {}: {difference}", change.name)),
         );
     }
-    all.sort_by_key(|line| !line.contains(": allows more: "));
+    for change in last_of_each(changes) {
+        let old = known
+            .get(change.kind, &change.name)
+            .and_then(|old| old.body.as_deref());
+        let subject = format!("{} {}", kind_word(change.kind), change.name);
+        let lines = old
+            .zip(change.body.as_deref())
+            .map(|(old, new)| access_changes(change.kind, old, new));
+        all.extend(
+            lines
+                .into_iter()
+                .flatten()
+                .map(|line| format!("{subject}: {line}")),
+        );
+    }
+    all.sort_by_key(|line| {
+        !line.contains(": allows more: ") && !line.contains(": may allow more: ")
+    });
     let more = all.split_off(all.len().min(DIFFERENCES_MAX)).len();
-    all.extend((more > 0).then(|| format!("and {more} more changes of policies")));
+    all.extend((more > 0).then(|| format!("and {more} more changes")));
     all
 }
 
@@ -274,5 +292,6 @@ fn shown((action, change): &(Action, Change)) -> AppliedChange {
         kind: change.kind,
         name: change.name.clone(),
         action: action.to_owned(),
+        for_people: is_for_people(change),
     }
 }

@@ -67,6 +67,11 @@ impl Api {
         people::identify(&self.0, token, browser.certificate)
     }
 
+    /// Whether this node has been without this proof at any moment since then.
+    pub fn was_withdrawn(&self, proof: &str, since_ms: u64) -> bool {
+        self.0.views.was_withdrawn(proof, since_ms)
+    }
+
     /// Whether `hosts` in the configuration has this name.
     pub fn serves_host(&self, name: &str) -> bool {
         let view = self.0.views.load();

@@ -114,7 +114,7 @@ impl ApprovalStore {
                     nonce: answer.nonce,
                 })
                 .await?;
-                tracing::warn!(id = %approval.id, by = answer.by, "an approval is taken back: its approver's role or proof has changed");
+                tracing::warn!(id = %approval.id, by = answer.by, "an approval is taken back: its approver's role or proof has changed, or the revocations of people have");
                 has_retracted = true;
             }
         }

@@ -136,8 +136,16 @@ impl FileSink {
     fn check(&mut self, unix_ms: u64) {
         self.next_check_ms = unix_ms.saturating_add(CHECK_MS);
         let moved = |open: &Open| !open.is_at(&self.settings.path);
-        if self.open.as_ref().is_some_and(moved) {
-            self.open = None;
+        let left = self.open.take_if(|open| moved(open));
+        if left.is_some_and(|open| {
+            open.file
+                .metadata()
+                .is_ok_and(|found| found.nlink() == 0 && found.len() > 0)
+        }) {
+            tracing::warn!("audit: the open file was deleted, and its records with it");
+            if let Err(error) = self.closed.note_deleted(unix_ms) {
+                tracing::warn!(%error, "audit: the deletion cannot be noted for readers");
+            }
         }
         if self.settings.min_free > 0 {
             self.make_room();

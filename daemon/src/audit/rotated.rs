@@ -94,11 +94,13 @@ impl RotatedFiles {
             .modified()?
             .duration_since(std::time::UNIX_EPOCH)
             .unwrap_or_default();
-        let until_ms = self
-            .deleted_until_ms()
-            .unwrap_or(0)
-            .max(modified.as_millis() as u64);
         fs::remove_file(file)?;
+        self.note_deleted(modified.as_millis() as u64)
+    }
+
+    /// Tells readers that records up to this time are gone.
+    pub(super) fn note_deleted(&self, until_ms: u64) -> io::Result<()> {
+        let until_ms = self.deleted_until_ms().unwrap_or(0).max(until_ms);
         fs::write(self.deletions(), format!("{until_ms}\n"))
     }
 

@@ -176,7 +176,8 @@ fn text(applied: &Applied, dry_run: bool) -> String {
     for change in &applied.changes {
         let (word, name) = (kind_word(change.kind), &change.name);
         let mut line = format!("{} {word} {name}", change.action);
-        if change.kind == Kind::Grant && change.action == "create" && !dry_run {
+        if change.kind == Kind::Grant && change.action == "create" && !change.for_people && !dry_run
+        {
             let _ = write!(line, "; `tollgate grant rotate {name}` prints its token");
         }
         let _ = writeln!(text, "{}", printable::line(&line));

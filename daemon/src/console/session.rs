@@ -4,17 +4,16 @@ use super::ui::Tone;
 use crate::{
     admin::{Account, Api, Browser, Caller},
     clock,
-    hash::sha256,
+    hash::{hash_token, sha256},
     lock,
     seal::Sealer,
+    view::DASHBOARD_SESSION_S as LIFE_S,
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{HeaderMap, header};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Mutex};
 
-/// How long a session lasts, seconds.
-const LIFE_S: u64 = 12 * 3_600;
 /// Sessions whose end or whose notice is remembered; beyond it the oldest is forgotten.
 const REMEMBERED_MAX: usize = 4_096;
 /// Longest token that fits into a cookie.
@@ -85,7 +84,18 @@ impl Session {
     pub fn caller(&self, api: &Api, browser: Option<&Browser>) -> Option<Caller> {
         self.credential
             .caller(api, browser)
-            .filter(|caller| *caller.name == self.name)
+            .filter(|caller| *caller.name == self.name && !self.was_withdrawn(api))
+    }
+
+    /// A session stays ended when what it rested on is put back: its cookie may be the reason for the withdrawal.
+    fn was_withdrawn(&self, api: &Api) -> bool {
+        let was_withdrawn =
+            |proof: &str| api.was_withdrawn(proof, self.until_ms.saturating_sub(LIFE_S * 1_000));
+        match &self.credential {
+            Credential::Name(_) => false,
+            Credential::Token(token) => was_withdrawn(&hash_token(token.as_bytes()).to_string()),
+            Credential::Account(account) => account.proofs().into_iter().any(was_withdrawn),
+        }
     }
 
     /// What the paths of its pages begin with, up to a slash.

@@ -102,7 +102,13 @@ pub fn rotate(
         let until = token.get("until").and_then(Value::as_str).unwrap_or("");
         parse_rfc3339(until).unwrap_or(0)
     };
-    former.retain(|token| ends_ms(token) > now_ms);
+    // No earlier token outlasts the overlap: a rotation without one is how a leak is ended.
+    former.retain(|token| until_ms.is_some() && ends_ms(token) > now_ms);
+    for token in &mut former {
+        if let Some(until_ms) = until_ms.filter(|until_ms| *until_ms < ends_ms(token)) {
+            token["until"] = rfc3339(until_ms).into();
+        }
+    }
     let present = match document.remove("token_sha256") {
         Some(Value::Array(present)) => present,
         Some(one) => vec![one],
@@ -160,6 +166,9 @@ mod tests {
         assert_eq!(former.len(), 3);
         assert_eq!(former[0]["until"], json!("1970-01-01T00:01:00.000Z"));
         assert_eq!(former[2]["token_sha256"], json!("sha256:old"));
+        let sooner = value(&rotate(body, NEW, 1_000, Some(2_000)).unwrap());
+        let mut former = sooner["former_tokens"].as_array().unwrap().iter();
+        assert!(former.all(|token| token["until"] == "1970-01-01T00:00:02.000Z"));
         assert!(rotate(br#"{"revoked": true}"#, NEW, 0, None).is_err());
     }
 

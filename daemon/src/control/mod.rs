@@ -11,6 +11,7 @@
 //! where that could not be known in time the cluster's is not activated on this node. What cannot be activated is
 //! denied and shown to operators; everything else goes on.
 
+pub mod access_changes;
 mod builder;
 mod check;
 pub mod edit;

@@ -1,7 +1,7 @@
 //! The changes that make the cluster equal to a folder.
 //!
 //! A folder has no tokens, not even their hashes. It can therefore never bring back a token that was rotated away or whose
-//! grant was deleted, whichever commit is applied. A revoked grant is neither changed nor deleted.
+//! grant was deleted, whichever commit is applied. A revoked grant is never deleted, and changes only to revoke more people.
 
 use crate::{clock, config::resource::place};
 use proto::{
@@ -9,6 +9,7 @@ use proto::{
     control::{Change, Control, Kind, Resource},
     doc::{self, Node, Pos, Problem},
     grant::{TokenHash, is_token_shaped},
+    identity::Who,
     policy::Glob,
 };
 use serde_json::{Map, Value};
@@ -210,6 +211,25 @@ fn change_of(
     if *kind == Kind::Grant {
         check_grant(document, &mut wanted)?;
         match &present {
+            Some(present) if is_revoked(present) && is_revoked(&wanted) && has_who(&wanted) => {
+                let includes = |one, other| {
+                    who(one)
+                        .zip(who(other))
+                        .is_some_and(|(one, other)| one.includes(&other))
+                };
+                if includes(present, &wanted) {
+                    if *present != wanted {
+                        remarks.push(format!("{file}: the revocation `{name}` stays as it is stored: only `tollgate grant delete` lifts it"));
+                    }
+                    return Ok(None);
+                }
+                if !includes(&wanted, present) {
+                    return Err(vec![format!(
+                        "{file}: the revocation `{name}` can only gain people: keep those it has, or give the file another name"
+                    )]);
+                }
+                action = Action::Revoke;
+            }
             Some(present) if is_revoked(present) => {
                 if !is_revoked(&wanted) {
                     remarks.push(format!(
@@ -276,6 +296,24 @@ fn check_grant(document: &Document, grant: &mut Object) -> Result<(), Vec<String
         )]),
         _ => Ok(()),
     }
+}
+
+fn who(grant: &Object) -> Option<Who> {
+    let (_, written) = grant
+        .iter()
+        .find(|(key, _)| key.eq_ignore_ascii_case("who"))?;
+    Who::read(written).ok()
+}
+
+/// Whether the change puts a grant that is for people, and so has no token.
+pub fn is_for_people(change: &Change) -> bool {
+    let grant = change
+        .body
+        .as_deref()
+        .filter(|_| change.kind == Kind::Grant);
+    grant
+        .and_then(|body| serde_json::from_slice(body).ok())
+        .is_some_and(|grant| has_who(&grant))
 }
 
 pub(super) fn has_who(grant: &Object) -> bool {

@@ -156,6 +156,12 @@ pub fn protocol(
     identify::refresh(shared, context)?;
     let protocol = route::protocol(shared, context, envelope)?;
     recorder.protocol(protocol.era, protocol.session.as_ref());
+    if let (Some(session), Some(id)) = (&protocol.session, envelope.cancelled_request_id()) {
+        shared
+            .sessions
+            .cancellations
+            .note(session.key, Some(id), context.began_ns);
+    }
     Ok(protocol)
 }
 

@@ -213,6 +213,7 @@ fn terms(
     let calls_tool = envelope.method == "tools/call";
     let direct = message.target.direct();
     terms.session.clone_from(&message.protocol.session);
+    terms.began_ns = context.began_ns;
     terms.permits = admission.permits;
     terms.paid = admission.paid;
     terms.calls_tool = calls_tool;

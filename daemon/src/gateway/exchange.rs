@@ -150,6 +150,8 @@ pub struct Terms {
     /// The reply may be a task, at a server where other grants could name it.
     pub shares_tasks: bool,
     pub session: Option<Session>,
+    /// See [`RequestContext::began_ns`](super::context::RequestContext::began_ns).
+    pub began_ns: u64,
     /// Of a request on its session's own connection, until it is answered.
     pub in_session: Option<RequestInFlight>,
     /// The connections over which a request is cancelled or continued.
@@ -253,6 +255,7 @@ impl Terms {
             paid: None,
             shares_tasks: false,
             session: None,
+            began_ns: u64::MAX,
             in_session: None,
             http: None,
             session_id: None,

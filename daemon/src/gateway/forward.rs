@@ -133,12 +133,7 @@ async fn send_watched(
     let sent = tokio::select! {
     biased;
     sent = send(worker, exchange, bounds) => Some(sent),
-    Some(()) = cancellation => {
-    // A stream without a response is the reply to a request that was cancelled.
-    let mut reply = Reply::new(Body::Channel(mpsc::channel(1).1));
-    reply.headers.insert(FieldName::ContentType, "text/event-stream");
-    Some(Ok(reply))
-    }
+    Some(()) = cancellation => Some(Ok(cancelled())),
     Some(None::<()>) = OptionFuture::from(expiry) => None,
     };
     exchange.terms.deadline = deadline;
@@ -154,6 +149,15 @@ async fn send_watched(
         }
         .into())
     })
+}
+
+/// A stream without a response is the reply to a request that was cancelled.
+fn cancelled() -> Reply {
+    let mut reply = Reply::new(Body::Channel(mpsc::channel(1).1));
+    reply
+        .headers
+        .insert(FieldName::ContentType, "text/event-stream");
+    reply
 }
 
 async fn send(
@@ -172,6 +176,16 @@ async fn send(
         .await
     {
         return Err(LocalReply::restarted(terms.id.as_deref(), terms.era).into());
+    }
+    if let (Some(session), Some(id)) = (&terms.session, &terms.id)
+        && worker
+            .shared
+            .sessions
+            .cancellations
+            .has(session.key, id, terms.began_ns)
+    {
+        exchange.recorder.settle(Outcome::Unsent);
+        return Ok(cancelled());
     }
     let upstreams = &worker.upstreams;
     if terms.session.is_some() || terms.is_translated {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     http_io::Response,
-    upstream::messages::{Messages, is_media},
+    upstream::messages::{Messages, RESUME_FAILURES_MAX, is_media, may_resume_later},
 };
 use http::{Method, StatusCode};
 use proto::{
@@ -43,8 +43,6 @@ const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 const RETRY_DEFAULT: Duration = Duration::from_secs(1);
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// So many attempts in a row to resume a stream may fail.
-const RESUME_FAILURES_MAX: u32 = 3;
 /// How long a stream may stay open after its response. Only a connection whose stream has ended is used again.
 const END_WAIT: Duration = Duration::from_secs(1);
 
@@ -173,7 +171,7 @@ impl<'a> ReplyReader<'a> {
                 return Ok(());
             }
             failures += 1;
-            if is_final(reply.status) || failures == RESUME_FAILURES_MAX {
+            if !may_resume_later(reply.status) || failures == RESUME_FAILURES_MAX {
                 return Err(failed(&format!("it cannot be resumed ({})", reply.status)));
             }
         }

@@ -358,6 +358,11 @@ pub async fn route_stream(
         .as_ref()
         .filter(|session| session.can_end());
     let session = session.ok_or_else(|| error::NOTHING_TO_END.reply(None))?;
+    worker
+        .shared
+        .sessions
+        .cancellations
+        .note(session.key, None, context.began_ns);
     match worker
         .shared
         .sessions

@@ -3,6 +3,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod cancellations;
 mod claims;
 mod find;
 mod id;
@@ -200,6 +201,7 @@ type Account = (Option<GrantId>, ServerName);
 
 pub struct Sessions {
     pub requests: RequestIds,
+    pub cancellations: cancellations::Cancellations,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -213,6 +215,7 @@ impl Sessions {
     pub fn new(peers: Arc<Peers>) -> Self {
         Self {
             requests: RequestIds::default(),
+            cancellations: cancellations::Cancellations::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),

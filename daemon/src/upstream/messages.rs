@@ -251,3 +251,11 @@ impl Messages {
         })
     }
 }
+
+/// So many attempts in a row to resume a stream may fail.
+pub const RESUME_FAILURES_MAX: u32 = 3;
+
+/// Whether a stream whose resumption got this status may be resumed later. With 409 the server has not yet noticed the break.
+pub fn may_resume_later(status: http::StatusCode) -> bool {
+    !status.is_client_error() || matches!(status.as_u16(), 409 | 429)
+}

@@ -1,7 +1,12 @@
 //! The people who may use the admin API.
 
+use crate::hash::fingerprint;
 use proto::{admin::people::AdminRole, grant::TokenHash, identity::Who};
-use std::{collections::BTreeSet, sync::Arc};
+use serde_json::json;
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+};
 
 /// An entry of `admin.people`. Each of its proofs is enough by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +39,31 @@ impl super::View {
 }
 
 impl super::View {
+    /// Each entry with `who`, and a hash of all that decides which accounts sign in under it: the issuer, its name, and its `who`
+    /// with those before it.
+    pub fn account_entries(&self, issuer: &str) -> impl Iterator<Item = (&AdminPerson, String)> {
+        let mut earlier = issuer.to_owned();
+        self.admin_people.iter().filter_map(move |person| {
+            earlier = fingerprint(&json!([earlier, person.who.as_ref()?.to_value()]).to_string());
+            Some((
+                person,
+                fingerprint(&json!([earlier, &*person.name]).to_string()),
+            ))
+        })
+    }
+
+    /// All that a session of the dashboard can rest on: the hashes of tokens, of account entries, and of the revocations.
+    pub(super) fn admin_proofs(&self) -> HashSet<String> {
+        let tokens = self.admin_people.iter().map(|person| person.token);
+        let tokens = tokens.chain(self.admin_access.as_ref().map(|access| access.token));
+        let mut proofs: HashSet<_> = tokens.flatten().map(|hash| hash.to_string()).collect();
+        if let Some(issuer) = self.auth.for_browsers() {
+            proofs.extend(self.account_entries(&issuer.name).map(|(_, entry)| entry));
+            proofs.insert(fingerprint(&self.revocations_text()));
+        }
+        proofs
+    }
+
     /// The `who` of this entry and of those before it. The first that matches decides, so each may take an account from it.
     pub fn admin_claims_up_to(&self, person: &AdminPerson) -> Vec<serde_json::Value> {
         let earlier = self

@@ -177,6 +177,36 @@ fn no_folder_brings_back_a_token_that_was_revoked_rotated_or_deleted() {
 }
 
 #[test]
+fn a_dry_run_names_a_grant_that_gets_another_policy() {
+    let world = World::new();
+    world.apply(&[]);
+    world.write("policies/open.yaml", "version: \"1\"\ndefault: allow\n");
+    world.write("grants/a.yaml", "servers: { s: open }");
+    let said = told(&world.run(&["--dry-run"]));
+    assert!(
+        said.contains(
+            r#"grant a: may allow more: `servers` changes from {"s":"p"} to {"s":"open"}"#
+        ),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_rotation_ends_all_earlier_tokens_with_its_overlap() {
+    let world = World::new();
+    world.apply(&[]);
+    let first = world.rotate("a");
+    assert!(
+        ask(&world.gate, &["grant", "rotate", "a", "--overlap", "24h"])
+            .status
+            .success()
+    );
+    assert!(world.admits(&first));
+    let last = world.rotate("a");
+    assert!(!world.admits(&first) && world.admits(&last));
+}
+
+#[test]
 fn one_bad_file_stops_everything_and_is_named() {
     let (world, token) = (World::new(), new_token());
     let literal = "{url: 'http://127.0.0.1:1/', headers: {X-Api-Key: sk-1}}";

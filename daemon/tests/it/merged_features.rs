@@ -5,12 +5,15 @@ use crate::{
     harness::*,
     merged_lists::gate,
     played::{played, tools},
-    review::reply,
+    review::{Scripted, reply},
 };
 use serde_json::{Value, json};
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
@@ -404,4 +407,107 @@ fn a_client_over_http_and_sse_has_all_servers_unless_one_is_called_sse() {
         text(&gate.client("sse", &token).call("t", json!({})).message()),
         "served"
     );
+}
+
+#[test]
+fn the_bridge_resumes_a_stream_that_breaks_also_if_its_server_is_not_ready_at_once() {
+    let (waiting, attempts) = (Mutex::new(Value::Null), AtomicUsize::new(0));
+    let server = played(false, move |asked| match asked.method {
+        "GET" if !asked.head.contains("last-event-id: 7") => {
+            reply(asked.stream, "405 No", "text/plain", "")
+        }
+        "GET" => match attempts.fetch_add(1, Relaxed) {
+            0 => reply(asked.stream, "409 Conflict", "text/plain", ""),
+            _ => {
+                let response = json!({ "jsonrpc": "2.0", "id": *waiting.lock().unwrap(), "result": { "content": [{ "text": "resumed" }] } });
+                asked.raw(EVENTS, &format!("id: 8\ndata: {response}\n\n"));
+            }
+        },
+        "tools/call" => {
+            *waiting.lock().unwrap() = asked.message["id"].clone();
+            // The connection closes before the announced length is reached.
+            asked.raw(
+                &format!("{EVENTS}\r\ncontent-length: 999"),
+                "id: 7\nretry: 10\ndata:\n\n",
+            );
+        }
+        _ => asked.error(-32601),
+    });
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    assert_eq!(
+        text(&gate.client("", &token).call("s_t", json!({})).message()),
+        "resumed"
+    );
+}
+
+#[test]
+fn a_call_is_not_sent_if_it_is_cancelled_or_its_session_ends_while_it_waits_for_its_server() {
+    for ends_session in [false, true] {
+        let (is_slow, waits, calls) = (
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(AtomicUsize::new(0)),
+        );
+        let (slow, waiting, counted) = (is_slow.clone(), waits.clone(), calls.clone());
+        let server = Scripted::start(move |head, message, stream| {
+            let result = match message["method"].as_str() {
+                Some("initialize") => {
+                    while slow.load(Relaxed) {
+                        waiting.store(true, Relaxed);
+                        std::thread::sleep(Duration::from_millis(10));
+                    }
+                    json!({ "protocolVersion": "2025-11-25", "capabilities": { "tools": {} } })
+                }
+                Some("tools/call") => {
+                    json!({ "content": [{ "text": counted.fetch_add(1, Relaxed).to_string() }] })
+                }
+                Some("notifications/initialized") => {
+                    return reply(stream, "202 Accepted", "text/plain", "");
+                }
+                _ if head.starts_with("DELETE") => {
+                    return reply(stream, "200 OK", "text/plain", "");
+                }
+                _ => return reply(stream, "405 No", "text/plain", ""),
+            };
+            let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+            reply(
+                stream,
+                "200 OK\r\nmcp-session-id: 1",
+                "application/json",
+                response.to_string(),
+            );
+        });
+        let (gate, token) = gate(
+            &json!({ "s": { "url": format!("http://{}/mcp", server.address) } }),
+            "",
+        );
+        let client = askable(gate.client("", &token));
+        let post = |message: Value| client.request("POST", &[], message.to_string().as_bytes());
+        let call = || {
+            post(
+                json!({ "jsonrpc": "2.0", "id": 5, "method": "tools/call", "params": { "name": "s_t" } }),
+            )
+        };
+        is_slow.store(true, Relaxed);
+        std::thread::scope(|scope| {
+            let cancelled = scope.spawn(call);
+            eventually("the call waits for its server", || waits.load(Relaxed));
+            let stopped = match ends_session {
+                true => client.request("DELETE", &[], b""),
+                false => post(
+                    json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 5 } }),
+                ),
+            };
+            is_slow.store(false, Relaxed);
+            assert!(stopped.status < 300, "{}", stopped.text());
+            assert!(!cancelled.join().unwrap().text().contains("result"));
+        });
+        assert_eq!(calls.load(Relaxed), 0);
+        if !ends_session {
+            gate.audit(1, |line| {
+                line["method"] == "tools/call" && line["end"] == "cancelled"
+            });
+            assert_eq!(text(&call().message()), "0", "the id can be used again");
+        }
+    }
 }

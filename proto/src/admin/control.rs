@@ -114,6 +114,9 @@ pub struct AppliedChange {
     pub name: String,
     /// `create`, `update`, `revoke` or `delete`.
     pub action: String,
+    /// It is a grant with `who`, which has no token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_people: bool,
 }
 
 /// The word for a kind.

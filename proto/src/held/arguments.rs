@@ -69,6 +69,7 @@ pub fn excerpt(arguments: Option<&[u8]>, hide: &[&Path]) -> String {
 }
 
 /// What [`shown`] has written, with a line for each member and for each line of a string. Numbers keep their digits.
+/// Without such a string it is JSON.
 pub fn readable(shown: &str) -> String {
     let mut out = String::new();
     write_readable(Value::new(shown.as_bytes()), 0, &mut out);
@@ -103,12 +104,16 @@ fn write_readable(value: Value<'_>, depth: usize, out: &mut String) {
         }
     };
     out.push(brackets[0]);
-    for (key, member) in &members {
+    for (number, (key, member)) in (1..).zip(&members) {
         out.push_str(&new_line(depth + 1));
         if let Some(key) = key {
             let _ = write!(out, "{}: ", serde_json::Value::from(&**key));
         }
         write_readable(*member, depth + 1, out);
+        // After a text of several lines, a comma would seem to belong to its last line.
+        if number < members.len() && !member.as_str().is_some_and(|text| text.contains('\n')) {
+            out.push(',');
+        }
     }
     if !members.is_empty() {
         out.push_str(&new_line(depth));
@@ -220,13 +225,13 @@ mod tests {
         let arguments = br#"{"path":"a.sh","text":"ls\n\"force\": false\r\n","n":[1.0,{}]}"#;
         let lines = [
             "{",
-            r#"  "path": "a.sh""#,
+            r#"  "path": "a.sh","#,
             r#"  "text": text of 3 lines"#,
             "    │ ls",
             r#"    │ "force": false<U+000D>"#,
             "    │ ",
             r#"  "n": ["#,
-            "    1.0",
+            "    1.0,",
             "    {}",
             "  ]",
             "}",

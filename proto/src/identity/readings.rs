@@ -98,5 +98,14 @@ pub(super) fn may_be_value(claim: &str, value: &str, text: &str) -> bool {
     let claim = meant(claim).unwrap_or(claim);
     let (value, text) = (value.to_lowercase(), text.to_lowercase());
     let mut readings = items(claim, &value).into_iter().chain([value.as_str()]);
-    readings.any(|reading| is_value(claim, reading, &text))
+    // A part may stand in the brackets of a list or an address, or repeat its claim as on the command line.
+    readings.any(|reading| {
+        let parts = reading.split(['[', ']', '<', '>']);
+        let values =
+            parts.flat_map(|part| [part, part.split_once('=').map_or(part, |(_, value)| value)]);
+        [reading]
+            .into_iter()
+            .chain(values)
+            .any(|reading| is_value(claim, reading, &text))
+    })
 }

@@ -129,6 +129,16 @@ impl Who {
         })
     }
 
+    /// Whether this names at least all the people whom `other` names.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.0.iter().all(|(claim, values)| {
+            let mut lines = other.0.iter();
+            lines.any(|(name, some)| {
+                name == claim && some.iter().all(|value| values.contains(value))
+            })
+        })
+    }
+
     /// A key of the grant that stands among its claims.
     pub fn misplaced_key(&self) -> Option<&str> {
         let mut claims = self.0.iter().map(|(claim, _)| claim.as_str());
@@ -261,6 +271,23 @@ mod tests {
     }
 
     #[test]
+    fn more_values_and_fewer_claims_include_more_people() {
+        let [one, two, staff, all] = [
+            json!({ "sub": "a" }),
+            json!({ "sub": ["b", "a"] }),
+            json!({ "sub": "a", "groups": "staff" }),
+            json!("everyone"),
+        ]
+        .map(|written| Who::read(&written).unwrap());
+        let ascending = [staff, one, two, all];
+        for (rank, who) in ascending.iter().enumerate() {
+            for (other_rank, other) in ascending.iter().enumerate() {
+                assert_eq!(who.includes(other), rank >= other_rank, "{who:?} {other:?}");
+            }
+        }
+    }
+
+    #[test]
     fn a_harmless_slip_matches_like_the_clean_text_and_raises_no_doubt() {
         for written in [
             json!({ "sub": "u1 " }),
@@ -287,6 +314,9 @@ mod tests {
         for written in [
             json!({ "sub": "u0, u1" }),
             json!({ "sub": "u1 u2" }),
+            json!({ "sub": "[u0, u1]" }),
+            json!({ "sub": "u0,sub=u1" }),
+            json!({ "email": "Ann <ann@example.com>" }),
             json!({ "sub": ["u0 - u1"] }),
             json!({ "groups": "guests;staff" }),
             json!({ "user": "u1" }),

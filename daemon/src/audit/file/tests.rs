@@ -262,3 +262,17 @@ fn an_open_that_fails_holds_the_line_until_it_works() {
 fn the_free_space_of_a_real_file_system_can_be_read() {
     assert!(free_bytes(&std::env::temp_dir()).is_ok());
 }
+
+#[test]
+fn a_deletion_of_the_open_file_is_noted_for_readers_and_a_move_is_not() {
+    let bench = Bench::new();
+    let mut sink = bench.sink(bench.settings());
+    sink.write(&mut Batch::of(&["moved"]), T0).unwrap();
+    fs::rename(bench.path(), bench.dir.path().join("audit.jsonl.1")).unwrap();
+    sink.write(&mut Batch::of(&["deleted"]), T0 + CHECK_MS)
+        .unwrap();
+    assert_eq!(sink.closed.deleted_until_ms(), None);
+    fs::remove_file(bench.path()).unwrap();
+    sink.tick(T0 + 2 * CHECK_MS);
+    assert_eq!(sink.closed.deleted_until_ms(), Some(T0 + 2 * CHECK_MS));
+}

@@ -59,6 +59,15 @@ impl Resolver<'_> {
                     "without `admin.tcp.tls` nobody can show a certificate",
                 );
             }
+            let is_lower =
+                |earlier: &&AdminPerson| earlier.who.is_some() && earlier.role < raw.role;
+            if let Some(lower) = people.iter().find(is_lower).filter(|_| raw.who.is_some()) {
+                let message = format!(
+                    "an account that matches both gets the higher role of `{}` when `{}` is removed: list higher roles first",
+                    name.value, lower.name
+                );
+                self.warning(name.at, message);
+            }
             people.push(AdminPerson {
                 name: name.as_str().into(),
                 role: raw.role,

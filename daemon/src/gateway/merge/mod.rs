@@ -119,6 +119,13 @@ async fn end(
     if let Err(reply) = decided.and(has_permit) {
         return reject(&worker.shared, context, recorder, reply);
     }
+    if let Some(session) = &protocol.session {
+        worker
+            .shared
+            .sessions
+            .cancellations
+            .note(session.key, None, context.began_ns);
+    }
     session::end(&Members::new(
         worker,
         context,

@@ -82,35 +82,70 @@ impl<'a> Replies<'a> {
 
     /// `None` at the end. The caller stops at the response, or when its client has left.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let (client, context) = (&self.bridge.client, self.context);
+        let can_resume = self.bridge.client.era() == Era::Legacy && self.status.is_success();
+        let mut breaks = 0;
         loop {
+            let earlier_id = self.messages.resumption.last_id.clone();
             let next = self.messages.next().await;
-            let can_resume = client.era() == Era::Legacy && self.status.is_success();
-            let resumption = &self.messages.resumption;
-            let (Ok(None), Some(id), true) = (&next, &resumption.last_id, can_resume) else {
-                return next;
-            };
-            let [least, usual, most] = RESUME_PAUSES;
-            sleep(resumption.retry.unwrap_or(usual).clamp(least, most)).await;
-            let mut headers = messages::headers(Some(client.version));
-            headers.insert(FieldName::LastEventId, id);
-            let resumed = client
-                .connection
-                .stream(&context.upstreams, headers, &context.bounds);
-            let reply = Box::pin(resumed)
-                .await
-                .map_err(|error| Error::broken(error.detail))?;
-            if !reply.status.is_success() {
-                let why = format!(
-                    "it closed a stream, and answered its resumption {}",
-                    reply.status
-                );
-                return Err(Error::broken(why));
+            let last_id = self
+                .messages
+                .resumption
+                .last_id
+                .clone()
+                .filter(|_| can_resume);
+            match &next {
+                Ok(Some(_)) => return next,
+                Ok(None) => {}
+                Err(error) if error.kind == ErrorKind::Timeout => return next,
+                // A stream that breaks at the same event every time has a message that cannot be read.
+                Err(_) => breaks = if last_id == earlier_id { breaks + 1 } else { 1 },
             }
-            let resumption = std::mem::take(&mut self.messages.resumption);
-            self.messages = read(reply, context);
-            self.messages.resumption = resumption;
+            match last_id.filter(|_| breaks <= messages::RESUME_FAILURES_MAX) {
+                Some(id) => Box::pin(self.resume(&id)).await?,
+                None => return next,
+            }
         }
+    }
+
+    /// Goes on with the events after this one.
+    async fn resume(&mut self, last_id: &str) -> Result<(), Error> {
+        let (client, context) = (&self.bridge.client, self.context);
+        let [least, usual, most] = RESUME_PAUSES;
+        let mut pause = self
+            .messages
+            .resumption
+            .retry
+            .unwrap_or(usual)
+            .clamp(least, most);
+        let mut why = String::new();
+        for _ in 0..messages::RESUME_FAILURES_MAX {
+            sleep(std::mem::replace(&mut pause, usual)).await;
+            let mut headers = messages::headers(Some(client.version));
+            headers.insert(FieldName::LastEventId, last_id);
+            match client
+                .connection
+                .stream(&context.upstreams, headers, &context.bounds)
+                .await
+            {
+                Ok(reply) if reply.status.is_success() => {
+                    let resumption = std::mem::take(&mut self.messages.resumption);
+                    self.messages = read(reply, context);
+                    self.messages.resumption = resumption;
+                    return Ok(());
+                }
+                Ok(reply) => {
+                    why = format!(
+                        "it closed a stream, and answered its resumption {}",
+                        reply.status
+                    );
+                    if !messages::may_resume_later(reply.status) {
+                        break;
+                    }
+                }
+                Err(error) => why = error.detail,
+            }
+        }
+        Err(Error::broken(why))
     }
 }
 

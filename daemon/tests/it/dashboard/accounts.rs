@@ -115,7 +115,11 @@ fn a_revocation_by_any_claim_ends_a_session() {
     let revoked = "grants: [{ id: gone, who: { email: alice@example.com }, revoked: true }]\n";
     office.gate.rewrite(&format!("{revoked}{}", office.config));
     eventually("she is out", || alice.get("grants", &[]).status == 403);
-    assert_eq!(arrive(&office, &issuer, claims).status, 403);
+    assert_eq!(arrive(&office, &issuer, claims.clone()).status, 403);
+    office.gate.rewrite(&office.config);
+    crate::withdrawn::reload(&office.gate);
+    tab(&office, &arrive(&office, &issuer, claims)).page("grants");
+    assert_eq!(alice.get("grants", &[]).status, 403);
 }
 
 #[test]
@@ -156,4 +160,32 @@ fn a_grant_for_people_is_made_in_the_form_and_its_page_shows_them() {
         page.contains(">person/alice on s") && page.contains("People in the last hour")
     });
     assert!(tab.page("activity?person=alice").contains(">alice<"));
+}
+
+#[test]
+fn check_warns_of_an_entry_whose_removal_would_raise_a_role() {
+    let issuer = Issuer::start();
+    let office = Office::start("viewer", "");
+    let people = |first, second| {
+        format!(
+            "auth: {{ issuer: '{}', client_id: gate }}\nadmin: {{ people: [{{ name: lu, role: {first}, who: {{ sub: lu }} }}, {{ name: leads, role: {second}, who: {{ groups: leads }} }}] }}",
+            issuer.url
+        )
+    };
+    for (config, is_warned) in [
+        (people("viewer", "admin"), true),
+        (people("admin", "viewer"), false),
+    ] {
+        let path = office.gate.path("other.yaml");
+        std::fs::write(&path, config).unwrap();
+        let said = crate::control_cluster::told(&crate::commands::tollgate(&[
+            "check",
+            path.to_str().unwrap(),
+        ]));
+        assert_eq!(
+            said.contains("gets the higher role of `leads` when `lu` is removed"),
+            is_warned,
+            "{said}"
+        );
+    }
 }

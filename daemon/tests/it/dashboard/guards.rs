@@ -207,6 +207,10 @@ fn a_session_ends_with_signing_out_and_with_its_token() {
     eventually("the end of the session", || {
         stays.get("grants", &[]).status == 403
     });
+    office.gate.rewrite(&office.config);
+    crate::withdrawn::reload(&office.gate);
+    Tab::sign_in(office.address, &office.token).page("grants");
+    assert_eq!(stays.get("grants", &[]).status, 403);
 }
 
 #[test]

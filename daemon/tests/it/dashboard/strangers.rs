@@ -42,7 +42,7 @@ fn markup_in_a_tool_a_label_an_argument_and_a_reason_is_shown_as_text() {
         "{arguments}"
     );
     assert!(
-        arguments.contains("[\n    []\n    {\n      &quot;n&quot;: 9007199254740993\n    }\n  ]"),
+        arguments.contains("[\n    [],\n    {\n      &quot;n&quot;: 9007199254740993\n    }\n  ]"),
         "{arguments}"
     );
     let id = between(&waiting, r#"name="id" value=""#, "\"");

@@ -148,3 +148,31 @@ fn a_stream_ends_when_the_issuer_calls_its_opaque_token_inactive() {
         );
     }
 }
+
+#[test]
+fn a_revocation_in_a_folder_gains_people_and_loses_none() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let gate = start(&config(&server, &issuer.auth(), &staff("open")));
+    let tokens = ["a", "b", "c"].map(|sub| issuer.token(json!({ "sub": sub })));
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("grants")).unwrap();
+    for (subjects, succeeds, said, statuses) in [
+        ("a", true, "create grant leavers\n", [403, 200, 200]),
+        ("a, b", true, "revoke grant leavers", [403, 403, 200]),
+        ("b", true, "stays as it is stored", [403, 403, 200]),
+        ("c", false, "can only gain people", [403, 403, 200]),
+    ] {
+        let document = format!("{{ who: {{ sub: [{subjects}] }}, revoked: true }}");
+        std::fs::write(folder.path().join("grants/leavers.yaml"), document).unwrap();
+        let output = ask(&gate, &["apply", folder.path().to_str().unwrap()]);
+        assert!(
+            output.status.success() == succeeds && told(&output).contains(said),
+            "{}",
+            told(&output)
+        );
+        assert_eq!(
+            tokens.each_ref().map(|token| echo(&gate, token).status),
+            statuses
+        );
+    }
+}

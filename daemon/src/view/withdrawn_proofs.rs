@@ -1,0 +1,49 @@
+//! When the proofs of operators have left the view. A session is a sealed cookie, so without this it would be valid again as soon
+//! as its token or its entry is put back, or a revocation is lifted.
+
+use std::collections::{HashMap, HashSet};
+
+/// How long a session of the dashboard lasts, seconds. An older withdrawal concerns none.
+pub const DASHBOARD_SESSION_S: u64 = 12 * 3_600;
+
+#[derive(Debug, Default)]
+pub(super) struct WithdrawnProofs {
+    present: HashSet<String>,
+    /// The last withdrawal of each proof, milliseconds since 1970.
+    withdrawn_ms: HashMap<String, u64>,
+}
+
+impl WithdrawnProofs {
+    pub(super) fn follow(&mut self, present: HashSet<String>, now_ms: u64) {
+        self.withdrawn_ms
+            .retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < DASHBOARD_SESSION_S * 1_000);
+        let gone = self.present.difference(&present);
+        self.withdrawn_ms
+            .extend(gone.map(|proof| (proof.clone(), now_ms)));
+        self.present = present;
+    }
+
+    pub(super) fn has_since(&self, proof: &str, since_ms: u64) -> bool {
+        self.withdrawn_ms
+            .get(proof)
+            .is_some_and(|at_ms| *at_ms >= since_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proof_that_returns_was_withdrawn_for_earlier_sessions_only() {
+        let mut proofs = WithdrawnProofs::default();
+        for (present, now_ms) in [(&["a", "b"][..], 10), (&["b"], 20), (&["a", "b"], 30)] {
+            proofs.follow(present.iter().map(ToString::to_string).collect(), now_ms);
+        }
+        assert!(
+            proofs.has_since("a", 15) && !proofs.has_since("a", 31) && !proofs.has_since("b", 15)
+        );
+        proofs.follow(proofs.present.clone(), 20 + DASHBOARD_SESSION_S * 1_000);
+        assert!(proofs.withdrawn_ms.is_empty());
+    }
+}
