@@ -154,15 +154,8 @@ async fn differences(state: &AdminState, changes: &[(Action, Change)]) -> Vec<St
             .get(change.kind, &change.name)
             .and_then(|old| old.body.as_deref());
         let subject = format!("{} {}", kind_word(change.kind), change.name);
-        let lines = old
-            .zip(change.body.as_deref())
-            .map(|(old, new)| access_changes(change.kind, old, new));
-        all.extend(
-            lines
-                .into_iter()
-                .flatten()
-                .map(|line| format!("{subject}: {line}")),
-        );
+        let lines = access_changes(change.kind, old, change.body.as_deref());
+        all.extend(lines.iter().map(|line| format!("{subject}: {line}")));
     }
     all.sort_by_key(|line| {
         !line.contains(": allows more: ") && !line.contains(": may allow more: ")

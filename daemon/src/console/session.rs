@@ -93,7 +93,10 @@ impl Session {
             |proof: &str| api.was_withdrawn(proof, self.until_ms.saturating_sub(LIFE_S * 1_000));
         match &self.credential {
             Credential::Name(_) => false,
-            Credential::Token(token) => was_withdrawn(&hash_token(token.as_bytes()).to_string()),
+            Credential::Token(token) => {
+                let hash = hash_token(token.as_bytes()).to_string();
+                was_withdrawn(&hash) || was_withdrawn(&format!("{hash} {}", self.name))
+            }
             Credential::Account(account) => account.proofs().into_iter().any(was_withdrawn),
         }
     }

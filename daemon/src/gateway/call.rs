@@ -408,6 +408,13 @@ fn exchange<F: FnOnce() + 'static>(
                 exchange.end_abandoned();
                 Ok(respond(reply))
             }
+            (Forwarded::Cancelled, mut exchange) => {
+                on_unsent();
+                let response = hold::cancelled();
+                exchange.recorder.status(response.status.as_u16(), 0);
+                exchange.end_abandoned();
+                Ok(response)
+            }
             (Forwarded::NotExecuted, mut exchange) => {
                 on_unsent();
                 exchange.recorder.returned();

@@ -444,6 +444,8 @@ pub enum Failure {
     Local(Box<LocalReply>),
     /// The server has rejected it for its session, era or transport.
     Mismatch,
+    /// Its client has cancelled it, so it was not sent.
+    Cancelled,
 }
 
 impl Failure {

@@ -37,6 +37,8 @@ pub enum Forwarded {
     Local(LocalReply),
     /// Nothing was executed, and the message has another route now.
     NotExecuted,
+    /// Its client has cancelled it before it was sent.
+    Cancelled,
 }
 
 /// Sends the message and waits for the beginning of the reply.
@@ -81,6 +83,7 @@ pub async fn forward(
 fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
     let id = exchange.terms.id.clone();
     let (outcome, forwarded) = match failure {
+        Failure::Cancelled => (Outcome::Unsent, Forwarded::Cancelled),
         Failure::Mismatch => (Outcome::Rejected, Forwarded::NotExecuted),
         Failure::Local(reply) => (Outcome::Unsent, Forwarded::Local(*reply)),
         Failure::Server(error) if error.unsent && error.kind == ErrorKind::SessionGone => {
@@ -184,8 +187,7 @@ async fn send(
             .cancellations
             .has(session.key, id, terms.began_ns)
     {
-        exchange.recorder.settle(Outcome::Unsent);
-        return Ok(cancelled());
+        return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
     if terms.session.is_some() || terms.is_translated {

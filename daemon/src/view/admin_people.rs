@@ -52,11 +52,14 @@ impl super::View {
         })
     }
 
-    /// All that a session of the dashboard can rest on: the hashes of tokens, of account entries, and of the revocations.
+    /// All that a session of the dashboard can rest on: the hashes of tokens, alone and before their holder's name, of account
+    /// entries, and of the revocations.
     pub(super) fn admin_proofs(&self) -> HashSet<String> {
         let tokens = self.admin_people.iter().map(|person| person.token);
         let tokens = tokens.chain(self.admin_access.as_ref().map(|access| access.token));
         let mut proofs: HashSet<_> = tokens.flatten().map(|hash| hash.to_string()).collect();
+        let named = |person: &AdminPerson| Some(format!("{} {}", person.token?, person.name));
+        proofs.extend(self.admin_people.iter().filter_map(named));
         if let Some(issuer) = self.auth.for_browsers() {
             proofs.extend(self.account_entries(&issuer.name).map(|(_, entry)| entry));
             proofs.insert(fingerprint(&self.revocations_text()));

@@ -505,7 +505,9 @@ fn a_call_is_not_sent_if_it_is_cancelled_or_its_session_ends_while_it_waits_for_
         assert_eq!(calls.load(Relaxed), 0);
         if !ends_session {
             gate.audit(1, |line| {
-                line["method"] == "tools/call" && line["end"] == "cancelled"
+                line["method"] == "tools/call"
+                    && line["end"] == "cancelled"
+                    && line["upstream_status"].is_null()
             });
             assert_eq!(text(&call().message()), "0", "the id can be used again");
         }

@@ -211,6 +211,16 @@ fn a_session_ends_with_signing_out_and_with_its_token() {
     crate::withdrawn::reload(&office.gate);
     Tab::sign_in(office.address, &office.token).page("grants");
     assert_eq!(stays.get("grants", &[]).status, 403);
+
+    let renamed = Tab::sign_in(office.address, &office.token);
+    for config in [
+        office.config.replace("name: ana", "name: bea"),
+        office.config.clone(),
+    ] {
+        office.gate.rewrite(&config);
+        crate::withdrawn::reload(&office.gate);
+        assert_eq!(renamed.get("grants", &[]).status, 403);
+    }
 }
 
 #[test]
