@@ -247,7 +247,8 @@ impl Passing {
                 }
                 None => (Bytes::new(), true),
             };
-            if self.decoder.is_some() {
+            let is_decoded = self.decoder.is_some();
+            if is_decoded {
                 piece = self
                     .decode(&piece, is_last)
                     .inspect_err(|_| self.body.close())?;
@@ -259,11 +260,15 @@ impl Passing {
             if !is_last && inspect::needs_turn(terms, bytes) {
                 self.pause = Some(Pause::Turn(turns::take(&terms.caller.grant.id, bytes)).into());
             }
-            // A reply that has no memory to wait in is read at once.
             let goes_aside = is_last && inspect::takes_long(terms, bytes) && {
                 let held = self
                     .withheld
                     .get_or_insert_with(|| terms.caller.bytes.hold());
+                // One read from a socket exceeds the bound by little. Any other piece may be a whole reply, and is read at once
+                // if it has no memory to wait in.
+                if !is_decoded && !self.body.is_assembled() {
+                    held.count(bytes);
+                }
                 held.set(bytes, &terms.shared.bounds()).is_ok()
             };
             if !goes_aside {
