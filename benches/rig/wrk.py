@@ -46,7 +46,7 @@ end
 def script(rig, name, body, headers=calls.HEADERS, rate=0, ids=calls.IDS):
     """Writes the Lua script of a call; returns its path. Without a rate, each reply is followed by the next call."""
     data = rig.dir / f"{name}.body"
-    data.write_text(body)
+    data.write_text(body, encoding="utf-8")
     headers = "\n".join(f'wrk.headers["{key}"] = "{value}"' for key, value in headers.items())
     path = rig.dir / f"{name}.lua"
     pace = PACE.replace("@RATE@", str(rate)) if rate else ""
