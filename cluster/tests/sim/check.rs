@@ -149,6 +149,12 @@ impl Check {
             if let What::Batch(batch) = &what {
                 self.lag_ms = true_ms as i64 - batch.now_ms as i64;
                 self.keeps_time();
+                // Replicated time goes on from an accepted clock, and an idle cluster writes no later entry that would show it.
+                for command in &batch.commands {
+                    if let Command::SetClock { now_ms } = command {
+                        self.lag_ms = true_ms as i64 - *now_ms as i64;
+                    }
+                }
             }
             let same = (entry.index, 0)..=(entry.index, u64::MAX);
             if self.proposed.range(same).next().is_some() {
