@@ -354,15 +354,10 @@ impl<'a> Writer<'a> {
         old: Option<&Limit>,
         new: &Limit,
     ) -> Result<(), Refusal> {
+        let list = self.path("limits", &[]);
+        let name = free_counter_name(items(text.get(&list)), counter_word(new));
         let Some((old, at)) = old.zip(new.index) else {
-            let path = self.path("limits", &[]);
-            let taken = items(text.get(&path)).iter();
-            let taken: Vec<_> = taken.filter_map(|l| l.field("counter")?.as_str()).collect();
-            let numbered = (2..taken.len() + 2).map(|n| format!("calls_{n}"));
-            let mut names = ["calls".to_owned()].into_iter().chain(numbered);
-            let name = names.find(|name| !taken.contains(&name.as_str()));
-            let limit = limit_node(new, &name.unwrap_or_default()).map_err(of_row)?;
-            return Ok(text.add(&path, None, limit)?);
+            return Ok(text.add(&list, None, limit_node(new, &name).map_err(of_row)?)?);
         };
         let path = |key| self.path("limits", &[Step::Item(at), Step::Field(key)]);
         if old.max != new.max {
@@ -375,6 +370,15 @@ impl<'a> Writer<'a> {
             amount if amount == old.amount => {}
             "" => text.remove(&path("increment_from"))?,
             amount => text.set(&path("increment_from"), value::text(amount))?,
+        }
+        // Pages and denials show the counter's name, so a name that the form has given follows what is counted.
+        let named = text
+            .get(&path("counter"))
+            .and_then(Node::as_str)
+            .unwrap_or_default();
+        let word = named.trim_end_matches(|c: char| c == '_' || c.is_ascii_digit());
+        if word == counter_word(old) && word != counter_word(new) {
+            text.set(&path("counter"), value::text(&name))?;
         }
         if old.scope != new.scope {
             text.set(&path("scope"), value::text(&new.scope))?;
@@ -465,6 +469,27 @@ impl<'a> Writer<'a> {
             ("value", condition.operand(is_text)?),
         ]))
     }
+}
+
+fn counter_word(limit: &Limit) -> &'static str {
+    if limit.amount.is_empty() {
+        "calls"
+    } else {
+        "budget"
+    }
+}
+
+/// The word, with a number if one of the limits has it for its counter already.
+fn free_counter_name(limits: &[Node], word: &str) -> String {
+    let taken: Vec<_> = limits
+        .iter()
+        .filter_map(|limit| limit.field("counter")?.as_str())
+        .collect();
+    let numbered = (2..taken.len() + 2).map(|n| format!("{word}_{n}"));
+    let mut names = [word.to_owned()].into_iter().chain(numbered);
+    names
+        .find(|name| !taken.contains(&name.as_str()))
+        .unwrap_or_default()
 }
 
 fn limit_node(limit: &Limit, counter: &str) -> Result<Node, String> {

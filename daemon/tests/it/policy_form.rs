@@ -610,3 +610,19 @@ fn a_budget_and_approvers_are_written_and_taken_back() {
     );
     assert_eq!(set(&after, "", ""), before);
 }
+
+#[test]
+fn a_counter_that_the_form_has_named_says_what_it_counts() {
+    let before = yaml(&format!(
+        "tools:\n  a: {{ limits: [{LIMIT}, {{ counter: budget, window: day, max: 9 }}] }}\n"
+    ));
+    let count = |text: &str, amount: &str| {
+        edit(text, "a", |row| row.limits[0].amount = amount.into()).unwrap()
+    };
+    let after = count(&before, "args.amount");
+    assert!(
+        after.contains("counter: budget_2,") && !after.contains("calls"),
+        "{after}"
+    );
+    assert_eq!(count(&after, ""), before);
+}
