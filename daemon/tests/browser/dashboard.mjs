@@ -279,6 +279,7 @@ async function fromAnEmptyGateway() {
     await written(/by:\W+finance/);
     await inspect();
     await button("Review and save").click();
+    await shown("names finance, who is no approver");
     await button("Save policy").click();
     await link("History").waitFor();
     assert.equal(await denial("get-sum", { a: 101, b: 0 }), "limit");

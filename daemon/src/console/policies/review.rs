@@ -101,7 +101,8 @@ pub(super) async fn answer(
     let is_same = old == new;
     let difference = aside(move || diff::show(&old, &new)).await?;
     let remarks = compared.iter().flat_map(|compared| &compared.remarks);
-    let warnings = remarks.filter(|remark| remark.contains(": warning: "));
+    let warnings =
+        remarks.filter(|remark| remark.starts_with("warning: ") || remark.contains(": warning: "));
     let body = html! {
         form.stack #review method="post" action=(page::action(visit, &state)) data-in-place data-unsaved[!is_same] {
             (page::carried(visit, &state))
