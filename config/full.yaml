@@ -61,7 +61,7 @@ servers:
     #issuer: https://login.example.com
     # The `audience` that tokens are asked for, at authorization servers that want one. Default: none.
     #audience: tickets
-    # The product whose habits the issuer has, on a domain of your own. Default: as the issuer's host says.
+    # The product that the issuer runs, on a domain of your own. Default: as the issuer's host says.
     #provider: okta
     # Parameters that are added to OAuth requests, or with `null` removed. Default: none.
     #oauth_params: { access_type: offline, resource: null }
@@ -203,7 +203,7 @@ policies:
   #introspect: false
   # Accepts tokens with `at_hash` or `c_hash`, for a provider whose access tokens look like ID tokens. Default: false.
   #accept_id_tokens: false
-  # The product whose habits it has, on a domain of your own. Default: as its host says.
+  # The product that it runs, on a domain of your own. Default: as its host says.
   #provider: okta
   # Parameters that are added to the sign-ins of `lend` and of browsers, or with `null` removed. Default: none.
   #oauth_params: { prompt: null }

@@ -218,9 +218,7 @@ pub(super) fn show(
     rows.retain(|row| row.name == name.as_str());
     rows.sort_unstable_by_key(|row| row.origin);
     if rows.is_empty() {
-        let word = kind_word(*kind);
-        let why = format!("there is no {word} `{name}`");
-        return Err((StatusCode::NOT_FOUND, why));
+        return Err(not_found(*kind, name));
     }
     let body = rows.iter().find_map(|row| row.stored?.body.as_deref());
     let in_files = || {
@@ -233,6 +231,15 @@ pub(super) fn show(
             .map(|body| masked(*kind, body, caller))
             .or_else(in_files),
     })
+}
+
+pub(super) fn not_found(kind: Kind, name: &str) -> AdminError {
+    let word = kind_word(kind);
+    let mut why = format!("there is no {word} `{name}`");
+    if name.contains('*') {
+        why += &format!("; `tollgate {word} list` takes patterns");
+    }
+    (StatusCode::NOT_FOUND, why)
 }
 
 /// That this node has no resource of this name, with one that may be meant; none: it has one.

@@ -23,7 +23,7 @@ use proto::{
             AcceptClock, Credit, Done, GetCluster, NewToken, OpenWindows, Remove, Reset, Snapshot,
         },
     },
-    control::BODY_BYTES_MAX,
+    control::{BODY_BYTES_MAX, Kind},
 };
 use serde::Serialize;
 use std::{fmt, sync::Arc, time::Duration};
@@ -245,7 +245,7 @@ async fn limits(state: &AdminState, caller: &Caller, query: &GetLimits) -> Limit
 
 fn grant(state: &AdminState, id: &str) -> Result<admin::Grant, AdminError> {
     let found = show::grant(&*active(state)?, id, clock::now().unix_ms);
-    found.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no grant `{id}`")))
+    found.ok_or_else(|| lists::not_found(Kind::Grant, id))
 }
 
 fn active(state: &AdminState) -> Result<Arc<View>, AdminError> {

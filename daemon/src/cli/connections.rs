@@ -33,13 +33,13 @@ pub(super) struct Connect {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tollgate server disconnect github
-  tollgate server disconnect notes --holder grant/nightly
+  tollgate server disconnect notes --owner grant/nightly
   tollgate server disconnect notes --all")]
 pub(super) struct Disconnect {
     /// The server's name
     server: String,
     /// Whose connection or key, as `tollgate server connections` names it [default: shared]
-    #[arg(long, visible_alias = "owner")]
+    #[arg(long = "owner", visible_alias = "holder", value_name = "OWNER")]
     holder: Option<String>,
     /// End everybody's. Those of a server that is gone are deleted, but cannot be revoked
     #[arg(long, conflicts_with = "holder")]

@@ -29,7 +29,7 @@ pub(super) struct SignInArgs {
     /// The authorization server that you vouch for [default: the one that the server names]
     #[arg(long, value_name = "URL")]
     issuer: Option<String>,
-    /// The product whose habits the issuer has [default: as its host says]
+    /// The product that the issuer runs [default: as its host says]
     #[arg(long, value_name = "NAME")]
     provider: Option<KnownProvider>,
     /// A parameter to add to the sign-in, or without a value to remove; may be repeated

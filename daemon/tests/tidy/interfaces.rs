@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 const COMMANDS_OPENING: &str = "\
 # Commands
 
-This page is made from the commands' definitions; a test keeps it so. `--help` after a command says more about it and
+This page lists every command of `tollgate` with its flags. `--help` after a command says more about it and
 its flags. Commands marked † also take these:
 
 ";
@@ -56,7 +56,7 @@ const EXIT_CODES: &[(&str, u8, &str)] = &[
 
 const API_OPENING: &str = r#"# The admin API
 
-This page is made from the table of routes; a test keeps it so. The gateway serves the API on its admin socket, and with
+The admin API lets your own scripts do what the commands and the dashboard do. The gateway serves it on its admin socket, and with
 `admin.tcp` to callers that have a client certificate or send `Authorization: Bearer TOKEN`. It rejects browsers. Each
 route names the lowest [role](roles.md) that may call it. `tollgate schema --openapi` prints the same as OpenAPI 3.1.
 

@@ -13,7 +13,7 @@ const PAGE: &str = "docs/src/configuration-reference.md";
 const OPENING: &str = "\
 # Every key
 
-This page is made from the configuration's types; a test keeps it so. [Configuration](configuration.md) explains the
+This page lists every key of `tollgate.yaml`, with its type and default. [Configuration](configuration.md) explains the
 sections. A duration is a whole number and `ms`, `s`, `m`, `h` or `d`; a size is a whole number and `B`, `KiB`, `MiB` or
 `GiB`, or a bare number of bytes. A name with `[]` behind its type may come several times.
 ";

@@ -39,7 +39,7 @@ pub struct Issuer {
     /// Default: false.
     #[serde(default)]
     pub accept_id_tokens: bool,
-    /// The product whose habits the issuer has, on a domain of your own. Default: as the issuer's host says.
+    /// The product that the issuer runs, on a domain of your own. Default: as the issuer's host says.
     pub provider: Option<Spanned<KnownProvider>>,
     /// Parameters that are added to the sign-ins of `lend` and of browsers, or with `null` removed; at most 16. Default: none.
     pub oauth_params: Option<Spanned<Entries<Option<String>>>>,
@@ -57,7 +57,7 @@ pub struct Issuer {
     pub proxy: Option<Spanned<String>>,
 }
 
-/// The client that is lent.
+/// An OAuth client that you have registered at the provider, and that all MCP clients share.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "SharedClient")]

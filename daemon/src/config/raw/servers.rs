@@ -49,7 +49,7 @@ pub struct Server {
     pub issuer: Option<Spanned<String>>,
     /// The `audience` that tokens are asked for, at authorization servers that want one. Default: none.
     pub audience: Option<Spanned<String>>,
-    /// The product whose habits the issuer has, on a domain of your own. Default: as the issuer's host says.
+    /// The product that the issuer runs, on a domain of your own. Default: as the issuer's host says.
     pub provider: Option<Spanned<KnownProvider>>,
     /// Parameters that are added to OAuth requests, or with `null` removed; at most 16. Default: none.
     pub oauth_params: Option<Spanned<Entries<Option<String>>>>,

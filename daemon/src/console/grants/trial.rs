@@ -7,7 +7,7 @@ use super::{
 use crate::{
     catalog::ToolResult,
     console::{
-        Failure, Page, Reply, Section, Visit, policy_url, reasons,
+        Failure, Page, Reply, Section, Visit, activity, policy_url, reasons,
         ui::{
             self, Tone,
             field::{Field, Problems, hidden},
@@ -216,7 +216,10 @@ impl TrialCall<'_> {
         let shown: String = result.text.chars().take(RESULT_CHARS).collect();
         Ok(html! {
             @if result.is_error {
-                (ui::notice(Tone::Bad, html! { "The call was denied, or has failed." }))
+                (ui::notice(Tone::Bad, html! {
+                    "The result is an error. " a href=(activity::url(visit, "grant", self.grant)) { "The grant's activity" }
+                    " shows whether the gateway denied the call, or sent it to the server."
+                }))
             } @else {
                 (ui::notice(Tone::Good, html! { "The tool has run." }))
             }

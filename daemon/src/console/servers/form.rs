@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 /// What to do before a command can be added here.
 pub(super) const ALLOW_COMMANDS: &str = "This gateway starts only the commands in its files, because a command can do anything on its machine. \
-    To add them here, put `cluster: { commands_from_cluster: true }` into its configuration and restart it.";
+    To add them here, set `commands_from_cluster: true` in the section `cluster` of its configuration, and restart it.";
 
 const SECRETS: [(&str, &str); 5] = [
     ("none", "None"),

@@ -56,7 +56,7 @@ fn only_an_admins_second_click_runs_the_call_and_it_counts() {
     assert_eq!(server.recorder().count("echo"), 0);
 
     assert!(between(&attempt(&tab, "hello", send), r#"id="result">"#, "<").contains("hello"));
-    assert!(attempt(&tab, "hello", send).contains("The call was denied"));
+    assert!(attempt(&tab, "hello", send).contains("The result is an error"));
     assert_eq!(server.recorder().count("echo"), 1);
     admins.gate.audit(2, |line| {
         line["action"] == "grant.call" && line["by"] == "ana"
