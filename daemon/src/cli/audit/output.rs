@@ -1,7 +1,7 @@
 //! Records and usage as a table, as lines of JSON, or as CSV. Remarks go to standard error.
 
 use crate::{
-    audit::read::{Entry, RULE_FIELDS, rule_summary, when},
+    audit::read::{Entry, RULE_FIELDS, rule_fields, rule_summary, when},
     cli::table::{plain, table},
 };
 use jiff::{Timestamp, tz::TimeZone};
@@ -197,7 +197,7 @@ impl Output {
     }
 
     fn row(&self, entry: Entry, line: &str) -> [String; HEADING.len()] {
-        let fields: Map<String, Value> = serde_json::from_str(line).unwrap_or_default();
+        let fields = rule_fields(line);
         let effects = rule_summary(&fields, entry.decision.as_deref());
         let item = fields
             .get("resource")

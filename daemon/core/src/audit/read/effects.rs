@@ -1,6 +1,8 @@
 //! What masks, `result_max`, `set`, `marks` and `authorize` did to a request, in words for a table or a page.
 
+use memchr::memmem::Finder;
 use serde_json::{Map, Value};
+use std::sync::LazyLock;
 
 /// The fields of a record that name a resource or a prompt, or say what these rules did.
 pub const RULE_FIELDS: [&str; 11] = [
@@ -16,6 +18,19 @@ pub const RULE_FIELDS: [&str; 11] = [
     "marks",
     "authorized_by",
 ];
+
+/// The fields of a record, or none if it lacks all [`RULE_FIELDS`]. Most records do, and a search is far quicker than parsing.
+pub fn rule_fields(line: &str) -> Map<String, Value> {
+    static NAMES: LazyLock<[Finder<'static>; RULE_FIELDS.len()]> =
+        LazyLock::new(|| RULE_FIELDS.map(|name| Finder::new(&format!("\"{name}\"")).into_owned()));
+    match NAMES
+        .iter()
+        .any(|name| name.find(line.as_bytes()).is_some())
+    {
+        true => serde_json::from_str(line).unwrap_or_default(),
+        false => Map::new(),
+    }
+}
 
 pub struct RuleEffect<'r> {
     /// It has text from the trail, which must be escaped.
@@ -101,4 +116,20 @@ pub fn rule_summary(fields: &Map<String, Value>, decision: Option<&str>) -> Opti
         .into_iter()
         .map(|effect| effect.phrase);
     phrases.reduce(|all, phrase| format!("{all}; {phrase}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_record_with_a_field_of_the_rules_is_parsed() {
+        for name in RULE_FIELDS {
+            assert_eq!(
+                rule_fields(&format!(r#"{{"tool": "t", "{name}": 1}}"#))[name],
+                1
+            );
+        }
+        assert!(rule_fields(r#"{"limits": [{"settled": "charged"}]}"#).is_empty());
+    }
 }

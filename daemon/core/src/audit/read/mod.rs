@@ -14,7 +14,7 @@ mod usage;
 pub mod when;
 
 pub use cursor::Cursor;
-pub use effects::{RULE_FIELDS, RuleEffect, rule_effects, rule_summary};
+pub use effects::{RULE_FIELDS, RuleEffect, rule_effects, rule_fields, rule_summary};
 pub use entry::Entry;
 pub use merge::merge;
 pub use page::Question;
