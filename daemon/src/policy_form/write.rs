@@ -371,7 +371,7 @@ impl<'a> Writer<'a> {
             "" => text.remove(&path("increment_from"))?,
             amount => text.set(&path("increment_from"), value::text(amount))?,
         }
-        // Pages and denials show the counter's name, so a name that the form has given follows what is counted.
+        // Pages show the counter's name, so the names `calls` and `budget` change with what is counted.
         let named = text
             .get(&path("counter"))
             .and_then(Node::as_str)

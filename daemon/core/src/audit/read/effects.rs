@@ -19,7 +19,7 @@ pub const RULE_FIELDS: [&str; 11] = [
     "authorized_by",
 ];
 
-/// The fields of a record, or none if it lacks all [`RULE_FIELDS`]. Most records do, and a search is far quicker than parsing.
+/// The fields of a record, if it has one of [`RULE_FIELDS`]. Most records have none, and a search for the names saves parsing them.
 pub fn rule_fields(line: &str) -> Map<String, Value> {
     static NAMES: LazyLock<[Finder<'static>; RULE_FIELDS.len()]> =
         LazyLock::new(|| RULE_FIELDS.map(|name| Finder::new(&format!("\"{name}\"")).into_owned()));
