@@ -275,11 +275,15 @@ async function fromAnEmptyGateway() {
     await written(/args\.a\b/);
     await field("Budget of get-sum").fill("100");
     await written(/max: 100\b/);
+    await sum.getByLabel("approved by").fill("legal");
+    await written(/by:\W+legal/);
+    await button("Review and save").click();
+    await shown("names legal, who is no approver");
+    await button("Back to the editor").click();
     await sum.getByLabel("approved by").fill("finance");
     await written(/by:\W+finance/);
     await inspect();
     await button("Review and save").click();
-    await shown("names finance, who is no approver");
     await button("Save policy").click();
     await link("History").waitFor();
     assert.equal(await denial("get-sum", { a: 101, b: 0 }), "limit");
