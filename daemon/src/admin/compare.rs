@@ -5,7 +5,7 @@ use proto::{
     admin::policies::Compared,
     doc,
     limit::HashKey,
-    policy::{Loaded, compile, compile::Site, dialect, report},
+    policy::{Loaded, Policy, compile, compile::Site, dialect, report},
 };
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::task::spawn_blocking;
@@ -18,8 +18,8 @@ const DIFFERENCES_MAX: usize = 1_000;
 /// A policy's document; none: there is no policy.
 pub(super) type PolicyText = Option<Arc<[u8]>>;
 
-/// A document with its revision, as a node would read it from the cluster.
-fn read(text: &[u8]) -> Option<(Loaded, String)> {
+/// A document and its compiled policy, as a node would read it from the cluster.
+fn read(text: &[u8]) -> Option<(Loaded, Policy)> {
     let loaded = dialect::load_stored(&doc::decode(text).ok()?).ok()?;
     let site = Site {
         server: "-",
@@ -27,13 +27,13 @@ fn read(text: &[u8]) -> Option<(Loaded, String)> {
         secret: &HashKey([0; 16]),
         sessions_per_grant: 1,
     };
-    let revision = compile(&loaded.policy, site).ok()?.revision.to_string();
-    Some((loaded, revision))
+    let policy = compile(&loaded.policy, site).ok()?;
+    Some((loaded, policy))
 }
 
 /// None: it cannot be read.
 pub(super) fn revision(text: &[u8]) -> Option<String> {
-    read(text).map(|(_, revision)| revision)
+    read(text).map(|(_, policy)| policy.revision.to_string())
 }
 
 /// Compares on another thread: a policy may take long to compile. `version` is that of the old document.
@@ -61,16 +61,22 @@ pub(super) async fn compare(
         }
         let grants = view.as_deref().map(|view| grants_with(view, &name));
         let grants = grants.unwrap_or_default();
+        let approvers = match (&view, &new) {
+            (Some(view), Some((_, new))) => view.unknown_approvers_of(&name, new),
+            _ => Vec::new(),
+        };
+        let [old_revision, new_revision] =
+            [old, new].map(|read| Some(read?.1.revision.to_string()));
         Compared {
             version,
-            old_revision: old.map(|(_, revision)| revision),
-            new_revision: new.map(|(_, revision)| revision).unwrap_or_default(),
+            old_revision,
+            new_revision: new_revision.unwrap_or_default(),
             differences,
             grants: (grants.iter().take(GRANTS_MAX))
                 .map(ToString::to_string)
                 .collect(),
             grants_total: grants.len(),
-            remarks: Vec::new(),
+            remarks: Vec::from_iter(approvers.iter().map(|why| format!("warning: {why}"))),
         }
     };
     spawn_blocking(work).await.unwrap_or_default()
@@ -82,6 +88,13 @@ fn grants_with<'v>(view: &'v View, policy: &str) -> BTreeSet<&'v str> {
         !grant.revoked && policies.any(|own| *own.name == *policy)
     });
     grants.map(|grant| &*grant.id).collect()
+}
+
+/// Moves the comparison's warnings to the end of `remarks`. The check of a change has made them already for a policy in use.
+pub(super) fn move_warnings(compared: &mut Compared, remarks: &mut Vec<String>) {
+    let known = BTreeSet::from_iter(remarks.iter());
+    compared.remarks.retain(|warning| !known.contains(warning));
+    remarks.append(&mut compared.remarks);
 }
 
 /// For the audit line.

@@ -103,7 +103,8 @@ pub(super) async fn change_policy(
             replaced.and_then(|replaced| replaced.body),
             document.clone(),
         ];
-        let compared = compare::compare(state.views.load(), name, version, texts).await;
+        let mut compared = compare::compare(state.views.load(), name, version, texts).await;
+        compare::move_warnings(&mut compared, &mut written.remarks);
         let detail = Some(compare::revisions(&compared));
         written.compared = document.is_some().then(|| Box::new(compared));
         Ok::<_, ChangeError>(ChangeResult {

@@ -39,14 +39,15 @@ pub(super) async fn compare(
     let in_files = view.as_ref().and_then(|view| view.policy_texts.get(name));
     let in_files: Option<Arc<[u8]>> = in_files.map(|text| text.as_bytes().into());
     // The whole check of a put occupies the view manager, so it is left to those who could make one.
-    let remarks = match caller.role == AdminRole::Admin && in_files.is_none() {
+    let mut remarks = match caller.role == AdminRole::Admin && in_files.is_none() {
         true => check_as_put(state, caller, name, new.clone()).await?,
         false => check_alone(name, new.clone()).await?,
     };
     let present = present(state, name);
     let version = present.as_ref().map(|present| present.version);
     let old = present.and_then(|present| present.body).or(in_files);
-    let compared = compare::compare(view, name, version, [old, Some(new)]).await;
+    let mut compared = compare::compare(view, name, version, [old, Some(new)]).await;
+    compare::move_warnings(&mut compared, &mut remarks);
     Ok(Compared {
         remarks,
         ..compared

@@ -157,3 +157,25 @@ fn a_policy_of_the_files_can_be_compared_and_has_no_history() {
     }
     refused(ask(&gate, &["policy", "history", "p"]), "this node's files");
 }
+
+#[test]
+fn an_unknown_approver_is_named_once_whether_or_not_a_grant_has_the_policy() {
+    let upstream = upstream();
+    let gate = Gate::start(&format!(
+        "servers: {{ s: {{ url: '{}' }} }}\n",
+        upstream.url()
+    ));
+    let warns_of = |name: &str| {
+        let text = format!(
+            "version: '1'\ndefault: deny\ntools:\n  echo: {{ approve: [{{ by: [{name}] }}] }}\n"
+        );
+        for options in [&["--dry-run"][..], &[]] {
+            let said = done(put(&gate, &text, options));
+            let warning = format!("policy p: `by` names {name}, who is no approver");
+            assert_eq!(said.matches(&warning).count(), 1, "{said}");
+        }
+    };
+    warns_of("legal");
+    done(ask(&gate, &["grant", "create", "--server", "s=p"]));
+    warns_of("finance");
+}
