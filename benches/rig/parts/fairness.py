@@ -22,7 +22,7 @@ from ..rounds import (
 
 SECONDS, PAUSE_SECONDS = 2, 0.002
 ROUTES = {calls.SERVER: "/mcp", "page": "/page", "export": "/export"}
-POLICIES = {calls.SERVER: calls.POLICY, "page": calls.MASKS, "export": calls.MASKS}
+POLICIES = {calls.SERVER: calls.POLICY, "other": calls.POLICY, "page": calls.MASKS, "export": calls.MASKS}
 
 
 @dataclass(frozen=True)
@@ -42,13 +42,18 @@ LOADS = {
     "one grant, calls of 4 MB on 8": Neighbours(8, size=4_000_000),
     "one grant, masked replies of 256 KiB on 64": Neighbours(64, route="page"),
     "one grant, masked replies of 4 MB on 8": Neighbours(8, route="export"),
+    # The loads above also queue at the quiet grant's server. These two show the gateway's part of the wait.
+    "one grant, small calls on 900 to another server": Neighbours(900, route="other"),
+    "one grant, calls of 4 MB on 8 to another server": Neighbours(8, size=4_000_000, route="other"),
 }
 TOKENS = [token for _, token in calls.tokens(5)]
 
 
 def fairness(bench: Bench) -> list[Table]:
     upstream = configs.Upstream(bench.rig, bench.load_cores)
-    gateways = bench.start_tollgates(upstream.port, routes=ROUTES, policies=POLICIES, grants=len(TOKENS))
+    other = configs.Upstream(bench.rig, bench.load_cores, name="other")
+    routes = ROUTES | {"other": {"url": f"http://127.0.0.1:{other.port}/mcp"}}
+    gateways = bench.start_tollgates(upstream.port, routes=routes, policies=POLICIES, grants=len(TOKENS))
     rows: dict[str, dict[str, Measure]] = {
         gateway.name: {name: functools.partial(_beside, bench, gateway, load) for name, load in LOADS.items()} for gateway in gateways
     }
