@@ -97,10 +97,11 @@ impl Entry {
     /// Whether it was forwarded, and is not known to have given a result. Earlier releases wrote no `result`.
     pub(super) fn has_failed(&self) -> bool {
         match self.result.as_deref() {
+            // A stream can be cut after the server's result has been read, and before the client has it.
+            _ if self.decision.as_deref() == Some("error") => true,
             Some(result) => result != "ok",
             None => {
-                self.decision.as_deref() == Some("error")
-                    || self.end.as_deref() == Some("unknown")
+                self.end.as_deref() == Some("unknown")
                     || self.method.is_some() && self.upstream_status >= Some(400)
             }
         }
@@ -119,4 +120,19 @@ pub(super) fn time_of(line: &[u8]) -> Option<&[u8]> {
     let event = line.strip_prefix(br#"{"event":""#)?;
     let time = event[memchr(b'"', event)?..].strip_prefix(br#"","time":""#)?;
     time.get(..TIME_BYTES).filter(|time| time.ends_with(b"Z"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_call_that_the_gateway_ends_in_an_error_has_failed_whatever_the_server_answered() {
+        for (decision, has_failed) in [("error", true), ("allow", false)] {
+            let line = json!({ "event": "request", "time": "2031-03-01T09:30:00.125Z", "decision": decision, "result": "ok" });
+            let entry = Entry::read(line.to_string().as_bytes()).unwrap();
+            assert_eq!(entry.has_failed(), has_failed, "{line}");
+        }
+    }
 }
