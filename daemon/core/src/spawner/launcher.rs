@@ -56,6 +56,8 @@ fn launch() -> anyhow::Result<Infallible> {
             .envs([("HOME", &user.home), ("TMPDIR", &user.temporary)])
             .current_dir(&user.home);
     }
+    let search_path = request.env.iter().rfind(|(name, _)| name == "PATH");
+    let search_path = search_path.map(|(_, directories)| directories.clone());
     command
         .envs(request.env)
         .stdin(stdin)
@@ -68,7 +70,15 @@ fn launch() -> anyhow::Result<Infallible> {
     sys::die_with_parent()?;
     // Last, because they hold for this process as well.
     limit(&request.rlimits).context("resource limits")?;
-    let error = command.exec();
+    let mut error = command.exec();
+    // The search reports a directory that the user may not enter in the same way as a program that the user may not run.
+    if error.kind() == io::ErrorKind::PermissionDenied
+        && !program.contains('/')
+        && let Some(directories) = search_path
+        && !std::env::split_paths(&directories).any(|directory| directory.join(program).exists())
+    {
+        error = io::Error::other("not found in the directories of PATH that this user may enter");
+    }
     Err(error).with_context(|| format!("{program} (as user {})", getuid().as_raw()))
 }
 

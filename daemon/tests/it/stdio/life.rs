@@ -122,6 +122,29 @@ async fn a_child_runs_as_the_named_user_without_other_groups() {
 }
 
 #[tokio::test]
+async fn a_child_runs_as_the_named_user_who_is_told_a_missing_program_from_a_forbidden_one() {
+    use std::os::unix::fs::PermissionsExt as _;
+    if !rustix::process::geteuid().is_root() {
+        return crate::peers::skipped("only root can run a command as another user");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("server"), "").unwrap();
+    let mut target = target("");
+    target.command = vec!["server".into()];
+    target.env = vec![("PATH".into(), directory.path().display().to_string())];
+    target.run_as = RunAs::User {
+        uid: 65_534,
+        gid: 65_533,
+    };
+    for (mode, reason) in [(0o700, "not found in"), (0o755, "Permission denied")] {
+        std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(mode)).unwrap();
+        let started = pool().start(&name(), &target, &Bounds::default()).await;
+        let error = started.map(drop).unwrap_err();
+        assert!(error.detail.contains(reason), "{error:?}");
+    }
+}
+
+#[tokio::test]
 async fn ending_a_session_ends_its_child_and_what_that_started() {
     let script = r#"
 def handle(m):
