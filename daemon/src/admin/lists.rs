@@ -9,7 +9,9 @@ use crate::{
 };
 use http::StatusCode;
 use proto::{
-    admin::control::{self as api, Resource, Resources, SearchPage, Shown, kind_word},
+    admin::control::{
+        self as api, Resource, Resources, SearchPage, Shown, kind_command, kind_word,
+    },
     control::{self, Control, Kind},
     doc::suggest,
     time::rfc3339,
@@ -237,7 +239,7 @@ pub(super) fn not_found(kind: Kind, name: &str) -> AdminError {
     let word = kind_word(kind);
     let mut why = format!("there is no {word} `{name}`");
     if name.contains('*') {
-        why += &format!("; `tollgate {word} list` takes patterns");
+        why += &format!("; `tollgate {} list` takes patterns", kind_command(kind));
     }
     (StatusCode::NOT_FOUND, why)
 }
@@ -254,7 +256,10 @@ pub(super) fn unknown(state: &AdminState, kind: Kind, name: &str) -> Option<Stri
     Some(
         match near.or_else(|| suggest(name, rows.iter().map(|row| row.name))) {
             Some(near) => format!("there is no {word} `{name}`; did you mean `{near}`?"),
-            None => format!("there is no {word} `{name}`: `tollgate {word} list` shows them"),
+            None => format!(
+                "there is no {word} `{name}`: `tollgate {} list` shows them",
+                kind_command(kind)
+            ),
         },
     )
 }

@@ -308,3 +308,16 @@ fn a_comparison_of_configurations_names_who_gains_access() {
         );
     }
 }
+
+#[test]
+fn the_command_that_show_suggests_for_a_pattern_exists() {
+    let gate = Gate::start("servers: {}\n");
+    for kind in ["access", "policy", "server"] {
+        let said = String::from_utf8(ask(&gate, &[kind, "show", "x*"]).stderr).unwrap();
+        let suggested = said
+            .split('`')
+            .find_map(|part| part.strip_prefix("tollgate "));
+        let words: Vec<_> = suggested.expect(&said).split(' ').collect();
+        assert!(ask(&gate, &words).status.success(), "{said}");
+    }
+}

@@ -195,7 +195,7 @@ pub(super) fn page(visit: &Visit, form: &Form, problems: &Problems, result: Mark
         "Leave this empty to keep what you entered."
     };
     let command_hint = if allows_commands {
-        "The gateway starts it on its own machine."
+        "The gateway starts it on its own machine, without a shell. Name files by their absolute paths."
     } else {
         ALLOW_COMMANDS
     };

@@ -6,7 +6,10 @@ use crate::{
     settings::{Settings, needs_restart},
     tls::{self, ListenerTls},
 };
-use proto::{admin::control::kind_word, doc::Severity};
+use proto::{
+    admin::control::{kind_command, kind_word},
+    doc::Severity,
+};
 use std::{sync::Arc, time::Instant};
 
 impl ViewManager {
@@ -76,10 +79,10 @@ impl ViewManager {
         });
         let errors: Vec<_> = new
             .map(|(kind, name)| {
-                let kind = kind_word(kind);
+                let (kind, command) = (kind_word(kind), kind_command(kind));
                 format!(
                     "error: the {kind} `{name}` is stored in the gateway too: give it another name here, or run \
-                     `tollgate {kind} delete {name}` first"
+                     `tollgate {command} delete {name}` first"
                 )
             })
             .collect();
