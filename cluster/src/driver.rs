@@ -402,13 +402,14 @@ impl Driver {
             self.waiting.insert(ticket, Waiter::Freshness(now));
         }
         self.refresh_members(now);
+        let is_alone = self.voter.as_ref().is_some_and(|voter| voter.leads_alone());
         let local = LocalStatus {
             leader: match &self.voter {
                 Some(voter) => voter.replica.leader(),
                 None => self.client.leader(),
             },
             outstanding: self.client.outstanding(),
-            round_trip: self.client.round_trip(),
+            round_trip: self.client.round_trip().alone(is_alone),
             slow_commit: self.client.slow_commit_ns(now).map(Duration::from_nanos),
             refusal: self.refusals.report(self.client.refusal(), now),
             ..self.local.clone()

@@ -62,11 +62,15 @@ impl Voter {
             .filter(|_| self.writer.has_room());
         let wanted_ns = wanted_ns.unwrap_or(u64::MAX);
         // A leader that is the only member sends no heartbeats. It ticks when something else has woken it.
-        let is_alone = self.replica.machine().members().nth(1).is_none();
-        match is_alone && self.replica.leader().is_some() {
+        match self.leads_alone() {
             true => wanted_ns,
             false => wanted_ns.min(self.next_tick_ns),
         }
+    }
+
+    /// Whether it is the leader and the only member.
+    pub(crate) fn leads_alone(&self) -> bool {
+        self.replica.machine().members().nth(1).is_none() && self.replica.leader().is_some()
     }
 
     /// Ticks at most once, however much time has passed, so that a node that was suspended does not start an election

@@ -25,6 +25,8 @@ pub struct RoundTrip {
     ns: u64,
     /// Of those that need one.
     commit_ns: u64,
+    /// The node is the cluster's only member.
+    is_alone: bool,
 }
 
 impl RoundTrip {
@@ -54,6 +56,12 @@ impl RoundTrip {
         }
     }
 
+    /// A node that is alone has no leader that it could lose. If its ledger is silent, the machine is busy, so calls wait for as
+    /// long as they may.
+    pub fn alone(self, is_alone: bool) -> Self {
+        Self { is_alone, ..self }
+    }
+
     pub fn commit_ns(self) -> u64 {
         self.commit_ns
     }
@@ -69,6 +77,9 @@ impl RoundTrip {
 
     /// How long a call waits for quota. If a response takes longer, the ledger counts as unreachable for new calls.
     pub fn wait_ns(self) -> u64 {
+        if self.is_alone {
+            return WAIT_MAX_NS;
+        }
         let way_ns = self.ns.saturating_mul(WAIT_ROUND_TRIPS);
         let disk_ns = self.disk_ns().saturating_mul(WAIT_COMMITS);
         let all_ns = way_ns.saturating_add(disk_ns).saturating_add(WAIT_EXTRA_NS);
