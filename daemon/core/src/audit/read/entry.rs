@@ -96,9 +96,10 @@ impl Entry {
 
     /// Whether it was forwarded, and is not known to have given a result. Earlier releases wrote no `result`.
     pub(super) fn has_failed(&self) -> bool {
+        let is_cut = self.method.is_some() && self.end.as_deref() == Some("cut");
         match self.result.as_deref() {
             // A stream can be cut after the server's result has been read, and before the client has it.
-            _ if self.decision.as_deref() == Some("error") => true,
+            _ if is_cut || self.decision.as_deref() == Some("error") => true,
             Some(result) => result != "ok",
             None => {
                 self.end.as_deref() == Some("unknown")
@@ -131,6 +132,19 @@ mod tests {
     fn a_call_that_the_gateway_ends_in_an_error_has_failed_whatever_the_server_answered() {
         for (decision, has_failed) in [("error", true), ("allow", false)] {
             let line = json!({ "event": "request", "time": "2031-03-01T09:30:00.125Z", "decision": decision, "result": "ok" });
+            let entry = Entry::read(line.to_string().as_bytes()).unwrap();
+            assert_eq!(entry.has_failed(), has_failed, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_call_that_a_revocation_or_a_drain_cuts_has_failed_and_a_listening_stream_has_not() {
+        for (method, result, has_failed) in [
+            (Some("tools/call"), Some("ok"), true),
+            (Some("tools/call"), None, true),
+            (None, None, false),
+        ] {
+            let line = json!({ "event": "request", "time": "2031-03-01T09:30:00.125Z", "decision": "allow", "end": "cut", "method": method, "result": result });
             let entry = Entry::read(line.to_string().as_bytes()).unwrap();
             assert_eq!(entry.has_failed(), has_failed, "{line}");
         }
