@@ -13,12 +13,15 @@ use crate::{
     clock,
     control::ViewRequest,
     upstream::{Context, Upstreams, stdio},
-    view::{Server, View},
+    view::{Server, Transport, View},
 };
 use http::StatusCode;
 use proto::{
-    admin::servers::{
-        GetHealth, GetTools, Health, HealthList, HealthState, TestServer, Tested, Tools,
+    admin::{
+        people::AdminRole,
+        servers::{
+            GetHealth, GetTools, Health, HealthList, HealthState, TestServer, Tested, Tools,
+        },
     },
     control::Kind,
     id::ServerName,
@@ -160,7 +163,7 @@ pub(super) async fn test(
     if document.trim_ascii().is_empty() {
         let server = find(&view, &request.name)?;
         let listed = listed(state, &view, server, Some(Duration::ZERO)).await;
-        return Ok(with_sign_in_step(state, server, tested(listed)).await);
+        return Ok(explained(state, caller, server, tested(listed)).await);
     }
     // It is recorded like a change: a document can start a command, or send this node's secrets to a URL.
     let attempt = async {
@@ -169,23 +172,50 @@ pub(super) async fn test(
         let described = describe(server.clone(), context(state, &view)).await;
         let described = described.map_err(|error| error.advice.into());
         Ok(ChangeResult::plain(
-            with_sign_in_step(state, &server, tested(described.map(Arc::new))).await,
+            explained(state, caller, &server, tested(described.map(Arc::new))).await,
         ))
     };
     audited(state, caller, "server.test", Some(&request.name), attempt).await
 }
 
-/// Adds to a failed test the step at which connecting the server would fail too.
-async fn with_sign_in_step(state: &AdminState, server: &Server, mut tested: Tested) -> Tested {
+/// Adds to a failed test what a command has written, or the step at which connecting the server would fail too.
+async fn explained(
+    state: &AdminState,
+    caller: &Caller,
+    server: &Server,
+    mut tested: Tested,
+) -> Tested {
     const REHEARSAL_WAIT: Duration = Duration::from_secs(12);
-    if let Some(error) = &mut tested.error
-        && let Some(target) = server.http().filter(|target| target.oauth().is_some())
+    let Some(error) = &mut tested.error else {
+        return tested;
+    };
+    *error += &standard_error(state, caller, server).await;
+    if let Some(target) = server.http().filter(|target| target.oauth().is_some())
         && let Ok(Err(step)) =
             tokio::time::timeout(REHEARSAL_WAIT, state.credentials.rehearse(target)).await
     {
         *error += &format!(". A sign-in would fail: {step}");
     }
     tested
+}
+
+/// What a command wrote when it was last started, as the end of a message about its failure. Only admins read the lines, because
+/// a command may print its arguments or a secret that it has read.
+async fn standard_error(state: &AdminState, caller: &Caller, server: &Server) -> String {
+    if !matches!(server.transport, Transport::Stdio(_)) {
+        return String::new();
+    }
+    let lines = match caller.role {
+        AdminRole::Admin => {
+            let counters = state.servers.stdio.counters(&server.name);
+            counters.startup_output.lines().await
+        }
+        _ => Vec::new(),
+    };
+    match lines.is_empty() {
+        true => ". The gateway's log has whatever it writes to standard error".to_owned(),
+        false => format!(". It wrote to standard error:\n  {}", lines.join("\n  ")),
+    }
 }
 
 /// Reads a document by the rules for one that is put.
@@ -209,7 +239,7 @@ async fn read(state: &AdminState, name: &str, document: &[u8]) -> Result<Server,
 
 pub(super) async fn tools(
     state: &AdminState,
-    _: &Caller,
+    caller: &Caller,
     request: GetTools,
 ) -> Result<Tools, AdminError> {
     let view = active(state)?;
@@ -221,10 +251,14 @@ pub(super) async fn tools(
         request.refresh.then_some(REFRESH_PAUSE),
     )
     .await;
-    let all = all.map_err(|why| {
-        let why = format!("the server `{}` did not list its tools: {why}", server.name);
-        (StatusCode::BAD_GATEWAY, why)
-    })?;
+    let all = match all {
+        Ok(all) => all,
+        Err(why) => {
+            let (name, written) = (&server.name, standard_error(state, caller, server).await);
+            let why = format!("the server `{name}` did not list its tools: {why}{written}");
+            return Err((StatusCode::BAD_GATEWAY, why));
+        }
+    };
     let search = request.search.unwrap_or_default().trim().to_lowercase();
     let matching = all.tools.iter();
     let matching: Vec<_> = matching

@@ -7,7 +7,6 @@ use super::{
     connections,
     resources::{self, Delete, Destination, List, Show},
     status::Gateway,
-    table::plain,
 };
 use anyhow::{bail, ensure};
 use health::WithHealth;
@@ -163,7 +162,7 @@ fn test(args: &Test) -> anyhow::Result<ExitCode> {
     let request = TestServer { name: name.into() };
     let tested = args.gateway.call_with(&request, document.into())?;
     args.gateway.print(&tested, |tested| match &tested.error {
-        Some(why) => format!("{name} FAILED: {}\n", plain(why)),
+        Some(why) => format!("{name} FAILED: {}\n", proto::printable::lines(why)),
         None => format!(
             "{name} answered in {} ms; tools: {}\n",
             tested.took_ms, tested.tools

@@ -8,9 +8,13 @@ use crate::{
     harness::*,
     ports::free_port,
     review::{Scripted, reply},
+    roles::Office,
 };
 use daemon::catalog::{Assessment, ToolDefinition};
-use proto::admin::servers::{GetHealth, GetTools, Health, HealthState::*, Risk};
+use proto::admin::{
+    people::AdminRole,
+    servers::{GetHealth, GetTools, Health, HealthState::*, Risk},
+};
 use serde_json::{Value, json};
 use std::sync::{
     Arc,
@@ -173,6 +177,25 @@ fn a_command_is_tested_only_where_the_cluster_may_have_commands() {
         );
         eventually("no process is left", || gate.commands().is_empty());
     }
+}
+
+#[test]
+fn an_admin_reads_why_a_command_does_not_start_but_none_of_its_secrets() {
+    let script = r"printf 'no account for %s\033[2J\nset REGION' $(printenv KEY) >&2; exit 3";
+    let server =
+        json!({ "command": "sh", "args": ["-c", script], "env": { "KEY": new_token().text } });
+    let office = Office::start(&format!("servers: {{ s: {server} }}\n"));
+    let written = "It wrote to standard error: no account for ***\u{fffd}[2J set REGION";
+    // The second test comes while the command has to pause.
+    for _ in 0..2 {
+        says(&office.gate, &["server", "test", "s"], 1, &[written]);
+    }
+    says(&office.gate, &["tools", "s"], 1, &["set REGION"]);
+    let said = told(&office.run(AdminRole::Operator, &["server", "test", "s"]));
+    assert!(
+        said.contains("The gateway's log has") && !said.contains("REGION"),
+        "{said}"
+    );
 }
 
 #[test]

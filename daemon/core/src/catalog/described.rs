@@ -160,9 +160,7 @@ fn advice(server: &Server, error: &Error) -> String {
         ErrorKind::Timeout if is_command => {
             "A command that installs itself first may need a second try"
         }
-        _ if is_command => {
-            "Check its `command`; the gateway's log has what it wrote to standard error"
-        }
+        _ if is_command => "Check its `command`",
         ErrorKind::Credentials => "Check its credentials",
         ErrorKind::Connect | ErrorKind::Timeout => "Check its `url`, and that it runs",
         ErrorKind::Forbidden => "Check its `ca_file` and its `proxy`",

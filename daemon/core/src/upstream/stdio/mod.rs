@@ -9,11 +9,13 @@ mod backoff;
 mod command;
 mod pipes;
 mod process;
+mod startup_output;
 mod supervise;
 
 pub use attached::AttachedCommand;
 pub use backoff::FIRST as FIRST_PAUSE;
 pub use process::Process;
+pub use startup_output::StartupOutput;
 
 use crate::{
     bounds::{Bound, Bounds},
@@ -52,6 +54,7 @@ pub struct Counters {
     /// Lines of stdout that were no JSON-RPC message, and were skipped.
     pub skipped: AtomicU64,
     pub undelivered: Arc<Undelivered>,
+    pub startup_output: StartupOutput,
 }
 
 /// All processes of stdio servers: how many there are, and which commands must pause.
@@ -134,6 +137,7 @@ impl Pool {
         let server = servers.entry(name.clone()).or_default();
         if server.target.as_ref() != Some(target) {
             server.backoff = Backoff::default();
+            server.counters.startup_output.clear();
             server.target = Some(target.clone());
         }
         if let Some(left) = server.backoff.pause(now) {

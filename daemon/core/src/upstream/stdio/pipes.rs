@@ -181,12 +181,16 @@ pub fn one_line(line: &[u8]) -> Bytes {
         .collect()
 }
 
-/// Logs the child's stderr until it ends.
-pub async fn log(mut pipe: impl AsyncRead + Unpin, source: Source) {
+/// Logs the child's stderr until it ends. What comes before its first answer is also kept for admins; later lines may be about calls.
+pub async fn log(mut pipe: impl AsyncRead + Unpin, router: Arc<Router>, source: Source) {
+    let startup_output = &source.counters.startup_output;
     let mut lines = LineSplitter::new(STDERR_LINE_BYTES);
     let mut rate = Rate::default();
     let mut buffer = vec![0; STDERR_LINE_BYTES];
     let mut say = |line: String| {
+        if !router.answered.load(Ordering::Relaxed) {
+            startup_output.push(source.pid, &line);
+        }
         if let Some(unsaid) = rate.allow(STDERR_LOGGED_SECOND, Instant::now()) {
             tracing::info!(server = %source.server, pid = source.pid, line, unsaid, "stderr");
         }
@@ -201,6 +205,7 @@ pub async fn log(mut pipe: impl AsyncRead + Unpin, source: Source) {
     if !lines.rest().is_empty() {
         say(source.excerpt(lines.rest(), STDERR_LINE_BYTES));
     }
+    startup_output.end(source.pid);
 }
 
 const READ_BYTES: usize = 64 << 10;

@@ -46,6 +46,7 @@ impl Process {
             Ok(started) => started,
             Err(error) => {
                 permit.counters().not_started.fetch_add(1, Relaxed);
+                permit.counters().startup_output.clear();
                 permit.settle(Run::Failed, Instant::now());
                 return Err(error);
             }
@@ -74,7 +75,8 @@ impl Process {
             bounds.reply_bytes,
             bounds.scan(),
         ));
-        spawn(pipes::log(pipes.stderr, source.clone()));
+        source.counters.startup_output.begin(source.pid);
+        spawn(pipes::log(pipes.stderr, router.clone(), source.clone()));
         let writer = spawn(pipes::write(pipes.stdin, queue, bounds.body_timeout));
         let keeper = spawn(channel.keep_time());
         let process = Arc::new(Self {
