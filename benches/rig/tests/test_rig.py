@@ -154,6 +154,8 @@ class Processes(unittest.TestCase):
             self.assertFalse((rig.dir / "one").exists())
 
     def test_ctrl_c_is_heard_again_after_the_servers_have_ended(self):
+        # A shell starts background jobs with SIGINT ignored.
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
         with Rig():
             pass
         self.assertIs(signal.getsignal(signal.SIGINT), signal.default_int_handler)
