@@ -71,18 +71,15 @@ pub fn run(args: PersonArgs) -> anyhow::Result<ExitCode> {
         } => new(&name, &role, certificate, json),
         Command::List { filter, gateway } => {
             let mut found = gateway.call(&GetRoles {})?;
-            found
-                .people
-                .retain(|person| super::filter::matches(filter.as_deref(), [&*person.name]));
+            let unmatched = super::filter::narrow(&mut found.people, filter.as_deref(), |person| {
+                [person.name.clone()]
+            });
             gateway.print(&found, |found| {
-                super::table::table(
-                    &["NAME", "ROLE"],
-                    &[],
-                    found
-                        .people
-                        .iter()
-                        .map(|person| [&*person.name, person.role.as_str()]),
-                )
+                let rows = found
+                    .people
+                    .iter()
+                    .map(|person| [&*person.name, person.role.as_str()]);
+                unmatched.unwrap_or_else(|| super::table::table(&["NAME", "ROLE"], &[], rows))
             })?;
             Ok(ExitCode::SUCCESS)
         }
