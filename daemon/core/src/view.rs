@@ -90,6 +90,8 @@ pub struct View {
     pub policies: BTreeMap<(PolicyName, ServerName), UsedPolicy>,
     /// The documents of the policies in the files, used or not.
     pub policy_texts: Arc<BTreeMap<String, String>>,
+    /// The file that each of these is written in.
+    pub policy_files: Arc<BTreeMap<String, String>>,
     /// Who may use the admin API with a role.
     pub admin_people: Arc<[AdminPerson]>,
     /// `None`: the configuration has no `admin.tcp`, so nobody is accepted there.

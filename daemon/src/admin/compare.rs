@@ -62,8 +62,8 @@ pub(super) async fn compare(
         let grants = view.as_deref().map(|view| grants_with(view, &name));
         let grants = grants.unwrap_or_default();
         let approvers = match (&view, &new) {
-            (Some(view), Some((_, new))) => view.unknown_approvers_of(&name, new),
-            _ => Vec::new(),
+            (Some(view), Some((_, new))) => view.unknown_approvers_of(&name, new.approvers()),
+            _ => BTreeSet::new(),
         };
         let [old_revision, new_revision] =
             [old, new].map(|read| Some(read?.1.revision.to_string()));
@@ -90,7 +90,7 @@ fn grants_with<'v>(view: &'v View, policy: &str) -> BTreeSet<&'v str> {
     grants.map(|grant| &*grant.id).collect()
 }
 
-/// Moves the comparison's warnings to the end of `remarks`. The check of a change has made them already for a policy in use.
+/// Moves the comparison's warnings to the end of `remarks`. An admin's check of a change has made them already.
 pub(super) fn move_warnings(compared: &mut Compared, remarks: &mut Vec<String>) {
     let known = BTreeSet::from_iter(remarks.iter());
     compared.remarks.retain(|warning| !known.contains(warning));

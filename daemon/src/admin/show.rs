@@ -345,6 +345,7 @@ pub(super) mod tests {
             auth: Arc::default(),
             policies: BTreeMap::new(),
             policy_texts: Arc::default(),
+            policy_files: Arc::default(),
             admin_people: Arc::default(),
             admin_access: None,
             stops: None,

@@ -154,6 +154,11 @@ impl ViewBuilder {
         lines(remarks.into_iter().flatten())
     }
 
+    /// A policy of the cluster as it was last read.
+    pub(super) fn policy(&self, name: &str) -> Option<&PolicyDocument> {
+        self.policies.get(name)?.value.as_deref()
+    }
+
     /// Files that servers of the cluster refer to.
     pub(super) fn seen(&self) -> Vec<Seen> {
         let seen = self.servers.values().flat_map(|cached| &cached.seen);
@@ -240,6 +245,7 @@ impl ViewBuilder {
             revision,
             policies: View::used_policies(grants.values(), origin),
             policy_texts: files.view.policy_texts.clone(),
+            policy_files: files.view.policy_files.clone(),
             admin_people: files.view.admin_people.clone(),
             admin_access: files.view.admin_access.clone(),
             stops: None,

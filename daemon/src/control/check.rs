@@ -124,8 +124,13 @@ pub(super) fn check_changes(
         let warning = move |pattern| format!("{place}: warning: `{pattern}` matches no server");
         set.unmatched.iter().map(warning)
     });
-    let approvers =
+    let mut approvers =
         &after.unknown_approvers() - &active.map(View::unknown_approvers).unwrap_or_default();
+    let policies = changes.iter().filter(|change| change.kind == Kind::Policy);
+    for document in policies.filter_map(|change| builder.policy(&change.name)) {
+        approvers
+            .extend(after.unknown_approvers_of(&document.name, document.loaded.policy.approvers()));
+    }
     let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
     Ok(remarks.chain(unmatched).chain(approvers).collect())
 }

@@ -179,3 +179,29 @@ fn an_unknown_approver_is_named_once_whether_or_not_a_grant_has_the_policy() {
     done(ask(&gate, &["grant", "create", "--server", "s=p"]));
     warns_of("finance");
 }
+
+#[test]
+fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
+    let policy = json!({ "version": "1", "default": "deny", "tools": { "echo": { "approve": [{ "by": ["legal"] }] } } });
+    let gate = Gate::start(&format!("policies:\n{}", inline("in-file", &policy)));
+    let folder = tempfile::TempDir::new().unwrap();
+    std::fs::create_dir(folder.path().join("policies")).unwrap();
+    std::fs::write(
+        folder.path().join("policies/applied.json"),
+        policy.to_string(),
+    )
+    .unwrap();
+    let (folder, config) = (folder.path().to_str().unwrap(), gate.path("tollgate.yaml"));
+    for (name, output) in [
+        ("applied", ask(&gate, &["apply", folder, "--dry-run"])),
+        ("applied", ask(&gate, &["apply", folder])),
+        (
+            "in-file",
+            crate::commands::tollgate(&["check", config.to_str().unwrap()]),
+        ),
+    ] {
+        let said = crate::control_cluster::told(&output);
+        let warning = format!("policy {name}: `by` names legal, who is no approver");
+        assert_eq!(said.matches(&warning).count(), 1, "{said}");
+    }
+}

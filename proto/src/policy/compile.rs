@@ -220,9 +220,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         terse: policy.terse,
         reads_arguments,
         asks_people: !policy.shadow && approvals().next().is_some(),
-        approvers: approvals()
-            .flat_map(|approval| approval.by.clone())
-            .collect(),
+        approvers: policy.approvers().map(str::to_owned).collect(),
         list_revision: list_revision(policy),
         limits,
     })

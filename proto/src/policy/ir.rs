@@ -503,6 +503,13 @@ impl Policy {
         std::iter::once(self).chain(self.sections())
     }
 
+    /// The names under `by` in all its rules that hold a call for approval.
+    pub fn approvers(&self) -> impl Iterator<Item = &str> {
+        let steps = self.parts().flat_map(Self::steps);
+        let approvals = steps.filter_map(|(_, step)| step.what.approval());
+        approvals.flat_map(|approval| approval.by.iter().map(String::as_str))
+    }
+
     /// The guards of `all_tools` and of every entry, in the sections too, each with its entry's id.
     pub fn all_guards(&self) -> impl Iterator<Item = (&str, &Guards)> {
         let entries = self.parts().flat_map(|part| &part.tools);

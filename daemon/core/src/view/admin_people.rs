@@ -2,7 +2,7 @@
 
 use super::withdrawn_proofs::OVERRULED;
 use crate::hash::fingerprint;
-use proto::{admin::people::AdminRole, grant::TokenHash, identity::Who, policy::Policy};
+use proto::{admin::people::AdminRole, grant::TokenHash, identity::Who};
 use serde_json::json;
 use std::{
     collections::{BTreeSet, HashSet},
@@ -32,14 +32,19 @@ impl super::View {
     /// A sentence for each name under `by` in a policy that nobody can answer as.
     pub fn unknown_approvers(&self) -> BTreeSet<String> {
         let policies = self.policies.values().map(|used| &used.policy);
-        let unknown = policies.flat_map(|policy| self.unknown_approvers_of(&policy.name, policy));
+        let unknown =
+            policies.flat_map(|policy| self.unknown_approvers_of(&policy.name, policy.approvers()));
         unknown.collect()
     }
 
     /// The sentences of [`Self::unknown_approvers`] for one policy, which need not be in use.
-    pub fn unknown_approvers_of(&self, name: &str, policy: &Policy) -> Vec<String> {
-        let unknown = policy.approvers().filter(|person| !self.can_answer(person));
-        Vec::from_iter(unknown.map(|person| {
+    pub fn unknown_approvers_of<'p>(
+        &self,
+        name: &str,
+        approvers: impl Iterator<Item = &'p str>,
+    ) -> BTreeSet<String> {
+        let unknown = approvers.filter(|person| !self.can_answer(person));
+        BTreeSet::from_iter(unknown.map(|person| {
             format!("policy {name}: `by` names {person}, who is no approver in `admin.people` and cannot answer")
         }))
     }

@@ -261,6 +261,7 @@ pub(crate) fn view(binding: Binding, label: String, hold: Duration, bounds: Boun
         endpoints: Arc::default(),
         policies: used.into_iter().collect(),
         policy_texts: Arc::default(),
+        policy_files: Arc::default(),
         admin_people: Arc::default(),
         admin_access: None,
         stops: None,

@@ -178,6 +178,7 @@ impl Resolver<'_> {
         let endpoints = self.endpoints(&config, &servers).into();
         let auth = self.auth(&config);
         let (grants, people, grant_places) = self.grants(&config, &resources, &auth);
+        let documents = || resources.policies.values().flatten();
         let settings = Settings {
             listeners: self.listeners(&config),
             runtimes: self.runtimes(&config),
@@ -199,6 +200,9 @@ impl Resolver<'_> {
             revision,
             policies: View::used_policies(grants.values(), |_| DefinedIn::File),
             policy_texts: Arc::new(policy_texts),
+            policy_files: Arc::new(BTreeMap::from_iter(
+                documents().map(|document| (document.name.clone(), document.file.clone())),
+            )),
             admin_people: admin_people.into(),
             admin_access: admin_access.map(Arc::new),
             stops: None,
@@ -218,11 +222,10 @@ impl Resolver<'_> {
             hosts,
             origins,
         };
-        for warning in view
-            .unknown_approvers()
-            .into_iter()
-            .chain(view.idle_rules())
-        {
+        let approvers = documents().flat_map(|document| {
+            view.unknown_approvers_of(&document.name, document.loaded.policy.approvers())
+        });
+        for warning in approvers.chain(view.idle_rules()) {
             self.warning(
                 node.entry("policies").map_or(node.at, |entry| entry.key_at),
                 warning,
