@@ -11,12 +11,18 @@ use http::StatusCode;
 use proto::{
     admin::editor::{CallAsGrant, Called},
     grant::TokenHash,
+    id::RequestId,
 };
 use serde_json::{json, value::RawValue};
 
-/// Sends the `params` of a `tools/call` to a server as the grant with this token, and returns the response or why there is none.
+/// Sends the `params` of a `tools/call` to a server as the grant with this token, and returns the response with the
+/// request's id in the audit trail, or why there is none.
 pub type ToolCaller = Box<
-    dyn Fn(TokenHash, String, String) -> LocalBoxFuture<'static, Result<Vec<u8>, String>>
+    dyn Fn(
+            TokenHash,
+            String,
+            String,
+        ) -> LocalBoxFuture<'static, Result<(Vec<u8>, RequestId), String>>
         + Send
         + Sync,
 >;
@@ -78,12 +84,13 @@ pub(super) async fn call(
             () = authority_changes(state, caller, view) => Err("the call was given up, because your access has changed; it may have run".to_owned()),
             sent = send(*token, server, params) => sent,
         };
-        let response = sent.map_err(|why| ChangeError {
+        let (response, request) = sent.map_err(|why| ChangeError {
             outcome: "unknown",
             error: (StatusCode::BAD_GATEWAY, why),
         })?;
         Ok(ChangeResult::plain(Called {
             response: String::from_utf8_lossy(&response).into_owned(),
+            request: request.to_string(),
         }))
     };
     audited(state, caller, "grant.call", Some(&target), attempt).await

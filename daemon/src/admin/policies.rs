@@ -76,6 +76,7 @@ fn uses(control: &Control, view: &View, is_wanted: impl Fn(&str) -> bool) -> Vec
     let in_files = view.policy_texts.keys().map(|name| PolicyUse {
         name: name.clone(),
         origin: DefinedIn::File.as_str().to_owned(),
+        file: view.policy_files.get(name).cloned(),
         ..PolicyUse::default()
     });
     let wanted = stored

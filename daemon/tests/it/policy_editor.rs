@@ -412,7 +412,7 @@ fn a_policy_of_a_file_and_a_viewer_get_the_changed_text_to_copy() {
     put(&gate, &format!("{EMPTY}tools: {{ a: {{}} }}\n"));
     let signed_in = Screen::in_tab(Tab::sign_in(address, &viewer));
     for (mut tab, name, advice) in [
-        (Screen::of(&gate), "own", "into the policy's file"),
+        (Screen::of(&gate), "own", "tollgate.yaml"),
         (signed_in, "p", "needs the role admin"),
     ] {
         tab.open(&format!("policies/edit?name={name}"))

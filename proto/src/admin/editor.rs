@@ -21,6 +21,9 @@ pub struct PolicyUse {
     pub name: String,
     /// `file` or `cluster`.
     pub origin: String,
+    /// Of a policy in the files: its own file, or the configuration in which it is inline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     /// Of a policy of the cluster: its version, when that was stored (RFC 3339), and by whom.
     pub version: Option<u64>,
     pub changed: Option<String>,
@@ -97,6 +100,9 @@ pub struct CallAsGrant {
 pub struct Called {
     /// The JSON-RPC response that an agent would get.
     pub response: String,
+    /// The id of its request in the audit trail.
+    #[serde(default)]
+    pub request: String,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]

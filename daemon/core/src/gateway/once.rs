@@ -13,7 +13,7 @@ use super::{
 use crate::{http_io::Response, tasks::spawn_local, upstream::Upstreams, view::Credential};
 use futures_util::future::LocalBoxFuture;
 use http::Method;
-use proto::{grant::TokenHash, http1::FieldName, mcp};
+use proto::{grant::TokenHash, http1::FieldName, id::RequestId, mcp};
 use serde_json::json;
 use std::{rc::Rc, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +21,9 @@ use tokio::time::{Instant, timeout_at};
 /// The dashboard waits a minute for a page.
 const RESPONSE_WAIT: Duration = Duration::from_secs(50);
 const ID: &str = "1";
+
+/// A JSON-RPC response, and the id that its request has in the audit trail.
+type Answer = (Vec<u8>, RequestId);
 
 /// Returns the response to a `tools/call` with these `params`, or the error with which the session was refused.
 ///
@@ -30,7 +33,7 @@ pub fn call_once(
     token: TokenHash,
     server: String,
     params: String,
-) -> LocalBoxFuture<'static, Result<Vec<u8>, String>> {
+) -> LocalBoxFuture<'static, Result<Answer, String>> {
     Box::pin(call_in_own_session(shared, token, server, params))
 }
 
@@ -39,7 +42,7 @@ async fn call_in_own_session(
     token: TokenHash,
     server: String,
     params: String,
-) -> Result<Vec<u8>, String> {
+) -> Result<Answer, String> {
     let caller = identify::without_request(&shared, Credential::Token(token), &server)
         .ok_or("the grant may not use this server")?;
     let upstreams = Upstreams {
@@ -53,7 +56,7 @@ async fn call_in_own_session(
     let exchange = async {
         let greeting = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": {}, "clientInfo": mcp::own_info() });
         let mut context = in_session(&caller, None);
-        let reply = post(
+        let (reply, request) = post(
             &worker,
             &mut context,
             mcp::request(ID, "initialize", &greeting),
@@ -65,7 +68,7 @@ async fn call_in_own_session(
             .map(str::to_owned);
         let greeted = response(&worker, &context, reply).await?;
         if session.is_none() {
-            return Ok(greeted);
+            return Ok((greeted, request));
         }
         let initialized = mcp::notification("notifications/initialized", &json!({}));
         post(
@@ -77,8 +80,8 @@ async fn call_in_own_session(
         let call =
             format!(r#"{{"jsonrpc":"2.0","id":{ID},"method":"tools/call","params":{params}}}"#);
         let mut context = in_session(&caller, session.as_deref());
-        let reply = post(&worker, &mut context, call.into_bytes()).await;
-        response(&worker, &context, reply).await
+        let (reply, request) = post(&worker, &mut context, call.into_bytes()).await;
+        Ok((response(&worker, &context, reply).await?, request))
     };
     let answered = timeout_at(deadline, Box::pin(exchange)).await;
     if let Some(session) = session {
@@ -98,10 +101,12 @@ async fn post(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
     message: Vec<u8>,
-) -> Response<ResponseBody> {
+) -> (Response<ResponseBody>, RequestId) {
     account::bind(context);
     let recorder = Recorder::begin(&worker.shared, context, &Method::POST).await;
-    merge::run(worker, context, Request::Message(message.into()), recorder).await
+    let request = recorder.request();
+    let reply = merge::run(worker, context, Request::Message(message.into()), recorder).await;
+    (reply, request)
 }
 
 async fn response(

@@ -18,7 +18,7 @@ use crate::{
 use maud::{Markup, html};
 use proto::admin::{
     Binding, GetGrant,
-    editor::{CallAsGrant, GetPolicy, TryCall},
+    editor::{CallAsGrant, Called, GetPolicy, TryCall},
     servers::GetTools,
 };
 use serde_json::Value;
@@ -201,10 +201,10 @@ impl TrialCall<'_> {
             server: self.binding.server.clone(),
             tool: self.public_name.to_owned(),
         };
-        let text = visit
-            .call_with(request, self.arguments.clone())
-            .await?
-            .response;
+        let Called {
+            response: text,
+            request,
+        } = visit.call_with(request, self.arguments.clone()).await?;
         let response: Value = serde_json::from_str(&text).unwrap_or_default();
         let result = response.get("result").map_or(
             ToolResult {
@@ -214,16 +214,54 @@ impl TrialCall<'_> {
             ToolResult::of,
         );
         let shown: String = result.text.chars().take(RESULT_CHARS).collect();
+        let tone = if result.is_error {
+            Tone::Bad
+        } else {
+            Tone::Good
+        };
         Ok(html! {
-            @if result.is_error {
-                (ui::notice(Tone::Bad, html! {
-                    "The result is an error. " a href=(activity::url(visit, "grant", self.grant)) { "The grant's activity" }
-                    " shows whether the gateway denied the call, or sent it to the server."
-                }))
-            } @else {
-                (ui::notice(Tone::Good, html! { "The tool has run." }))
-            }
+            (ui::notice(tone, html! {
+                (outcome(&response, &request)) " "
+                a href=(activity::url(visit, "request", &request)) { "See its record" }
+            }))
             (ui::code("result", if shown.len() < result.text.len() { "The beginning of what the agent gets" } else { "What the agent gets" }, &shown))
         })
+    }
+}
+
+/// What has become of the request with this id, by its response.
+fn outcome(response: &Value, request: &str) -> String {
+    let result = &response["result"];
+    let denial = &result["_meta"]["dev.tollgate/denial"];
+    let text = |name: &str| denial[name].as_str().unwrap_or_default();
+    // A server can send what looks like a denial, but it does not know the request's id.
+    if denial["requestId"] == request {
+        let reason = reasons::sentence(text("code"), text("rule"));
+        return format!("The gateway has denied the call, so the tool has not run. {reason}");
+    }
+    let sentence = match result {
+        Value::Null => "The call has failed without a result. The tool may have run.",
+        _ if result["isError"] == true => {
+            "The call was sent to the server, and its result is an error."
+        }
+        _ => "The tool has run.",
+    };
+    sentence.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_denial_is_told_from_an_error_even_if_a_server_imitates_one() {
+        let denial = json!({ "code": "limit", "requestId": "a1" });
+        let denied =
+            json!({ "result": { "isError": true, "_meta": { "dev.tollgate/denial": denial } } });
+        assert!(outcome(&denied, "a1").ends_with("has not run. It would exceed a limit."));
+        assert!(outcome(&denied, "b2").contains("was sent to the server"));
+        assert!(outcome(&json!({ "error": { "code": -32603 } }), "a1").contains("may have run"));
+        assert_eq!(outcome(&json!({ "result": {} }), "a1"), "The tool has run.");
     }
 }

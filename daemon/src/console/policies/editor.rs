@@ -46,6 +46,18 @@ impl Surroundings {
         self.saved.as_ref().map_or("", |saved| &saved.document)
     }
 
+    /// The file into which a changed text has to be copied.
+    pub(super) fn file(&self) -> maud::Markup {
+        match self
+            .saved
+            .as_ref()
+            .and_then(|saved| saved.policy.file.as_ref())
+        {
+            Some(file) => maud::html! { code { (crate::console::ui::text(file)) } },
+            None => maud::html! { "its file" },
+        }
+    }
+
     pub(super) fn is_from_file(&self) -> bool {
         self.saved
             .as_ref()

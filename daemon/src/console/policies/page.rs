@@ -166,7 +166,7 @@ fn notices(visit: &Visit, work: &Work, around: &Surroundings) -> Markup {
         @if let Some((tone, sentence)) = &work.outcome { (ui::notice(*tone, ui::message(sentence))) }
         @if around.is_from_file() {
             (ui::notice(Tone::Plain, html! {
-                "This policy is from the gateway's files, and cannot be saved here. Try changes, then copy the text into its file."
+                "This policy is from the gateway's files, and cannot be saved here. Try changes, then copy the text into " (around.file()) "."
             }))
         } @else if !visit.may::<Put>() {
             (ui::notice(Tone::Plain, html! { "You can try changes here. Saving them needs the role admin." }))

@@ -115,7 +115,7 @@ pub(super) async fn answer(
                 button.button name="do" value="update" { (Icon::Back) "Back to the editor" }
                 span.push {}
                 @if around.is_from_file() {
-                    span.muted { "Copy the text into the policy's file." }
+                    span.muted { "Copy the text into " (around.file()) "." }
                     (ui::copy_button("changed-text"))
                 } @else if visit.may::<Put>() {
                     button.button.primary name="do" value="save" { (Icon::Check) "Save policy" }

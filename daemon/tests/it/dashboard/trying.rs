@@ -56,7 +56,12 @@ fn only_an_admins_second_click_runs_the_call_and_it_counts() {
     assert_eq!(server.recorder().count("echo"), 0);
 
     assert!(between(&attempt(&tab, "hello", send), r#"id="result">"#, "<").contains("hello"));
-    assert!(attempt(&tab, "hello", send).contains("The result is an error"));
+    let denied = attempt(&tab, "hello", send);
+    assert!(denied.contains("so the tool has not run. It would exceed a limit."));
+    let request = between(&denied, "activity?request=", "\"");
+    admins.gate.audit(1, |line| {
+        line["request"] == request && line["code"] == "limit"
+    });
     assert_eq!(server.recorder().count("echo"), 1);
     admins.gate.audit(2, |line| {
         line["action"] == "grant.call" && line["by"] == "ana"
