@@ -18,10 +18,14 @@ mod layers;
 mod manifests;
 #[path = "tidy/markdown.rs"]
 mod markdown;
+#[path = "tidy/openapi.rs"]
+mod openapi;
 #[path = "tidy/pages.rs"]
 mod pages;
 #[path = "tidy/reference.rs"]
 mod reference;
+#[path = "tidy/schemas.rs"]
+mod schemas;
 #[path = "tidy/surface.rs"]
 mod surface;
 #[path = "tidy/systems.rs"]

@@ -71,7 +71,7 @@ macro_rules! calls {
             type Reply = $reply;
         })+
 
-        /// Every route but [`METRICS`] and [`OPENAPI`]. The router, the reference page and the list of the public surface read it.
+        /// Every route but [`METRICS`] and [`OPENAPI`]. The OpenAPI document, the reference page and the list of the public surface are made from it.
         pub const ROUTES: &[Route] = &[$(Route {
             form: Form::$form,
             path: $path,
@@ -80,6 +80,9 @@ macro_rules! calls {
             request: <$request as JsonSchema>::json_schema,
             reply: SchemaGenerator::subschema_for::<$reply>,
         }),+];
+
+        /// The router reads this part of [`ROUTES`], so that the program is linked without the code of the schemas.
+        const FORMS: &[(&str, Form)] = &[$(($path, Form::$form)),+];
     };
 }
 
@@ -232,8 +235,8 @@ calls! {
 
 /// How requests to a path are sent; `None`: there is no such path.
 pub fn form(path: &str) -> Option<Form> {
-    let route = ROUTES.iter().find(|route| route.path == path);
-    let form = route.map(|route| route.form);
+    let route = FORMS.iter().find(|(known, _)| *known == path);
+    let form = route.map(|(_, form)| *form);
     form.or([METRICS, OPENAPI].contains(&path).then_some(Form::Get))
 }
 

@@ -113,7 +113,8 @@ pub async fn call_at<C: AdminCall>(
     };
     let (target, body) = encode(request, document).map_err(|error| unreadable(&error))?;
     let reply = Box::pin(reply_to(to, C::FORM, C::PATH, &target, body)).await?;
-    serde_json::from_value(reply).map_err(|error| unknown_reply(to, &error))
+    // Other nodes' replies are read from bytes too, so each type needs only one parser.
+    serde_json::from_slice(reply.to_string().as_bytes()).map_err(|error| unknown_reply(to, &error))
 }
 
 fn unknown_reply(from: AdminAddress<'_>, error: &serde_json::Error) -> ClientError {

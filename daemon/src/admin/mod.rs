@@ -59,6 +59,7 @@ pub use error::AdminError;
 pub use figures::FleetFigures;
 pub use guard::Caller;
 pub use listen::Listeners;
+pub(crate) use openapi::DOCUMENT as OPENAPI_DOCUMENT;
 pub use openapi::openapi;
 pub use remote::RemoteAdmin;
 pub use routes::Handler;

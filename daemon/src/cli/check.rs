@@ -7,18 +7,18 @@ mod trial;
 
 use self::cluster::ClusterResources;
 use self::findings::Findings;
+use super::schema::{self, SchemaFile};
 use crate::{
     bounds::Bounds,
-    config::{self, FileProblem, PolicyDocument, raw},
+    config::{self, FileProblem, PolicyDocument},
     file,
     view::{State, View},
 };
 use anyhow::{Context, anyhow, bail, ensure};
 use proto::{
     doc::{self, Node, Problem, Value, suggest},
-    policy::{Dialect, dialect, report},
+    policy::{dialect, report},
 };
-use schemars::Schema;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -186,7 +186,11 @@ fn kind_by_keys(node: &Node) -> Document {
     if matches!(node.value, Value::List(_)) {
         return Document::Grants;
     }
-    let near = |schemas: &[Schema]| {
+    let near = |files: &[SchemaFile]| {
+        let schemas = files
+            .iter()
+            .map(|(_, text)| serde_json::from_slice(text.as_bytes()));
+        let schemas: Vec<serde_json::Value> = schemas.flatten().collect();
         let properties = schemas.iter().filter_map(|schema| schema.get("properties"));
         let known = properties.filter_map(serde_json::Value::as_object);
         let known: Vec<_> = known.flat_map(|keys| keys.keys()).collect();
@@ -194,8 +198,8 @@ fn kind_by_keys(node: &Node) -> Document {
         keys.filter(|entry| suggest(&entry.key, known.iter().map(|key| &***key)).is_some())
             .count()
     };
-    let sections = near(&[schemars::schema_for!(raw::Config)]);
-    let policy = near(&Dialect::ALL.map(dialect::schema));
+    let sections = near(&[schema::CONFIG]);
+    let policy = near(&schema::DIALECTS);
     // The catalogue's pages also print tools without the `tools:` around them.
     let of_tools = ["rules", "limits", "require", "deny_if"];
     let fragment = node.entries().iter().any(|entry| {
