@@ -191,7 +191,7 @@ fn an_admin_reads_why_a_command_does_not_start_but_none_of_its_secrets() {
         says(&office.gate, &["server", "test", "s"], 1, &[written]);
     }
     says(&office.gate, &["tools", "s"], 1, &["set REGION"]);
-    let said = told(&office.run(AdminRole::Operator, &["server", "test", "s"]));
+    let said = told(&office.run(AdminRole::Operator, &["tools", "s"]));
     assert!(
         said.contains("The gateway's log has") && !said.contains("REGION"),
         "{said}"
