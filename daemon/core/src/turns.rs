@@ -3,6 +3,9 @@
 //! The scheduler runs every task that is ready before it asks the kernel for more. A grant with a thousand connections, or with
 //! megabytes to read, would make each such round long. So its work takes a [`Turn`] first. In each round a task of the thread
 //! lets [`ROUND_UNITS`] of every grant's waiting work go on. Nothing sleeps: on an idle thread the rounds follow at once.
+//!
+//! A grant's work goes on in the order of its [`Place`]s. A body keeps one place for all its pieces, so that a grant's large
+//! bodies are completed one after the other. If they alternated, they would all reach their server at the same moment.
 
 mod aside;
 
@@ -11,7 +14,7 @@ pub use aside::{ASIDE_BYTES, aside};
 use crate::tasks::spawn;
 use proto::id::GrantId;
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::{HashMap, VecDeque},
 };
 use tokio::sync::oneshot;
@@ -24,11 +27,25 @@ pub const CALLS_UNQUEUED: usize = 64;
 
 /// Ready when its work may go on. It holds nothing, so one that is dropped or never polled delays nobody.
 pub type Turn = oneshot::Receiver<()>;
-type Queue = VecDeque<(usize, oneshot::Sender<()>)>;
+/// Places, units and the senders of turns, ordered by place.
+type Queue = VecDeque<(Place, usize, oneshot::Sender<()>)>;
+
+/// A position in the queues of this thread. Work that has stood in line for longer has a lower one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place(u64);
+
+impl Place {
+    /// The place behind all others.
+    pub fn last() -> Self {
+        PLACES.set(PLACES.get() + 1);
+        Self(PLACES.get())
+    }
+}
 
 thread_local! {
     /// It is not empty exactly while the task that hands out turns runs.
     static WAITING: RefCell<HashMap<GrantId, Queue>> = RefCell::default();
+    static PLACES: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Whether work on so many bytes needs a turn.
@@ -39,13 +56,18 @@ pub fn is_much(bytes: usize) -> bool {
 
 #[cold]
 pub fn take(grant: &GrantId, bytes: usize) -> Turn {
+    take_at(Place::last(), grant, bytes)
+}
+
+/// A turn for the next piece of work that has a bounded size, and so cannot keep its place for ever.
+#[cold]
+pub fn take_at(place: Place, grant: &GrantId, bytes: usize) -> Turn {
     let (sender, turn) = oneshot::channel();
     let is_first = WAITING.with_borrow_mut(|waiting| {
         let is_first = waiting.is_empty();
-        waiting
-            .entry(grant.clone())
-            .or_default()
-            .push_back((1 + bytes / UNIT_BYTES, sender));
+        let queue = waiting.entry(grant.clone()).or_default();
+        let index = queue.partition_point(|(other, ..)| *other < place);
+        queue.insert(index, (place, 1 + bytes / UNIT_BYTES, sender));
         is_first
     });
     if is_first {
@@ -66,7 +88,7 @@ async fn hand_out() {
 fn release(queue: &mut Queue) -> bool {
     let mut released = 0;
     while released < ROUND_UNITS
-        && let Some((units, sender)) = queue.pop_front()
+        && let Some((_, units, sender)) = queue.pop_front()
     {
         released += sender.send(()).map_or(0, |()| units);
     }

@@ -125,6 +125,7 @@ where
 {
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
+    let mut place = None;
     while let Some(frame) = incoming.frame().await {
         let frame = frame.map_err(|_| error::BODY_CUT.reply(None))?;
         let Ok(data) = frame.into_data() else {
@@ -151,7 +152,8 @@ where
         rest.extend_from_slice(&data);
         // The runtime would let a fast sender go on for megabytes, while the calls of others wait.
         if length > UNCOUNTED_BYTES && !incoming.is_end_stream() {
-            let turn = turns::take(grant, data.len());
+            let place = *place.get_or_insert_with(turns::Place::last);
+            let turn = turns::take_at(place, grant, data.len());
             drop(data);
             let _ = turn.await;
         }
@@ -202,5 +204,26 @@ mod tests {
             reading.await.ok().map(|(body, _)| body.len()),
             Some(1 << 20)
         );
+    }
+
+    #[tokio::test]
+    async fn the_large_bodies_of_a_grant_are_completed_one_after_the_other() {
+        let reads = std::cell::RefCell::new(Vec::new());
+        let grant = proto::id::GrantId::new("agent");
+        let (share, bounds) = (ByteBudget::default().share(&grant), Bounds::default());
+        let read = async |name: char| {
+            let frames = stream::iter(0..5).map(|_| {
+                reads.borrow_mut().push(name);
+                Ok::<_, Infallible>(hyper::body::Frame::data(Bytes::from(vec![b' '; 64 << 10])))
+            });
+            let mut body = http_body_util::StreamBody::new(frames);
+            assert!(
+                collect(&mut body, 5 << 16, share.hold(), &bounds, &grant)
+                    .await
+                    .is_ok()
+            );
+        };
+        futures_util::future::join(read('a'), read('b')).await;
+        assert_eq!(String::from_iter(reads.take()), "aabbaaabbb");
     }
 }
