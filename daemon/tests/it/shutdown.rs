@@ -47,6 +47,26 @@ fn a_drain_finishes_what_is_in_flight_and_exits_0() {
     assert_eq!(gate.audit(2, |line| line["tool"].is_string()).len(), 2);
 }
 
+#[test]
+fn a_call_that_outlasts_the_drain_is_recorded_as_cut() {
+    let (upstream, token) = (upstream(), new_token());
+    let more = "bounds:\n  drain_delay: 10ms\n  drain_timeout: 100ms\n";
+    let mut gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": "slow", "arguments": { "ms": 60_000 } } });
+    let mut waiting = open(gate.address);
+    let request = client.bytes("POST", &[], call.to_string().as_bytes());
+    waiting.write_all(&request).unwrap();
+    eventually("it runs", || upstream.recorder().count("slow") == 1);
+    gate.signal(Signal::TERM);
+    assert_eq!(gate.wait(), Some(0));
+    let lines = gate.audit(1, |line| {
+        line["tool"] == "slow" && line["event"] == "request"
+    });
+    assert_eq!(lines[0]["end"], "cut", "{lines:?}");
+}
+
 /// Whether the gateway's address refuses connections, which tells a load balancer that it may try another node.
 fn refuses(gate: &Gate) -> bool {
     match TcpStream::connect_timeout(&gate.address, PATIENCE) {

@@ -12,9 +12,10 @@ use crate::{
     audit::{Audit, AuditPermit},
     bounds::Bound,
     clock,
+    drain::Phase,
     heap::{boxed, rarely},
     limiter::{Charged, Reservation},
-    metrics::{HTTP_ERROR, Metrics, ServerMetrics},
+    metrics::{HTTP_ERROR, ServerMetrics},
     sessions::Session,
     spans::Trace,
     view::ALL_SERVERS,
@@ -35,7 +36,6 @@ use std::{rc::Rc, sync::Arc};
 
 /// The record of one request in the making. Dropping it writes it: there is no other way to write one, and none not to.
 /// Boxed, since every stage hands it to the next: moved by value it would be copied each time.
-#[derive(Debug)]
 pub struct Recorder {
     record: Record,
     /// Another node records it.
@@ -43,7 +43,7 @@ pub struct Recorder {
     permit: Option<AuditPermit>,
     /// For a record that gets its permit at its end.
     late: Option<Audit>,
-    metrics: Arc<Metrics>,
+    shared: Arc<SharedState>,
     server: Arc<ServerMetrics>,
     arrived: Now,
     /// The boot clock as it was read last, nanoseconds.
@@ -64,7 +64,7 @@ pub struct Recorder {
 impl Recorder {
     /// Begins a record, with a permit of the audit trail if one is to be had in time.
     pub async fn begin(
-        shared: &SharedState,
+        shared: &Arc<SharedState>,
         context: &mut RequestContext,
         verb: &Method,
     ) -> Box<Self> {
@@ -124,7 +124,7 @@ impl Recorder {
             is_passed_on: false,
             permit,
             late: None,
-            metrics: shared.metrics.clone(),
+            shared: shared.clone(),
             server: caller.metrics.clone(),
             arrived,
             read_ns: arrived.boot_ns,
@@ -365,7 +365,8 @@ impl Recorder {
     fn refused_by(&self, bound: Bound) {
         let server = Some(&*self.record.server).filter(|server| *server != ALL_SERVERS);
         let grant = Some(&*self.record.grant);
-        self.metrics
+        self.shared
+            .metrics
             .bounds
             .note(bound, grant, server, clock::now().unix_ms);
     }
@@ -456,9 +457,18 @@ impl Recorder {
     }
     /// The client left before the reply was over. What it waited for ends here, whatever the server still does.
     pub fn client_left(&mut self) {
+        if self.is_cut_by_drain() {
+            return self.cut();
+        }
         let now_ns = clock::boot_ns();
         self.left_ns.get_or_insert(now_ns);
         self.record.end = "cancelled";
+    }
+    /// The end of a drain drops every connection, which to the stages looks as if its client had left.
+    #[cold]
+    fn is_cut_by_drain(&self) -> bool {
+        let is_awaited = self.forwarded && self.left_ns.is_none();
+        is_awaited && self.report.is_none() && self.shared.drain.phase() == Phase::Ended
     }
     /// The gateway ended the reply before its answer: a drain, a session or a grant that is over.
     pub fn cut(&mut self) {

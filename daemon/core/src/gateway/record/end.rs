@@ -40,6 +40,9 @@ impl Drop for Recorder {
         if let Some(status @ 404..) = self.record.upstream_status {
             self.relayed_error(status);
         }
+        if self.record.end == "cancelled" && self.is_cut_by_drain() {
+            self.cut();
+        }
         let record = &mut self.record;
         let has_no_response = || {
             self.forwarded
@@ -61,7 +64,8 @@ impl Drop for Recorder {
             self.server.call_ended();
         }
         if let Some(relayed_ns) = self.relayed_ns {
-            self.metrics
+            self.shared
+                .metrics
                 .stage(Stage::Relay, now_ns.saturating_sub(relayed_ns));
         }
         if let Some(notes) = &record.notes {
