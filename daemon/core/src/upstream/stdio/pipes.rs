@@ -11,6 +11,7 @@ use proto::{
     scan::{self, lines::LineSplitter},
 };
 use std::{
+    cmp::Reverse,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -75,7 +76,7 @@ pub struct Source {
     pub pid: u32,
     pub counters: Arc<Counters>,
     pub metrics: Arc<Metrics>,
-    /// The values of the variables that were given to it: never logged.
+    /// See [`secrets`].
     pub secrets: Arc<[String]>,
 }
 
@@ -106,6 +107,17 @@ impl Source {
         }
         text
     }
+}
+
+/// What is never logged of a child's variables, the longest first: each line and each word of their values. Output is
+/// logged line by line, so a private key never appears whole, and a token may appear without the `Bearer` before it.
+pub fn secrets(env: &[(String, String)]) -> Arc<[String]> {
+    let values = env.iter().map(|(_, value)| value.as_str());
+    let parts = values.flat_map(|value| value.lines().chain(value.split_whitespace()));
+    let mut secrets = Vec::from_iter(parts.filter(|part| part.len() >= SECRET_BYTES_MIN));
+    secrets.sort_unstable_by_key(|secret| (Reverse(secret.len()), *secret));
+    secrets.dedup();
+    secrets.into_iter().map(str::to_owned).collect()
 }
 
 /// Where a text that was cut off ends in the beginning of `secret`.
@@ -187,13 +199,18 @@ pub async fn log(mut pipe: impl AsyncRead + Unpin, router: Arc<Router>, source: 
     let mut lines = LineSplitter::new(STDERR_LINE_BYTES);
     let mut rate = Rate::default();
     let mut buffer = vec![0; STDERR_LINE_BYTES];
+    let mut last_unsaid = None;
     let mut say = |line: String| {
         if !router.answered.load(Ordering::Relaxed) {
             startup_output.push(source.pid, &line);
         }
-        if let Some(unsaid) = rate.allow(STDERR_LOGGED_SECOND, Instant::now()) {
-            tracing::info!(server = %source.server, pid = source.pid, line, unsaid, "stderr");
-        }
+        last_unsaid = match rate.allow(STDERR_LOGGED_SECOND, Instant::now()) {
+            Some(unsaid) => {
+                log_line(&source, &line, unsaid);
+                None
+            }
+            None => Some(line),
+        };
     };
     while let Some(got) = chunk(&mut pipe, &mut buffer).await {
         let split = lines.push(got, |line| say(source.excerpt(line, STDERR_LINE_BYTES)));
@@ -205,9 +222,19 @@ pub async fn log(mut pipe: impl AsyncRead + Unpin, router: Arc<Router>, source: 
     if !lines.rest().is_empty() {
         say(source.excerpt(lines.rest(), STDERR_LINE_BYTES));
     }
+    // However much came before it, the last line is likely to be the reason for the end.
+    if let Some(line) = last_unsaid {
+        log_line(&source, &line, rate.unsaid - 1);
+    }
     startup_output.end(source.pid);
 }
 
+fn log_line(source: &Source, line: &str, unsaid: u64) {
+    tracing::info!(server = %source.server, pid = source.pid, line, unsaid, "stderr");
+}
+
+/// Values shorter than this are too common to be taken out of the log, and too short to be secrets.
+const SECRET_BYTES_MIN: usize = 8;
 const READ_BYTES: usize = 64 << 10;
 const EXCERPT_BYTES: usize = 200;
 /// Skipped lines of one process that are logged in a second; the rest is a number.
@@ -268,6 +295,26 @@ mod tests {
             ("é", 1, "\u{fffd}…"),
         ] {
             assert_eq!(source.excerpt(line.as_bytes(), bytes_max), shown);
+        }
+    }
+
+    #[test]
+    fn no_line_of_a_key_is_shown_nor_a_token_without_its_scheme() {
+        let env = [
+            "BEGIN\r\nfirst-half\r\nsecond-half\r\n",
+            "Bearer s3cret-token",
+        ];
+        let source = Source {
+            secrets: secrets(&env.map(|value| (String::new(), value.to_owned()))),
+            ..source(&[])
+        };
+        for line in [
+            "first-half",
+            "second-half",
+            "s3cret-token",
+            "Bearer s3cret-token",
+        ] {
+            assert_eq!(source.excerpt(line.as_bytes(), 100), "***");
         }
     }
 

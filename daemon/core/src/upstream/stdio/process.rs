@@ -56,13 +56,7 @@ impl Process {
             pid: group.pid(),
             counters: permit.counters().clone(),
             metrics: permit.metrics().clone(),
-            secrets: target
-                .env
-                .iter()
-                .map(|(_, value)| value)
-                .filter(|value| value.len() >= SECRET_BYTES_MIN)
-                .cloned()
-                .collect(),
+            secrets: pipes::secrets(&target.env),
         };
         let (channel, queue) = Channel::new(permit.counters().undelivered.clone(), bounds);
         let router = channel.router.clone();
@@ -146,6 +140,3 @@ impl Process {
         self.end.send_replace(true);
     }
 }
-
-/// Values shorter than this are too common to be taken out of the log, and too short to be secrets.
-const SECRET_BYTES_MIN: usize = 8;
