@@ -162,6 +162,7 @@ pub(super) async fn test(
     };
     if document.trim_ascii().is_empty() {
         let server = find(&view, &request.name)?;
+        state.servers.stdio.end_pause(&server.name);
         let listed = listed(state, &view, server, Some(Duration::ZERO)).await;
         return Ok(explained(state, caller, server, tested(listed)).await);
     }
@@ -169,6 +170,7 @@ pub(super) async fn test(
     let attempt = async {
         let server = read(state, &request.name, document).await;
         let server = Arc::new(server.map_err(ChangeError::refused)?);
+        state.servers.stdio.end_pause(&server.name);
         let described = describe(server.clone(), context(state, &view)).await;
         let described = described.map_err(|error| error.advice.into());
         Ok(ChangeResult::plain(

@@ -66,7 +66,7 @@ impl Office {
     }
 
     /// Runs a command as the person with this role.
-    pub fn run(&self, role: AdminRole, arguments: &[&str]) -> Output {
+    fn run(&self, role: AdminRole, arguments: &[&str]) -> Output {
         let (file, url) = (self.gate.path("token"), format!("http://{}", self.address));
         std::fs::write(&file, format!("{}\r\n", self.tokens[role as usize].text)).unwrap();
         let file = file.to_str().unwrap();

@@ -186,16 +186,58 @@ fn an_admin_reads_why_a_command_does_not_start_but_none_of_its_secrets() {
         json!({ "command": "sh", "args": ["-c", script], "env": { "KEY": new_token().text } });
     let office = Office::start(&format!("servers: {{ s: {server} }}\n"));
     let written = "It wrote to standard error: no account for ***\u{fffd}[2J set REGION";
-    // The second test comes while the command has to pause.
+    // The second test comes while the command has to pause, and starts it all the same.
     for _ in 0..2 {
         says(&office.gate, &["server", "test", "s"], 1, &[written]);
     }
+    eventually("both tests have started it", || {
+        office
+            .gate
+            .log()
+            .matches("started a server process")
+            .count()
+            == 2
+    });
     says(&office.gate, &["tools", "s"], 1, &["set REGION"]);
-    let said = told(&office.run(AdminRole::Operator, &["tools", "s"]));
+    let target = format!("{}?server=s", <GetTools as proto::admin::AdminCall>::PATH);
+    let said = office.send(AdminRole::Operator, "GET", &target, "").text();
     assert!(
         said.contains("The gateway's log has") && !said.contains("REGION"),
         "{said}"
     );
+}
+
+#[test]
+fn the_last_of_many_lines_of_a_failing_command_is_shown() {
+    let script = "seq 5000 >&2; echo the reason >&2; exec 2>&-; sleep 0.2";
+    let said = told(&tollgate(&["tools", "--", "sh", "-c", script]));
+    assert!(
+        said.contains("the reason") && said.lines().count() < 1_000,
+        "{said}"
+    );
+}
+
+#[test]
+fn a_session_that_ends_during_a_call_is_no_failure_of_its_command() {
+    let token = new_token();
+    let gate = Gate::start(&config(&json!({ "s": command() }), &json!({}), &[&token]));
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    std::thread::scope(|scope| {
+        let call = scope.spawn(|| client.legacy_call("slow", json!({ "ms": 60_000 })));
+        eventually("it runs", || {
+            let sessions = admin(&gate, &proto::admin::GetSessions {})
+                .unwrap()
+                .sessions;
+            sessions.iter().any(|session| session.in_flight > 0)
+        });
+        assert!(client.request("DELETE", &[], b"").status < 300);
+        let text = call.join().unwrap().text();
+        assert!(text.contains("ended before the answer"), "{text}");
+    });
+    let lines = gate.audit(1, |line| line["tool"] == "slow");
+    assert_ne!(lines[0]["side"], "upstream", "{lines:?}");
+    assert_eq!(health(&gate, "s").last_error, None);
 }
 
 #[test]

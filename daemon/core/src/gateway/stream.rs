@@ -320,7 +320,7 @@ impl Relay {
         let terms = &mut self.exchange.terms;
         let chunk = match chunk {
             Some(Ok(chunk)) => chunk,
-            Some(Err(error)) => return Err(End::Failed(error.kind.label(), "cut", error.detail)),
+            Some(Err(error)) => return Err(End::of_error(terms, error)),
             None => {
                 // What is left in the splitter is no event (WHATWG HTML, "Server-sent events").
                 let answered = terms.answered || terms.resumable;

@@ -341,6 +341,8 @@ pub enum ErrorKind {
     Descriptors,
     /// The server does not know the session (HTTP 404; the process has ended).
     SessionGone,
+    /// The gateway has ended the session, with its grant for example, while the call ran.
+    SessionEnded,
     /// The server answered a redirect to another origin, which is not followed.
     Redirect,
     /// The session has a request in flight with the same id.
@@ -369,6 +371,7 @@ impl ErrorKind {
             ErrorKind::Protocol | ErrorKind::OtherTransport => "upstream_protocol",
             ErrorKind::Overloaded | ErrorKind::Descriptors => "overloaded",
             ErrorKind::SessionGone => "session_gone",
+            ErrorKind::SessionEnded => "session_ended",
             ErrorKind::Redirect => "upstream_redirect",
             ErrorKind::DuplicateId => "duplicate_id",
             ErrorKind::Credentials | ErrorKind::OAuth => "upstream_credentials",

@@ -84,7 +84,9 @@ impl SseSession {
 
     pub fn end(&self) {
         self.task.abort();
-        self.channel.router.close("the session was ended");
+        self.channel
+            .router
+            .close_as(ErrorKind::SessionEnded, "the session was ended");
     }
 }
 

@@ -1,6 +1,9 @@
 //! How an event stream has ended.
 
-use crate::gateway::{error, exchange::Terms};
+use crate::{
+    gateway::{error, exchange::Terms},
+    upstream::{Error, ErrorKind},
+};
 
 pub(super) enum End {
     Complete,
@@ -24,6 +27,13 @@ impl End {
         match terms.kind.is_endless() || terms.answered || terms.id.is_none() {
             true => Self::Complete,
             false => self,
+        }
+    }
+    /// A session that the gateway has ended is no failure of its server.
+    pub(super) fn of_error(terms: &Terms, error: Error) -> Self {
+        match error.kind == ErrorKind::SessionEnded {
+            true => Self::early(terms, error::SESSION_ENDED.message),
+            false => Self::Failed(error.kind.label(), "cut", error.detail),
         }
     }
     pub(super) fn too_late() -> Self {

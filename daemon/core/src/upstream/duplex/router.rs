@@ -483,6 +483,11 @@ impl Router {
 
     /// Ends everything in flight: nothing more will come.
     pub fn close(&self, reason: &str) {
+        self.close_as(ErrorKind::Protocol, reason);
+    }
+
+    /// Like [`Self::close`], with the kind of error that the calls in flight get.
+    pub fn close_as(&self, kind: ErrorKind, reason: &str) {
         self.shut(reason);
         let mut state = lock(&self.state);
         let calls: Vec<PendingCall> = state.calls.drain().map(|(_, call)| call).collect();
@@ -493,7 +498,7 @@ impl Router {
         for call in calls {
             let unsent = call.line.withdraw();
             call.end(Error {
-                kind: ErrorKind::Protocol,
+                kind,
                 unsent,
                 detail: format!("the process ended: {reason}"),
             });

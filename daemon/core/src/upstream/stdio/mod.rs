@@ -166,6 +166,13 @@ impl Pool {
         })
     }
 
+    /// Lets a command that keeps dying be started at once, because somebody may have repaired it.
+    pub fn end_pause(&self, server: &ServerName) {
+        if let Some(server) = lock(&self.0.servers).get_mut(server) {
+            server.backoff = Backoff::default();
+        }
+    }
+
     /// Processes of all servers, those that are being ended included.
     pub fn processes(&self) -> usize {
         self.0.processes.in_use()

@@ -4,7 +4,10 @@ use super::{
     END_GRACE, ProcessPermit, Run,
     pipes::{Source, WriteError},
 };
-use crate::{spawner::ProcessGroup, upstream::duplex::Router};
+use crate::{
+    spawner::ProcessGroup,
+    upstream::{ErrorKind, duplex::Router},
+};
 use rustix::process::Signal;
 use std::{
     fmt,
@@ -103,7 +106,9 @@ pub async fn supervise(mut s: Supervised) {
     let reason = cause.to_string();
     s.router.shut(&reason);
     s.phase.send_replace(Phase::Ending);
-    if !cause.leaves_replies() {
+    if cause.is_ours() {
+        s.router.close_as(ErrorKind::SessionEnded, &reason);
+    } else if !cause.leaves_replies() {
         s.router.close(&reason);
     }
     if !written {
