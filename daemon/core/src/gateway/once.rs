@@ -14,7 +14,7 @@ use crate::{http_io::Response, tasks::spawn_local, upstream::Upstreams, view::Cr
 use futures_util::future::LocalBoxFuture;
 use http::Method;
 use proto::{grant::TokenHash, http1::FieldName, id::RequestId, mcp};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{rc::Rc, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
@@ -25,7 +25,7 @@ const ID: &str = "1";
 /// A JSON-RPC response, and the id that its request has in the audit trail.
 type Answer = (Vec<u8>, RequestId);
 
-/// Returns the response to a `tools/call` with these `params`, or the error with which the session was refused.
+/// Returns the response to a `tools/call` with these `params`, or why there is none.
 ///
 /// The box keeps the caller's crate from compiling the stages a second time.
 pub fn call_once(
@@ -56,7 +56,7 @@ async fn call_in_own_session(
     let exchange = async {
         let greeting = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": {}, "clientInfo": mcp::own_info() });
         let mut context = in_session(&caller, None);
-        let (reply, request) = post(
+        let (reply, _) = post(
             &worker,
             &mut context,
             mcp::request(ID, "initialize", &greeting),
@@ -66,9 +66,17 @@ async fn call_in_own_session(
             .headers
             .get(FieldName::McpSessionId)
             .map(str::to_owned);
-        let greeted = response(&worker, &context, reply).await?;
+        let unsent =
+            |why: &str| format!("the call was not sent, because no session could be opened: {why}");
+        let greeted = response(&worker, &context, reply).await;
+        let greeted = greeted.map_err(|why| unsent(&why))?;
         if session.is_none() {
-            return Ok((greeted, request));
+            let refusal: Value = serde_json::from_slice(&greeted).unwrap_or_default();
+            return Err(unsent(
+                refusal["error"]["message"]
+                    .as_str()
+                    .unwrap_or("it was refused"),
+            ));
         }
         let initialized = mcp::notification("notifications/initialized", &json!({}));
         post(

@@ -235,14 +235,22 @@ fn outcome(response: &Value, request: &str) -> String {
     let denial = &result["_meta"]["dev.tollgate/denial"];
     let text = |name: &str| denial[name].as_str().unwrap_or_default();
     // A server can send what looks like a denial, but it does not know the request's id.
-    if denial["requestId"] == request {
-        let reason = reasons::sentence(text("code"), text("rule"));
-        return format!("The gateway has denied the call, so the tool has not run. {reason}");
-    }
+    let is_own = denial["requestId"] == request;
     let sentence = match result {
+        // Only the reply to a call that was cut has a stop without its target as the rule.
+        _ if is_own && text("rule") == "(stop)" => {
+            "A stop has ended the call. The tool may have run."
+        }
+        _ if is_own && text("code") == "approval" => {
+            "The call was not approved, so the tool has not run."
+        }
+        _ if is_own => {
+            let reason = reasons::sentence(text("code"), text("rule"));
+            return format!("The gateway has denied the call, so the tool has not run. {reason}");
+        }
         Value::Null => "The call has failed without a result. The tool may have run.",
         _ if result["isError"] == true => {
-            "The call was sent to the server, and its result is an error."
+            "The call was sent to the server, and the agent gets an error."
         }
         _ => "The tool has run.",
     };

@@ -73,6 +73,40 @@ fn only_an_admins_second_click_runs_the_call_and_it_counts() {
 }
 
 #[test]
+fn a_call_that_a_stop_cuts_may_have_run_and_one_without_a_session_has_not() {
+    let server = upstream();
+    let (office, tab) = office("admin", &server);
+    office.gate.rewrite(
+        &office
+            .config
+            .replace(r#""default":"deny""#, r#""default":"allow""#),
+    );
+    crate::withdrawn::reload(&office.gate);
+    let slow = |send: &str| {
+        let call = [("name", "g"), ("server", "s"), ("tool", "slow")];
+        tab.submit(
+            "grants/try",
+            &[&call[..], &[("others", r#"{"ms":40000}"#), ("send", send)]].concat(),
+        )
+    };
+    let decided = slow("");
+    let send = between(&decided, r#"name="send" value=""#, "\"");
+    std::thread::scope(|scope| {
+        let page = scope.spawn(|| slow(send));
+        eventually("it runs", || server.recorder().count("slow") == 1);
+        let stop = ["stop", "server", "s", "--reason", "a test", "--cut"];
+        assert!(crate::commands::ask(&office.gate, &stop).status.success());
+        assert!(
+            page.join()
+                .unwrap()
+                .contains("A stop has ended the call. The tool may have run.")
+        );
+    });
+    assert!(slow(send).contains("the call was not sent, because no session could be opened"));
+    assert_eq!(server.recorder().count("slow"), 1);
+}
+
+#[test]
 fn a_held_call_ends_with_its_admins_role() {
     let server = upstream();
     let (office, tab) = office("admin", &server);
