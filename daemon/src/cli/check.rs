@@ -170,7 +170,13 @@ fn read(
         }
     };
     match kind {
-        Document::Config => Ok(read_config(out, path, &text, cluster, summarise)),
+        Document::Config => {
+            let policies = read_config(out, path, &text, cluster, summarise);
+            if policies.is_none() && is_in_folder_of_apply(path) {
+                out.line("note: this file was read as a configuration; `tollgate apply DIR --dry-run` checks the files of `apply`".to_owned());
+            }
+            Ok(policies)
+        }
         Document::Policy => {
             Ok(read_policy(out, path, &text, summarise).map(|policy| vec![Arc::new(policy)]))
         }
@@ -179,6 +185,13 @@ fn read(
             path.display()
         ),
     }
+}
+
+fn is_in_folder_of_apply(path: &Path) -> bool {
+    let folder = path.parent().unwrap_or(path);
+    ["servers", "grants", "access"]
+        .iter()
+        .any(|name| folder.ends_with(name))
 }
 
 /// A configuration has sections that no policy has; a misspelt one counts too.

@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Watch and step in", &["status", "audit", "approvals", "limits", "marks", "sessions", "stop", "resume"]),
     ("Use from an MCP client", &["wrap", "connect", "login", "logout"]),
     ("Manage people and credentials", &["auth", "person", "whoami", "vault"]),
-    ("More", &["cluster", "completions"]),
+    ("More", &["cluster", "schema", "completions"]),
 ];
 
 pub(super) fn grouped(program: Command) -> Command {

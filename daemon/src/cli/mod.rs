@@ -134,8 +134,8 @@ pub enum Command {
     /// Become a command
     #[command(hide = true)]
     Launcher,
-    /// Write the JSON Schemas of the configuration and of policies, or the OpenAPI document
-    #[command(hide = true)]
+    /// Print the JSON Schemas of the files, or the OpenAPI document
+    #[command(after_help = schema::EXAMPLES)]
     Schema(schema::SchemaArgs),
     /// Print a link to a running gateway's dashboard
     #[command(after_help = dashboard::EXAMPLES)]

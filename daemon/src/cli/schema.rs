@@ -6,6 +6,10 @@ use crate::admin::OPENAPI_DOCUMENT;
 use anyhow::Context;
 use std::{fs, path::PathBuf, process::ExitCode};
 
+pub const EXAMPLES: &str = "Examples:
+  tollgate schema --out schemas
+  tollgate schema --openapi > admin-api.json";
+
 /// The name and the text of a file in `config/schema/`, which a tidy test writes from the types that read such a document.
 pub(super) type SchemaFile = (&'static str, &'static str);
 

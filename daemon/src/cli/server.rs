@@ -19,6 +19,7 @@ use proto::{
     doc,
 };
 use std::{
+    collections::HashSet,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -112,7 +113,13 @@ fn list(args: &List) -> anyhow::Result<ExitCode> {
     let gateway = &args.gateway;
     let listed = args.ask(Kind::Server)?;
     gateway.print(&WithHealth::ask(gateway, listed, None), |all| {
-        let (mut listed, known) = (all.reply.clone(), all.health.clone().unwrap_or_default());
+        let mut listed = all.reply.clone();
+        let mut known = all.health.clone().unwrap_or_default();
+        let names =
+            HashSet::<&str>::from_iter(all.reply.resources.iter().map(|server| &*server.name));
+        known
+            .servers
+            .retain(|health| names.contains(&*health.server));
         add_health(&mut listed.resources, &known);
         let lines = health::problems(&known).into_iter();
         lines.fold(resources::list_text(&listed), |text, line| {

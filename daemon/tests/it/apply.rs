@@ -320,3 +320,15 @@ fn no_call_passes_in_between_that_both_folders_deny() {
     });
     assert_eq!(world.upstream.recorder().count("echo"), 0);
 }
+
+#[test]
+fn check_says_how_a_file_of_an_applied_folder_is_checked() {
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("servers/crm.yaml");
+    std::fs::create_dir(file.parent().unwrap()).unwrap();
+    std::fs::write(&file, "url: http://127.0.0.1:9/mcp\n").unwrap();
+    let checked = crate::commands::tollgate(&["check", file.to_str().unwrap()]);
+    let said = told(&checked);
+    assert!(!checked.status.success(), "{said}");
+    assert!(said.contains("`tollgate apply DIR --dry-run`"), "{said}");
+}

@@ -200,7 +200,7 @@ fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
             crate::commands::tollgate(&["check", config.to_str().unwrap()]),
         ),
     ] {
-        let said = crate::control_cluster::told(&output);
+        let said = told(&output);
         let warning = format!("policy {name}: `by` names legal, who is no approver");
         assert_eq!(said.matches(&warning).count(), 1, "{said}");
     }

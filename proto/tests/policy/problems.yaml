@@ -22,6 +22,11 @@
   told:
     - 'Error 1:1 /all_tools two dialects in one document: `all_tools` (1:1) is native, `rules` (3:7) is Intercept''s or the catalogue''s'
 
+- case: a misspelt default
+  document: '{version: "1", defualt: deny, tools: {}}'
+  told:
+    - 'Error 1:16 - unknown key `defualt`; did you mean `default`?'
+
 - case: no key that tells
   document: '{version: "1", tools: {}}'
   told:

@@ -1,7 +1,7 @@
 //! Detects the dialect of a document (docs/src/policies.md).
 
 use super::{Diagnostics, Dialect, below, catalogue, pasted};
-use crate::doc::{Entry, Node, Value};
+use crate::doc::{Entry, Node, Value, suggest};
 
 /// Keys of a rule that only Intercept's form has.
 const INTERCEPT: [&str; 3] = ["name", "state", "on_deny"];
@@ -110,11 +110,19 @@ pub(super) fn dialect(node: &Node, diagnostics: &mut Diagnostics) -> Option<Dial
             Dialect::Intercept
         }
         (None, None) => {
-            diagnostics.error(
-                node.at,
-                "",
-                "the dialect is unclear: a native policy has `default`, the others have `rules` under their tools",
-            );
+            let mut keys = node.entries().iter();
+            match keys.find(|entry| suggest(&entry.key, ["default"]).is_some()) {
+                Some(misspelt) => diagnostics.error(
+                    misspelt.key_at,
+                    "",
+                    format!("unknown key `{}`; did you mean `default`?", misspelt.key),
+                ),
+                None => diagnostics.error(
+                    node.at,
+                    "",
+                    "the dialect is unclear: a native policy has `default`, the others have `rules` under their tools",
+                ),
+            }
             return None;
         }
     };
