@@ -188,7 +188,8 @@ fn read(
 }
 
 fn is_in_folder_of_apply(path: &Path) -> bool {
-    let folder = path.parent().unwrap_or(path);
+    let path = std::path::absolute(path).unwrap_or_default();
+    let folder = path.parent().unwrap_or(&path);
     ["servers", "grants", "access"]
         .iter()
         .any(|name| folder.ends_with(name))

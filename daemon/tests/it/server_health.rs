@@ -237,7 +237,8 @@ fn a_session_that_ends_during_a_call_is_no_failure_of_its_command() {
     });
     let lines = gate.audit(1, |line| line["tool"] == "slow");
     assert_ne!(lines[0]["side"], "upstream", "{lines:?}");
-    assert_eq!(health(&gate, "s").last_error, None);
+    let health = health(&gate, "s");
+    assert_eq!((health.last_error, health.errors), (None, 0));
 }
 
 #[test]

@@ -51,7 +51,7 @@ const COMPRESSED_SLICE_BYTES: usize = 512;
 /// So many events take about as long as one read.
 const EVENTS_AS_ONE_READ: usize = 4;
 
-const GONE: &str = "The grant or its access to this server ended before the answer";
+const GONE: &str = "The grant or its access to this server ended before the answer: the call may have been executed";
 
 /// Relays an event stream to its end, whichever it is.
 pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: EventSender) {

@@ -308,7 +308,8 @@ impl ServerMetrics {
         }
         let was_forwarded = is_call && !matches!(decision, "deny" | "refuse");
         self.latency[usize::from(!was_forwarded)].record(nanos);
-        if decision == "error" {
+        // A call that an operator or its client has ended says nothing about the server.
+        if decision == "error" && !matches!(code, "stopped" | "session_ended") {
             self.count_error(is_call);
         } else if !was_forwarded && (is_call || decision == "deny") {
             self.stopped.fetch_add(1, Relaxed);

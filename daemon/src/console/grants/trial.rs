@@ -91,8 +91,12 @@ async fn page(visit: &Visit, typed: &Typed) -> Reply {
         true if text("send") == call.fingerprint() => call.send(visit).await,
         true => call.decide(visit).await,
     };
-    let outcome =
-        outcome.unwrap_or_else(|failure| ui::notice(Tone::Bad, ui::message(&failure.message)));
+    let outcome = outcome.unwrap_or_else(|failure| {
+        ui::notice(
+            Tone::Bad,
+            ui::message(&ui::words::capital(&failure.message)),
+        )
+    });
     let servers: Vec<_> = grant
         .servers
         .iter()

@@ -102,7 +102,7 @@ fn a_call_that_a_stop_cuts_may_have_run_and_one_without_a_session_has_not() {
                 .contains("A stop has ended the call. The tool may have run.")
         );
     });
-    assert!(slow(send).contains("the call was not sent, because no session could be opened"));
+    assert!(slow(send).contains("The call was not sent, because no session could be opened"));
     assert_eq!(server.recorder().count("slow"), 1);
 }
 

@@ -112,7 +112,10 @@ impl Source {
 /// What is never logged of a child's variables, the longest first: each line and each word of their values. Output is
 /// logged line by line, so a private key never appears whole, and a token may appear without the `Bearer` before it.
 pub fn secrets(env: &[(String, String)]) -> Arc<[String]> {
-    let values = env.iter().map(|(_, value)| value.as_str());
+    // Error messages need their paths.
+    let is_path = |name: &str| matches!(name, "HOME" | "PATH" | "PWD" | "TMPDIR");
+    let values = env.iter().filter(|(name, _)| !is_path(name));
+    let values = values.map(|(_, value)| value.as_str());
     let parts = values.flat_map(|value| value.lines().chain(value.split_whitespace()));
     let mut secrets = Vec::from_iter(parts.filter(|part| part.len() >= SECRET_BYTES_MIN));
     secrets.sort_unstable_by_key(|secret| (Reverse(secret.len()), *secret));
@@ -316,6 +319,7 @@ mod tests {
         ] {
             assert_eq!(source.excerpt(line.as_bytes(), 100), "***");
         }
+        assert!(secrets(&[("HOME".into(), "/home/somebody".into())]).is_empty());
     }
 
     #[test]
