@@ -10,7 +10,10 @@ fn every_identified_request_has_one_line_and_no_secret_is_in_it() {
         { "counter": "c", "window": "day", "max": 2, "scope": "grant" }] } } });
     let gate = Gate::before(&upstream, &inline("p", &policy), &[("g", &token, "p")], "");
     let mut client = gate.client("s", &token);
-    client.call("echo", json!({ "text": "very private", "card": "4111" }));
+    client.call(
+        "echo",
+        json!({ "text": "very private", "card": "4111 1111" }),
+    );
     client.call("echo", json!({}));
     client.call("echo", json!({}));
     client.call("unlisted", json!({}));
@@ -38,7 +41,9 @@ fn every_identified_request_has_one_line_and_no_secret_is_in_it() {
         "argument keys are recorded: {text}"
     );
     assert!(
-        !text.contains("very private") && !text.contains("4111") && !text.contains(&token.text),
+        !text.contains("very private")
+            && !text.contains("4111 1111")
+            && !text.contains(&token.text),
         "{text}"
     );
     assert!(

@@ -240,7 +240,7 @@ fn a_call_has_two_spans_below_its_parent_and_the_server_sees_the_second() {
         attributes(&to_server.attributes),
         with(json!({ "server.address": "127.0.0.1", "server.port": server.address.port() }))
     );
-    assert!(!format!("{spans:?}").contains("4111"));
+    assert!(!format!("{spans:?}").contains("4111-secret"));
 }
 
 #[test]

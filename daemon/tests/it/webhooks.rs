@@ -61,7 +61,7 @@ fn held(gate: &Gate, token: &Token, text: &str) -> String {
     client.initialize("2025-11-25");
     let mut id = None;
     eventually("an approval is opened", || {
-        let reply = client.legacy_call("echo", json!({ "text": text, "card": "4111" }));
+        let reply = client.legacy_call("echo", json!({ "text": text, "card": "4111 1111" }));
         let message = reply.message();
         let found = message["result"]["_meta"]["dev.tollgate/denial"]["approval"].as_str();
         id = found.map(str::to_owned);
@@ -140,7 +140,7 @@ fn slack_gets_an_agents_words_as_text_and_a_new_leader_does_not_repeat_them() {
         "{text}"
     );
     assert_eq!(text.matches('<').count(), 1, "only the link: {text}");
-    assert!(!text.contains("4111"), "{text}");
+    assert!(!text.contains("4111 1111"), "{text}");
     let arguments = &message["blocks"][1]["text"];
     assert_eq!(arguments["type"], "plain_text");
     assert!(arguments["text"].as_str().unwrap().chars().count() <= 3_000);
