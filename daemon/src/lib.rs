@@ -1,6 +1,6 @@
 //! The Tollgate daemon: its command line, configuration, admin API and dashboard, above the data plane in `daemon/core/`.
 //!
-//! Reading order: `main` → `cli/serve` → [`server`] (composition root) → [`gateway`] (a request's way, one file a
+//! Reading order: `main` → `cli/serve` → [`server`] (composition root) → [`gateway`] (a request's way, one folder a
 //! stage) → [`upstream`].
 
 pub mod admin;

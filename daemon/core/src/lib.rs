@@ -1,50 +1,33 @@
 //! The data plane of the Tollgate daemon: all that a call runs through. It moves bytes to the rules in `proto` and acts on
 //! their answers.
 //!
-//! Reading order: [`gateway`] (a request's way, one file a stage) → [`upstream`].
+//! Reading order: [`gateway`] (a request's way, one folder a stage) → [`upstream`].
+//!
+//! The folders are for readers of the source. Other crates name a module without its folder, and
+//! so do log filters: each file that logs names its target in a constant `LOG`. Both kinds of
+//! names therefore stay when a file moves.
 
-pub mod approvals;
-pub mod attempts;
 pub mod audit;
-pub mod bounds;
-pub mod budget;
-pub mod catalog;
-pub mod clock;
-pub mod credentials;
-pub mod deciders;
-pub mod downstream;
-pub mod drain;
-pub mod fetch;
-pub mod file;
-pub mod freshness;
+mod auth;
+mod base;
+mod front;
 pub mod gateway;
-pub mod hash;
-mod heap;
-pub mod http_client;
-pub mod http_io;
-pub mod identity;
-pub mod limiter;
-pub mod logs;
-pub mod marks;
-pub mod metrics;
-pub mod oauth;
-pub mod peers;
-pub mod permit;
-pub mod pins;
-pub mod seal;
-pub mod sessions;
-pub mod settings;
+mod net;
+mod rules;
+mod servers;
 pub mod spans;
-pub mod spawner;
-pub mod state_file;
-pub mod sys;
-pub mod tasks;
-pub mod timer;
-pub mod tls;
-mod turns;
-pub mod upstream;
-pub mod view;
-pub mod wrap;
+mod state;
+
+pub use auth::{credentials, identity, oauth};
+pub use base::{
+    attempts, bounds, budget, clock, drain, file, freshness, hash, logs, metrics, permit, seal,
+    settings, state_file, sys, tasks, timer, view,
+};
+pub use front::{downstream, wrap};
+pub use net::{fetch, http_client, http_io, tls};
+pub use rules::{approvals, deciders};
+pub use servers::{catalog, sessions, spawner, upstream};
+pub use state::{limiter, marks, peers, pins};
 
 /// Locks what only changes in single steps, so that it is valid even after a panic elsewhere.
 pub fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -141,13 +141,13 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
         let rooms = [
             "server",
             "control",
-            "limiter",
-            "peers",
-            "approvals",
-            "marks/store",
-            "pins/store",
+            "state/limiter",
+            "state/peers",
+            "rules/approvals",
+            "state/marks/store",
+            "state/pins/store",
             "admin",
-            "hash",
+            "base/hash",
             "cli/cluster",
         ]
         .iter();
@@ -201,7 +201,7 @@ fn proto_names_neither_the_daemon_nor_the_cluster() {
 fn an_admitted_call_is_made_only_in_the_decide_stage() {
     let mut problems = Vec::new();
     for path in files_ending(".rs") {
-        if path == "daemon/core/src/gateway/decide.rs" || !path.starts_with("daemon/") {
+        if path == "daemon/core/src/gateway/decide/mod.rs" || !path.starts_with("daemon/") {
             continue;
         }
         for (line, before, after) in uses(&names_only(&read(&path)), "Admitted") {

@@ -16,8 +16,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("control", &["gateway"]),
     ("figures", &[]),
     ("config", &[]),
-    ("wrap", &["cluster", "admit"]),
-    ("downstream", &["policy", "upstream"]),
+    ("front/wrap", &["cluster", "admit"]),
+    ("front/downstream", &["policy", "upstream"]),
     (
         "gateway",
         &[
@@ -29,45 +29,45 @@ const MODULES: &[(&str, &[&str])] = &[
             "control",
         ],
     ),
-    ("approvals", &["gateway"]),
-    ("marks", &["gateway", "mcp", "scan"]),
-    ("pins", &["gateway", "Grant", "GrantId", "Policy"]),
-    ("deciders", &["gateway", "cluster"]),
-    ("sessions", &["Policy", "cluster"]),
     ("spans", &[]),
-    ("catalog", &["Grant", "GrantId", "Policy"]),
-    ("upstream", &["Grant", "GrantId", "policy"]),
-    ("credentials", &["Grant", "GrantId", "policy"]),
-    ("limiter", &["mcp", "scan"]),
-    ("peers", &["mcp", "scan"]),
-    ("identity", &["mcp", "scan"]),
+    ("rules/approvals", &["gateway"]),
+    ("rules/deciders", &["gateway", "cluster"]),
+    ("servers/sessions", &["Policy", "cluster"]),
+    ("servers/catalog", &["Grant", "GrantId", "Policy"]),
+    ("servers/upstream", &["Grant", "GrantId", "policy"]),
+    ("servers/spawner", &[]),
+    ("auth/credentials", &["Grant", "GrantId", "policy"]),
+    ("auth/identity", &["mcp", "scan"]),
+    ("auth/oauth", &["mcp", "scan"]),
+    ("state/marks", &["gateway", "mcp", "scan"]),
+    ("state/pins", &["gateway", "Grant", "GrantId", "Policy"]),
+    ("state/limiter", &["mcp", "scan"]),
+    ("state/peers", &["mcp", "scan"]),
     ("audit", &[]),
-    ("oauth", &["mcp", "scan"]),
-    ("fetch", &["mcp", "scan"]),
-    ("http_client", &["mcp", "scan"]),
-    ("http_io", &["mcp", "scan"]),
-    ("seal", &[]),
-    ("turns", &[]),
-    ("permit", &[]),
-    ("budget", &[]),
-    ("attempts", &[]),
-    ("timer", &[]),
-    ("tls", &[]),
-    ("state_file", &[]),
-    ("file", &[]),
-    ("spawner", &[]),
-    ("drain", &[]),
-    ("freshness", &[]),
-    ("metrics", &[]),
-    ("logs", &[]),
-    ("view", &[]),
-    ("hash", &[]),
-    ("clock", &[]),
-    ("settings", &[]),
-    ("bounds", &[]),
-    ("tasks", &[]),
-    ("heap", &[]),
-    ("sys", &[]),
+    ("net/fetch", &["mcp", "scan"]),
+    ("net/http_client", &["mcp", "scan"]),
+    ("net/http_io", &["mcp", "scan"]),
+    ("net/tls", &[]),
+    ("base/seal", &[]),
+    ("base/turns", &[]),
+    ("base/permit", &[]),
+    ("base/budget", &[]),
+    ("base/attempts", &[]),
+    ("base/timer", &[]),
+    ("base/state_file", &[]),
+    ("base/file", &[]),
+    ("base/drain", &[]),
+    ("base/freshness", &[]),
+    ("base/metrics", &[]),
+    ("base/logs", &[]),
+    ("base/view", &[]),
+    ("base/hash", &[]),
+    ("base/clock", &[]),
+    ("base/settings", &[]),
+    ("base/bounds", &[]),
+    ("base/tasks", &[]),
+    ("base/heap", &[]),
+    ("base/sys", &[]),
 ];
 
 /// The first column of the table below a heading.
@@ -122,31 +122,102 @@ fn below(code: &str, parent: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Imports that do not point down the list.
-fn upward(path: &str, parent: &str, own: &str, order: &[String]) -> Vec<String> {
-    let place = |name: &str| order.iter().position(|known| known == name);
-    let Some(ours) = place(own) else {
-        return vec![format!("{path}: `{own}` is not in the book's table")];
+/// The row of a table to which a file belongs: `folder/module`, or else its first folder or name.
+fn row_of(inside: &str, order: &[String]) -> String {
+    let names: Vec<_> = inside.trim_end_matches(".rs").split('/').take(2).collect();
+    let both = names.join("/");
+    if order.contains(&both) {
+        both
+    } else {
+        names[0].to_owned()
+    }
+}
+
+/// Imports through these parents, or through a folder of the table, that do not point down it.
+fn upward(path: &str, parents: &[&str], own: &str, order: &[String]) -> Vec<String> {
+    let code = product_code(path);
+    let Some(ours) = order.iter().position(|row| row == own) else {
+        let only_declares = (code.lines().map(str::trim))
+            .all(|line| line.is_empty() || line.starts_with("pub mod "));
+        return Vec::from_iter(
+            (!only_declares).then(|| format!("{path}: it is not in the book's table")),
+        );
     };
-    let imports = below(&product_code(path), parent).into_iter();
-    imports
-        .filter(|(_, name)| place(name).is_some_and(|theirs| theirs < ours))
-        .map(|(line, name)| format!("{path}:{line}: `{own}` imports `{name}`, which is above it"))
-        .collect()
+    let direct: Vec<_> = parents
+        .iter()
+        .flat_map(|parent| below(&code, parent))
+        .collect();
+    let mut problems = Vec::new();
+    for row in &order[..ours] {
+        let (through_folder, module) = match row.split_once('/') {
+            Some((folder, module)) => (below(&code, &format!("{folder}::")), module),
+            None => (Vec::new(), row.as_str()),
+        };
+        let imports = direct
+            .iter()
+            .chain(&through_folder)
+            .filter(|(_, name)| name == module);
+        problems.extend(
+            imports.map(|(line, _)| {
+                format!("{path}:{line}: `{own}` imports `{row}`, which is above it")
+            }),
+        );
+    }
+    problems
+}
+
+fn modules() -> Vec<String> {
+    MODULES.iter().map(|(name, _)| (*name).to_owned()).collect()
 }
 
 /// Sources of the daemon with the module that each belongs to.
 fn sources() -> Vec<(String, String)> {
+    let order = modules();
     let sources = files_ending(".rs").into_iter().filter_map(|path| {
         let inside = path
             .strip_prefix("daemon/src/")
             .or(path.strip_prefix("daemon/core/src/"))?;
-        let module = inside.split('/').next()?.trim_end_matches(".rs");
+        let module = row_of(inside, &order);
         let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
-        let is_top = ["lib", "main"].contains(&module);
-        (!is_test && !is_top).then(|| (path.clone(), module.to_owned()))
+        let is_top = module == "lib" || module == "main";
+        (!is_test && !is_top).then_some((path, module))
     });
     sources.collect()
+}
+
+#[test]
+fn an_import_from_a_folder_above_is_found() {
+    let order = ["base/clock", "audit"].map(String::from);
+    let found = upward(
+        "daemon/core/src/audit/mod.rs",
+        &["crate::"],
+        "audit",
+        &order,
+    );
+    assert!(found[0].ends_with("`audit` imports `base/clock`, which is above it"));
+}
+
+#[test]
+fn each_log_line_of_the_data_plane_names_its_target() {
+    let mut problems = Vec::new();
+    for (path, _) in sources()
+        .iter()
+        .filter(|(path, _)| path.starts_with("daemon/core/"))
+    {
+        let code: String = product_code(path).split_whitespace().collect();
+        for level in ["error!(", "warn!(", "info!(", "debug!(", "trace!("] {
+            if code
+                .split(level)
+                .skip(1)
+                .any(|rest| !rest.starts_with("target:"))
+            {
+                problems.push(format!(
+                    "{path}: `{level}` lacks `target: LOG`, so `daemon=debug` would miss it"
+                ));
+            }
+        }
+    }
+    none(problems);
 }
 
 #[test]
@@ -168,11 +239,11 @@ fn the_books_table_lists_the_modules_in_their_order() {
 
 #[test]
 fn a_module_imports_only_what_comes_later() {
-    let order: Vec<_> = MODULES.iter().map(|(name, _)| (*name).to_owned()).collect();
+    let order = modules();
     let sources = sources().into_iter();
     none(
         sources
-            .flat_map(|(path, module)| upward(&path, "crate::", &module, &order))
+            .flat_map(|(path, module)| upward(&path, &["crate::"], &module, &order))
             .collect(),
     );
 }
@@ -182,13 +253,8 @@ fn a_file_of_the_gateway_imports_only_what_comes_later() {
     let order = table("docs/src/architecture.md", "## The files of the gateway");
     let mut problems = Vec::new();
     for (path, _) in sources().iter().filter(|(_, module)| module == "gateway") {
-        // A folder counts as one file.
-        let name = path.split('/').nth(4).unwrap_or_default();
-        let name = name.trim_end_matches(".rs");
-        if name != "mod" {
-            problems.extend(upward(path, "super::", name, &order));
-            problems.extend(upward(path, "gateway::", name, &order));
-        }
+        let row = row_of(path.trim_start_matches("daemon/core/src/gateway/"), &order);
+        problems.extend(upward(path, &["super::", "gateway::"], &row, &order));
     }
     none(problems);
 }
@@ -252,8 +318,7 @@ fn a_public_type_name_exists_once_in_a_module() {
         if excepted.iter().any(|part| path.contains(part)) {
             continue;
         }
-        let module = inside.split('/').next().unwrap_or_default();
-        let module = format!("{room}/{}", module.trim_end_matches(".rs"));
+        let module = format!("{room}/{}", row_of(inside, &modules()));
         for line in product_code(&path).lines() {
             let Some(item) = line.strip_prefix("pub") else {
                 continue;

@@ -183,6 +183,16 @@ fn variables() -> Items {
     items
 }
 
+/// The targets that the data plane logs under, which filters such as `daemon::upstream=debug` name.
+fn log_targets() -> Items {
+    let code = product_code(&["daemon/core/src"]).concat();
+    let targets = code.lines().filter_map(|line| {
+        line.strip_prefix("const LOG: &str = \"")?
+            .strip_suffix("\";")
+    });
+    targets.map(|target| format!("log {target}")).collect()
+}
+
 fn routes() -> Items {
     let mut generator = SchemaGenerator::default();
     let mut items = Items::from([METRICS, OPENAPI].map(|path| format!("route GET {path}")));
@@ -315,7 +325,7 @@ fn fields(value: &Value, path: &str, items: &mut Items) {
 }
 
 fn surface() -> Items {
-    let parts = [documents(), variables(), routes(), metrics()];
+    let parts = [documents(), variables(), routes(), metrics(), log_targets()];
     let mut items: Items = parts.into_iter().flatten().collect();
     for (mut program, folders) in programs() {
         // Building passes the global flags on to the subcommands.

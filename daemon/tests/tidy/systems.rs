@@ -75,7 +75,7 @@ fn only_sys_depends_on_the_operating_system() {
     ];
     let mut sources = files_ending(".rs");
     sources.retain(|path| shipped.iter().any(|folder| path.starts_with(folder)));
-    sources.retain(|path| !path.contains("/src/sys/") && !path.contains("/tests"));
+    sources.retain(|path| !path.contains("/sys/") && !path.contains("/tests"));
     let found = sources.iter().flat_map(|path| problems(path, &read(path)));
     none(found.collect());
 }

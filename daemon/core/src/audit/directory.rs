@@ -8,7 +8,10 @@ use super::{
     read::Source,
     shared_file::SharedFile,
 };
-use crate::{clock, lock, logs::tell_user};
+use crate::{
+    base::{clock, logs::tell_user},
+    lock,
+};
 use proto::{
     audit::{Record, UncleanEnd, journal},
     id::{RequestId, ServerName},

@@ -6,7 +6,7 @@ use super::{
     rotated::{RotatedFiles, end_last_line},
     sink,
 };
-use crate::{lock, settings::AuditFile};
+use crate::{base::settings::AuditFile, lock};
 use anyhow::Context as _;
 use std::{
     fs::{File, OpenOptions, TryLockError},
@@ -20,6 +20,8 @@ use std::{
     thread::{self, JoinHandle},
     time::UNIX_EPOCH,
 };
+
+const LOG: &str = "daemon::audit::file";
 
 /// How often the free space, and whether the path still leads to the open file, are checked, ms.
 const CHECK_MS: u64 = 1_000;
@@ -97,7 +99,7 @@ impl FileSink {
             .sync_data()
             .and_then(|()| self.closed.take_in(&self.settings.path, unix_ms));
         if let Err(error) = moved {
-            tracing::warn!(%error, "audit: the file cannot be rotated");
+            tracing::warn!(target: LOG, %error, "audit: the file cannot be rotated");
             self.next_rotate_ms = unix_ms.saturating_add(ROTATE_RETRY_MS);
             return;
         }
@@ -105,7 +107,7 @@ impl FileSink {
         if !self.settings.retain_required
             && let Err(error) = self.remove_surplus()
         {
-            tracing::warn!(%error, "audit: closed files cannot be removed");
+            tracing::warn!(target: LOG, %error, "audit: closed files cannot be removed");
         }
     }
 
@@ -156,9 +158,9 @@ impl FileSink {
                     .is_ok_and(|found| found.nlink() == 0 && found.len() > 0)
             })
         {
-            tracing::warn!("audit: the open file was deleted or emptied, and its records with it");
+            tracing::warn!(target: LOG, "audit: the open file was deleted or emptied, and its records with it");
             if let Err(error) = self.closed.note_deleted(unix_ms) {
-                tracing::warn!(%error, "audit: the deletion cannot be noted for readers");
+                tracing::warn!(target: LOG, %error, "audit: the deletion cannot be noted for readers");
             }
         }
         if self.settings.min_free > 0 {
@@ -171,7 +173,7 @@ impl FileSink {
         let mut is_short = || match (self.free)(&directory) {
             Ok(free) => free < self.settings.min_free,
             Err(error) => {
-                tracing::warn!(%error, "audit: the free space cannot be read");
+                tracing::warn!(target: LOG, %error, "audit: the free space cannot be read");
                 false
             }
         };
@@ -181,7 +183,7 @@ impl FileSink {
         }
         while is_short() {
             if !lock(&self.retention).remove_one() {
-                tracing::warn!("audit: less than min_free is left and no closed file to remove");
+                tracing::warn!(target: LOG, "audit: less than min_free is left and no closed file to remove");
                 return;
             }
         }

@@ -19,6 +19,8 @@ use std::{
     sync::Mutex,
 };
 
+const LOG: &str = "daemon::audit::journal";
+
 const FILE: &str = "journal";
 /// The file grows in these steps, which are a multiple of every size of page.
 const STEP_BYTES: usize = 64 << 10;
@@ -81,7 +83,7 @@ impl Journal {
 
     /// A journal for one of the processes that share a directory. It is locked for as long as its process runs.
     pub(super) fn of_process(directory: &Path) -> io::Result<Self> {
-        let path = directory.join(format!("{FILE}-{}", crate::clock::request_id()));
+        let path = directory.join(format!("{FILE}-{}", crate::base::clock::request_id()));
         let file = File::options()
             .read(true)
             .write(true)
@@ -117,7 +119,7 @@ impl Journal {
                 .is_ok_and(|found| found.is_file() && found.len() > 0)
                 && let Ok(file) = File::open(&path)
                 && file.try_lock().is_ok()
-                && let Ok(bytes) = crate::file::regular(&path, ABANDONED_BYTES_MAX)
+                && let Ok(bytes) = crate::base::file::regular(&path, ABANDONED_BYTES_MAX)
             {
                 let call = |slot| match journal::read(slot, now_ms)? {
                     Unfinished::Call(record) => Some(*record),
@@ -189,7 +191,7 @@ impl Journal {
     /// Notes that the trail has every line.
     pub(super) fn close(&self) {
         if let Err(error) = fs::remove_file(&self.path) {
-            tracing::warn!(%error, "audit: the journal cannot be removed, so the next start will report an unclean end");
+            tracing::warn!(target: LOG, %error, "audit: the journal cannot be removed, so the next start will report an unclean end");
         }
     }
 }
@@ -203,6 +205,7 @@ fn recovered(slots: Vec<JournalSlot>, trail: &Source, now_ms: u64) -> Batch {
             Some(Unfinished::Call(record)) => batch.push(|out| record.write_line(out)),
             Some(Unfinished::Change(operation)) => batch.push(|out| operation.write_line(out)),
             None => tracing::error!(
+                target: LOG,
                 "audit: an entry of the journal cannot be read, so its line is lost"
             ),
         }
@@ -210,6 +213,7 @@ fn recovered(slots: Vec<JournalSlot>, trail: &Source, now_ms: u64) -> Batch {
     }
     let recovered = batch.len() as u64;
     tracing::warn!(
+        target: LOG,
         recovered,
         "audit: the last gateway did not close its trail; what it had under way is recorded as unknown"
     );

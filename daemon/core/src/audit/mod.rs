@@ -32,7 +32,7 @@ pub use permit::{AuditPermit, OperationPermit};
 pub use shared_file::SharedFile;
 use std::path::Path;
 
-use crate::{
+use crate::base::{
     clock,
     settings::{AuditSettings, AuditSink},
     tasks::spawn,
@@ -59,6 +59,8 @@ use tokio::{
     time::timeout,
 };
 use writer::{CLOSE_WAIT, Command, Writer};
+
+const LOG: &str = "daemon::audit";
 
 /// Rejections that wait for the writer; beyond, they are counted as suppressed.
 const REJECTIONS: usize = 256;
@@ -120,7 +122,7 @@ impl Audit {
         let mut out = sink::open(settings.sink.clone(), now_ms())?;
         let earlier_sink = data_dir.and_then(|directory| {
             let noted = moved::EarlierSink::note(directory, &settings.sink, now_ms());
-            noted.inspect_err(|error| tracing::warn!(%error, "audit: a change of its sink cannot be noted for readers")).ok()?
+            noted.inspect_err(|error| tracing::warn!(target: LOG, %error, "audit: a change of its sink cannot be noted for readers")).ok()?
         });
         let source = match settings.sink {
             AuditSink::File(file) => Source::Growing(file.path),
@@ -211,7 +213,7 @@ impl Audit {
             match self.acquire().await {
                 Some(permit) => permit.write(&record),
                 None => {
-                    tracing::error!("audit: the record of a stream is lost: the queue is closed")
+                    tracing::error!(target: LOG, "audit: the record of a stream is lost: the queue is closed")
                 }
             }
         });
@@ -279,7 +281,7 @@ impl Audit {
         detail: Option<String>,
     ) {
         let Ok(permit) = self.operation_slot(CLOSE_WAIT).await else {
-            return tracing::error!(by, action, target, "audit: this could not be recorded");
+            return tracing::error!(target: LOG, by, action, target, "audit: this could not be recorded");
         };
         permit.write(Operation {
             unix_ms: now_ms(),
@@ -364,7 +366,7 @@ impl Audit {
             }
         };
         if timeout(2 * CLOSE_WAIT, close).await.is_err() {
-            tracing::error!("audit: the sink hangs; lines may be lost");
+            tracing::error!(target: LOG, "audit: the sink hangs; lines may be lost");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Remembers in the data directory where the trail is written, so that readers hear of the records that an earlier sink has.
 
-use crate::{settings::AuditSink, state_file::StateFile};
+use crate::base::{settings::AuditSink, state_file::StateFile};
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
 

@@ -5,6 +5,8 @@ use proto::audit::{Operation, Record, journal};
 use std::sync::Arc;
 use tokio::{sync::mpsc::OwnedPermit, task::spawn_blocking};
 
+const LOG: &str = "daemon::audit::permit";
+
 /// For the line of a request. Dropping it releases the room.
 #[derive(Debug)]
 pub struct AuditPermit {
@@ -109,7 +111,7 @@ async fn sync(shared: Arc<Shared>) -> Result<(), AuditFull> {
     })
     .await;
     synced.map_err(|_| AuditFull)?.map_err(|error| {
-        tracing::error!(%error, "audit: the journal cannot be synced");
+        tracing::error!(target: LOG, %error, "audit: the journal cannot be synced");
         AuditFull
     })
 }

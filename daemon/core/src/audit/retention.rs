@@ -11,6 +11,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+const LOG: &str = "daemon::audit::retention";
+
 const BUFFER_BYTES: usize = 256 << 10;
 /// How the line of an operator's change begins.
 const OPERATION: &[u8] = br#"{"event":"admin""#;
@@ -65,10 +67,10 @@ impl Retention {
         };
         let rest = self.rest_for(file, &files);
         if let Err(error) = save_others(file, author, &rest) {
-            tracing::warn!(%error, file = %rest.display(), "audit: the lines of other grants cannot be kept");
+            tracing::warn!(target: LOG, %error, file = %rest.display(), "audit: the lines of other grants cannot be kept");
         }
         let grant = String::from_utf8_lossy(author);
-        tracing::info!(%grant, "audit: one grant has filled most closed files, so its lines are removed first");
+        tracing::info!(target: LOG, %grant, "audit: one grant has filled most closed files, so its lines are removed first");
         remove(&self.closed, file)
     }
 
@@ -164,11 +166,11 @@ fn each_line(
 fn remove(closed: &RotatedFiles, file: &Path) -> bool {
     match closed.remove(file) {
         Ok(()) => {
-            tracing::info!(file = %file.display(), "audit: a closed file was removed");
+            tracing::info!(target: LOG, file = %file.display(), "audit: a closed file was removed");
             true
         }
         Err(error) => {
-            tracing::warn!(%error, file = %file.display(), "audit: a closed file cannot be removed");
+            tracing::warn!(target: LOG, %error, file = %file.display(), "audit: a closed file cannot be removed");
             false
         }
     }

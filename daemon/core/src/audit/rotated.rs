@@ -9,6 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+const LOG: &str = "daemon::audit::rotated";
+
 /// Shape of the time in a rotated file's name, `0` for any digit.
 const SHAPE: &[u8] = b"00000000T000000.000Z";
 
@@ -128,7 +130,7 @@ impl RotatedFiles {
             .deleted_until_ms()
             .map_or(Ok(()), |until_ms| self.note_deleted(until_ms));
         if let Err(error) = noted.and_then(|()| fs::write(self.note("present"), lines)) {
-            tracing::warn!(%error, "audit: the list of its files cannot be noted for readers");
+            tracing::warn!(target: LOG, %error, "audit: the list of its files cannot be noted for readers");
         }
     }
 

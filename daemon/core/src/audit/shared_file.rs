@@ -1,7 +1,7 @@
 //! A trail that several processes append to, without a writer's thread: that of `tollgate wrap`.
 
 use super::rotated::{RotatedFiles, end_last_line};
-use crate::{clock, sys::files::create_private_directory};
+use crate::base::{clock, sys::files::create_private_directory};
 use std::{
     fs::{self, File, TryLockError},
     io::{self, Write as _},

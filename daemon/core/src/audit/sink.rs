@@ -5,7 +5,7 @@ use super::{
     file::{self, FileSink},
     syslog::SyslogSink,
 };
-use crate::settings::{AuditSink, SyslogTarget};
+use crate::base::settings::{AuditSink, SyslogTarget};
 use std::{
     fs::File,
     io::{self, Write as _},

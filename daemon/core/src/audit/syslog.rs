@@ -1,7 +1,7 @@
 //! The syslog sink: RFC 5424 messages to a socket of this machine.
 
 use super::{batch::Batch, sink};
-use crate::settings::SyslogTarget;
+use crate::base::settings::SyslogTarget;
 use proto::time::rfc3339;
 use std::{
     io::{self, Write as _},
@@ -9,6 +9,8 @@ use std::{
     os::unix::net::UnixDatagram,
     time::Duration,
 };
+
+const LOG: &str = "daemon::audit::syslog";
 
 /// Facility 13 (log audit) and severity 6 (informational).
 const PRIORITY: u8 = 13 * 8 + 6;
@@ -122,6 +124,7 @@ fn datagram(message: &[u8], send: impl Fn(&[u8]) -> io::Result<usize>) -> io::Re
     match send(message) {
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MSGSIZE.raw_os_error()) => {
             tracing::error!(
+                target: LOG,
                 bytes = message.len(),
                 "audit: a line is too long for the syslog socket and was cut"
             );
@@ -239,7 +242,7 @@ mod tests {
             SyslogTarget::Udp(([192, 0, 2, 1], 514).into()),
             SyslogTarget::Tcp(([192, 0, 2, 1], 514).into()),
         ] {
-            assert!(sink::open(crate::settings::AuditSink::Syslog(target), 0).is_err());
+            assert!(sink::open(crate::base::settings::AuditSink::Syslog(target), 0).is_err());
         }
     }
 }

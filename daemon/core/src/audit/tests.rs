@@ -1,7 +1,7 @@
 //! The queue and the writer's timeouts, with a sink that fails or hangs on command.
 
 use super::{batch::Batch, sink::Out, *};
-use crate::settings::{AuditFile, AuditSink};
+use crate::base::settings::{AuditFile, AuditSink};
 use proto::{
     audit::Record,
     id::{GrantId, RequestId, ServerName},

@@ -13,6 +13,8 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout_at},
 };
 
+const LOG: &str = "daemon::audit::writer";
+
 /// How long lines are collected after some were written: a system call and a thread switch for each would cost more than
 /// making the lines. A single line is written at once.
 const GATHER: Duration = Duration::from_millis(5);
@@ -61,7 +63,7 @@ impl Writer {
         self.drain(&mut batch, deadline).await;
         let lines = batch.len() + self.shared.queue.in_use();
         if lines > 0 {
-            tracing::error!(lines, "audit: lines could not be written");
+            tracing::error!(target: LOG, lines, "audit: lines could not be written");
         }
         self.out.close();
         if self.sync()
@@ -78,7 +80,9 @@ impl Writer {
     fn sync(&mut self) -> bool {
         let synced = self.out.sync();
         synced
-            .inspect_err(|error| tracing::error!(%error, "audit: the sink could not be synced"))
+            .inspect_err(
+                |error| tracing::error!(target: LOG, %error, "audit: the sink could not be synced"),
+            )
             .is_ok()
     }
 
@@ -185,7 +189,7 @@ impl Writer {
             && deadline.is_none()
             && self.shared.set_ready(self.out.tick((self.now_ms)()))
         {
-            tracing::info!("audit: lines are written again");
+            tracing::info!(target: LOG, "audit: lines are written again");
         }
         None
     }
@@ -193,7 +197,7 @@ impl Writer {
     /// From the second failed try on, calls are refused, so that the number of unwritten lines stays bounded.
     fn sink_failed(&self, error: &io::Error, batch: &Batch) {
         if self.shared.set_ready(false) {
-            tracing::error!(%error, held = batch.len(), "audit: lines cannot be written: calls are refused");
+            tracing::error!(target: LOG, %error, held = batch.len(), "audit: lines cannot be written: calls are refused");
         }
     }
 

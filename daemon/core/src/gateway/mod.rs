@@ -1,4 +1,4 @@
-//! The way of a request, one file for each stage:
+//! The way of a request, one folder for each stage:
 //!
 //! ```text
 //! client ─► identify ─► scan ─► route ─► decide ─► forward ─► server
@@ -11,74 +11,51 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
-mod access;
-mod account;
-mod batch;
-mod body;
 mod call;
-mod checks;
-mod context;
+mod caller;
 mod decide;
-mod edits;
-mod error;
+mod entry;
 mod exchange;
-mod forward;
-mod headers;
-mod identify;
-mod initialize;
-mod inspect;
-mod lines;
 mod merge;
-mod once;
-mod one_stream;
-mod outgoing;
-mod own_stream;
-mod pass;
-mod person;
-mod prepare;
-mod record;
-mod relay;
-mod reply_rules;
-mod rounds;
+mod reply;
+mod request;
 mod route;
-mod rules;
-mod scan;
-mod sole_client;
-mod sse;
-mod state;
-mod step_up;
-mod stopped;
-mod stream;
+mod send;
 #[cfg(test)]
 pub(crate) mod tests;
-mod unconnected;
 
-pub use access::CallerCache;
-pub use body::{ResponseBody, respond};
-pub use context::{ConnectionInfo, Via};
-pub use error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection};
-pub use identify::{check_host, check_origin};
-pub use lines::LineFront;
-pub use once::call_once;
-pub use person::base;
-pub use sole_client::SoleClient;
-pub use state::{Cut, SharedState, Worker};
-pub use stopped::wake_for_cuts;
+pub use caller::{
+    identify::{check_host, check_origin},
+    person::base,
+};
+pub use entry::{lines::LineFront, once::call_once};
+pub use reply::body::{ResponseBody, respond};
+pub use request::{
+    access::CallerCache,
+    context::{ConnectionInfo, Via},
+    error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection},
+    sole_client::SoleClient,
+    state::{Cut, SharedState, Worker},
+    stopped::wake_for_cuts,
+};
 
 use crate::{
-    heap::{apart, rarely},
-    http_io::Response,
-    view::ALL_SERVERS,
+    base::{
+        heap::{apart, rarely},
+        view::ALL_SERVERS,
+    },
+    net::http_io::Response,
 };
 use bytes::Bytes;
-use context::RequestContext;
+use caller::identify;
+use entry::{batch, sse};
 use http::Method;
 use http_body::Body as HttpBody;
 use proto::{
     http1::{FieldName, RequestHead},
     scan::Body,
 };
-use record::Recorder;
+use request::{context::RequestContext, error, record::Recorder, scan};
 use std::rc::Rc;
 
 /// What the path of an endpoint begins with; its name follows.

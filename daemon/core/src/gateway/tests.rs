@@ -3,13 +3,15 @@
 use super::*;
 use crate::{
     audit::Audit,
-    bounds::Bounds,
-    freshness::Freshness,
-    limiter,
-    metrics::Metrics,
-    settings::{AuditFile, AuditSettings, AuditSink},
-    upstream::{Upstreams, stdio},
-    view::{Binding, DefinedIn, HttpTarget, Server, State, Transport, View},
+    base::{
+        bounds::Bounds,
+        freshness::Freshness,
+        metrics::Metrics,
+        settings::{AuditFile, AuditSettings, AuditSink},
+        view::{Binding, DefinedIn, HttpTarget, Server, State, Transport, View},
+    },
+    servers::upstream::{Upstreams, stdio},
+    state::limiter,
 };
 use http::StatusCode;
 use http_body::Frame;
@@ -68,8 +70,8 @@ pub(crate) fn view(bounds: Bounds) -> View {
         policy: None,
         keys: Default::default(),
     };
-    let mut view = crate::wrap::assemble::view(binding, "g".into(), Duration::ZERO, bounds);
-    let hash = crate::hash::hash_token(TOKEN.as_bytes());
+    let mut view = crate::front::wrap::assemble::view(binding, "g".into(), Duration::ZERO, bounds);
+    let hash = crate::base::hash::hash_token(TOKEN.as_bytes());
     view.grants = view
         .grants
         .values()
@@ -91,7 +93,7 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
     let metrics = Metrics::new();
     let stdio = Arc::new(stdio::Pool::new(
         metrics.clone(),
-        crate::spawner::Spawner::default(),
+        crate::servers::spawner::Spawner::default(),
     ));
     let shared = SharedState::new(
         Arc::new(Freshness::new(Duration::from_secs(5))),
@@ -99,8 +101,8 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
         Audit::start(AuditSettings { sink, queue: 1_024 }, None).unwrap(),
         metrics,
         stdio.clone(),
-        crate::peers::Peers::none(),
-        crate::seal::Sealer::new(&proto::limit::HashKey(Default::default())),
+        crate::state::peers::Peers::none(),
+        crate::base::seal::Sealer::new(&proto::limit::HashKey(Default::default())),
     );
     shared.views.activate(view(bounds).into());
     let credentials = shared.credentials.clone();
@@ -260,7 +262,7 @@ fn the_futures_of_a_call_stay_small() {
             handle::<Full<Bytes>>(worker, info, cache, head, body)
         }),
         bytes(|(worker, context, body, recorder)| merge::message(worker, context, body, recorder)),
-        bytes(|(worker, admitted, recorder)| forward::forward(worker, admitted, recorder)),
+        bytes(|(worker, admitted, recorder)| send::forward::forward(worker, admitted, recorder)),
     ];
     let bounds = [3_800, 5_400, 2_500];
     assert!(

@@ -5,10 +5,12 @@ use super::{
     trace::{Finished, ReplyError},
 };
 use crate::{
-    catalog::{Catalog, ListReader},
-    clock,
-    settings::TelemetrySettings,
-    view::{Server, Transport},
+    base::{
+        clock,
+        settings::TelemetrySettings,
+        view::{Server, Transport},
+    },
+    servers::catalog::{Catalog, ListReader},
 };
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest,

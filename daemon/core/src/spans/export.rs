@@ -2,12 +2,11 @@
 
 use super::{build::SpanBuilder, trace::Finished};
 use crate::{
-    bounds::Bounds,
-    fetch::{Request, retry_after},
-    http_client::{HttpClient, HttpErrorKind},
-    metrics::Metrics,
-    settings::TelemetrySettings,
-    view::HttpTarget,
+    base::{bounds::Bounds, metrics::Metrics, settings::TelemetrySettings, view::HttpTarget},
+    net::{
+        fetch::{Request, retry_after},
+        http_client::{HttpClient, HttpErrorKind},
+    },
 };
 use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
@@ -18,6 +17,8 @@ use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
 };
+
+const LOG: &str = "daemon::spans::export";
 
 /// Most requests whose spans are sent at once.
 const BATCH_MAX: usize = 256;
@@ -59,7 +60,9 @@ pub(super) fn start(
         let mut runtime = Builder::new_current_thread();
         match runtime.enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime.block_on(exporter.run(builder, queue)),
-            Err(error) => tracing::error!(%error, "cannot start a runtime: no span is exported"),
+            Err(error) => {
+                tracing::error!(target: LOG, %error, "cannot start a runtime: no span is exported")
+            }
         }
     };
     let thread = std::thread::Builder::new().name("spans".into());
@@ -172,7 +175,7 @@ impl Exporter {
         if self.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
             self.warned = Some(Instant::now());
             let (collector, why) = (self.target.pool.authority(), proto::printable::line(why));
-            tracing::warn!(%collector, "spans are not exported: {why}");
+            tracing::warn!(target: LOG, %collector, "spans are not exported: {why}");
         }
     }
 }

@@ -14,7 +14,10 @@ mod trace;
 
 pub use trace::Trace;
 
-use crate::{catalog::Catalog, metrics::Metrics, settings::TelemetrySettings};
+use crate::{
+    base::{metrics::Metrics, settings::TelemetrySettings},
+    servers::catalog::Catalog,
+};
 use std::{
     sync::{
         Arc,
@@ -24,6 +27,8 @@ use std::{
 };
 use tokio::sync::{mpsc, watch};
 use trace::Finished;
+
+const LOG: &str = "daemon::spans";
 
 /// Requests a second that are exported because of their parent's flag or because they failed. Any client can cause both.
 const WANTED_MAX: u64 = 100;
@@ -70,7 +75,7 @@ impl Spans {
         self.closing.send_replace(true);
         let flushed = tokio::time::timeout(FLUSH_WAIT, self.closing.closed());
         if flushed.await.is_err() {
-            tracing::warn!("the collector did not take the last spans within {FLUSH_WAIT:?}");
+            tracing::warn!(target: LOG, "the collector did not take the last spans within {FLUSH_WAIT:?}");
         }
     }
 

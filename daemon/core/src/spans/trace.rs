@@ -1,7 +1,7 @@
 //! What one request notes for its spans, and whether they are exported.
 
 use super::{Spans, names};
-use crate::{clock, view::Server};
+use crate::base::{clock, view::Server};
 use bytes::Bytes;
 use proto::{
     audit::Record,

@@ -1,7 +1,7 @@
 //! One file of a trail, or one block of the records in memory, and its lines.
 
 use super::entry::Entry;
-use crate::hash::sha256;
+use crate::base::hash::sha256;
 use flate2::read::MultiGzDecoder;
 use memchr::{memchr, memrchr};
 use std::{

@@ -1,6 +1,6 @@
 //! Times as people write them.
 
-use crate::file;
+use crate::base::file;
 use jiff::{
     Timestamp,
     civil::{DateTime, Time},

@@ -2,15 +2,17 @@
 
 use super::{Request, run};
 use crate::{
+    base::permit::Permits,
     gateway::{
-        body::messages,
-        context::{NeededFact, RequestContext},
-        headers,
-        record::Recorder,
-        state::Worker,
+        reply::body::messages,
+        request::{
+            context::{NeededFact, RequestContext},
+            headers,
+            record::Recorder,
+            state::Worker,
+        },
     },
-    permit::Permits,
-    upstream::pages::{Pages, own_id},
+    servers::upstream::pages::{Pages, own_id},
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -19,13 +21,14 @@ use proto::{
     http1::FieldName,
     id::RequestId,
     marks::Query,
-    mcp::DefinitionKind,
-    mcp::{Capabilities, bridge},
+    mcp::{Capabilities, DefinitionKind, bridge},
     printable,
     scan::{self, Body, Object, Sender},
 };
 use serde_json::json;
 use std::rc::Rc;
+
+const LOG: &str = "daemon::gateway::call::facts";
 
 pub async fn learn(
     worker: &Rc<Worker>,
@@ -73,6 +76,7 @@ pub async fn learn(
                     && shared.decider_failures.count(&name, context.now) == 1
                 {
                     tracing::warn!(
+                        target: LOG,
                         decider = name,
                         "calls are denied for lack of an answer: {why}"
                     );

@@ -6,31 +6,33 @@ mod stream;
 use self::stream::FirstStep;
 use super::{Attempt, NextStep, Request, begin_request, exchange, pass_on, reject};
 use crate::{
-    approvals::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter},
-    clock,
-    drain::{Drain, Phase},
-    gateway::{
-        access::Caller,
-        body::{ResponseBody, event_stream},
-        checks::MissingFact,
-        context::RequestContext,
-        decide::{self, Admitted},
-        error::{self, LocalReply},
-        prepare,
-        record::Recorder,
-        route::{self, ClientProtocol},
-        scan,
-        state::{SharedState, Worker},
+    base::{
+        clock,
+        drain::{Drain, Phase},
+        permit::Permit,
     },
-    http_io::Response,
-    permit::Permit,
+    gateway::{
+        decide::{self, Admitted, checks::MissingFact, prepare},
+        reply::body::{ResponseBody, event_stream},
+        request::{
+            access::Caller,
+            context::RequestContext,
+            error::{self, LocalReply},
+            record::Recorder,
+            scan,
+            state::{SharedState, Worker},
+        },
+        route::{self, ClientProtocol},
+    },
+    net::http_io::Response,
+    rules::approvals::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter},
 };
 use bytes::Bytes;
-use proto::http1::FieldName;
 use proto::{
     admit::target_of,
     approval::ApprovalId,
     held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
+    http1::FieldName,
     mcp::Era,
     policy::{Code, Denial},
     scan::{Body, Sender},

@@ -2,11 +2,15 @@
 
 use super::{AfterClient, Exchange, Terms};
 use crate::{
-    drain::{Drain, Phase},
-    gateway::{error::LocalReply, stopped},
-    sessions::RequestInFlight,
-    tasks::spawn_local,
-    upstream::duplex::{CANCEL_GRACE, message::cancel},
+    base::{
+        drain::{Drain, Phase},
+        tasks::spawn_local,
+    },
+    gateway::request::{error::LocalReply, stopped},
+    servers::{
+        sessions::RequestInFlight,
+        upstream::duplex::{CANCEL_GRACE, message::cancel},
+    },
 };
 use bytes::Bytes;
 use proto::{limit::Outcome, policy::Code, tagged_id::tagged};

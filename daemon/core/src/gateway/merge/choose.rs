@@ -2,14 +2,15 @@
 
 use super::{members::Members, names, resources, search, single::Change};
 use crate::{
-    catalog::ListKind,
+    base::{heap::rarely, view::Binding},
     gateway::{
-        context::RequestContext,
-        error::{self, LocalReply},
+        request::{
+            context::RequestContext,
+            error::{self, LocalReply},
+        },
         route::ClientProtocol,
     },
-    heap::rarely,
-    view::Binding,
+    servers::catalog::ListKind,
 };
 use bytes::Bytes;
 use proto::{

@@ -6,9 +6,9 @@
 
 use super::members::{ClientInfo, Members};
 use crate::{
-    catalog::{Instructions, LIST_WAIT, ListKey, ListKind},
-    gateway::{account, state::SharedState},
-    view::{Binding, PinMode, Server},
+    base::view::{Binding, PinMode, Server},
+    gateway::request::{account, state::SharedState},
+    servers::catalog::{Instructions, LIST_WAIT, ListKey, ListKind},
 };
 use futures_util::future::join_all;
 use proto::{

@@ -11,23 +11,26 @@ use super::{
     session,
 };
 use crate::{
-    catalog::{LIST_WAIT, ListKey, ListKind},
+    base::view::Binding,
     gateway::{
-        account,
-        body::{ResponseBody, messages},
-        call::Request,
-        context::RequestContext,
-        identify,
-        outgoing::LISTEN,
-        own_stream,
-        record::Recorder,
+        call::{Request, own_stream},
+        caller::identify,
+        decide::outgoing::LISTEN,
+        reply::body::{ResponseBody, messages},
+        request::{
+            account,
+            context::RequestContext,
+            record::Recorder,
+            state::{EventSender, Worker},
+        },
         route::ClientProtocol,
-        state::{EventSender, Worker},
     },
-    http_io::Response,
-    sessions::Session,
-    upstream::messages::{Messages, event},
-    view::Binding,
+    net::http_io::Response,
+    servers::{
+        catalog::{LIST_WAIT, ListKey, ListKind},
+        sessions::Session,
+        upstream::messages::{Messages, event},
+    },
 };
 use cursor::StreamCursor;
 use futures_util::{
@@ -46,8 +49,12 @@ use proto::{
     scan::{Envelope, Object, sse},
 };
 use serde_json::{Value, json};
-use std::cell::{Cell, RefCell};
-use std::{future::pending, rc::Rc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    future::pending,
+    rc::Rc,
+    time::Duration,
+};
 use tokio::{
     sync::{RwLock, RwLockReadGuard, SetOnce, oneshot},
     time::{Instant, sleep, timeout},

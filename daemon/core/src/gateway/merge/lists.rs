@@ -2,13 +2,12 @@
 
 use super::{members::Members, owners::Prefixes};
 use crate::{
-    catalog::{FetchedList, ListEntry, ListKind},
-    gateway::{
+    base::{hash::fingerprint, view::Binding},
+    gateway::request::{
         error::{self, LocalReply},
         record::Recorder,
     },
-    hash::fingerprint,
-    view::Binding,
+    servers::catalog::{FetchedList, ListEntry, ListKind},
 };
 use futures_util::future::join_all;
 use http::Method;

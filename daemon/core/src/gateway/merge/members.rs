@@ -2,27 +2,30 @@
 
 use super::{instructions, session};
 use crate::{
-    catalog::{FetchedList, LIST_WAIT, ListKey, ListKind, Listing},
-    drain::{Drain, Phase},
+    base::{
+        drain::{Drain, Phase},
+        hash::fingerprint,
+        permit::Permits,
+        view::{Binding, Endpoint, State, without_credentials},
+    },
     gateway::{
-        account,
-        body::{ResponseBody, messages},
         call::{self, Request},
-        context::RequestContext,
-        error, headers, identify,
-        record::Recorder,
+        caller::identify,
+        reply::body::{ResponseBody, messages},
+        request::{
+            account, context::RequestContext, error, headers, record::Recorder, state::Worker,
+        },
         route::ClientProtocol,
-        state::Worker,
     },
-    hash::fingerprint,
-    http_io::Response,
-    permit::Permits,
-    sessions::{Claims, Session, Unavailable},
-    upstream::{
-        messages::Messages,
-        pages::{PAGES_MAX, Pages, own_id},
+    net::http_io::Response,
+    servers::{
+        catalog::{FetchedList, LIST_WAIT, ListKey, ListKind, Listing},
+        sessions::{Claims, Session, Unavailable},
+        upstream::{
+            messages::Messages,
+            pages::{PAGES_MAX, Pages, own_id},
+        },
     },
-    view::{Binding, Endpoint, State, without_credentials},
 };
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::Method;
@@ -34,7 +37,6 @@ use proto::{
     scan::{Envelope, Object, repair},
 };
 use serde_json::{Value, json};
-
 use std::{rc::Rc, sync::Arc};
 use tokio::time::{Instant, sleep};
 

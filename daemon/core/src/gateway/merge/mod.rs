@@ -18,24 +18,27 @@ mod session;
 mod single;
 
 use super::{
-    body::{ResponseBody, respond},
     call::{self, Request, reject},
-    context::RequestContext,
     decide,
-    error::{self, LocalReply},
-    pass,
-    record::Recorder,
+    reply::body::{ResponseBody, respond},
+    request::{
+        context::RequestContext,
+        error::{self, LocalReply},
+        record::Recorder,
+        scan,
+        state::{SharedState, Worker},
+        stopped,
+    },
     route::{self, ClientProtocol, OwnMessage},
-    scan,
-    state::{SharedState, Worker},
-    stopped,
+    send::pass,
 };
 use crate::{
-    budget::HeldBytes,
-    catalog::ListKind,
-    heap::{apart, rarely},
-    http_io::Response,
-    sessions::Session,
+    base::{
+        budget::HeldBytes,
+        heap::{apart, rarely},
+    },
+    net::http_io::Response,
+    servers::{catalog::ListKind, sessions::Session},
 };
 use bytes::Bytes;
 use http::Method;

@@ -6,10 +6,9 @@ use super::{
     owners::{Name, is_bare, rest},
 };
 use crate::{
-    catalog::{ListKind, Listing, may_be_shortened},
-    gateway::error::{self, Rejection},
-    heap::rarely,
-    view::Binding,
+    base::{heap::rarely, view::Binding},
+    gateway::request::error::{self, Rejection},
+    servers::catalog::{ListKind, Listing, may_be_shortened},
 };
 use proto::mcp::APPS_EXTENSION;
 use std::{borrow::Cow, sync::Arc};

@@ -2,8 +2,8 @@
 
 use super::members::Members;
 use crate::{
-    catalog::{ListEntry, ListKind, may_be_shortened},
-    view::Binding,
+    base::view::Binding,
+    servers::catalog::{ListEntry, ListKind, may_be_shortened},
 };
 use futures_util::future::join_all;
 use std::collections::{HashMap, HashSet};

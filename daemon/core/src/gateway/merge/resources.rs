@@ -3,8 +3,8 @@
 
 use super::{lists::Lists, members::Members};
 use crate::{
-    catalog::{ListEntry, ListKind},
-    view::Binding,
+    base::view::Binding,
+    servers::catalog::{ListEntry, ListKind},
 };
 
 /// What tells whose a resource is.

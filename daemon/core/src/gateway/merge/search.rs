@@ -6,9 +6,9 @@ use super::{
     names,
 };
 use crate::{
-    catalog::{ListKind, Listing, ranked},
-    gateway::error::{self, LocalReply, Rejection},
-    view::Binding,
+    base::view::Binding,
+    gateway::request::error::{self, LocalReply, Rejection},
+    servers::catalog::{ListKind, Listing, ranked},
 };
 use proto::{
     mcp::{Era, bridge::with_params},

@@ -7,12 +7,17 @@ use super::{
     members::{ClientInfo, Members},
 };
 use crate::{
-    catalog::LIST_WAIT,
-    gateway::{call::Request, context::RequestContext, pass, state::Worker},
-    sessions::Session,
-    tasks::spawn_local,
-    upstream::{messages::Messages, pages::Pages},
-    view::Binding,
+    base::{tasks::spawn_local, view::Binding},
+    gateway::{
+        call::Request,
+        request::{context::RequestContext, state::Worker},
+        send::pass,
+    },
+    servers::{
+        catalog::LIST_WAIT,
+        sessions::Session,
+        upstream::{messages::Messages, pages::Pages},
+    },
 };
 use bytes::Bytes;
 use futures_util::future::join_all;

@@ -2,22 +2,24 @@
 
 use super::{choose::Choice, session};
 use crate::{
-    budget::HeldBytes,
-    clock,
+    base::{budget::HeldBytes, clock, heap::rarely},
     gateway::{
-        body::ResponseBody,
         call::{self, NextStep, Request, reject},
-        context::RequestContext,
-        error::{self, LocalReply},
-        headers, identify, outgoing,
-        record::Recorder,
+        caller::identify,
+        decide::outgoing,
+        reply::body::ResponseBody,
+        request::{
+            context::RequestContext,
+            error::{self, LocalReply},
+            headers,
+            record::Recorder,
+            scan,
+            state::Worker,
+        },
         route::ClientProtocol,
-        scan,
-        state::Worker,
     },
-    heap::rarely,
-    http_io::Response,
-    sessions::Session,
+    net::http_io::Response,
+    servers::sessions::Session,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use http::Method;

@@ -1,7 +1,8 @@
 //! The era of a request, its session, and whose connection it takes.
 
 use crate::{
-    gateway::{
+    base::hash::sha256,
+    gateway::request::{
         access::Caller,
         context::RequestContext,
         error::{self, LocalReply},
@@ -10,15 +11,12 @@ use crate::{
         state::SharedState,
         unconnected,
     },
-    hash::sha256,
-    sessions::{Access, ConnectionOwner, Session, Ticket},
+    servers::sessions::{Access, ConnectionOwner, Session, Ticket},
 };
 use proto::{
     http1::FieldName,
-    mcp::merged,
-    mcp::{self, Capabilities, Era},
-    scan::Envelope,
-    scan::Value,
+    mcp::{self, Capabilities, Era, merged},
+    scan::{Envelope, Value},
 };
 
 /// What a request's headers and `_meta` say about its client.

@@ -3,17 +3,19 @@
 
 use super::{HeldRequest, Step, cancelled, place};
 use crate::{
-    clock,
-    drain::{Drain, Phase},
-    gateway::{
-        body::{ResponseBody, event_stream, pipe},
-        context::RequestContext,
-        state::EventSender,
-        stream::KEEP_ALIVE,
+    base::{
+        clock,
+        drain::{Drain, Phase},
     },
-    http_io::Response,
-    sessions::Ticket,
-    upstream::messages::event,
+    gateway::{
+        reply::{
+            body::{ResponseBody, event_stream, pipe},
+            stream::KEEP_ALIVE,
+        },
+        request::{context::RequestContext, state::EventSender},
+    },
+    net::http_io::Response,
+    servers::{sessions::Ticket, upstream::messages::event},
 };
 use bytes::Bytes;
 use proto::{

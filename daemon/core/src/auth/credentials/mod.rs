@@ -1,0 +1,472 @@
+//! The credentials that servers get and no client sees: OAuth tokens and personal keys (docs/src/credentials.md).
+//!
+//! ```text
+//! upstream ─► present, rejected ─► memory ─► renew ─► store: the cluster's vault, or a user's files
+//!                                                       ▲
+//! a browser ─► page, or user ─► authorize ──────────────┘       discovery and tokens ─► crate::auth::oauth
+//! ```
+
+mod authorize;
+mod challenge;
+mod configured;
+mod direct;
+mod discovery;
+mod html;
+mod node;
+pub mod page;
+mod record;
+mod registration;
+mod rejected;
+mod renew;
+mod revoke;
+mod shared_sign_in;
+pub mod stand_in;
+mod store;
+mod tokens;
+pub mod user;
+mod vault;
+
+pub use challenge::Challenge;
+pub use node::{CALLBACK, Holder, checked_key, grant_holder, person_holder};
+pub use rejected::Rejection;
+pub use renew::wait_for_renewals;
+pub use revoke::Disconnection;
+pub use shared_sign_in::SharedSignIn;
+pub use store::{SHARED, open_stored};
+
+use crate::{
+    base::view::{ActiveView, Hidden, HttpTarget, Issuer, OAuthMode, ServerAuth},
+    lock,
+    net::fetch::in_background,
+    state::peers::Peers,
+};
+use dashmap::DashMap;
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex, OnceLock},
+    time::{Duration, Instant},
+};
+use store::{Place, Store};
+use tokens::Tokens;
+
+/// What is stored is read again after this time, so a disconnection holds on every node by then.
+const READ_AGAIN: Duration = Duration::from_secs(2);
+/// After a failure, and after a server has refused a new token too, the authorization server is left alone for this long.
+const PAUSE: Duration = Duration::from_secs(2);
+/// An exchanged token is used for this long at most.
+const EXCHANGED_LIFE: Duration = Duration::from_secs(300);
+/// What a node has in memory for a holder is dropped after this time without a call, or earlier beyond the number.
+const ENTRY_IDLE: Duration = Duration::from_secs(600);
+const ENTRIES_MAX: usize = 100_000;
+
+/// Why a server cannot be listed without a caller, and what a command's user does about a server that wants a sign-in.
+pub const AS_EACH_PERSON: &str = "it is called as each person, so only their own calls reach it: list its tools through the \
+    gateway, with `tollgate tools` and the URL of its endpoint";
+pub const USE_LOGIN: &str = "sign in for yourself with `tollgate login` and its URL";
+
+/// Why there is no credential. The texts have no secret, and speak of the server as "it".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// Whoever calls must sign in, or enter a key.
+    #[error("{0}")]
+    NotConnected(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<String> for Problem {
+    fn from(why: String) -> Self {
+        Self::Failed(proto::printable::line(&why).into_owned())
+    }
+}
+
+/// What one request carries.
+#[derive(Debug, Default)]
+pub struct Presented {
+    /// Personal keys, by the names of their headers.
+    pub keys: Vec<(String, Hidden)>,
+    tokens: Option<Tokens>,
+    /// Those that were asked for.
+    scopes: Vec<String>,
+    /// When its holder connected, milliseconds since 1970.
+    pub since_ms: u64,
+    /// When its holder last chose an account by a sign-in or a key; 0: nothing is stored for this server.
+    pub account_ms: u64,
+    /// Its connection is shown as ended, because the server has refused this token once.
+    pub was_refused: bool,
+    /// Why its token, which is still good, could not be renewed early.
+    setback: Option<Problem>,
+}
+
+impl Presented {
+    pub fn token(&self) -> Option<&Hidden> {
+        self.tokens.as_ref().map(|tokens| &tokens.access)
+    }
+}
+
+/// What a process knows of one holder at one server.
+#[derive(Default)]
+struct Entry {
+    auth: Option<Arc<ServerAuth>>,
+    state: Mutex<State>,
+    /// Locked while a credential is fetched, so that calls at the same time cause one request.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct State {
+    /// And when it was fetched.
+    current: Option<(Arc<Presented>, Instant)>,
+    failure: Option<(Problem, Instant)>,
+    /// When the server last refused a token that was new.
+    futile: Option<Instant>,
+    challenge: Option<Challenge>,
+    /// Further scopes for a token that is kept only here.
+    wanted: Vec<String>,
+    /// The holder's latest token, for an exchange: a connection outlives the one that it was opened with.
+    subject: Option<(String, Hidden)>,
+    used: Option<Instant>,
+}
+
+fn is_recent(at: Option<Instant>, span: Duration) -> bool {
+    at.is_some_and(|at| at.elapsed() < span)
+}
+
+pub struct Credentials {
+    store: Store,
+    entries: DashMap<String, Arc<Entry>>,
+    swept: Mutex<Instant>,
+    /// The URL of the gateway's first listener, for links where nothing names another.
+    pub listener: OnceLock<String>,
+}
+
+impl Credentials {
+    /// Those of a gateway.
+    pub fn of_node(peers: Arc<Peers>, views: Arc<ActiveView>) -> Arc<Self> {
+        Self::new(Store::Vault(peers, views))
+    }
+
+    /// Those of the user who runs a command.
+    pub fn of_user() -> Arc<Self> {
+        let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+        let base = named.filter(|base| base.is_absolute());
+        let base = base.or_else(|| Some(std::env::home_dir()?.join(".local/state")));
+        Self::new(Store::Directory(
+            base.map(|base| base.join("tollgate/credentials")),
+        ))
+    }
+
+    fn new(store: Store) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            entries: DashMap::new(),
+            swept: Instant::now().into(),
+            listener: OnceLock::new(),
+        })
+    }
+
+    fn place<'a>(&'a self, target: &'a HttpTarget, holder: &'a str) -> Place<'a> {
+        Place {
+            store: &self.store,
+            target,
+            holder,
+        }
+    }
+
+    fn key(target: &HttpTarget, holder: &str) -> String {
+        format!("{} {holder} {}", target.server, target.url)
+    }
+
+    fn entry(&self, target: &HttpTarget) -> Arc<Entry> {
+        let mut key = Self::key(target, holder(target).unwrap_or(SHARED));
+        key.extend(
+            target
+                .account
+                .as_ref()
+                .map(|account| &*account.token_scopes),
+        );
+        let known = self.entries.get(&key).map(|entry| entry.clone());
+        known
+            .filter(|entry| entry.auth == target.auth)
+            .unwrap_or_else(|| {
+                self.sweep();
+                let new = || {
+                    Arc::new(Entry {
+                        auth: target.auth.clone(),
+                        ..Entry::default()
+                    })
+                };
+                let mut entry = self.entries.entry(key).or_insert_with(new);
+                if entry.auth != target.auth {
+                    *entry = new();
+                }
+                entry.clone()
+            })
+    }
+
+    fn sweep(&self) {
+        let (mut swept, is_full) = (lock(&self.swept), self.entries.len() >= ENTRIES_MAX);
+        if is_full || swept.elapsed() > ENTRY_IDLE {
+            *swept = Instant::now();
+            let idle = if is_full { Duration::ZERO } else { ENTRY_IDLE };
+            self.entries.retain(|_, entry| {
+                Arc::strong_count(entry) > 1 || is_recent(lock(&entry.state).used, idle)
+            });
+        }
+    }
+
+    /// Makes this process read a holder's record again.
+    fn changed(&self, target: &HttpTarget, holder: &str) {
+        self.entries.remove(&Self::key(target, holder));
+    }
+
+    /// Makes the next request of this caller read what is stored.
+    pub fn read_again(&self, target: &HttpTarget) {
+        lock(&self.entry(target).state).current = None;
+    }
+
+    /// Runs work that speaks to the store and to authorization servers.
+    async fn run<T: Send + 'static, F: Future<Output = Result<T, Problem>> + 'static>(
+        self: &Arc<Self>,
+        target: &HttpTarget,
+        work: impl FnOnce(Arc<Self>, HttpTarget) -> F + Send + 'static,
+    ) -> Result<T, Problem> {
+        let (this, target) = (self.clone(), target.clone());
+        let done = in_background(move || work(this, target)).await;
+        done.unwrap_or_else(|| Err("the thread for OAuth does not run".to_owned().into()))
+    }
+
+    /// Notes the token that a caller has now, if it is to be exchanged.
+    pub fn note_caller(&self, target: &HttpTarget) {
+        if let Some(subject) = target
+            .account
+            .iter()
+            .find_map(|account| account.subject.as_ref())
+        {
+            let entry = self.entry(target);
+            let mut state = lock(&entry.state);
+            (state.subject, state.used) = (Some(subject.clone()), Some(Instant::now()));
+        }
+    }
+
+    /// What a request to this server carries now.
+    pub async fn present(self: &Arc<Self>, target: &HttpTarget) -> Result<Arc<Presented>, Problem> {
+        let Some(auth) = &target.auth else {
+            return Ok(Arc::default());
+        };
+        let needs_caller = auth.exchanges() || !auth.claims.is_empty() || !auth.personal.is_empty();
+        let is_node = matches!(self.store, Store::Vault(..));
+        match &target.account {
+            None if needs_caller || is_node && auth.is_personal() => {
+                return Err(Problem::NotConnected(AS_EACH_PERSON.into()));
+            }
+            Some(account) if account.fault.is_some() => {
+                return Err(account.fault.clone().unwrap_or_default().into());
+            }
+            _ if auth.oauth.is_none() && auth.personal.is_empty() => return Ok(Arc::default()),
+            _ => {}
+        }
+        let entry = self.entry(target);
+        if let Some(known) = entry.known(entry.turn.try_lock().is_err(), self.store.now_ms()) {
+            return known;
+        }
+        self.run(target, async move |this, target| {
+            let _turn = entry.turn.lock().await;
+            match entry.known(false, this.store.now_ms()) {
+                Some(known) => known,
+                None => this.fetch(&target, &entry, None).await,
+            }
+        })
+        .await
+    }
+
+    /// Says who must connect, and how.
+    fn unconnected(&self, target: &HttpTarget, why: Option<&str>) -> Problem {
+        let why = proto::printable::line(why.unwrap_or("it wants an OAuth sign-in"));
+        match (&self.store, connection_holder(target)) {
+            (Store::Directory(_), _) => {
+                let account = target.oauth().and_then(|oauth| oauth.account.as_ref());
+                let flag = account.map(|name| format!(", with --account {name}"));
+                Problem::NotConnected(format!("{why}: {USE_LOGIN}{}", flag.unwrap_or_default()))
+            }
+            (Store::Vault(..), SHARED) => Problem::Failed(format!(
+                "{why}: run `tollgate server connect {}`",
+                target.server
+            )),
+            (Store::Vault(..), _) => Problem::NotConnected(why.into_owned()),
+        }
+    }
+
+    /// Fetches a credential and remembers it. The caller has the entry's turn.
+    async fn fetch(
+        &self,
+        target: &HttpTarget,
+        entry: &Entry,
+        refused: Option<&Hidden>,
+    ) -> Result<Arc<Presented>, Problem> {
+        let fetched = self.obtain(target, entry, refused).await.map(Arc::new);
+        let (mut state, now) = (lock(&entry.state), Instant::now());
+        state.used = Some(now);
+        match &fetched {
+            Ok(presented) => {
+                state.current = Some((presented.clone(), now));
+                state.failure = presented.setback.clone().map(|problem| (problem, now));
+            }
+            Err(Problem::NotConnected(_)) => (state.current, state.failure) = (None, None),
+            Err(problem @ Problem::Failed(_)) => {
+                state.failure = Some((problem.clone(), now));
+                // What the server has asked for may be what the authorization server refuses.
+                if matches!(self.store, Store::Vault(..)) {
+                    (state.challenge, state.wanted) = (None, Vec::new());
+                }
+                // An exchanged token holds only while the issuer vouches for its caller.
+                let exchanges = entry.auth.iter().any(|auth| auth.exchanges());
+                state.current.take_if(|(known, _)| {
+                    let has_expired = known
+                        .tokens
+                        .as_ref()
+                        .is_some_and(|tokens| tokens.has_expired(self.store.now_ms()));
+                    let is_empty = known.tokens.is_none() && known.keys.is_empty();
+                    is_empty
+                        || exchanges
+                        || has_expired
+                        || refused.is_some() && known.token() == refused
+                });
+                // An outage of the cluster or of the authorization server ends no token.
+                if let Some((known, _)) = &state.current {
+                    return Ok(known.clone());
+                }
+            }
+        }
+        fetched
+    }
+
+    async fn obtain(
+        &self,
+        target: &HttpTarget,
+        entry: &Entry,
+        refused: Option<&Hidden>,
+    ) -> Result<Presented, Problem> {
+        let (auth, mut presented) = (
+            target.auth.clone().unwrap_or_default(),
+            Presented::default(),
+        );
+        if let Some(holder) = holder(target).filter(|_| !auth.personal.is_empty()) {
+            let (record, _) = self.place(target, holder).read().await?;
+            for header in &auth.personal {
+                let key = record.keys.get(header.name.as_str());
+                let key =
+                    key.ok_or_else(|| Problem::NotConnected("it needs a personal key".into()))?;
+                let value = Hidden(format!("{}{}", header.prefix, key.0));
+                presented.keys.push((header.name.to_string(), value));
+            }
+            presented.since_ms = record.since_ms;
+            presented.account_ms = record.account_ms();
+        }
+        let Some(oauth) = &auth.oauth else {
+            return Ok(presented);
+        };
+        let (challenge, wanted, subject, current) = {
+            let state = lock(&entry.state);
+            let current = state.current.clone();
+            (
+                state.challenge.clone(),
+                state.wanted.clone(),
+                state.subject.clone(),
+                current,
+            )
+        };
+        let is_unasked =
+            challenge.is_none() && current.iter().all(|(known, _)| known.tokens.is_none());
+        let now_ms = self.store.now_ms();
+        // Only the keys were due.
+        let kept = current.filter(|(known, _)| {
+            !auth.exchanges()
+                && known.token() != refused
+                && !known.tokens.iter().any(|tokens| tokens.is_due(now_ms))
+        });
+        let kept = kept.and_then(|(known, _)| Some((known.tokens.clone()?, known.scopes.clone())));
+        let (tokens, scopes) = match (oauth.mode, kept) {
+            (OAuthMode::Client, Some(kept)) => kept,
+            (OAuthMode::Client, None) => {
+                direct::own_token(target, oauth, challenge, &wanted, now_ms).await?
+            }
+            (OAuthMode::Exchange | OAuthMode::OnBehalfOf, _) => {
+                let own = || target.account.as_ref()?.subject.clone();
+                let (issuer, token) = subject
+                    .or_else(own)
+                    .unwrap_or((String::new(), Hidden(String::new())));
+                let at = self.exchanger(&issuer);
+                let at = at.ok_or_else(|| "the caller's issuer is not in `auth`".to_owned())?;
+                direct::exchanged(target, oauth, &at, &token, &wanted, now_ms).await?
+            }
+            (OAuthMode::Shared | OAuthMode::Person | OAuthMode::User, _) => {
+                let place = self.place(target, connection_holder(target));
+                let (record, setback) = match renew::current(&place, oauth, refused).await {
+                    // A server that has not asked for OAuth works without a state directory.
+                    Err(_) if oauth.mode == OAuthMode::User && is_unasked => return Ok(presented),
+                    record => record?,
+                };
+                (presented.since_ms, presented.setback) = (record.since_ms, setback);
+                presented.account_ms = presented.account_ms.max(record.account_ms());
+                presented.was_refused = record
+                    .connection
+                    .iter()
+                    .any(|connection| connection.refusal.is_some());
+                match record.connection {
+                    Some(connection) => (connection.tokens, connection.terms.scopes),
+                    None if oauth.mode == OAuthMode::User => return Ok(presented),
+                    None => {
+                        lock(&entry.state).current = None;
+                        return Err(self.unconnected(target, record.lost.as_deref()));
+                    }
+                }
+            }
+        };
+        (presented.tokens, presented.scopes) = (Some(tokens), scopes);
+        Ok(presented)
+    }
+
+    fn exchanger(&self, issuer: &str) -> Option<Arc<Issuer>> {
+        let Store::Vault(_, views) = &self.store else {
+            return None;
+        };
+        Some(views.load()?.auth.issuer(issuer)?.clone())
+    }
+}
+
+impl Entry {
+    /// What holds without asking anybody. During an outage, calls do not wait behind another that `is_asking`.
+    fn known(&self, is_asking: bool, now_ms: u64) -> Option<Result<Arc<Presented>, Problem>> {
+        let (mut state, auth) = (lock(&self.state), self.auth.as_ref()?);
+        state.used = Some(Instant::now());
+        let failure = state
+            .failure
+            .as_ref()
+            .filter(|(_, at)| at.elapsed() < PAUSE);
+        let Some((known, fetched)) = &state.current else {
+            return failure.map(|(problem, _)| Err(problem.clone()));
+        };
+        let life = match auth.mode() {
+            _ if !auth.personal.is_empty() => READ_AGAIN,
+            Some(OAuthMode::Client) => Duration::MAX,
+            Some(OAuthMode::Exchange | OAuthMode::OnBehalfOf) => EXCHANGED_LIFE,
+            Some(OAuthMode::Shared | OAuthMode::Person | OAuthMode::User) | None => READ_AGAIN,
+        };
+        let tokens = known.tokens.as_ref();
+        let is_fresh =
+            fetched.elapsed() < life && !tokens.is_some_and(|tokens| tokens.is_due(now_ms));
+        let is_out = failure.is_some() || is_asking && state.failure.is_some();
+        let may_serve = is_out && !tokens.is_some_and(|tokens| tokens.has_expired(now_ms));
+        (is_fresh || may_serve).then(|| Ok(known.clone()))
+    }
+}
+
+fn holder(target: &HttpTarget) -> Option<&str> {
+    target.account.as_ref()?.holder.as_deref()
+}
+
+fn connection_holder(target: &HttpTarget) -> &str {
+    let is_own = target.auth.as_ref().and_then(|auth| auth.mode()) == Some(OAuthMode::Person);
+    holder(target).filter(|_| is_own).unwrap_or(SHARED)
+}

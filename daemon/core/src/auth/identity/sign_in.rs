@@ -1,0 +1,335 @@
+//! Sends a browser to the issuer, and learns who came back: OpenID Connect's code flow with PKCE, state and nonce.
+//!
+//! All three follow from one random seed, which the browser keeps in a sealed cookie. So any node can finish what another one
+//! began, and only in the browser that began it.
+
+use super::{Identities, TokenError, page::Form, provider::Provider};
+use crate::{
+    auth::oauth::{Habits, Parameters},
+    base::{
+        clock,
+        hash::sha256,
+        permit::Permits,
+        seal::PLAIN_MAX,
+        view::{Identity, OAuthClient, View},
+    },
+    lock,
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use proto::identity::{Jwt, Refusal, quoted};
+use serde_json::Value;
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+};
+
+/// How long a person may take at the provider, seconds.
+const LIFE_S: u64 = 600;
+const SEED_BYTES: usize = 32;
+/// Longest text that is carried through a sign-in, bytes.
+const CARRIED_BYTES_MAX: usize = PLAIN_MAX - SEED_BYTES - 8;
+/// Most sign-ins of which a node remembers that they have ended.
+const FINISHED_MAX: usize = 4_096;
+/// Most codes that wait for the provider at once.
+const OPEN_MAX: usize = 64;
+/// Asked for beside `openid` where the provider lists them: they bring the claims that name a person and their groups.
+const OPTIONAL_SCOPES: [&str; 3] = ["profile", "email", "groups"];
+
+type Seed = [u8; SEED_BYTES];
+
+/// Sign-ins that return to one URL.
+pub struct SignIn<'a> {
+    identities: &'a Identities,
+    view: &'a View,
+    provider: Arc<Provider>,
+    client: &'a OAuthClient,
+    redirect_uri: &'a str,
+}
+
+/// Where to send the browser, with 303.
+#[derive(Debug)]
+pub struct Departure {
+    pub location: String,
+    /// The value of a `Set-Cookie` header.
+    pub set_cookie: String,
+}
+
+/// Who came back.
+#[derive(Debug)]
+pub struct Arrival {
+    /// From the ID token. No revoked grant matches it.
+    pub identity: Arc<Identity>,
+    /// What [`SignIn::begin`] was given.
+    pub carried: String,
+    /// The value of a `Set-Cookie` header that removes the cookie of [`Departure`].
+    pub set_cookie: String,
+}
+
+/// Each is a sentence that the person may read. Text of strangers in it is printable, and not escaped for HTML.
+#[derive(Debug, thiserror::Error)]
+pub enum SignInError {
+    #[error(
+        "Sign-in is not set up: the gateway's configuration needs `auth` with `issuer` and `client_id`"
+    )]
+    NotConfigured,
+    #[error(
+        "This sign-in has ended, took over ten minutes, or began in another browser: begin again"
+    )]
+    Stale,
+    #[error("The sign-in was refused: {0}")]
+    Refused(String),
+    #[error("The identity provider cannot be asked now: {0}")]
+    Unavailable(String),
+}
+
+impl From<Refusal> for SignInError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.why)
+    }
+}
+
+impl From<TokenError> for SignInError {
+    fn from(error: TokenError) -> Self {
+        match error {
+            TokenError::Refused(refusal) => refusal.into(),
+            other => Self::Unavailable(other.to_string()),
+        }
+    }
+}
+
+/// The seeds whose codes this node has sent. A provider ends the tokens of a code that it sees twice.
+#[derive(Default)]
+pub(super) struct Finished {
+    seeds: Mutex<VecDeque<Seed>>,
+    open: Permits,
+}
+
+impl Finished {
+    fn is_first(&self, seed: &Seed) -> bool {
+        let mut seeds = lock(&self.seeds);
+        if seeds.contains(seed) {
+            return false;
+        }
+        seeds.truncate(FINISHED_MAX - 1);
+        seeds.push_front(*seed);
+        true
+    }
+}
+
+impl<'a> SignIn<'a> {
+    /// At the first issuer with a `client_id`. `redirect_uri` must be registered for that client.
+    pub fn new(
+        identities: &'a Identities,
+        view: &'a View,
+        redirect_uri: &'a str,
+    ) -> Result<Self, SignInError> {
+        let issuer = view.auth.for_browsers().ok_or(SignInError::NotConfigured)?;
+        Ok(Self {
+            identities,
+            view,
+            provider: identities.provider(issuer),
+            client: issuer.client.as_ref().ok_or(SignInError::NotConfigured)?,
+            redirect_uri,
+        })
+    }
+
+    /// `carried` comes back in the [`Arrival`], and nobody else can read or change it: at most 314 bytes.
+    pub async fn begin(&self, carried: &str) -> Result<Departure, SignInError> {
+        if carried.len() > CARRIED_BYTES_MAX {
+            return Err(SignInError::Refused(
+                "the address to return to is too long".into(),
+            ));
+        }
+        let metadata = self
+            .provider
+            .metadata()
+            .await
+            .map_err(SignInError::Unavailable)?;
+        let missing =
+            || SignInError::Unavailable("its metadata has no `authorization_endpoint`".into());
+        let endpoint = metadata
+            .authorization_endpoint
+            .as_deref()
+            .ok_or_else(missing)?;
+        let (seed, now_ms): (Seed, u64) = (clock::random(), clock::now().unix_ms);
+        let (state, nonce) = (derived("state", &seed), derived("nonce", &seed));
+        let mut scopes = vec!["openid"];
+        scopes.extend(
+            OPTIONAL_SCOPES
+                .into_iter()
+                .filter(|scope| metadata.has_scope(scope)),
+        );
+        // A `scope` among the operator's parameters is for the lent client: this sign-in needs an ID token.
+        let request = Parameters::for_code(
+            &self.client.id,
+            self.redirect_uri,
+            &state,
+            &derived("verifier", &seed),
+        )
+        .with(self.provider.issuer.params.iter())
+        .with([("scope", &*scopes.join(" ")), ("nonce", &nonce)]);
+        let until_ms = now_ms + LIFE_S * 1_000;
+        let plain = [&seed[..], &until_ms.to_le_bytes(), carried.as_bytes()].concat();
+        let sealed = self.identities.sealer.seal(&plain, &self.context(), now_ms);
+        Ok(Departure {
+            location: request.link(endpoint),
+            set_cookie: self.cookie(&state, &sealed, LIFE_S),
+        })
+    }
+
+    /// For the request at the redirect URI, with its query and its `Cookie` header. The code leaves only after `state` and `iss`
+    /// have been checked, and only once.
+    pub async fn finish(&self, query: &str, cookies: &str) -> Result<Arrival, SignInError> {
+        let (answer, issuer) = (Form::read(query.as_bytes()), &self.provider.issuer);
+        let state = answer.get("state").ok_or(SignInError::Stale)?;
+        let (seed, carried) = self.open(state, cookies).ok_or(SignInError::Stale)?;
+        let metadata = self
+            .provider
+            .metadata()
+            .await
+            .map_err(SignInError::Unavailable)?;
+        let must_be_named = metadata.authorization_response_iss_parameter_supported;
+        if answer
+            .get("iss")
+            .map_or(must_be_named, |named| *named != *issuer.name)
+        {
+            return Err(SignInError::Refused(format!(
+                "the answer does not come from {}",
+                issuer.name
+            )));
+        }
+        let Some(code) = answer.get("code") else {
+            let said = answer.get("error_description").or(answer.get("error"));
+            let said = quoted(said.unwrap_or("nothing"));
+            return Err(SignInError::Refused(format!("the provider says {said}")));
+        };
+        let finished = &self.identities.finished;
+        let busy = || SignInError::Unavailable("too many sign-ins wait for it".into());
+        let _permit = finished.open.try_take(OPEN_MAX).ok_or_else(busy)?;
+        if !finished.is_first(&seed) {
+            return Err(SignInError::Stale);
+        }
+        let identity = self
+            .identify(&self.redeem(code, &seed).await?, &seed)
+            .await?;
+        if self.view.is_revoked(&identity) {
+            return Err(SignInError::Refused(
+                "your access to this gateway is revoked".into(),
+            ));
+        }
+        Ok(Arrival {
+            identity: Arc::new(identity),
+            carried,
+            set_cookie: self.cookie(state, "", 0),
+        })
+    }
+
+    /// The ID token for a code.
+    async fn redeem(&self, code: &str, seed: &Seed) -> Result<String, SignInError> {
+        let verifier = derived("verifier", seed);
+        let resource = self
+            .provider
+            .issuer
+            .params
+            .get("resource")
+            .unwrap_or_default();
+        let form = Parameters::with_code(code, self.redirect_uri, &verifier)
+            .with([("resource", resource)]);
+        let reply = self
+            .provider
+            .post("token_endpoint", self.client, form)
+            .await;
+        let reply = reply.map_err(SignInError::Unavailable)?;
+        let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        match (body["id_token"].as_str(), body["error"].as_str()) {
+            (Some(token), _) if reply.status.is_success() => Ok(token.to_owned()),
+            (_, Some("invalid_grant")) => Err(SignInError::Stale),
+            (_, Some(error)) => Err(SignInError::Refused(format!(
+                "the provider says {}: the gateway's operator must check `auth.client_id` and `auth.client_secret`",
+                quoted(error)
+            ))),
+            _ => Err(SignInError::Unavailable(format!(
+                "it answered {} without an ID token",
+                reply.status
+            ))),
+        }
+    }
+
+    async fn identify(&self, token: &str, seed: &Seed) -> Result<Identity, SignInError> {
+        let (mut jwt, issuer) = (Jwt::read(token)?, &self.provider.issuer);
+        if jwt.claims.text("iss") != Some(&*issuer.name) {
+            return Err(SignInError::Refused(format!(
+                "the ID token does not come from {}",
+                issuer.name
+            )));
+        }
+        let is_withdrawn = self.provider.verify(&jwt).await?;
+        if jwt.claims.get(&issuer.subject).is_none() {
+            let is_in_sub = Habits::of(&issuer.name, issuer.provider).subject_of_id_tokens
+                == Some(&issuer.subject);
+            let Some(subject) = jwt
+                .claims
+                .text("sub")
+                .filter(|_| is_in_sub)
+                .map(str::to_owned)
+            else {
+                return Err(SignInError::Refused(format!(
+                    "the ID token has no `{}`, which is `auth.subject`: the gateway's operator must have the provider add that \
+                     claim to ID tokens, or for Okta's `uid` set `auth.provider: okta`",
+                    issuer.subject
+                )));
+            };
+            jwt.claims.set(&issuer.subject, &subject);
+        }
+        let (nonce, now_ms) = (derived("nonce", seed), clock::now().unix_ms);
+        let accepted =
+            jwt.claims
+                .accept_id_token(&issuer.subject, &self.client.id, &nonce, now_ms)?;
+        Ok(super::identity(issuer, jwt.claims, &accepted, is_withdrawn))
+    }
+
+    fn open(&self, state: &str, cookies: &str) -> Option<(Seed, String)> {
+        let (name, now_ms) = (self.cookie_name(state), clock::now().unix_ms);
+        let mut pairs = cookies
+            .split(';')
+            .filter_map(|pair| pair.trim().split_once('='));
+        let (_, sealed) = pairs.find(|(own, _)| *own == name)?;
+        let plain = self
+            .identities
+            .sealer
+            .open(sealed.as_bytes(), &self.context(), now_ms)?;
+        let (seed, rest) = plain.split_first_chunk::<SEED_BYTES>()?;
+        let (until_ms, carried) = rest.split_first_chunk()?;
+        let holds = now_ms < u64::from_le_bytes(*until_ms) && derived("state", seed) == state;
+        holds.then(|| (*seed, String::from_utf8_lossy(carried).into_owned()))
+    }
+
+    fn context(&self) -> [&[u8]; 3] {
+        let issuer = self.provider.issuer.name.as_bytes();
+        [b"sign-in", issuer, self.redirect_uri.as_bytes()]
+    }
+
+    fn is_secure(&self) -> bool {
+        self.redirect_uri.starts_with("https://")
+    }
+
+    /// One of 16 names: several tabs seldom end each other's sign-in, and abandoned ones do not fill the request's head.
+    fn cookie_name(&self, state: &str) -> String {
+        let prefix = if self.is_secure() { "__Host-" } else { "" };
+        format!(
+            "{prefix}tollgate-sign-in-{:x}",
+            sha256(state.as_bytes())[0] % 16
+        )
+    }
+
+    /// `Lax`, since the browser comes back from another site.
+    fn cookie(&self, state: &str, value: &str, seconds: u64) -> String {
+        let secure = if self.is_secure() { "; Secure" } else { "" };
+        let name = self.cookie_name(state);
+        format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
+    }
+}
+
+fn derived(purpose: &str, seed: &Seed) -> String {
+    URL_SAFE_NO_PAD.encode(sha256(&[purpose.as_bytes(), seed].concat()))
+}

@@ -1,0 +1,291 @@
+//! Memory that is held for others: request bodies that are still coming, events that a client has not read yet. One bound
+//! for the process, and a share for each grant, so that no grant can take what the others need.
+
+use crate::base::bounds::{Bound, Bounds};
+use bytes::Bytes;
+use dashmap::DashMap;
+use proto::id::GrantId;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+/// A message up to this length is covered by the permit of its call, and is not counted: most calls touch no counter.
+pub const UNCOUNTED_BYTES: usize = 16 << 10;
+
+/// How often it is tried again while there is no room.
+pub const BUDGET_POLL: Duration = Duration::from_millis(20);
+
+/// What the process holds, and each grant of it.
+#[derive(Debug, Default)]
+pub struct ByteBudget {
+    process: Arc<ByteCounts>,
+    grants: DashMap<GrantId, Arc<ByteCounts>>,
+}
+
+/// What one grant holds, and its place in the budget of the process.
+#[derive(Clone, Debug)]
+pub struct ByteShare {
+    process: Arc<ByteCounts>,
+    grant: Arc<ByteCounts>,
+}
+
+#[derive(Debug, Default)]
+struct ByteCounts {
+    held: AtomicUsize,
+    /// The part of it that belongs to messages which wait for more.
+    waiting: AtomicUsize,
+}
+
+/// Counts bytes in [`ByteCounts::waiting`] until it is dropped.
+struct Waiting(Arc<ByteCounts>, usize);
+
+impl Waiting {
+    fn begin(counts: &Arc<ByteCounts>, bytes: usize) -> Self {
+        counts.waiting.fetch_add(bytes, Relaxed);
+        Self(counts.clone(), bytes)
+    }
+
+    /// Whether all memory belongs to messages that wait, and this one could give way.
+    fn is_stuck(&self) -> bool {
+        self.1 > 0 && self.0.waiting.load(Relaxed) >= self.0.held.load(Relaxed)
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(self.1, Relaxed);
+    }
+}
+
+/// Bytes that are held now; given back on drop.
+#[derive(Debug)]
+pub struct HeldBytes {
+    share: ByteShare,
+    held: usize,
+}
+
+/// Which bound is reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BudgetExceeded {
+    /// `bounds.buffers_grant`
+    Grant,
+    /// `bounds.buffers`
+    Process,
+}
+
+impl BudgetExceeded {
+    pub fn bound(self) -> Bound {
+        match self {
+            Self::Grant => Bound::BuffersGrant,
+            Self::Process => Bound::Buffers,
+        }
+    }
+}
+
+impl ByteBudget {
+    pub fn share(&self, grant: &GrantId) -> ByteShare {
+        ByteShare {
+            process: self.process.clone(),
+            grant: self.grants.entry(grant.clone()).or_default().clone(),
+        }
+    }
+    pub fn held(&self) -> usize {
+        self.process.held.load(Relaxed)
+    }
+    /// Forgets grants whose share nobody has.
+    pub fn sweep(&self) {
+        self.grants.retain(|_, held| Arc::strong_count(held) > 1);
+    }
+}
+
+impl ByteShare {
+    pub fn hold(&self) -> HeldBytes {
+        HeldBytes {
+            share: self.clone(),
+            held: 0,
+        }
+    }
+    /// The same bytes, counted for as long as anybody has them, even beyond the bounds.
+    pub fn counted(&self, bytes: Bytes) -> Bytes {
+        let mut held = self.hold();
+        held.count(bytes.len());
+        held.with(bytes)
+    }
+    /// Whether the grant holds too much, alone or together with all others. One that holds nothing never does.
+    pub fn is_exceeded(&self, bounds: &Bounds) -> bool {
+        let held = self.grant.held.load(Relaxed);
+        held > bounds.buffers_grant || held > 0 && self.process.held.load(Relaxed) > bounds.buffers
+    }
+}
+
+impl HeldBytes {
+    pub fn is_empty(&self) -> bool {
+        self.held == 0
+    }
+
+    /// Counts `bytes` that are there already, even beyond the bounds: nothing more should be read until there is room.
+    pub fn count(&mut self, bytes: usize) {
+        let bytes = if bytes > UNCOUNTED_BYTES { bytes } else { 0 };
+        if let Some(more) = bytes.checked_sub(self.held) {
+            self.share.grant.held.fetch_add(more, Relaxed);
+            self.share.process.held.fetch_add(more, Relaxed);
+        } else {
+            self.give_back(self.held - bytes);
+        }
+        self.held = bytes;
+    }
+
+    /// Counts `bytes` from now on, whatever was counted before. On an error the count stays as it was.
+    pub fn set(&mut self, bytes: usize, bounds: &Bounds) -> Result<(), BudgetExceeded> {
+        let bytes = if bytes > UNCOUNTED_BYTES { bytes } else { 0 };
+        if bytes > self.held {
+            let more = bytes - self.held;
+            if !take(&self.share.grant.held, more, bounds.buffers_grant) {
+                return Err(BudgetExceeded::Grant);
+            }
+            if !take(&self.share.process.held, more, bounds.buffers) {
+                self.share.grant.held.fetch_sub(more, Relaxed);
+                return Err(BudgetExceeded::Process);
+            }
+        } else {
+            self.give_back(self.held - bytes);
+        }
+        self.held = bytes;
+        Ok(())
+    }
+
+    /// Like [`Self::set`], but it waits for room. It gives up before `until` if waiting is of no use: the message alone is too
+    /// large, or all memory belongs to messages that wait for each other.
+    pub async fn wait_for(
+        &mut self,
+        bytes: usize,
+        bounds: &Bounds,
+        until: Instant,
+    ) -> Result<(), BudgetExceeded> {
+        if self.set(bytes, bounds).is_ok() {
+            return Ok(());
+        }
+        let [in_grant, in_process] = [&self.share.grant, &self.share.process]
+            .map(|counts| Waiting::begin(counts, self.held));
+        let mut was_stuck = false;
+        while let Err(exceeded) = self.set(bytes, bounds) {
+            let is_stuck = match exceeded {
+                BudgetExceeded::Grant => in_grant.is_stuck(),
+                BudgetExceeded::Process => in_process.is_stuck(),
+            };
+            // Between two looks, each of the other messages has tried again.
+            if was_stuck && is_stuck
+                || bytes > bounds.buffers_grant.min(bounds.buffers)
+                || Instant::now() >= until
+            {
+                return Err(exceeded);
+            }
+            was_stuck = is_stuck;
+            tokio::time::sleep(BUDGET_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// The same bytes, counted for as long as anybody has them.
+    pub fn with(self, bytes: Bytes) -> Bytes {
+        struct Owner(
+            Bytes,
+            #[expect(dead_code, reason = "held until the drop")] HeldBytes,
+        );
+        impl AsRef<[u8]> for Owner {
+            fn as_ref(&self) -> &[u8] {
+                &self.0
+            }
+        }
+        match self.held {
+            0 => bytes,
+            _ => Bytes::from_owner(Owner(bytes, self)),
+        }
+    }
+
+    fn give_back(&self, bytes: usize) {
+        if bytes > 0 {
+            self.share.grant.held.fetch_sub(bytes, Relaxed);
+            self.share.process.held.fetch_sub(bytes, Relaxed);
+        }
+    }
+}
+
+fn take(counter: &AtomicUsize, more: usize, max: usize) -> bool {
+    let fits = |held: usize| held.checked_add(more).filter(|sum| *sum <= max);
+    counter.fetch_update(Relaxed, Relaxed, fits).is_ok()
+}
+
+impl Drop for HeldBytes {
+    fn drop(&mut self) {
+        self.give_back(self.held);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KIB: usize = 1 << 10;
+
+    #[test]
+    fn a_grant_has_its_share_and_leaves_the_rest_to_others() {
+        let bounds = Bounds {
+            buffers: 100 * KIB,
+            buffers_grant: 60 * KIB,
+            ..Bounds::default()
+        };
+        let budget = ByteBudget::default();
+        let share = |grant: &str| budget.share(&GrantId::new(grant));
+        let (a, b) = (share("a"), share("b"));
+        let (mut first, mut second, mut other) = (a.hold(), a.hold(), b.hold());
+        assert_eq!(first.set(16 * KIB, &bounds), Ok(()));
+        assert_eq!(budget.held(), 0, "short messages are not counted");
+        assert_eq!(first.set(40 * KIB, &bounds), Ok(()));
+        assert_eq!(second.set(40 * KIB, &bounds), Err(BudgetExceeded::Grant));
+        assert_eq!(other.set(60 * KIB, &bounds), Ok(()));
+        assert_eq!(second.set(20 * KIB, &bounds), Err(BudgetExceeded::Process));
+        assert_eq!(budget.held(), 100 * KIB);
+        let bytes = other.with(Bytes::from(vec![0; 60 * KIB]));
+        let part = bytes.slice(1..2);
+        drop(bytes);
+        assert_eq!(budget.held(), 100 * KIB, "a part keeps the whole");
+        drop((part, first));
+        assert_eq!(budget.held(), 0);
+        let mut there = a.hold();
+        there.count(80 * KIB);
+        assert!(a.is_exceeded(&bounds) && !b.is_exceeded(&bounds));
+        there.count(20 * KIB);
+        assert!(!a.is_exceeded(&bounds) && budget.held() == 20 * KIB);
+    }
+
+    #[tokio::test]
+    async fn of_messages_that_wait_for_each_other_one_gives_way() {
+        for (buffers_grant, buffers) in [(1_000_000, usize::MAX), (usize::MAX, 1_000_000)] {
+            let bounds = Bounds {
+                buffers,
+                buffers_grant,
+                ..Bounds::default()
+            };
+            let share = ByteBudget::default().share(&GrantId::new("g"));
+            let until = Instant::now() + Duration::from_secs(60);
+            let grow = async |mut held: HeldBytes| held.wait_for(500_000, &bounds, until).await;
+            let mut all = [(); 3].map(|()| share.hold());
+            all.iter_mut().for_each(|held| held.count(300_000));
+            let grown = futures_util::future::join_all(all.map(&grow)).await;
+            assert_eq!(grown.iter().flatten().count(), 2);
+            assert!(
+                share
+                    .hold()
+                    .wait_for(1_000_001, &bounds, until)
+                    .await
+                    .is_err()
+            );
+            assert!(Instant::now() < until);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The one place that reads clocks and dice for the gateway.
+
+use crate::base::sys::{BOOT_CLOCK, COARSE_CLOCK};
+use proto::{id::RequestId, time::Now};
+use rustix::time::clock_gettime;
+use std::{
+    cell::RefCell,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+pub fn now() -> Now {
+    let unix_ms = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |d| d.as_millis() as u64);
+    let boot_ns = boot_ns();
+    Now { unix_ms, boot_ns }
+}
+
+/// Reads the wall clock alone, nanoseconds since 1970.
+pub fn unix_ns() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| since.as_nanos() as u64)
+}
+
+/// Calls `then` with the present time as HTTP writes it (RFC 9110 §5.6.7). It is formatted once a second.
+pub fn with_http_date(then: impl FnOnce(&str)) {
+    thread_local! {
+        static DATE: RefCell<(Option<u32>, String)> = const { RefCell::new((None, String::new())) };
+    }
+    let unix_s = clock_gettime(COARSE_CLOCK).tv_sec as u32;
+    DATE.with_borrow_mut(|(second, date)| {
+        if second.replace(unix_s) != Some(unix_s) {
+            *date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(unix_s.into()));
+        }
+        then(date);
+    });
+}
+
+/// Fills with random bytes from the system's generator.
+pub fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).expect("invariant: the system's random generator answers");
+    bytes
+}
+
+/// Reads the boot clock alone, nanoseconds.
+pub fn boot_ns() -> u64 {
+    let boot = clock_gettime(BOOT_CLOCK);
+    boot.tv_sec as u64 * 1_000_000_000 + boot.tv_nsec as u64
+}
+
+/// Request ids that are drawn at a time: a call of the generator costs more than a hundred ids.
+const DRAWN: usize = 128;
+
+thread_local! {
+    static IDS: RefCell<Vec<u128>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A fresh request id.
+pub fn request_id() -> RequestId {
+    IDS.with_borrow_mut(|ids| {
+        if ids.is_empty() {
+            draw(ids);
+        }
+        RequestId(ids.pop().expect("invariant: some were drawn just now"))
+    })
+}
+
+#[cold]
+#[inline(never)]
+fn draw(ids: &mut Vec<u128>) {
+    let bytes = random::<{ DRAWN * 16 }>();
+    ids.extend(
+        bytes
+            .as_chunks()
+            .0
+            .iter()
+            .map(|id| u128::from_le_bytes(*id)),
+    );
+}
+
+/// A fresh id for a message to a server. It is an integer, since some servers answer no other, and one that JavaScript keeps
+/// exactly.
+pub fn message_id() -> u64 {
+    1 << 52 | request_id().0 as u64 >> 12
+}
+
+/// Whether [`message_id`] could have returned this number.
+pub fn is_message_id(id: u64) -> bool {
+    id >> 52 == 1
+}

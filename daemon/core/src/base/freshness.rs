@@ -1,0 +1,132 @@
+//! How old this node's knowledge of the cluster's control plane is, for the request path: one atomic load.
+//!
+//! A stamp is a time of the boot clock, read before the cluster was queried, at which the active view was the newest. It is
+//! set only once a view with everything from that answer is active, so that a view that is late ages too.
+
+use crate::base::view::DefinedIn;
+use proto::time::Now;
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+#[derive(Debug)]
+pub struct Freshness {
+    /// Boot clock of the newest confirmed query, nanoseconds; 0: never.
+    confirmed_ns: AtomicU64,
+    /// The last time received from the ledger, milliseconds since 1970.
+    ledger_ms: AtomicU64,
+    /// The ledger's time minus the boot clock, milliseconds; 0: the ledger has not been heard.
+    ledger_offset_ms: AtomicU64,
+    max_ns: u64,
+    /// Grants of the files are refused like those of the cluster.
+    covers_files: bool,
+}
+
+impl Freshness {
+    /// Nothing is confirmed yet. `max`: grants of the cluster are refused when the knowledge is older.
+    pub fn new(max: Duration) -> Self {
+        Self {
+            confirmed_ns: AtomicU64::new(0),
+            ledger_ms: AtomicU64::new(0),
+            ledger_offset_ms: AtomicU64::new(0),
+            max_ns: u64::try_from(max.as_nanos()).unwrap_or(u64::MAX),
+            covers_files: false,
+        }
+    }
+
+    /// Whether the grants of the files are refused too when the knowledge is too old.
+    pub fn covering_files(self, covers_files: bool) -> Self {
+        Self {
+            covers_files,
+            ..self
+        }
+    }
+
+    /// Whether a grant that is defined here is refused, because what this node knows is too old.
+    #[inline]
+    pub fn is_stale_for(&self, origin: DefinedIn, now: Now) -> bool {
+        (origin == DefinedIn::Cluster || self.covers_files) && !self.is_fresh(now)
+    }
+
+    /// The active view was the newest at this time of the boot clock. Stamps only grow.
+    pub fn confirm(&self, confirmed_ns: u64) {
+        self.confirmed_ns.fetch_max(confirmed_ns, Ordering::Release);
+    }
+
+    /// Sets the time received from the ledger.
+    pub fn set_ledger_time(&self, ledger_ms: u64) {
+        self.ledger_ms.store(ledger_ms, Ordering::Release);
+    }
+
+    /// Notes what the ledger's time is at this moment.
+    pub fn follow_ledger(&self, ledger_ms: u64, now: Now) {
+        self.ledger_offset_ms.store(
+            ledger_ms.saturating_sub(now.boot_ns / 1_000_000),
+            Ordering::Release,
+        );
+    }
+
+    /// The time by which stops end. A node's own wall clock must not end one early, and stands in only until the ledger is heard.
+    pub fn stop_ms(&self, now: Now) -> u64 {
+        match self.ledger_offset_ms.load(Ordering::Acquire) {
+            0 => now.unix_ms,
+            offset_ms => offset_ms + now.boot_ns / 1_000_000,
+        }
+    }
+
+    /// Whether grants of the cluster may be served.
+    pub fn is_fresh(&self, now: Now) -> bool {
+        let confirmed_ns = self.confirmed_ns.load(Ordering::Acquire);
+        confirmed_ns != 0 && now.boot_ns.saturating_sub(confirmed_ns) <= self.max_ns
+    }
+
+    /// Age of what is known; `None`: nothing was confirmed yet.
+    pub fn age(&self, now: Now) -> Option<Duration> {
+        let confirmed_ns = self.confirmed_ns.load(Ordering::Acquire);
+        let age_ns = now.boot_ns.saturating_sub(confirmed_ns);
+        (confirmed_ns != 0).then(|| Duration::from_nanos(age_ns))
+    }
+
+    /// How old it may be.
+    pub fn max(&self) -> Duration {
+        Duration::from_nanos(self.max_ns)
+    }
+
+    /// The time that expiry is compared with: a wall clock that is behind does not prolong a grant.
+    pub fn expiry_ms(&self, now: Now) -> u64 {
+        now.unix_ms.max(self.ledger_ms.load(Ordering::Acquire))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(boot_ms: u64) -> Now {
+        Now {
+            unix_ms: 1_000,
+            boot_ns: boot_ms * 1_000_000,
+        }
+    }
+
+    #[test]
+    fn a_stamp_ages_on_the_boot_clock_and_only_a_newer_one_takes_its_place() {
+        let fresh = Freshness::new(Duration::from_secs(5));
+        assert!(!fresh.is_fresh(at(1)), "nothing was ever confirmed");
+        fresh.confirm(at(10_000).boot_ns);
+        assert!(fresh.is_fresh(at(15_000)) && !fresh.is_fresh(at(15_001)));
+        fresh.confirm(at(9_000).boot_ns);
+        assert_eq!(fresh.age(at(12_000)), Some(Duration::from_secs(2)));
+    }
+
+    #[test]
+    fn expiry_is_judged_by_the_later_of_the_wall_clock_and_what_the_ledger_sent() {
+        let fresh = Freshness::new(Duration::from_secs(5));
+        assert_eq!(fresh.expiry_ms(at(0)), 1_000);
+        fresh.set_ledger_time(7_000);
+        assert_eq!(fresh.expiry_ms(at(0)), 7_000);
+        fresh.set_ledger_time(500);
+        assert_eq!(fresh.expiry_ms(at(0)), 1_000);
+    }
+}

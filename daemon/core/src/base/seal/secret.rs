@@ -1,0 +1,97 @@
+//! `{ sealed: … }`: a secret inside a stored server's document, which the Raft log and backups must not have in clear.
+
+use super::vault;
+use crate::base::{clock, state_file, view::Hidden};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+const CONTEXT: [&str; 1] = ["server secret"];
+
+/// Whether a text has the form of a sealed secret, whichever key may open it.
+pub fn is_sealed(text: &str) -> bool {
+    // The version, the nonce and the tag take 29 bytes.
+    URL_SAFE_NO_PAD
+        .decode(text)
+        .is_ok_and(|bytes| bytes.len() > 29 && bytes[0] == vault::VERSION)
+}
+
+/// Those of `auth.vault_key`, and behind them the key that a single gateway makes for itself. The first seals, and all open.
+#[derive(Clone)]
+pub struct SecretKeys {
+    configured: Arc<[Hidden]>,
+    own_path: PathBuf,
+}
+
+impl SecretKeys {
+    pub fn new(configured: &Arc<[Hidden]>, data_dir: &Path) -> Self {
+        Self {
+            configured: configured.clone(),
+            own_path: data_dir.join("secrets.key"),
+        }
+    }
+
+    fn own(&self) -> io::Result<Hidden> {
+        crate::base::file::token(&self.own_path).map(Hidden)
+    }
+
+    /// The file appears whole and is synced, because a document that needs it is stored next.
+    fn make_own(&self) -> io::Result<Hidden> {
+        let key = URL_SAFE_NO_PAD.encode(clock::random::<32>());
+        let beside = self.own_path.with_extension("new");
+        let mut file = state_file::private().truncate(true).open(&beside)?;
+        writeln!(file, "{key}")?;
+        file.sync_all()?;
+        fs::rename(&beside, &self.own_path)?;
+        self.own_path
+            .parent()
+            .map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())?;
+        Ok(Hidden(key))
+    }
+
+    /// Only one thread may seal, since it may have to make the key.
+    pub fn seal(&self, secret: &str) -> io::Result<String> {
+        let key = match self.configured.first() {
+            Some(key) => key.clone(),
+            None if self.own_path.try_exists()? => self.own()?,
+            None => self.make_own()?,
+        };
+        Ok(URL_SAFE_NO_PAD.encode(vault::seal(&key, &CONTEXT, secret.into())))
+    }
+
+    /// The secret, and whether it is sealed with the first key.
+    pub fn open(&self, sealed: &str) -> Option<(String, bool)> {
+        let keys: Vec<_> = self
+            .configured
+            .iter()
+            .cloned()
+            .chain(self.own().ok())
+            .collect();
+        let (text, position) = vault::open(&keys, &CONTEXT, &URL_SAFE_NO_PAD.decode(sealed).ok()?)?;
+        Some((String::from_utf8(text).ok()?, position == 0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_format_is_opened() {
+        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/stored/sealed-secret-1");
+        let keys = SecretKeys::new(
+            &[Hidden("the vault key of this fixture".into())].into(),
+            &stored,
+        );
+        let sealed = fs::read_to_string(stored.join("sealed.txt")).unwrap();
+        assert_eq!(keys.open(sealed.trim()), Some(("a sample".into(), true)));
+        assert_eq!(
+            SecretKeys::new(&Arc::default(), &stored).open(sealed.trim()),
+            None
+        );
+    }
+}

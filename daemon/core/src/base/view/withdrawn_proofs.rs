@@ -1,0 +1,129 @@
+//! When the proofs of operators, and grants, have left the view. A browser's session and an agent's are sealed values, so without
+//! this they would be valid again as soon as a token, an entry or a grant's id is put back, or a revocation is lifted.
+
+use super::{AdminPerson, DefinedIn, View};
+use crate::base::hash::fingerprint;
+use proto::identity::{Claims, Who};
+use std::collections::{HashMap, HashSet};
+
+/// How long a session of the dashboard lasts, seconds.
+pub const DASHBOARD_SESSION_S: u64 = 12 * 3_600;
+
+/// A session id opens in the month in which it was sealed and in the next.
+const KEPT_MS: u64 = 62 * 24 * 3_600_000;
+/// Beyond so many withdrawals, only those are kept that a session of the dashboard may concern.
+const KEPT_MANY: usize = 100_000;
+
+/// What stands for a revocation of people among the proofs begins with this. By itself it is withdrawn with each new revocation.
+pub(super) const REVOCATION: &str = "revocation ";
+
+/// Begins a proof that an entry of `admin.people` is overruled by an earlier one with a lower role. Once that one is removed, the
+/// withdrawn proof keeps its accounts from the higher role.
+pub(super) const OVERRULED: &str = "overruled ";
+
+#[derive(Debug, Default)]
+pub(super) struct WithdrawnProofs {
+    pub(super) present: HashSet<String>,
+    /// The part of `present` that is stored. It lacks the cluster's grants, which a node that starts may not know yet.
+    pub(super) lasting: HashSet<String>,
+    /// The last withdrawal of each proof, milliseconds since 1970.
+    pub(super) withdrawn_ms: HashMap<String, u64>,
+}
+
+impl WithdrawnProofs {
+    pub(super) fn follow_view(&mut self, view: &View, now_ms: u64) {
+        let ids = |origin| {
+            let grants = view
+                .grants
+                .values()
+                .filter(move |grant| grant.origin == origin);
+            grants.map(|grant| grant.id.to_string())
+        };
+        let revocations = view.revocations_text();
+        let revocations = revocations
+            .lines()
+            .map(|who| format!("{REVOCATION}{}", fingerprint(who)));
+        self.lasting = view.admin_proofs();
+        self.lasting.extend(ids(DefinedIn::File).chain(revocations));
+        self.lasting.extend(view.overruled_entries());
+        let present = self.lasting.iter().cloned().chain(ids(DefinedIn::Cluster));
+        self.follow(present.collect(), now_ms);
+        self.forget_promotions(&view.admin_people);
+    }
+
+    /// An entry that is listed again, before the higher one or behind it, says itself which role its accounts have.
+    fn forget_promotions(&mut self, people: &[AdminPerson]) {
+        let listed: HashSet<_> = people
+            .iter()
+            .filter_map(|person| Some(person.who.as_ref()?.to_value().to_string()))
+            .collect();
+        self.withdrawn_ms.retain(|proof, _| {
+            let overruled = proof
+                .strip_prefix(OVERRULED)
+                .and_then(|rest| rest.split_once(' '));
+            overruled.is_none_or(|(_, who)| !listed.contains(who))
+        });
+    }
+
+    /// Whether an account reaches this entry only because an earlier one with a lower role was removed.
+    pub(super) fn would_raise(&self, entry: &AdminPerson, claims: &Claims) -> bool {
+        let prefix = entry.overruled_prefix();
+        let mut removed = self
+            .withdrawn_ms
+            .keys()
+            .filter_map(|proof| proof.strip_prefix(&prefix));
+        removed.any(|who| {
+            let who = serde_json::from_str(who)
+                .ok()
+                .and_then(|who| Who::read(&who).ok());
+            who.is_none_or(|who| who.matches(claims))
+        })
+    }
+
+    fn follow(&mut self, present: HashSet<String>, now_ms: u64) {
+        let kept_ms = if self.withdrawn_ms.len() < KEPT_MANY {
+            KEPT_MS
+        } else {
+            DASHBOARD_SESSION_S * 1_000
+        };
+        self.withdrawn_ms.retain(|proof, at_ms| {
+            proof.starts_with(OVERRULED) || now_ms.saturating_sub(*at_ms) < kept_ms
+        });
+        let gone = self.present.difference(&present);
+        self.withdrawn_ms
+            .extend(gone.map(|proof| (proof.clone(), now_ms)));
+        if present
+            .difference(&self.present)
+            .any(|new| new.starts_with(REVOCATION))
+        {
+            self.withdrawn_ms.insert(REVOCATION.to_owned(), now_ms);
+        }
+        self.present = present;
+    }
+
+    pub(super) fn has_since(&self, proof: &str, since_ms: u64) -> bool {
+        self.withdrawn_ms
+            .get(proof)
+            .is_some_and(|at_ms| *at_ms >= since_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proof_that_returns_was_withdrawn_for_earlier_sessions_only() {
+        let mut proofs = WithdrawnProofs::default();
+        for (present, now_ms) in [(&["a", "b"][..], 10), (&["b"], 20), (&["a", "b"], 30)] {
+            proofs.follow(present.iter().map(ToString::to_string).collect(), now_ms);
+        }
+        assert!(
+            proofs.has_since("a", 15) && !proofs.has_since("a", 31) && !proofs.has_since("b", 15)
+        );
+        proofs.follow(proofs.present.clone(), 20 + DASHBOARD_SESSION_S * 1_000);
+        assert!(proofs.has_since("a", 15), "an agent's session lasts longer");
+        proofs.follow(proofs.present.clone(), 20 + KEPT_MS);
+        assert!(proofs.withdrawn_ms.is_empty());
+    }
+}

@@ -1,0 +1,95 @@
+//! `tollgate wrap` and `tollgate connect`: the gateway for one client on standard input and output, without a daemon.
+//!
+//! ```text
+//! stdin ──► client ──► LineFront ──► route ─► decide ─► forward ──► command, or a URL
+//! stdout ◄─ client ◄── LineFront ◄────────────── relay ◄────────────┘
+//! ```
+//!
+//! [`Setup`] is what the command line has said. `assemble` builds a gateway from it, with a view of one grant and one server,
+//! and with a state directory in the place of the cluster. `client` connects that gateway to standard input and output.
+//! `command` and `remote` decide when the process ends. All of it runs on one thread.
+
+pub(crate) mod assemble;
+mod client;
+mod command;
+mod remote;
+
+use crate::{
+    audit::DirectoryTrail,
+    auth::credentials::user::Browser,
+    base::{
+        logs,
+        view::{Server, ServerRules},
+    },
+    state::pins::PinStore,
+};
+use proto::policy::Policy;
+use std::{ffi::OsString, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use tokio::runtime::{Builder, LocalOptions};
+
+/// The name of the one grant and of the one server. It is part of the keys of stored counters and approvals.
+pub const NAME: &str = "wrap";
+/// How many tasks may run before the runtime continues one that has yielded. It is more than can be ready at once, because the
+/// order of a command's messages relies on a yield that lasts until no other task can run.
+const EVENT_INTERVAL: u32 = 1 << 16;
+
+pub enum WrappedServer {
+    Command(Vec<OsString>),
+    Remote(Arc<Server>, Browser),
+}
+
+/// What the gateway enforces, and where it keeps its state.
+pub struct Setup {
+    pub policy: Policy,
+    /// The methods that pass although no version of MCP has them; `None`: all do.
+    pub extra_methods: Option<Vec<String>>,
+    /// Where counters and approvals are kept. It is not touched unless the policy has limits or asks for approval.
+    pub state_directory: PathBuf,
+    pub trail: Option<DirectoryTrail>,
+    /// How long a call is held before its client gets an answer.
+    pub hold: Duration,
+    /// All that decides where a call goes. An approval is for one server and account, although all servers under a policy share
+    /// the directory.
+    pub server_identity: String,
+    /// The server in a few words, for the person who approves a call.
+    pub server_label: String,
+    /// `None`: there is no policy, so there are no pins, marks or placeholders either.
+    pub rules: Option<RuleSetup>,
+}
+
+/// What the rules of a `wrap` need besides its policy.
+pub struct RuleSetup {
+    pub server: ServerRules,
+    pub pins: PinStore,
+    /// The directory that all `wrap`s of the user share; `None`: the user has no home.
+    pub shared_directory: Option<PathBuf>,
+}
+
+/// The file with the key of placeholders, in the shared directory.
+pub const PLACEHOLDER_KEY: &str = "placeholders.key";
+
+/// Serves the client until it, the command or a signal ends this process.
+pub fn run(server: WrappedServer, setup: Setup) -> anyhow::Result<ExitCode> {
+    logs::init_for_user();
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .event_interval(EVENT_INTERVAL)
+        .build_local(LocalOptions::default())?;
+    let mut gateway = None;
+    let ended = match server {
+        WrappedServer::Command(words) => {
+            runtime.block_on(Box::pin(command::serve(&words, setup, &mut gateway)))
+        }
+        WrappedServer::Remote(server, browser) => runtime.block_on(Box::pin(remote::serve(
+            &server,
+            browser,
+            setup,
+            &mut gateway,
+        ))),
+    };
+    // The requests that have no reply are recorded as their tasks are dropped.
+    gateway.iter().for_each(assemble::Gateway::end);
+    drop(runtime);
+    gateway.iter().for_each(assemble::Gateway::close_trail);
+    ended
+}

@@ -1,0 +1,73 @@
+//! Event streams that the gateway fills itself, from several requests to servers.
+
+use super::reject;
+use crate::{
+    base::{
+        drain::{Drain, Phase},
+        tasks::spawn_local,
+    },
+    gateway::{
+        decide,
+        reply::{
+            body::{ResponseBody, event_stream},
+            stream::KEEP_ALIVE,
+        },
+        request::{
+            context::RequestContext,
+            error,
+            record::Recorder,
+            state::{EventSender, SharedState},
+            stopped,
+        },
+    },
+    net::http_io::Response,
+};
+use bytes::Bytes;
+use std::sync::Arc;
+use tokio::time::sleep;
+
+/// Runs `fill` until the client leaves, loses its access, or the gateway stops.
+pub fn open<F: Future<Output = ()> + 'static>(
+    shared: &Arc<SharedState>,
+    context: &RequestContext,
+    mut recorder: Box<Recorder>,
+    fill: impl FnOnce(EventSender) -> F,
+) -> Response<ResponseBody> {
+    let permit = decide::decide_own(shared, context, &mut recorder, None).and_then(|()| {
+        stopped::check_stream(shared, &context.caller, &recorder)?;
+        shared
+            .stream_permit(context)
+            .ok_or_else(|| error::STREAMS_GRANT.reply(None))
+    });
+    let permit = match permit {
+        Ok(permit) => permit,
+        Err(reply) => return reject(shared, context, recorder, reply),
+    };
+    recorder.status(200, 0);
+    recorder.lend_permit(&shared.audit);
+    let ((out, body), life) = (ResponseBody::events(), context.view.bounds.session_life);
+    let (filling, shared, caller) = (fill(out.clone()), shared.clone(), context.caller.clone());
+    spawn_local(async move {
+        let (mut views, mut phases) = (shared.views.subscribe(), shared.drain.subscribe());
+        let watching = async {
+            while decide::check_access(&shared, &caller).is_ok()
+                && !stopped::cuts(&shared, &caller, None)
+            {
+                // Load balancers send the head on only with the first bytes of the body.
+                let _ = out.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
+                let _ = tokio::time::timeout(KEEP_ALIVE, views.changed()).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = out.closed() => recorder.client_left(),
+            () = filling => {}
+            () = watching => {}
+            () = sleep(life) => {}
+            () = Drain::reached(&mut phases, Phase::Stopping) => {}
+        }
+        recorder.complete();
+        drop(permit);
+    });
+    event_stream(body)
+}

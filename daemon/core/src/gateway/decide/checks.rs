@@ -1,0 +1,386 @@
+//! Acts on the verdict about a message: takes its permits and reserves its quota.
+
+use super::step_up;
+use crate::{
+    base::{
+        bounds::Bound,
+        clock,
+        heap::rarely,
+        permit::Permit,
+        view::{Binding, Credential, View},
+    },
+    gateway::request::{
+        context::{NeededFact, RequestContext},
+        error::{self, LocalReply, Rejection},
+        record::Recorder,
+        state::SharedState,
+    },
+    servers::sessions::{Claims, Session},
+};
+use futures_util::future::join_all;
+use proto::{
+    admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
+    held::{HeldCall, Setting},
+    limit::Outcome,
+    mcp::{self, Era},
+    policy::{Code, Denial, Hold, Policy, Target, Verdict},
+    scan::Envelope,
+};
+use smallvec::SmallVec;
+use std::{borrow::Cow, sync::Arc};
+
+/// Most tasks that one request may name. The ledger is asked about each.
+const TASKS_MAX: usize = 64;
+
+/// A message and what it is checked by.
+#[derive(Clone, Copy)]
+pub struct Checks<'a> {
+    pub shared: &'a Arc<SharedState>,
+    pub context: &'a RequestContext,
+    pub message: &'a Envelope<'a>,
+    /// Of a request, as JSON text.
+    pub id: Option<&'a [u8]>,
+    pub era: Era,
+    pub view: &'a View,
+    pub binding: &'a Binding,
+    /// It continues a call that is charged and in flight.
+    pub is_resumed: bool,
+    /// The server asks its own questions of 2026-07-28. Those of a Legacy server are the bridge's, which keeps the call open.
+    pub may_be_asked: bool,
+}
+
+/// What the checks of a message have found, unless they deny it.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly every message is admitted, which a box would cost an allocation"
+)]
+pub enum Checked {
+    Admitted(Admission),
+    Waits(MissingFact),
+}
+
+/// What must be known before a message can be admitted. `call::wait` gets it.
+pub enum MissingFact {
+    /// People must approve or confirm this call.
+    Approval(Box<HeldCall>),
+    /// The request has a sealed state of the gateway, which says what people have answered so far.
+    SealedState,
+    /// Something that can be found out at once.
+    Fact(Box<NeededFact>),
+}
+
+/// What a message that may be sent holds beside its quota.
+pub struct Admission {
+    pub permits: SmallVec<[Permit; 4]>,
+    pub paid: Option<PaidCall>,
+    /// A limit on calls in flight counts it.
+    pub is_counted: bool,
+}
+
+impl<'a> Checks<'a> {
+    /// The recorder holds the quota of an admitted message from here on.
+    pub async fn admit(
+        &self,
+        session: Option<&Session>,
+        of_grant: Option<Permit>,
+        recorder: &mut Recorder,
+    ) -> Result<Checked, LocalReply> {
+        let (binding, limiter, id) = (self.binding, &self.shared.limiter, self.id);
+        let version = match self.era {
+            Era::Modern => (self.message.meta_version.as_deref()).unwrap_or(mcp::MODERN[0]),
+            Era::Legacy => session.map_or(mcp::LEGACY[0], |session| session.version),
+        };
+        let sole_client = self.shared.sole_client.as_ref();
+        let extra_methods = &binding.server.extra_methods;
+        let subject = match sole_client {
+            None => Subject::of(self.message, self.era, Some(version), extra_methods),
+            Some(client) => client.subject(self.message, self.era, extra_methods),
+        };
+        let subject = subject.map_err(|violation| LocalReply::violation(&violation, id))?;
+        let policy = binding.policy.as_deref();
+        let tools = policy
+            .filter(|policy| policy.reads_arguments())
+            .and_then(|_| {
+                self.shared
+                    .catalog
+                    .tools_for(&binding.server.name, self.context.caller.list_reader())
+            });
+        let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
+        let session = session.map(|session| session.name.text());
+        let caller = Caller {
+            grant: self.context.caller.owner(),
+            keys: Some(&binding.keys),
+            session: sole_client.map_or(session.as_deref(), |client| Some(&client.session)),
+            types: tools
+                .as_ref()
+                .and_then(|tools| tools.types(subject.tool()?)),
+            unix_ms: self.context.now.unix_ms,
+        };
+        let denied = |denial: &Denial<'_>, recorder: &Recorder| {
+            let body = subject.denied(denial, policy, id, self.era, recorder.request());
+            LocalReply::denied(denial, id.is_some(), body)
+        };
+        let mut verdict = match self.view.rules.any {
+            false => admit(&subject, policy, &caller, limiter.usage()),
+            true => match self.judge(&subject, &caller, recorder) {
+                Ok(verdict) => verdict,
+                Err(_) if of_grant.is_none() => {
+                    return Err(self.reject(error::CALLS_GRANT, Code::Overloaded, recorder));
+                }
+                Err(fact) => return Ok(Checked::Waits(MissingFact::Fact(fact.into()))),
+            },
+        };
+        let (charges, shadow) = match &mut verdict {
+            Verdict::Deny(denial) => {
+                let (call, usage) = ((&subject, id), limiter.usage());
+                let may_be_other_grants = matches!(
+                    denial.code,
+                    Code::Hidden
+                        | Code::Default
+                        | Code::Rule
+                        | Code::Limit
+                        | Code::NoPolicy
+                        | Code::Approval
+                ) && denial.rule != "(renamed)";
+                let other = may_be_other_grants
+                    .then(|| {
+                        step_up::instead_of_denial(self.view, self.context, call, &caller, usage)
+                    })
+                    .flatten();
+                return Err(other.unwrap_or_else(|| denied(denial, recorder)));
+            }
+            Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
+            Verdict::Hold(hold) => match rarely(|| self.unapproved(hold, &subject)).await {
+                Ok(None) => (&mut hold.charges, None),
+                Ok(Some(call)) => return Ok(Checked::Waits(MissingFact::Approval(call))),
+                Err(denial) => return Err(denied(&denial, recorder)),
+            },
+        };
+        if let Some(denial) = shadow {
+            recorder.shadow(denial);
+        }
+        if !recorder.has_permit() {
+            return Err(self.reject(error::AUDIT, Code::Audit, recorder));
+        }
+        let mut admission = Admission {
+            permits: self.permits(of_grant, recorder)?,
+            paid: None,
+            is_counted: charges
+                .iter()
+                .any(|charge| counts_in_flight(charge) && !charge.limit.counts_only),
+        };
+        let (Some(policy), Some(Target { name: tool, .. }), false) =
+            (policy, subject.target(), self.is_resumed)
+        else {
+            return Ok(Checked::Admitted(admission));
+        };
+        let unix_ms = self.context.now.unix_ms;
+        admission.paid = self
+            .may_be_asked
+            .then(|| PaidCall::of(tool, charges, unix_ms))
+            .flatten();
+        let mut earlier = None;
+        if let Some(paid) = admission.paid.filter(|_| subject.is_answer()) {
+            earlier = rarely(|| async { self.claims().take_question(paid.price).await }).await;
+        }
+        if let Some(earlier) = earlier {
+            admission.paid = Some(earlier.answered(unix_ms));
+            charges.retain(|charge| earlier.still_owes(charge, unix_ms));
+        }
+        let refused = match limiter.reserve(charges, self.context.now).await {
+            Ok(reservation) => {
+                recorder.hold(reservation);
+                return Ok(Checked::Admitted(admission));
+            }
+            Err(refused) => refused,
+        };
+        if let Some(earlier) = earlier {
+            self.claims().note_question(earlier);
+        }
+        Err(without_quota(refused, charges, policy, |denial| {
+            denied(denial, recorder)
+        }))
+    }
+
+    /// A call that the policy holds, unless it has every approval that it needs.
+    async fn unapproved<'h>(
+        &'h self,
+        hold: &Hold<'h>,
+        subject: &Subject<'_>,
+    ) -> Result<Option<Box<HeldCall>>, Box<Denial<'h>>> {
+        let Some(policy) = &self.binding.policy else {
+            return Err(Denial::no_policy().into());
+        };
+        // The call that it continues is running, so it was approved.
+        if self.is_resumed {
+            return Ok(None);
+        }
+        let (caller, sealer) = (&self.context.caller, &self.shared.sealer);
+        let setting = Setting {
+            node: self.shared.approvals.node(),
+            grant_key: match &caller.credential {
+                Credential::Token(hash) => hash.0,
+                Credential::Person(_) => [0; 32],
+            },
+            target: crate::rules::approvals::target(&caller.grant, self.binding, sealer),
+        };
+        let mut call = HeldCall::new(
+            hold,
+            self.message,
+            policy,
+            &caller.origin(),
+            setting,
+            sealer,
+        )?;
+        if self
+            .context
+            .clearance
+            .as_ref()
+            .is_some_and(|clearance| clearance.covers(&call))
+        {
+            return Ok(None);
+        }
+        // An answer may be paid for already.
+        if !subject.is_answer()
+            && let Some(denial) = self.used_up(hold, policy).await
+        {
+            return Err(denial.into());
+        }
+        self.explain_marks(hold, &mut call);
+        Ok(Some(call.into()))
+    }
+
+    /// The denial by a limit that has no room for a held call. A node learns that only by being refused, so the quota is taken
+    /// and given back at once. Limits with a `key` are left out: taking one would use up a place among its values.
+    async fn used_up<'h>(&self, hold: &Hold<'h>, policy: &'h Policy) -> Option<Denial<'h>> {
+        let charges: Vec<_> = (hold.charges.iter())
+            .filter(|charge| {
+                !counts_in_flight(charge) && !charge.limit.counts_only && !charge.limit.has_key
+            })
+            .cloned()
+            .collect();
+        match self
+            .shared
+            .limiter
+            .reserve(&charges, self.context.now)
+            .await
+        {
+            Ok(reservation) => {
+                reservation.settle(Outcome::Unsent, clock::now);
+                None
+            }
+            Err(refused) => {
+                let charge = charges
+                    .get(refused.index)
+                    .filter(|_| refused.code == Code::Limit)?;
+                Some(policy.limit_denial(charge.limit, refused.remaining, refused.retry_after_ms))
+            }
+        }
+    }
+
+    fn claims(&self) -> Claims {
+        let caller = &self.context.caller;
+        self.shared
+            .sessions
+            .claims(&caller.grant.id, &caller.server)
+    }
+
+    /// Rejects a request that names a task of another grant. The server cannot tell grants apart: all come with the gateway's
+    /// credentials.
+    pub async fn own_tasks(&self) -> Result<(), LocalReply> {
+        let (tasks, claims) = (named_tasks(self.message), self.claims());
+        let is_own = async |task: &Option<Cow<'_, str>>| match task {
+            Some(task) => claims.has_task(task).await,
+            None => false,
+        };
+        match tasks.len() <= TASKS_MAX && !join_all(tasks.iter().map(is_own)).await.contains(&false)
+        {
+            true => Ok(()),
+            false => Err(error::UNKNOWN_TASK.reply(self.id)),
+        }
+    }
+
+    /// The permits of a message: of the grant, of the server, of the process. That of the grant was taken before the body
+    /// was read.
+    fn permits(
+        &self,
+        of_grant: Option<Permit>,
+        recorder: &Recorder,
+    ) -> Result<SmallVec<[Permit; 4]>, LocalReply> {
+        let (in_flight, bounds) = (&self.shared.in_flight, &self.view.bounds);
+        let caller = &self.context.caller;
+        if self.message.method == "subscriptions/listen" {
+            let permit = self.shared.stream_permit(self.context);
+            let permit = permit.ok_or_else(|| error::STREAMS_GRANT.reply(self.id))?;
+            return Ok(SmallVec::from_iter([permit]));
+        }
+        if self.is_resumed {
+            return Ok(SmallVec::new());
+        }
+        let reject = |row| self.reject(row, Code::Overloaded, recorder);
+        let mut permits = SmallVec::from_iter([
+            of_grant.ok_or_else(|| reject(error::CALLS_GRANT))?,
+            (in_flight.calls.try_take(bounds.calls)).ok_or_else(|| reject(error::CALLS))?,
+        ]);
+        // Cancellations and replies to a server's own requests end calls: they must not wait for one to end.
+        if self.id.is_some() {
+            let to_server = caller.calls.server.try_take(self.binding.server.calls);
+            permits.push(to_server.ok_or_else(|| {
+                match self.binding.server.calls == bounds.calls_server {
+                    true => reject(error::CALLS_SERVER),
+                    false => reject(error::SERVER_CALLS),
+                }
+            })?);
+        }
+        Ok(permits)
+    }
+
+    /// Rejects for a reason that is the gateway's: a `tools/call` with a tool result, anything else with an error.
+    #[cold]
+    pub fn reject(&self, row: Rejection, code: Code, recorder: &Recorder) -> LocalReply {
+        match (self.message.method, self.id) {
+            ("tools/call", Some(id)) => row.tool_result(code, id, self.era, recorder.request()),
+            _ => row.reply(self.id),
+        }
+    }
+}
+
+/// The reply to a call for which one of its charges was refused.
+#[cold]
+#[inline(never)]
+fn without_quota(
+    refused: crate::state::limiter::ReserveError,
+    charges: &[proto::limit::Charge<'_>],
+    policy: &Policy,
+    denied: impl FnOnce(&Denial<'_>) -> LocalReply,
+) -> LocalReply {
+    let Some(charge) = charges.get(refused.index) else {
+        let why = "The call could not be counted; no limit was reached";
+        return denied(&Denial::new(refused.code, "(gateway)", why));
+    };
+    let denial = match refused.code {
+        Code::Limit => policy.limit_denial(charge.limit, refused.remaining, refused.retry_after_ms),
+        Code::Rule => policy.keys_denial(charge.limit),
+        Code::Unreachable => Denial::unreachable(charge.limit),
+        other @ (Code::Overloaded
+        | Code::Hidden
+        | Code::Default
+        | Code::NoPolicy
+        | Code::Approval
+        | Code::Stopped
+        | Code::Mask
+        | Code::Changed
+        | Code::Decider
+        | Code::Undecided
+        | Code::Audit) => Denial::new(
+            other,
+            "(gateway)",
+            "The gateway keeps too many counters to begin another",
+        ),
+    };
+    let mut reply = denied(&denial);
+    reply.bound = (refused.code == Code::Overloaded)
+        .then_some(Bound::Counters)
+        .or((refused.code == Code::Unreachable).then_some(Bound::QuotaWait));
+    reply
+}

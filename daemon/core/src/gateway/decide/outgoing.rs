@@ -1,0 +1,324 @@
+//! Turns a checked message and its target into what is sent: the headers, the translation for a Modern server, and what a shared
+//! connection must know of its client.
+
+use crate::{
+    base::clock,
+    gateway::{
+        exchange::{Continuation, ExchangeKind, Outgoing, Terms, rounds::Rounds},
+        request::{
+            access::Caller,
+            error::{self, LocalReply},
+            state::{SharedState, Worker},
+        },
+        route::{ClientProtocol, Target},
+    },
+    servers::{
+        sessions::{ServerLink, ServerRoute, Session, Ticket},
+        upstream::{Call, Connection, Context, bridge::Requester, client::Client},
+    },
+};
+use proto::{
+    generation::OWN_STREAM,
+    http1::{FieldName, Fields},
+    mcp::{
+        self, Capabilities, Era, MODERN,
+        bridge::{self, LogLevel},
+        params::{self, ParamHeader},
+    },
+    scan::{self, Envelope, Sender, Value},
+};
+use std::{rc::Rc, sync::Arc};
+
+/// The request that stands for a session's own stream on a shared connection.
+pub const LISTEN: &str = "subscriptions/listen";
+
+/// What `forward` does with a call. Without a `message`, the client opens its session's stream.
+#[inline]
+pub fn of(
+    terms: &mut Terms,
+    target: Target,
+    mut call: Call,
+    protocol: &ClientProtocol,
+    message: Option<&Envelope<'_>>,
+) -> Outgoing {
+    let server_route = match target {
+        Target::Server(server_route) => server_route,
+        Target::Initialize => return Outgoing::Initialize(call),
+        Target::End(server_route) => return Outgoing::End(server_route),
+        Target::Waiting(key) => return Outgoing::Answer(key, call),
+        Target::Gateway(own) => return Outgoing::Own(own, message.map(|_| call.body)),
+        Target::Unavailable(why) => return Outgoing::Unavailable(why),
+    };
+    let ServerRoute {
+        link,
+        version,
+        permit,
+        first_call,
+        ..
+    } = server_route;
+    terms.permits.extend(permit);
+    terms.first_call = first_call.filter(|_| terms.calls_tool);
+    if let Some(message) = message.filter(|_| terms.is_translated) {
+        make_modern(&mut call.headers, message);
+        if bridge::may_ask(message.method) {
+            let rounds = Rounds::new(link.clone(), call.clone());
+            terms.continuation = Some(Continuation::Rounds(rounds).into());
+        }
+    }
+    let connection = match link {
+        ServerLink::Direct(connection) => connection,
+        ServerLink::Bridge(bridge) if terms.is_translated => {
+            let requester = Requester {
+                method: message.map_or(LISTEN, |message| message.method).into(),
+                ..translated_requester(terms)()
+            };
+            return Outgoing::Bridged(Box::new((bridge, call, requester)));
+        }
+        ServerLink::Bridge(bridge) => {
+            if message.is_none() {
+                call.body = mcp::request("0", LISTEN, &bridge::all_list_changes()).into();
+            }
+            let requester = requester(terms, protocol, message);
+            return Outgoing::Bridged(Box::new((bridge, call, requester)));
+        }
+    };
+    if let (Some(session), Some((server, _)), false) =
+        (&terms.session, &terms.caller.upstream, terms.is_translated)
+    {
+        // The client has negotiated its version with the gateway, and the server may have chosen another.
+        if let Some(version) = version {
+            call.headers.insert(FieldName::McpProtocolVersion, version);
+        }
+        terms.client = Some(Client::new(
+            connection.clone(),
+            version.unwrap_or(session.version),
+            server,
+        ));
+        terms.names_in_requests = true;
+    }
+    match message {
+        Some(_) => Outgoing::Call(connection, call),
+        None => Outgoing::Stream(connection, call.headers),
+    }
+}
+
+/// Gives a GET the server's own id of the client's last event. If a lost session has sent that event, the session's own stream
+/// begins afresh, and the stream of a call is refused.
+pub fn resume(
+    terms: &mut Terms,
+    last_event: Option<&str>,
+    headers: &mut Fields,
+) -> Result<(), LocalReply> {
+    let last_event = last_event.filter(|id| !id.is_empty());
+    terms.is_own_stream = last_event.is_none_or(|id| id.starts_with(OWN_STREAM));
+    let Some(id) = last_event.map(|id| id.strip_prefix(OWN_STREAM).unwrap_or(id)) else {
+        return Ok(());
+    };
+    match terms
+        .generation
+        .map_or(Some(id), |generation| generation.own_event(id))
+    {
+        Some(own) => headers.insert(FieldName::LastEventId, own),
+        None if terms.is_own_stream => headers.remove(FieldName::LastEventId),
+        None => return Err(error::STREAM_LOST.reply(None)),
+    }
+    Ok(())
+}
+
+#[inline(never)]
+fn make_modern(headers: &mut Fields, request: &Envelope<'_>) {
+    headers.remove(FieldName::LastEventId);
+    headers.insert(FieldName::McpProtocolVersion, MODERN[0]);
+    match request.method {
+        "tools/call" => headers.insert(FieldName::McpMethod, "tools/call"),
+        method => headers.insert(FieldName::McpMethod, &mcp::encode_header(method)),
+    }
+    if let Some(name) = mcp::mirrored_name(request) {
+        headers.insert(FieldName::McpName, &mcp::encode_header(&name));
+    }
+}
+
+/// The level from which a session gets log messages where its `logging/setLevel` does not reach the server.
+pub fn log_level(terms: &Terms, session: &Session) -> Option<LogLevel> {
+    let level = terms.shared.sessions.log_level(session)?;
+    // At an endpoint for several servers the level was set for all, whatever each one's policy says.
+    let policy = terms.policy.as_ref()?;
+    policy
+        .check_method("logging/setLevel")
+        .is_ok()
+        .then_some(level)
+}
+
+#[cold]
+fn requester(
+    terms: &Terms,
+    protocol: &ClientProtocol,
+    message: Option<&Envelope<'_>>,
+) -> Requester {
+    let capabilities = protocol.capabilities(message);
+    let is_asked =
+        |message: &&Envelope<'_>| capabilities.bits != 0 && bridge::may_ask(message.method);
+    let purpose = message
+        .filter(is_asked)
+        .map(|message| protocol.purpose(message));
+    let policy = terms.policy.as_ref();
+    Requester {
+        method: message.map_or(LISTEN, |message| message.method).into(),
+        era: protocol.era,
+        log_level: match &protocol.session {
+            Some(session) => log_level(terms, session),
+            None => message.and_then(LogLevel::of),
+        },
+        may_subscribe: policy
+            .is_some_and(|policy| policy.check_method("resources/subscribe").is_ok()),
+        session: protocol.session.as_ref().map(|session| session.key),
+        has_tasks: protocol.era == Era::Legacy && terms.caller.is_member,
+        ..plain_requester(
+            &terms.shared,
+            &terms.caller,
+            capabilities,
+            purpose.unwrap_or_default(),
+        )
+    }
+}
+
+/// A translated request is a Modern one for a shared connection. The exchange keeps its permits and hears of its cancellation.
+#[cold]
+pub fn translated_requester(terms: &Terms) -> impl Fn() -> Requester + use<> {
+    let shared = terms.shared.clone();
+    let caller = terms.caller.clone();
+    let session = terms.session.clone();
+    move || {
+        let capabilities = session.as_ref().map(|session| session.capabilities.clone());
+        let purpose = session.iter().flat_map(|session| session.key.to_le_bytes());
+        Requester {
+            log_level: Some(LogLevel::DEBUG),
+            ..plain_requester(
+                &shared,
+                &caller,
+                capabilities.unwrap_or_default(),
+                purpose.collect(),
+            )
+        }
+    }
+}
+
+/// `purpose` is what an answer must have in common with the request: see [`ClientProtocol::purpose`].
+fn plain_requester(
+    shared: &Arc<SharedState>,
+    caller: &Rc<Caller>,
+    capabilities: Capabilities,
+    purpose: Vec<u8>,
+) -> Requester {
+    let shared = shared.clone();
+    let caller = caller.clone();
+    Requester {
+        method: "tools/call".into(),
+        era: Era::Modern,
+        capabilities,
+        log_level: None,
+        may_subscribe: false,
+        session: None,
+        has_tasks: false,
+        waiting: shared.waiting.clone(),
+        permits: Box::new(()),
+        ticket: Box::new(move |key| {
+            let ticket = Ticket {
+                node: shared.peers.own(),
+                key,
+                server: caller.server.to_string(),
+            };
+            ticket.seal(shared.holder(&caller, clock::now()), &purpose)
+        }),
+    }
+}
+
+/// Calls `each` with the `Mcp-Param-*` headers that the tool of a call declares. `None`: no list has shown that tool.
+fn with_declared<T>(
+    shared: &SharedState,
+    caller: &Caller,
+    call: &Envelope<'_>,
+    each: impl FnOnce(&[ParamHeader]) -> T,
+) -> Option<T> {
+    let tools = shared
+        .catalog
+        .tools_for(&caller.server, caller.list_reader())?;
+    tools.param_headers(call.name.as_deref()?).map(each)
+}
+
+/// Whether the tool of a call declares `Mcp-Param-*` headers. `None`: no list has shown that tool.
+pub fn has_param_headers(
+    shared: &SharedState,
+    caller: &Caller,
+    call: &Envelope<'_>,
+) -> Option<bool> {
+    with_declared(shared, caller, call, |declared| !declared.is_empty())
+}
+
+/// Adds the `Mcp-Param-*` headers of a call whose client cannot know them.
+pub fn add_param_headers(
+    shared: &SharedState,
+    caller: &Caller,
+    call: &Envelope<'_>,
+    headers: &mut Fields,
+) {
+    with_declared(shared, caller, call, |declared| {
+        params::add(declared, call, headers)
+    });
+}
+
+/// Rejects a Modern call whose `Mcp-Param-*` headers are wrong, in the place of a server that does not get them.
+pub fn check_param_headers(
+    terms: &Terms,
+    call: &Envelope<'_>,
+    headers: &Fields,
+) -> Result<(), LocalReply> {
+    let wrong = |declared: &[ParamHeader]| {
+        let name = params::first_wrong(declared, call, headers)?;
+        Some(format!(
+            "The header {name} is missing or differs from its argument"
+        ))
+    };
+    match with_declared(&terms.shared, &terms.caller, call, wrong).flatten() {
+        None => Ok(()),
+        Some(why) => Err(error::PARAM_HEADER.explain(call.id, &why)),
+    }
+}
+
+/// Asks a Modern server for its tools, whose schemas say which headers their calls need. If that fails, the server will say
+/// that a header is missing.
+pub async fn learn_tools(
+    worker: &Worker,
+    caller: &Caller,
+    connection: &Connection,
+    context: &Context,
+) {
+    let Some((server, _)) = &caller.upstream else {
+        return;
+    };
+    let note = |page: Vec<u8>| {
+        let response = mcp::result(b"0", &page);
+        if scan::read(&response, &context.bounds.scan(), Sender::Server).is_ok() {
+            worker
+                .shared
+                .catalog
+                .note_for(&caller.server, caller.list_reader(), Value::new(&page));
+        }
+    };
+    let _ = Client::new(connection.clone(), MODERN[0], server)
+        .list_tools(context, note)
+        .await;
+}
+
+/// Whether the catalog needs the reply, for the types that a policy checks or for the `Mcp-Param-*` headers.
+pub fn notes_tools(terms: &Terms, target: &Target) -> bool {
+    matches!(terms.kind, ExchangeKind::List)
+        && (terms
+            .policy
+            .as_ref()
+            .is_some_and(|policy| policy.reads_arguments() || policy.names_tools())
+            || terms.is_translated
+            || terms.caller.is_member
+            || terms.shared.sole_client.is_some()
+            || target.direct().is_none())
+}

@@ -1,0 +1,53 @@
+//! Step-up: a call that a person's grant denies, and that a grant with one more scope would allow.
+
+use crate::{
+    base::view::View,
+    gateway::request::{
+        context::RequestContext,
+        error::{self, LocalReply},
+    },
+};
+use proto::{
+    admit::{Caller, Subject, admit},
+    policy::{CallerFacts, Usage, Verdict},
+};
+
+/// The 403 that has the client ask for that scope, which is in `rule`. Nothing is charged.
+#[cold]
+pub fn instead_of_denial(
+    view: &View,
+    context: &RequestContext,
+    (subject, id): (&Subject<'_>, Option<&[u8]>),
+    caller: &Caller<'_>,
+    usage: &dyn Usage,
+) -> Option<LocalReply> {
+    // One reply of a batch has no status of its own.
+    let is_one_call = subject.tool().is_some() && context.batch_index.is_none();
+    let person = context.caller.person.as_ref().filter(|_| is_one_call)?;
+    let claims = person.claims();
+    let usage = &CallerFacts {
+        counters: usage,
+        claims: Some(&claims),
+        has_marks: &|_| None,
+        lacks_marks: false.into(),
+    };
+    let server: &str = &context.caller.server;
+    let mut others = view
+        .within_reach(person, Some(server), caller.unix_ms)
+        .into_iter();
+    let (_, scope) = others.find(|(grant, _)| {
+        let policy = grant
+            .servers
+            .get(server)
+            .and_then(|binding| binding.policy.as_deref());
+        let caller = Caller {
+            keys: None,
+            ..*caller
+        };
+        !grant.barred && !matches!(admit(subject, policy, &caller, usage), Verdict::Deny(_))
+    })?;
+    Some(LocalReply {
+        rule: Some(scope),
+        ..error::SCOPE.reply(id)
+    })
+}

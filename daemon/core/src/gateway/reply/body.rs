@@ -1,0 +1,280 @@
+//! Replies on their way to the client.
+
+mod json;
+
+pub use json::{JsonBody, Passing};
+
+use super::stream::KEEP_ALIVE;
+use crate::{
+    base::{drain::Phase, tasks::spawn_local},
+    gateway::request::{
+        context::RequestContext,
+        error::{self, LocalReply},
+        state::{Cut, EventSender},
+    },
+    net::http_io::Response,
+    servers::upstream::{
+        Error,
+        messages::{Messages, event},
+    },
+};
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use http::StatusCode;
+use proto::{http1::FieldName, mcp, scan::loose};
+use std::{
+    task::{Context, Poll},
+    time::Instant,
+};
+use tokio::sync::{
+    mpsc::{self, Receiver},
+    watch,
+};
+
+const CHALLENGE: &str = "Bearer realm=\"tollgate\"";
+
+/// Events that wait for a client that reads slowly; their bytes are in the budget.
+const EVENTS: usize = 8;
+
+/// A reply that is written whole in one go, as good as sent, has at most this many bytes.
+const SHORT_MAX: usize = 64 << 10;
+
+pub enum ResponseBody {
+    Full(Option<Bytes>),
+    /// A server's JSON as it comes.
+    Json(JsonBody),
+    /// Events, or the reply of another node.
+    Events(EventsBody),
+}
+
+pub struct EventsBody {
+    queue: Receiver<Result<Bytes, Cut>>,
+    length: Option<u64>,
+    /// What fills the queue, unless other tasks do. The task that writes to the client runs it, so that no other has to be
+    /// woken for an event.
+    relay: Option<(LocalBoxFuture<'static, ()>, watch::Receiver<Phase>)>,
+}
+
+impl EventsBody {
+    fn drive(&mut self, cx: &mut Context<'_>) {
+        self.relay
+            .take_if(|(relay, _)| relay.as_mut().poll(cx).is_ready());
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        if self.queue.is_empty() {
+            self.drive(cx);
+        }
+        match self.relay {
+            // The relay has registered what this task waits for.
+            Some(_) => self
+                .queue
+                .try_recv()
+                .map_or(Poll::Pending, |item| Poll::Ready(Some(item))),
+            None => self.queue.poll_recv(cx),
+        }
+    }
+
+    /// Gives the relay a task of its own, unless the worker is ending.
+    fn detach(&mut self) {
+        if let Some((relay, phases)) = self.relay.take()
+            && *phases.borrow() < Phase::Ended
+        {
+            spawn_local(relay);
+        }
+    }
+}
+
+impl Drop for EventsBody {
+    /// The relay finds its queue closed, and decides what becomes of the exchange.
+    fn drop(&mut self) {
+        self.detach();
+    }
+}
+
+impl ResponseBody {
+    pub fn full(bytes: impl Into<Bytes>) -> Self {
+        Self::Full(Some(bytes.into()).filter(|bytes| !bytes.is_empty()))
+    }
+    /// A body for events, and where they go in.
+    pub fn events() -> (EventSender, Self) {
+        let (sender, queue) = mpsc::channel(EVENTS);
+        (
+            sender,
+            Self::Events(EventsBody {
+                queue,
+                length: None,
+                relay: None,
+            }),
+        )
+    }
+    /// A body that this future fills, and nobody else.
+    pub fn relayed<F: Future<Output = ()> + 'static>(
+        phases: watch::Receiver<Phase>,
+        length: Option<u64>,
+        relay: impl FnOnce(EventSender) -> F,
+    ) -> Self {
+        let (sender, queue) = mpsc::channel(EVENTS);
+        Self::Events(EventsBody {
+            queue,
+            length,
+            relay: Some((Box::pin(relay(sender)), phases)),
+        })
+    }
+    /// Its length, if that is known before it is read.
+    pub fn length(&self) -> Option<u64> {
+        match self {
+            Self::Full(bytes) => Some(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            Self::Json(json) => json.length,
+            Self::Events(events) => events.length,
+        }
+    }
+    /// Whether nothing has to be waited for: neither the server nor a client that reads slowly.
+    pub fn is_short(&self) -> bool {
+        match self {
+            Self::Full(bytes) => bytes.as_ref().is_none_or(|bytes| bytes.len() <= SHORT_MAX),
+            Self::Json(_) | Self::Events(_) => false,
+        }
+    }
+    /// When a JSON reply must be over. (Event streams see to their deadline themselves.)
+    pub fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Json(json) => Some(json.deadline),
+            Self::Full(_) | Self::Events(_) => None,
+        }
+    }
+    /// The next piece. Whoever cannot take one for a while calls [`Self::drive`] meanwhile, or [`Self::detach`] before.
+    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        match self {
+            Self::Full(bytes) => Poll::Ready(bytes.take().map(Ok)),
+            Self::Json(json) => json.poll(cx),
+            Self::Events(events) => events.poll(cx),
+        }
+    }
+    /// Lets a stream notice its deadline, a shutdown and a revoked grant.
+    pub fn drive(&mut self, cx: &mut Context<'_>) {
+        if let Self::Events(events) = self {
+            events.drive(cx);
+        }
+    }
+    /// Makes the exchange end in time even if nobody polls this again, as may happen with an HTTP/2 client.
+    pub fn detach(&mut self) {
+        match self {
+            Self::Full(_) => {}
+            Self::Json(json) => json.watch(),
+            Self::Events(events) => events.detach(),
+        }
+    }
+}
+
+/// The gateway's own reply as an HTTP response.
+#[cold]
+pub fn respond(reply: LocalReply) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::full(reply.body));
+    response.status = reply.status;
+    let headers = &mut response.headers;
+    if !matches!(reply.status, StatusCode::ACCEPTED | StatusCode::NO_CONTENT) {
+        headers.insert(FieldName::ContentType, "application/json");
+    }
+    if let Some(seconds) = reply.retry_after_s {
+        headers.insert(FieldName::RetryAfter, &seconds.to_string());
+    }
+    if let Some(allow) = reply.allow {
+        headers.insert(FieldName::Allow, allow);
+    }
+    if reply.authenticate {
+        headers.insert(FieldName::WwwAuthenticate, CHALLENGE);
+    }
+    if reply.closes {
+        headers.insert(FieldName::Connection, "close");
+    }
+    response
+}
+
+pub fn event_stream(events: ResponseBody) -> Response<ResponseBody> {
+    let mut response = Response::new(events);
+    let headers = &mut response.headers;
+    headers.insert(FieldName::ContentType, "text/event-stream");
+    headers.insert(FieldName::CacheControl, "no-cache");
+    headers.insert(FieldName::XAccelBuffering, "no");
+    response
+}
+
+/// The messages of a reply that the gateway reads in the place of the client.
+pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Messages {
+    let (mut body, bounds) = (reply.body, &context.view.bounds);
+    body.detach();
+    let chunks = futures_util::stream::poll_fn(move |cx| {
+        body.poll_data(cx)
+            .map_err(|Cut| Error::broken(error::PROTOCOL.message))
+    });
+    Messages::new(
+        &reply.headers,
+        chunks,
+        bounds.reply_bytes,
+        Some((context.caller.bytes.hold(), bounds.clone())),
+    )
+}
+
+/// Replaces the line breaks of a message, which are white space between tokens. Some clients read only one line of an event,
+/// and Python ends a line at a carriage return, where it would find a second message inside the one that was checked.
+pub fn flatten(message: &mut [u8]) {
+    for byte in message {
+        *byte = if matches!(byte, b'\n' | b'\r') {
+            b' '
+        } else {
+            *byte
+        };
+    }
+}
+
+/// Sends a message as an event, and returns whether the client is still there.
+pub async fn send_event(mut message: Vec<u8>, context: &RequestContext, out: &EventSender) -> bool {
+    flatten(&mut message);
+    let event = context.caller.bytes.counted(event(&message).into());
+    out.send(Ok(event)).await.is_ok()
+}
+
+/// Sends the messages of the reply to the request with this id as events, on a stream that carries others too.
+pub async fn pipe(
+    reply: Response<ResponseBody>,
+    id: &[u8],
+    context: &RequestContext,
+    out: &EventSender,
+) {
+    let (status, mut messages) = (reply.status, messages(reply, context));
+    let send = |message| send_event(message, context, out);
+    if status != StatusCode::OK {
+        // The client sees no status, and the body may be anything.
+        let body = messages.response().await.ok().flatten().unwrap_or_default();
+        let error = loose::with_id(&body, id);
+        send(error.unwrap_or_else(|_| mcp::error(Some(id), -32603, &status.to_string(), None)))
+            .await;
+        return;
+    }
+    loop {
+        let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
+            Ok(Ok(Some(message))) => send(message).await,
+            Ok(Err(error)) => {
+                send(mcp::error(Some(id), -32603, &error.detail, None)).await;
+                false
+            }
+            Ok(Ok(None)) => {
+                // A server that has ended its stream to be polled continues after this event.
+                if let Some(last_id) = &messages.resumption.last_id {
+                    let _ = out
+                        .send(Ok(format!("id: {last_id}\ndata:\n\n").into()))
+                        .await;
+                }
+                false
+            }
+            Err(_) => out
+                .send(Ok(Bytes::from_static(b": keep-alive\n\n")))
+                .await
+                .is_ok(),
+        };
+        if !goes_on {
+            return;
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Acts on what the reader of replies finds: settles the charges, moves the deadline, and notes tools, links and claims.
+
+use crate::{
+    base::{clock, turns},
+    gateway::{
+        decide::{outgoing, reply_rules},
+        exchange::{Continuation, Exchange, Terms},
+    },
+    rules::approvals::GrantSeal,
+    servers::upstream::Body,
+};
+use bytes::Bytes;
+use proto::{
+    admit::PaidCall,
+    held::ForwardedCall,
+    mcp::merged::Naming,
+    replies::{Awaited, Buffering, Reader, Reading},
+    scan::{Value, reply::Sequel},
+};
+use std::{
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+    time::Instant,
+};
+use tokio::sync::oneshot;
+
+const LOG: &str = "daemon::gateway::inspect";
+
+/// Reads the next piece of a reply. The charges are settled before its last bytes leave, so that a client's next call finds the
+/// refund made.
+#[inline]
+pub fn read(reader: &mut Reader, piece: Bytes, is_last: bool, exchange: &mut Exchange) -> Reading {
+    if exchange.terms.rules.is_some() {
+        reply_rules::add_presented(&mut exchange.terms);
+    }
+    let mut reading = reader.push(piece, is_last, &exchange.awaited());
+    act_on(&mut reading, reader, exchange);
+    reading
+}
+
+/// Whether the rules search so many bytes only when it is their grant's turn. A sole client has nobody to share with, and its
+/// process ends as soon as the last line of its command has been read.
+#[inline]
+pub fn needs_turn(terms: &Terms, bytes: usize) -> bool {
+    terms.rules.is_some() && turns::is_much(bytes) && terms.shared.sole_client.is_none()
+}
+
+/// Whether a message of so many bytes is too long even for a turn.
+#[inline]
+pub fn takes_long(terms: &Terms, bytes: usize) -> bool {
+    bytes > turns::ASIDE_BYTES
+        && needs_turn(terms, bytes)
+        && terms.rules.as_ref().is_some_and(|rules| rules.screens())
+}
+
+/// [`read`] on another thread, which has the reader until this is ready.
+pub struct ReadAside {
+    read: oneshot::Receiver<(Reader, Reading)>,
+    began: Instant,
+}
+
+impl ReadAside {
+    #[cold]
+    pub fn begin(
+        reader: &mut Reader,
+        piece: Bytes,
+        is_last: bool,
+        exchange: &mut Exchange,
+    ) -> Self {
+        reply_rules::add_presented(&mut exchange.terms);
+        let mut reader = std::mem::replace(reader, Reader::json(Buffering::Whole));
+        let (terms, awaited) = (&exchange.terms, exchange.awaited());
+        let (id, policy, rules) = (terms.id.clone(), terms.policy.clone(), terms.rules.clone());
+        let (server, bounds) = (terms.caller.server.clone(), terms.scan);
+        let naming = awaited.naming.map(|naming| Naming {
+            server: "",
+            ..naming
+        });
+        let read = turns::aside(&terms.caller.grant.id, move || {
+            // The closure captures only those members of `awaited` that borrow nothing.
+            let awaited = Awaited {
+                id: id.as_deref(),
+                policy: policy.as_deref(),
+                rules: rules.as_deref(),
+                naming: naming.map(|naming| Naming {
+                    server: &server,
+                    ..naming
+                }),
+                bounds: &bounds,
+                ..awaited
+            };
+            let reading = reader.push(piece, is_last, &awaited);
+            (reader, reading)
+        });
+        Self {
+            read,
+            began: Instant::now(),
+        }
+    }
+
+    #[cold]
+    pub fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        reader: &mut Reader,
+        exchange: &mut Exchange,
+    ) -> Poll<Reading> {
+        let mut reading = Reading::default();
+        match ready!(Pin::new(&mut self.read).poll(cx)) {
+            Ok(read) => (*reader, reading) = read,
+            Err(_) => reading.refusal = Some("an internal error while it was masked".into()),
+        }
+        // The server's timeout does not count the gateway's own time.
+        exchange.terms.deadline += self.began.elapsed();
+        act_on(&mut reading, reader, exchange);
+        Poll::Ready(reading)
+    }
+}
+
+#[inline]
+fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
+    if let Some(findings) = reading.findings.take() {
+        reply_rules::note(*findings, exchange);
+    }
+    if reading.is_attributed {
+        exchange.settle_by_status();
+    }
+    let terms = &mut *exchange.terms;
+    terms.resumable |= reading.is_resumable;
+    if reading.has_progress {
+        terms.renew_deadline();
+    }
+    if let Some((outcome, kind)) = reading.answer {
+        terms.answered = true;
+        terms.in_session = None;
+        exchange.recorder.result(outcome, kind, terms.sent);
+    }
+    let is_plain = reading.sequel.is_none()
+        && reading.question.is_none()
+        && reading.tools.is_none()
+        && reading.links.is_empty()
+        && reading.questions_opened == 0
+        && reading.left_out == 0;
+    if !is_plain {
+        note(reader, reading, terms);
+    }
+}
+
+#[inline(never)]
+fn note(reader: &Reader, reading: &mut Reading, terms: &mut Terms) {
+    let shared = terms.shared.clone();
+    let caller = terms.caller.clone();
+    if reading.left_out > 0 {
+        let server = &caller.server;
+        tracing::warn!(target: LOG, %server, tools = reading.left_out, "tools are left out of a list: they cannot be read strictly");
+    }
+    if let Some(result) = &reading.tools {
+        shared
+            .catalog
+            .note_for(&caller.server, caller.list_reader(), Value::new(result));
+    }
+    if !reading.links.is_empty() {
+        // A resource that a result links to need not be in any list, so the endpoint must remember whose it is.
+        let claims = shared.sessions.claims(caller.owner(), &caller.endpoint);
+        claims.note_links(std::mem::take(&mut reading.links), caller.server.clone());
+    }
+    if reading.questions_opened > 0 {
+        terms.renew_deadline();
+    }
+    if let Some(session) = terms
+        .session
+        .as_ref()
+        .filter(|_| reading.questions_opened != 0)
+    {
+        terms
+            .claims()
+            .note_open_questions(session.key, reading.questions_opened);
+    }
+    if let Some(Sequel::Task(task)) = &reading.sequel {
+        reply_rules::note_task(terms, task);
+    }
+    match (&reading.sequel, terms.paid) {
+        (Some(Sequel::Task(task)), _) if terms.shares_tasks => {
+            terms.claims().note_task(&terms.task_name(task))
+        }
+        (Some(Sequel::Question), Some(paid)) => terms.claims().note_question(paid),
+        _ => {}
+    }
+    let Some(mut question) = reading.question.take() else {
+        return;
+    };
+    if let Some(rounds) = terms.rounds() {
+        rounds.question = Some(question);
+        return;
+    }
+    if let Some(Continuation::Approved(call)) = terms.continuation.as_deref() {
+        question = with_approval(question, call, terms);
+    }
+    reading.passed = [&reading.passed[..], &reader.framed(question)]
+        .concat()
+        .into();
+}
+
+/// The question of an approved call, with the server's state inside one of the gateway. With that state the client can answer
+/// once, on any node, without a second approval.
+fn with_approval(question: Vec<u8>, call: &ForwardedCall, terms: &Terms) -> Vec<u8> {
+    let claim = u128::from_le_bytes(clock::random());
+    let unix_ms = clock::now().unix_ms;
+    let seal = GrantSeal {
+        sealer: &terms.shared.sealer,
+        grant: &terms.caller.grant.id,
+    };
+    let Some(sealed) = call.with_sequel(&question, claim, &seal, unix_ms) else {
+        return question;
+    };
+    terms.claims().note_question(PaidCall {
+        price: claim,
+        unix_ms,
+        rounds: 0,
+    });
+    sealed
+}
+
+/// The body that takes the place of the present one, if that has asked a Legacy client for input.
+#[inline]
+pub fn next_round(terms: &mut Terms) -> Option<Body> {
+    terms.rounds()?.question.as_ref()?;
+    let requester = outgoing::translated_requester(terms);
+    let context = terms.context();
+    terms.rounds()?.next(Rc::new(requester), context)
+}

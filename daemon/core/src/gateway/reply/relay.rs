@@ -1,0 +1,310 @@
+//! Stage 6: the reply goes to the client through the reader of replies, as JSON (`body::json`) or as events (`stream`). This file
+//! decides what the head says, and when it is sent.
+
+use super::{
+    body::{Passing, ResponseBody, event_stream, respond},
+    inspect, stream,
+};
+use crate::{
+    base::{heap::rarely, timer::DeadlineTimer},
+    gateway::{
+        exchange::{Exchange, ExchangeKind, Terms},
+        request::{
+            error::{self, LocalReply, Rejection},
+            headers, unconnected,
+        },
+    },
+    net::http_io::Response,
+    servers::upstream::{
+        self, Body, ErrorKind, client::may_be_mismatch, decode::Decoder, http::credentials,
+        messages::is_media,
+    },
+};
+use bytes::Bytes;
+use http::StatusCode;
+use proto::{
+    http1::{FieldName, Fields},
+    mcp::{self, Era},
+    replies::Buffering,
+};
+use std::{
+    future::poll_fn,
+    task::{Poll, ready},
+};
+
+const LOG: &str = "daemon::gateway::relay";
+
+pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<ResponseBody> {
+    let Response {
+        status,
+        headers: theirs,
+        mut body,
+    } = reply;
+    exchange.recorder.status(status.as_u16(), status.as_u16());
+    let refuses_credentials = match status {
+        StatusCode::UNAUTHORIZED | StatusCode::PROXY_AUTHENTICATION_REQUIRED => true,
+        // With a message and without a challenge it is about the call, not about who sends it.
+        StatusCode::FORBIDDEN => {
+            theirs.contains(FieldName::WwwAuthenticate) || !is_media(&theirs, "application/json")
+        }
+        _ => false,
+    };
+    // A body that passes as it comes settles once it has shown that it answers this request.
+    if refuses_credentials
+        || body.is_assembled()
+        || body.is_end()
+        || theirs.contains(FieldName::ContentEncoding)
+    {
+        exchange.settle_by_status();
+    }
+    // The credentials of a sole client are its own, so it may hear what the server says of them.
+    if refuses_credentials && exchange.terms.shared.sole_client.is_none() {
+        let server = exchange.terms.caller.upstream.as_ref();
+        let row = match server.map(|(server, _)| credentials::kind(server)) {
+            Some(ErrorKind::OAuth) => error::OAUTH,
+            _ => error::CREDENTIALS,
+        };
+        return reject(exchange, row);
+    }
+    let terms = &exchange.terms;
+    if matches!(terms.kind, ExchangeKind::Other) && status.is_success() && !body.is_end() {
+        // Nobody waits for a body here, and it may be a surplus reply to another request.
+        body.close();
+        exchange.recorder.status(202, status.as_u16());
+        exchange.finish(Bytes::new());
+        return response(
+            StatusCode::ACCEPTED,
+            Fields::default(),
+            ResponseBody::Full(None),
+        );
+    }
+    let events = is_media(&theirs, "text/event-stream");
+    let mut buffering = exchange.awaited().buffering();
+    let decoder = match Decoder::of(&theirs) {
+        Ok(decoder) => decoder,
+        Err(_)
+            if buffering == Buffering::UntilId
+                && !events
+                && !(status.is_success() && exchange.recorder.holds()) =>
+        {
+            None
+        }
+        Err(encoding) => {
+            let detail = format!("reply in an encoding that was not requested: {encoding}");
+            return refuse(exchange, &detail);
+        }
+    };
+    let is_stream = events && status.is_success();
+    let mut head = headers::down(&theirs, is_stream);
+    if let Some(id) = &terms.session_id {
+        head.insert(FieldName::McpSessionId, id);
+    }
+    if is_stream {
+        head.insert(FieldName::XAccelBuffering, "no");
+        head.insert(FieldName::CacheControl, "no-cache");
+        return response(status, head, self::events(body, decoder, exchange));
+    }
+    if decoder.is_some() {
+        // The bound on what is held also bounds what a small body may decode to.
+        buffering = Buffering::Whole;
+        head.remove(FieldName::ContentEncoding);
+    }
+    let mut status = status;
+    if !status.is_success() {
+        status = failure_for_client(status, &mut head, &mut exchange);
+    }
+    if body.is_end() && !exchange.terms.is_translated {
+        // HTTP would not read a body that was announced to be empty.
+        exchange.finish(Bytes::new());
+        return response(status, head, ResponseBody::full(Bytes::new()));
+    }
+
+    // What came together with the head is checked before anything is sent, so that an error can take its place.
+    let mut passing = Passing::new(body, decoder, buffering, exchange);
+    let first = match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
+        Poll::Ready(first) => first,
+        Poll::Pending if buffering == Buffering::UntilId && !may_be_too_long(&passing) => {
+            return response(status, head, passing.into_body(None));
+        }
+        Poll::Pending => match rarely(|| first_piece(&mut passing)).await {
+            Ok(first) => first,
+            Err(interruption) => return interrupted(passing.exchange, interruption),
+        },
+    };
+    match first.transpose() {
+        Ok(Some(first)) if !passing.body.is_end() => {
+            response(status, head, passing.into_body(Some(first)))
+        }
+        Ok(whole) => {
+            let mut exchange = passing.exchange;
+            if let Some(round) = inspect::next_round(&mut exchange.terms) {
+                return event_stream(self::events(round, None, exchange));
+            }
+            exchange.end_whole();
+            response(status, head, ResponseBody::Full(whole))
+        }
+        Err(_)
+            if buffering == Buffering::Whole
+                && passing.exchange.recorder.upstream_status() >= 400 =>
+        {
+            // The status is what matters; the body with it may be anything.
+            let mut exchange = passing.exchange;
+            exchange.recorder.failed(error::REPLY.label, "complete");
+            head.insert(FieldName::ContentType, "application/json");
+            let error = mcp::error(
+                exchange.terms.id.as_deref(),
+                -32603,
+                error::REPLY.message,
+                None,
+            );
+            response(
+                status,
+                head,
+                ResponseBody::full(exchange.finish(error.into())),
+            )
+        }
+        Err(detail) => refuse(passing.exchange, &detail),
+    }
+}
+
+impl Exchange {
+    /// Ends with the gateway's own reply. A session outlasts a restart of its server, but clients give up its stream after two
+    /// errors. So while the server cannot be reached, that stream is opened and ended at once, and they keep coming back.
+    #[cold]
+    pub fn respond_locally(self, reply: LocalReply) -> Response<ResponseBody> {
+        let is_retried = self.terms.is_own_stream
+            && !self.terms.caller.is_member
+            && reply.label == "upstream_connect";
+        let reply = self.reject(reply);
+        match is_retried {
+            true => event_stream(ResponseBody::full(Bytes::from_static(b"retry: 1000\n\n"))),
+            false => respond(reply),
+        }
+    }
+}
+
+/// Whether the reply is refused should its id come last. Its head then waits for the id, so that an error can take its place.
+fn may_be_too_long(passing: &Passing) -> bool {
+    let bytes_max = passing.exchange.terms.reply_bytes as u64;
+    passing
+        .body
+        .remaining()
+        .is_some_and(|rest| rest > bytes_max)
+}
+
+fn events(body: Body, decoder: Option<Decoder>, exchange: Exchange) -> ResponseBody {
+    let phases = exchange.terms.shared.drain.subscribe();
+    ResponseBody::relayed(phases, None, |out| {
+        stream::run(body, decoder, exchange, out)
+    })
+}
+
+/// The status that the client gets for a failure. On a connection that is not its own, a Legacy client would take some
+/// statuses for the end of its session. For the charges they count all the same.
+#[cold]
+fn failure_for_client(
+    status: StatusCode,
+    head: &mut Fields,
+    exchange: &mut Exchange,
+) -> StatusCode {
+    let terms = &exchange.terms;
+    if terms.is_translated {
+        head.insert(FieldName::ContentType, "application/json");
+    }
+    let is_foreign = terms.era == Era::Legacy && terms.client.is_none() && terms.sent;
+    let is_request = matches!(terms.kind, ExchangeKind::Request | ExchangeKind::List);
+    if !(is_foreign && is_request && may_be_mismatch(status)) {
+        return status;
+    }
+    exchange
+        .recorder
+        .status(StatusCode::OK.as_u16(), status.as_u16());
+    StatusCode::OK
+}
+
+/// Why a reply that is held back is not waited for any longer.
+enum Interruption {
+    ClientLeft,
+    Cut,
+    Deadline,
+}
+
+/// Waits until the reader lets something pass, or the reply has ended.
+async fn first_piece(passing: &mut Passing) -> Result<Option<Result<Bytes, String>>, Interruption> {
+    let mut timer = DeadlineTimer::default();
+    poll_fn(|cx| {
+        if passing.exchange.terms.is_abandoned() {
+            return Poll::Ready(Err(Interruption::ClientLeft));
+        }
+        if let Poll::Ready(first) = passing.poll(cx) {
+            return Poll::Ready(Ok(first));
+        }
+        let waits_for_gateway = passing.waits_for_gateway();
+        let Terms {
+            cut,
+            shared,
+            caller,
+            deadline,
+            ..
+        } = &mut *passing.exchange.terms;
+        if cut.poll(cx, shared, caller).is_ready() {
+            return Poll::Ready(Err(Interruption::Cut));
+        }
+        if waits_for_gateway {
+            return Poll::Pending;
+        }
+        ready!(passing.body.poll_deadline(cx, *deadline, &mut timer));
+        Poll::Ready(Err(Interruption::Deadline))
+    })
+    .await
+}
+
+#[cold]
+fn interrupted(mut exchange: Exchange, interruption: Interruption) -> Response<ResponseBody> {
+    match interruption {
+        Interruption::ClientLeft => {
+            exchange.end_abandoned();
+            respond(error::CLIENT_LEFT.reply(None))
+        }
+        Interruption::Cut => {
+            let reply = exchange.cut();
+            respond(exchange.reject(reply))
+        }
+        Interruption::Deadline => {
+            exchange.time_out();
+            reject(exchange, error::TIMEOUT)
+        }
+    }
+}
+
+#[cold]
+fn reject(exchange: Exchange, row: Rejection) -> Response<ResponseBody> {
+    let reply = row.reply(exchange.terms.id.as_deref());
+    let reply = unconnected::blame(&exchange.terms.caller, reply);
+    respond(exchange.reject(reply))
+}
+
+/// The server's reply cannot be checked: it is not passed on.
+#[cold]
+fn refuse(mut exchange: Exchange, detail: &str) -> Response<ResponseBody> {
+    let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
+    tracing::warn!(target: LOG, %request, %server, detail, "a server's reply was refused");
+    exchange.recorder.explain(error::REPLY.label, detail);
+    let Some(withheld) = exchange.withheld(detail) else {
+        return reject(exchange, error::REPLY);
+    };
+    let reply = LocalReply {
+        status: StatusCode::OK,
+        body: withheld.into(),
+        ..error::REPLY.reply(None)
+    };
+    respond(exchange.reject(reply))
+}
+
+fn response(status: StatusCode, headers: Fields, body: ResponseBody) -> Response<ResponseBody> {
+    Response {
+        status,
+        headers,
+        body,
+    }
+}

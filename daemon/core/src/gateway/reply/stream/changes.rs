@@ -1,0 +1,142 @@
+//! What a new view or a shutdown means for an open stream, and the events that tell its client.
+
+use crate::{
+    base::clock,
+    gateway::{
+        decide::reply_rules,
+        exchange::{ExchangeKind, Terms},
+    },
+    servers::upstream::messages::event,
+};
+use proto::{
+    policy::Policy,
+    replies::{ReplyRules, ResponseKind},
+};
+
+fn subscription_id(terms: &Terms) -> String {
+    let id = terms.id.as_deref().map(String::from_utf8_lossy);
+    let id = id.unwrap_or_default();
+    format!(r#""_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}"#)
+}
+
+/// The result that ends a subscription in order (MCP 2026-07-28, subscriptions, "Graceful Closure").
+pub fn graceful_end(terms: &Terms) -> Vec<u8> {
+    let id = terms.id.as_deref().map(String::from_utf8_lossy);
+    let (id, meta) = (id.unwrap_or_default(), subscription_id(terms));
+    let result = format!(r#"{{"resultType":"complete",{meta}}}"#);
+    event(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#).as_bytes())
+}
+
+pub enum Reevaluation {
+    Same,
+    Gone,
+    /// A stop ends it.
+    Cut,
+    ListChanged(Vec<u8>),
+}
+
+pub fn reevaluate_if_stale(terms: &mut Terms) -> Reevaluation {
+    // A token expires without a new view, and no event may follow that.
+    let has_expired = || {
+        let at_ms = terms.shared.freshness.expiry_ms(clock::now());
+        let view = terms.shared.views.load();
+        view.is_some_and(|view| {
+            view.authorize(&terms.caller.credential, &terms.caller.server, at_ms)
+                .is_err()
+        })
+    };
+    match terms.shared.views.is_active(terms.view) && !(terms.kind.is_endless() && has_expired()) {
+        true => Reevaluation::Same,
+        false => reevaluate(terms),
+    }
+}
+
+/// By the active view: is the stream's grant still good, and do its lists look different now?
+pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
+    let Some(view) = terms.shared.views.load() else {
+        return Reevaluation::Same;
+    };
+    terms.view = view.revision;
+    if view.stops.is_some() && terms.cut.is_cut(&terms.shared, &terms.caller) {
+        return Reevaluation::Cut;
+    }
+    let now = clock::now();
+    let freshness = &terms.shared.freshness;
+    let at_ms = match terms.kind.is_endless() {
+        true => freshness.expiry_ms(now),
+        false => terms.caller.finishing_ms(freshness.expiry_ms(now)),
+    };
+    terms
+        .shared
+        .check_token_again(&view, terms.caller.person.as_ref(), at_ms);
+    let caller = terms.caller.clone();
+    let (credential, server) = (&caller.credential, &caller.server);
+    let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
+        return Reevaluation::Gone;
+    };
+    // A reply that was paid for is still relayed; a stream without an end is not.
+    let is_stale = freshness.is_stale_for(grant.revocable_in(), now);
+    let mut began_at = terms.caller.upstream.iter();
+    let has_moved =
+        began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));
+    if terms.kind.is_endless() && (is_stale || has_moved) {
+        return Reevaluation::Gone;
+    }
+    let list = |policy: Option<&Policy>| policy.map(Policy::list_revision);
+    let revision = |policy: Option<&Policy>| {
+        policy
+            .filter(|policy| policy.uses.has_sections)
+            .map(|policy| policy.revision.clone())
+    };
+    let has_other_items = revision(terms.policy.as_deref()) != revision(binding.policy.as_deref());
+    let mut changed = list(terms.policy.as_deref()) != list(binding.policy.as_deref());
+    terms.policy.clone_from(&binding.policy);
+    let earlier = terms.rules.take();
+    let response = match (&earlier, &terms.kind) {
+        (Some(rules), _) => rules.response.clone(),
+        (None, ExchangeKind::Initialize | ExchangeKind::List) => ResponseKind::Definitions,
+        (None, _) => ResponseKind::Unknown,
+    };
+    terms.rules = reply_rules::of(terms, &binding.server, response);
+    let edits = |rules: &Option<Box<ReplyRules>>| {
+        rules.as_ref().map_or((None, false), |rules| {
+            (rules.overrides.clone(), rules.pins.is_some())
+        })
+    };
+    let pins_revision = terms.pins_revision;
+    terms.note_pins(&binding.server);
+    changed |= edits(&earlier) != edits(&terms.rules) || pins_revision != terms.pins_revision;
+    let params = match &terms.kind {
+        ExchangeKind::Stream => String::new(),
+        ExchangeKind::Listen { tools: true } => {
+            format!(r#","params":{{{}}}"#, subscription_id(terms))
+        }
+        ExchangeKind::Listen { tools: false }
+        | ExchangeKind::Initialize
+        | ExchangeKind::List
+        | ExchangeKind::Close
+        | ExchangeKind::Request
+        | ExchangeKind::Other => return Reevaluation::Same,
+    };
+    let has_other_items = has_other_items && matches!(terms.kind, ExchangeKind::Stream);
+    let lists = [
+        ("tools", changed),
+        ("prompts", has_other_items),
+        ("resources", has_other_items),
+    ];
+    let notification = |(list, _)| {
+        event(
+            format!(r#"{{"jsonrpc":"2.0","method":"notifications/{list}/list_changed"{params}}}"#)
+                .as_bytes(),
+        )
+    };
+    let events: Vec<u8> = lists
+        .into_iter()
+        .filter(|(_, is_changed)| *is_changed)
+        .flat_map(notification)
+        .collect();
+    match events.is_empty() {
+        true => Reevaluation::Same,
+        false => Reevaluation::ListChanged(events),
+    }
+}

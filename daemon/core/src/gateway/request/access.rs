@@ -1,0 +1,293 @@
+//! Who sends a request, and what is remembered of it.
+
+use super::error::{self, LocalReply, Rejection};
+use crate::{
+    auth::identity::Person,
+    base::{
+        budget::ByteShare,
+        metrics::ServerMetrics,
+        permit::Permits,
+        seal,
+        view::{AccessDenied, Credential, Grant, Server, View},
+    },
+    servers::{
+        catalog::ListReader,
+        sessions::{LastKey, Session},
+        upstream::Profile,
+    },
+};
+use http::Uri;
+use proto::{
+    held::Origin,
+    http1::{FieldName, Fields},
+    id::{GrantId, ServerName},
+    identity::TOKEN_BYTES_MAX,
+};
+use std::{
+    cell::RefCell,
+    rc::Rc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+use zeroize::Zeroizing;
+
+/// Longest `Authorization` that is remembered, bytes.
+const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
+
+/// Most servers of an endpoint at which a connection remembers its caller.
+const MEMBERS_KEPT: usize = 4;
+
+/// A caller whose credential was right when it was checked.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// Looked up again once the body has arrived.
+    pub credential: Credential,
+    /// The last segment of the path.
+    pub endpoint: ServerName,
+    /// The server that it calls. At an endpoint for several, the endpoint's name until one is chosen.
+    pub server: ServerName,
+    /// That server, and what it speaks.
+    pub upstream: Option<(Arc<Server>, Arc<Profile>)>,
+    /// The server is one of several at the endpoint.
+    pub is_member: bool,
+    /// For a person, their own copy.
+    pub grant: Arc<Grant>,
+    /// Who has signed in, if the token is an issuer's.
+    pub person: Option<Arc<Person>>,
+    pub calls: InFlightCounters,
+    /// The grant's share of the memory for bodies and events.
+    pub bytes: ByteShare,
+    pub metrics: Arc<ServerMetrics>,
+    pub recent: Recent,
+}
+
+/// What a caller's last requests have shown, and its next ones need not find out again. It lasts as long as the caller, which is
+/// one connection and one view at most.
+#[derive(Debug, Default)]
+pub struct Recent {
+    session: RefCell<Option<Box<OpenedSession>>>,
+    /// At an endpoint for several servers: the same caller at those that were chosen last.
+    members: RefCell<Vec<Rc<Caller>>>,
+    pub slot_key: LastKey,
+}
+
+#[derive(Debug)]
+struct OpenedSession {
+    sealed: Box<str>,
+    /// Whether an id can still be opened depends on the month alone.
+    month: u8,
+    session: Session,
+}
+
+/// A copy of a caller is made for another account, whose sessions are others.
+impl Clone for Recent {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl Recent {
+    /// The session in an id, by `open` unless it is the last one.
+    pub fn session(
+        &self,
+        sealed: &str,
+        unix_ms: u64,
+        open: impl FnOnce() -> Option<Session>,
+    ) -> Option<Session> {
+        let (mut last, month) = (self.session.borrow_mut(), seal::month(unix_ms));
+        if let Some(last) = &*last
+            && last.month == month
+            && is_same(last.sealed.as_bytes(), sealed.as_bytes())
+        {
+            return Some(last.session.clone());
+        }
+        let session = open()?;
+        *last = Some(Box::new(OpenedSession {
+            sealed: sealed.into(),
+            month,
+            session: session.clone(),
+        }));
+        Some(session)
+    }
+
+    pub fn member(&self, server: &str, at_ms: u64) -> Option<Rc<Caller>> {
+        let members = self.members.borrow();
+        let found = members.iter().find(|member| *member.server == *server);
+        found.filter(|member| at_ms < member.until_ms()).cloned()
+    }
+
+    pub fn keep_member(&self, member: Rc<Caller>) {
+        let mut members = self.members.borrow_mut();
+        members.retain(|other| other.server != member.server);
+        members.truncate(MEMBERS_KEPT - 1);
+        members.insert(0, member);
+    }
+}
+
+impl Caller {
+    /// Whether it calls an endpoint for several servers, none of which is chosen.
+    pub fn is_merged(&self) -> bool {
+        self.upstream.is_none()
+    }
+
+    /// What a yes to one of its calls is bound to.
+    pub fn origin(&self) -> Origin<'_> {
+        Origin {
+            server: &self.server,
+            grant: &self.grant.id,
+            label: self.grant.label.as_deref(),
+            person: self.person.as_ref().map(|person| &*person.subject),
+            account: self.person.as_ref().map(|person| &*person.key),
+        }
+    }
+
+    /// Whose list of tools judges its calls.
+    #[inline]
+    pub fn list_reader(&self) -> ListReader<'_> {
+        let account = self
+            .upstream
+            .as_ref()
+            .and_then(|(server, _)| server.account());
+        ListReader {
+            grant: &self.grant.id,
+            account: account.map(|account| &*account.scope),
+        }
+    }
+
+    /// Whose counters, sessions and links these are. A person stays the owner with a new token, and whichever grant a server comes from.
+    #[inline]
+    pub fn owner(&self) -> &GrantId {
+        self.person
+            .as_ref()
+            .map_or(&self.grant.id, |person| &person.owner)
+    }
+
+    /// The time by which a request that was admitted is judged: a person's token that expires meanwhile does not cut its reply.
+    pub fn finishing_ms(&self, at_ms: u64) -> u64 {
+        self.person
+            .as_ref()
+            .map_or(at_ms, |person| at_ms.min(person.expires_ms - 1))
+    }
+
+    /// When the grant or the token has to be checked again, milliseconds since 1970.
+    fn until_ms(&self) -> u64 {
+        (self.person.iter().map(|person| person.checked_until_ms))
+            .chain(self.grant.expires_ms)
+            .fold(u64::MAX, u64::min)
+    }
+
+    pub fn path(&self) -> String {
+        format!("{}{}", crate::gateway::ENDPOINT, self.endpoint)
+    }
+}
+
+/// Calls in flight of a grant and to a server: looked up once for many requests.
+#[derive(Clone, Debug)]
+pub struct InFlightCounters {
+    pub grant: Permits,
+    pub server: Permits,
+}
+
+/// The row for a credential that opens nothing.
+pub fn rejection(denied: AccessDenied) -> Rejection {
+    match denied {
+        AccessDenied::Unknown => error::TOKEN_WRONG,
+        AccessDenied::Revoked => error::TOKEN_REVOKED,
+        AccessDenied::Expired => error::TOKEN_EXPIRED,
+        AccessDenied::Unresolved => error::UNRESOLVED,
+        AccessDenied::NoServer => error::NO_SERVER,
+        AccessDenied::OtherServer => error::OTHER_SERVER,
+        AccessDenied::PersonRevoked => error::PERSON_REVOKED,
+        AccessDenied::Scope => error::SCOPE,
+        AccessDenied::NoGrant => error::NO_GRANT,
+    }
+}
+
+/// Who sent the last request of a connection. The next one with the same head needs neither hash nor look-up, as long as
+/// the view is the same; expiry is checked for every request.
+#[derive(Default)]
+pub struct CallerCache {
+    last: RefCell<Option<CachedCaller>>,
+    /// Whether any request of the connection has shown a grant.
+    pub is_identified: Arc<AtomicBool>,
+}
+
+struct CachedCaller {
+    /// Only the view's revision: each idle connection could otherwise keep another whole view in memory.
+    view: u64,
+    /// As it was received; wiped when it is forgotten.
+    authorization: Zeroizing<Vec<u8>>,
+    host: String,
+    caller: Rc<Caller>,
+}
+
+/// What of a head decides who calls, where it is simple enough to be compared: `Host` and `Authorization` once, and no
+/// `Origin`.
+fn plain<'h>(uri: &'h Uri, headers: &'h Fields) -> Option<(&'h str, &'h str)> {
+    let once = |name| headers.get(name).filter(|_| !headers.is_repeated(name));
+    let simple = !headers.contains(FieldName::Origin);
+    let authorization = simple.then(|| once(FieldName::Authorization)).flatten()?;
+    let authority = uri.authority().map(|authority| authority.as_str());
+    Some((authority.or_else(|| once(FieldName::Host))?, authorization))
+}
+
+impl CallerCache {
+    /// The remembered caller, or the one that `identify` finds.
+    pub fn caller(
+        &self,
+        view: &View,
+        endpoint: &str,
+        uri: &Uri,
+        headers: &Fields,
+        at_ms: u64,
+        identify: impl FnOnce() -> Result<Caller, LocalReply>,
+    ) -> Result<Rc<Caller>, LocalReply> {
+        let plain = plain(uri, headers);
+        if let (Some((host, authorization)), Some(cached)) = (plain, &*self.last.borrow())
+            && cached.view == view.revision
+            && *cached.caller.endpoint == *endpoint
+            && cached.host == host
+            && is_same(&cached.authorization, authorization.as_bytes())
+            && at_ms < cached.caller.until_ms()
+        {
+            return Ok(cached.caller.clone());
+        }
+        self.identify_anew(view, plain, identify)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn identify_anew(
+        &self,
+        view: &View,
+        plain: Option<(&str, &str)>,
+        identify: impl FnOnce() -> Result<Caller, LocalReply>,
+    ) -> Result<Rc<Caller>, LocalReply> {
+        let caller = Rc::new(identify()?);
+        self.is_identified.store(true, Relaxed);
+        if let Some((host, authorization)) = plain
+            && authorization.len() <= AUTHORIZATION_MAX
+        {
+            *self.last.borrow_mut() = Some(CachedCaller {
+                view: view.revision,
+                authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
+                host: host.into(),
+                caller: caller.clone(),
+            });
+        }
+        Ok(caller)
+    }
+}
+
+/// In a time that depends on the lengths alone.
+fn is_same(ours: &[u8], theirs: &[u8]) -> bool {
+    // The library compares byte by byte, and a provider's token has a thousand. This has no branch, and is done in vectors.
+    let ((our_words, our_rest), (their_words, their_rest)) = (ours.as_chunks(), theirs.as_chunks());
+    let words = (our_words.iter().zip(their_words))
+        .map(|(ours, theirs)| u64::from_ne_bytes(*ours) ^ u64::from_ne_bytes(*theirs));
+    let rest = (our_rest.iter().zip(their_rest)).map(|(ours, theirs)| u64::from(ours ^ theirs));
+    let differing = words.chain(rest).fold(0, |all, one| all | one);
+    ours.len() == theirs.len() && std::hint::black_box(differing) == 0
+}

@@ -1,0 +1,147 @@
+//! A server that tells callers apart is called through a copy of its own for each request. Every connection is made from that
+//! copy, so a call can carry no other credential than its caller's.
+
+use super::{access::Caller, context::RequestContext};
+use crate::{
+    auth::credentials::{grant_holder, person_holder},
+    base::{
+        hash::sha256,
+        view::{Account, CallerHeader, Hidden, HttpTarget, Person, Server, ServerAuth},
+    },
+};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use http::HeaderName;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use proto::http1::{Field, Fields};
+use serde_json::Value;
+use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
+
+/// What is escaped in a claim, beside all that is not ASCII. A comma separates the elements of a list.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b',');
+
+/// Gives the request's caller its copy of the server, if the server needs one.
+#[inline]
+pub fn bind(context: &mut RequestContext) {
+    if let Some((server, _)) = &context.caller.upstream
+        && server.auth().is_some()
+    {
+        bind_copy(context);
+    }
+}
+
+#[cold]
+fn bind_copy(context: &mut RequestContext) {
+    let Some((server, profile)) = &context.caller.upstream else {
+        return;
+    };
+    let (Some(target), Some(account)) = (server.http(), account(context, server)) else {
+        return;
+    };
+    let target = HttpTarget {
+        account: Some(account.into()),
+        ..target.clone()
+    };
+    context.caller = Rc::new(Caller {
+        upstream: Some((server.with_target(target), profile.clone())),
+        ..(*context.caller).clone()
+    });
+}
+
+/// [`Server::scope`] of the copy that this request would get.
+pub fn scope<'s>(context: &RequestContext, server: &'s Server) -> Cow<'s, str> {
+    match account(context, server) {
+        Some(account) => account.scope.into(),
+        None => Cow::Borrowed(&server.name),
+    }
+}
+
+/// The headers of a request that any of its caller's servers is sent.
+pub fn forwarded(context: &RequestContext) -> impl Iterator<Item = Field<'_>> {
+    context.headers.iter().filter(|field| {
+        let servers = context.caller.grant.servers.values();
+        let mut auths = servers.filter_map(|binding| binding.server.auth());
+        auths.any(|auth| auth.forward.iter().any(|name| name == field.name()))
+    })
+}
+
+fn account(context: &RequestContext, server: &Server) -> Option<Account> {
+    let auth = server
+        .auth()
+        .filter(|auth| auth.differs_by_caller() || auth.is_of_user())?;
+    let (person, mut account) = (context.caller.person.as_deref(), Account::default());
+    let mut headers = from_client(auth, &context.headers);
+    for header in &auth.claims {
+        match claim(person, header) {
+            Ok(value) => headers.push((header.name.clone(), value)),
+            Err(why) => account.fault = Some(why),
+        }
+    }
+    if auth.exchanges() {
+        account.subject =
+            person.map(|person| (person.issuer.to_string(), Hidden(person.token.to_string())));
+        let claims = person.map(|person| person.claims()).unwrap_or_default();
+        let scopes = BTreeSet::from_iter(claims.scopes());
+        account.token_scopes = scopes.into_iter().flat_map(|scope| [" ", scope]).collect();
+        if person.is_none() {
+            account.fault = Some(NEEDS_PERSON.into());
+        }
+    }
+    if auth.is_personal() || auth.exchanges() {
+        let holder = person.map_or_else(
+            || grant_holder(&context.caller.grant.id),
+            |person| person_holder(&person.key),
+        );
+        account.holder = Some(holder.into());
+    }
+    let mut identity = account.holder.as_deref().unwrap_or_default().to_owned();
+    identity += &account.token_scopes;
+    for (name, value) in &headers {
+        identity.extend(["\n", name.as_str(), ":", value]);
+    }
+    let hash = URL_SAFE_NO_PAD.encode(&sha256(identity.as_bytes())[..18]);
+    account.scope = format!("{} {hash}", server.name);
+    account.headers = headers;
+    Some(account)
+}
+
+const NEEDS_PERSON: &str = "This server is called in a person's name, and a grant's token names nobody: sign in at the \
+                            gateway's identity provider";
+
+fn from_client(auth: &ServerAuth, client: &Fields) -> Vec<(HeaderName, String)> {
+    let joined = |name: &HeaderName| {
+        let lines = client.iter().filter(|field| name == field.name());
+        let values: Vec<_> = lines.map(Field::value).collect();
+        (!values.is_empty()).then(|| (name.clone(), values.join(", ")))
+    };
+    auth.forward.iter().filter_map(joined).collect()
+}
+
+/// A call without the claim is refused: a server could take the missing header for the gateway itself.
+fn claim(person: Option<&Person>, header: &CallerHeader) -> Result<String, String> {
+    let claims = person.ok_or(NEEDS_PERSON)?.claims();
+    let one = |value: &Value| match value {
+        Value::String(text) => {
+            let escaped = utf8_percent_encode(text, ESCAPED).to_string();
+            // A server drops the spaces around a value, and would take two people for one.
+            Some(match text.trim() == text {
+                true => escaped,
+                false => escaped.replace(' ', "%20"),
+            })
+        }
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    };
+    let value = claims
+        .get(&header.source)
+        .and_then(|value| match value.as_array() {
+            Some(list) => Some(list.iter().map(one).collect::<Option<Vec<_>>>()?.join(", ")),
+            None => one(value),
+        });
+    let missing = || {
+        format!(
+            "This server needs the claim `{}`, which the token lacks",
+            header.source
+        )
+    };
+    Ok(format!("{}{}", header.prefix, value.ok_or_else(missing)?))
+}

@@ -1,0 +1,145 @@
+//! What is known of a request beside its body.
+
+use super::access::Caller;
+use crate::{
+    base::{clock, permit::Permit, view::View},
+    rules::deciders::Answer,
+};
+use bytes::Bytes;
+use proto::{
+    held::Clearance, http1::Fields, id::NodeId, marks, mcp::DefinitionKind, policy::Denial,
+    time::Now,
+};
+use std::{net::SocketAddr, rc::Rc, sync::Arc};
+
+/// The two addresses of a client's connection.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionInfo {
+    pub peer: SocketAddr,
+    pub local: SocketAddr,
+    pub is_tls: bool,
+    /// If the client is connected to another node.
+    pub via: Option<Via>,
+}
+
+/// The node that has passed a request on, and how many have.
+#[derive(Clone, Copy, Debug)]
+pub struct Via {
+    pub node: NodeId,
+    pub hops: u8,
+}
+
+/// A request whose caller is identified.
+pub struct RequestContext {
+    pub caller: Rc<Caller>,
+    pub headers: Fields,
+    pub connection: ConnectionInfo,
+    /// The view that identified the caller.
+    pub view: Arc<View>,
+    /// When its head was received.
+    pub arrived: Now,
+    /// When the client's own request arrived, which this one may be a part of; nanoseconds of the boot clock.
+    pub began_ns: u64,
+    /// When it is decided about: the body or the audit queue may have taken their time.
+    pub now: Now,
+    /// The last reading of the boot clock, nanoseconds: where one stage ends the next begins.
+    pub read_ns: u64,
+    /// Of the calls that the grant may have in flight, taken before the body is read; `None`: there was none left.
+    pub permit: Option<Permit>,
+    /// The position of its message in a batch.
+    pub batch_index: Option<u32>,
+    /// The gateway sends this Modern request for a Legacy client.
+    pub is_for_legacy_client: bool,
+    /// What people have approved, for the one decision that follows a wait.
+    pub clearance: Option<Box<Clearance>>,
+    /// `None`: nothing had to be found out.
+    pub facts: Option<Box<Facts>>,
+    /// The message that is decided about has come from `prepare`, and whether that has changed its arguments.
+    pub is_prepared: bool,
+    pub has_new_arguments: bool,
+}
+
+/// What has been found out for the decision about a call.
+#[derive(Default)]
+pub struct Facts {
+    /// Why `prepare` objects to the call in any mode of its policy, and why its policy does.
+    pub refusal: Option<Denial<'static>>,
+    pub denial: Option<Denial<'static>>,
+    pub marks: Option<Result<marks::Page, String>>,
+    /// The node has tried to bring its copy of the server's pins up to date.
+    pub pins: Option<Result<(), String>>,
+    /// The gateway has requested the server's list.
+    pub listed: Option<Result<(), String>>,
+    /// Each decider with its question, and its answer if it gave one.
+    pub answers: Vec<(String, Bytes, Option<Answer>)>,
+}
+
+/// What must be added to the [`Facts`] before a call can be decided.
+pub enum NeededFact {
+    /// The call was prepared under rules that another view has replaced.
+    NewView,
+    Marks,
+    Pins,
+    List(DefinitionKind),
+    /// Of these deciders, to this question.
+    Answers(Vec<String>, Bytes),
+}
+
+impl RequestContext {
+    /// For a further request in the same caller's name, which arrives now. It has no permit yet.
+    pub fn another(&self) -> Box<Self> {
+        let mut context = Self::new(
+            self.caller.clone(),
+            self.headers.clone(),
+            self.connection,
+            self.view.clone(),
+            clock::now(),
+        );
+        context.began_ns = self.began_ns;
+        context
+    }
+
+    /// For a request that arrives `now`. It has no permit yet.
+    pub fn new(
+        caller: Rc<Caller>,
+        headers: Fields,
+        connection: ConnectionInfo,
+        view: Arc<View>,
+        now: Now,
+    ) -> Box<Self> {
+        Box::new(Self {
+            caller,
+            headers,
+            connection,
+            view,
+            arrived: now,
+            began_ns: now.boot_ns,
+            now,
+            read_ns: now.boot_ns,
+            permit: None,
+            batch_index: None,
+            is_for_legacy_client: false,
+
+            clearance: None,
+            facts: None,
+            is_prepared: false,
+            has_new_arguments: false,
+        })
+    }
+
+    /// Takes a permit of the grant, unless it has one or none is left.
+    pub fn take_permit(&mut self) {
+        if self.permit.is_none() {
+            self.permit = self
+                .caller
+                .calls
+                .grant
+                .try_take(self.view.bounds.calls_grant);
+        }
+    }
+
+    pub fn set_now(&mut self, now: Now) {
+        self.now = now;
+        self.read_ns = now.boot_ns;
+    }
+}

@@ -1,0 +1,14 @@
+//! What all stages share about a request: its body, caller, headers and audit record, and the
+//! replies that the gateway gives by itself.
+
+pub mod access;
+pub mod account;
+pub mod context;
+pub mod error;
+pub mod headers;
+pub mod record;
+pub mod scan;
+pub mod sole_client;
+pub mod state;
+pub mod stopped;
+pub mod unconnected;

@@ -1,0 +1,95 @@
+//! What is written and counted when a request ends.
+
+use super::Recorder;
+use crate::{
+    base::{clock, metrics::Stage},
+    gateway::request::{context::ConnectionInfo, error::LocalReply, state::SharedState},
+};
+use proto::{audit::Rejection, id::GrantId, limit::Outcome};
+
+/// Records a request that ends before its caller is identified: this waits for nobody and delays nobody. `grant` is that of a
+/// token that is known but not accepted.
+pub fn reject_unidentified(
+    shared: &SharedState,
+    connection: ConnectionInfo,
+    path: &str,
+    reply: &LocalReply,
+    grant: Option<GrantId>,
+) {
+    shared.metrics.identify_failed(reply.label);
+    let (source, status) = (connection.peer.ip(), reply.status.as_u16());
+    let unix_ms = clock::now().unix_ms;
+    if let Some(bound) = reply.bound {
+        shared
+            .metrics
+            .bounds
+            .note(bound, grant.as_deref(), None, unix_ms);
+    }
+    let mut rejection = Rejection::new(unix_ms, reply.label, source, path, status);
+    rejection.grant = grant;
+    shared.audit.count_rejection(rejection);
+}
+
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        self.settle(Outcome::Acted);
+        if self.is_passed_on {
+            return;
+        }
+        if let Some(status @ 404..) = self.record.upstream_status {
+            self.relayed_error(status);
+        }
+        if self.record.end == "cancelled" && self.is_cut_by_drain() {
+            self.cut();
+        }
+        let record = &mut self.record;
+        let has_no_response = || {
+            self.forwarded
+                && !self.is_resumable
+                && record.tool.is_some()
+                && record.end == "complete"
+                && record.upstream_status.is_some()
+        };
+        if record.result.is_none()
+            && (record.decision == "error"
+                || record.verb == "POST" && record.upstream_status >= Some(400)
+                || has_no_response())
+        {
+            record.result = Some("failure");
+        }
+        let now_ns = self.left_ns.unwrap_or_else(clock::boot_ns);
+        record.latency_us = now_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
+        if self.forwarded {
+            self.server.call_ended();
+        }
+        if let Some(relayed_ns) = self.relayed_ns {
+            self.shared
+                .metrics
+                .stage(Stage::Relay, now_ns.saturating_sub(relayed_ns));
+        }
+        if let Some(notes) = &record.notes {
+            self.server.found("args", &notes.found_in_args);
+            if self.forwarded && !notes.set.is_empty() {
+                self.server.rule_applied("set");
+            }
+        }
+        self.server.finished(
+            record.decision,
+            record.code.unwrap_or("none"),
+            record.latency_us,
+            record.tool.is_some(),
+        );
+        if (self.trace.as_mut()).is_some_and(|trace| trace.finish(record, self.arrived.boot_ns))
+            && let Some(trace) = self.trace.take()
+        {
+            trace.export(record, self.arrived.boot_ns);
+        }
+        if let Some(permit) = self.permit.take() {
+            permit.write(record);
+        } else if let Some(audit) = self.late.take() {
+            audit.write_late(record);
+        } else if let Some(report) = &self.report {
+            report.finish(record);
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! The gateway inside `tollgate wrap` and `tollgate connect`, which has one client and one server.
+//!
+//! [`SoleClient`] has what differs from a gateway that serves many. Nobody shares the server, so messages are not translated
+//! and need not be kept apart from those of other grants. The user who runs the process is also its operator, so denials and
+//! the reasons of failures go to standard error. Each request has a [`RequestReport`], through which its recorder tells the
+//! front what a reply does not say.
+
+use crate::{
+    audit::DirectoryTrail,
+    auth::credentials::SharedSignIn,
+    base::{clock, logs::tell_user, metrics::HTTP_ERROR, tasks::spawn},
+    servers::{
+        sessions::Access,
+        upstream::{Connection, duplex::CANCEL_GRACE},
+    },
+    state::limiter::Reservation,
+};
+use proto::{
+    admit::Subject,
+    approval::Approval,
+    audit::Record,
+    held::Notice,
+    mcp::{self, Era, Violation},
+    scan::Envelope,
+};
+use std::{
+    cell::{Cell, RefCell},
+    path::PathBuf,
+    rc::Rc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+use tokio::sync::watch;
+
+pub struct SoleClient {
+    /// The connection to the server if that is a command. It takes every message of both eras.
+    pub command: Option<Connection>,
+    /// Methods pass that no version of MCP has.
+    pub passes_any_method: bool,
+    /// Where approvals are kept.
+    pub state_directory: PathBuf,
+    /// The file that exists once any `wrap` of the user has had a policy that masks or cuts.
+    pub placeholder_key: Option<PathBuf>,
+    pub trail: Option<DirectoryTrail>,
+    pub sign_in: SharedSignIn,
+    /// The name of this process, which counts as one session in limits and records.
+    pub session: String,
+    pub has_ended: AtomicBool,
+}
+
+impl Default for SoleClient {
+    fn default() -> Self {
+        Self {
+            command: None,
+            passes_any_method: false,
+            state_directory: PathBuf::new(),
+            placeholder_key: None,
+            trail: None,
+            sign_in: SharedSignIn::default(),
+            session: format!("{:016x}", u64::from_le_bytes(clock::random())),
+            has_ended: AtomicBool::new(false),
+        }
+    }
+}
+
+impl SoleClient {
+    /// The era of a message. Its version is not checked: the client and the server negotiate that between them.
+    pub(in crate::gateway) fn era(message: &Envelope<'_>) -> Result<Era, Violation> {
+        mcp::check_kind(message)?;
+        Ok(match message.meta_version {
+            Some(_) => Era::Modern,
+            None => Era::Legacy,
+        })
+    }
+
+    /// The connection that takes a message as it is. `None`: it begins a session at a URL, or belongs to one.
+    #[cold]
+    pub(in crate::gateway) fn connection(
+        &self,
+        access: &Access<'_>,
+        message: &Envelope<'_>,
+        has_session: bool,
+    ) -> Option<Connection> {
+        let needs_session =
+            has_session || message.method == "initialize" || access.profile.is_sse();
+        match &self.command {
+            Some(command) => Some(command.clone()),
+            None if needs_session => None,
+            None => Connection::direct(access.server, None),
+        }
+    }
+
+    /// What a message asks for. The methods of all versions are known.
+    #[cold]
+    pub(in crate::gateway) fn subject<'m>(
+        &self,
+        message: &'m Envelope<'_>,
+        era: Era,
+        extra_methods: &[String],
+    ) -> Result<Subject<'m>, Violation> {
+        match self.passes_any_method {
+            true => Subject::of(message, era, None, &[message.method.to_owned()]),
+            false => Subject::of(message, era, None, extra_methods),
+        }
+    }
+
+    /// Tells the user how to approve a call. The agent is not told, because one with a shell would run the command.
+    pub(in crate::gateway) fn announce(&self, approval: &Approval) {
+        let directory = &self.state_directory;
+        let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
+        tell_user(format_args!(
+            "{:?} waits for your approval. In a terminal, run: tollgate approvals approve {} --state '{}'",
+            approval.question.tool,
+            approval.id,
+            directory.display().to_string().replace('\'', r"'\''")
+        ));
+    }
+
+    /// Notes that the process is ending, so that requests without a reply are recorded as cut.
+    pub fn end(&self) {
+        self.has_ended.store(true, Relaxed);
+    }
+}
+
+/// What the recorder of one request and the front know of it together.
+pub struct RequestReport {
+    client: Arc<SoleClient>,
+    /// The front waits for this to be dropped before it closes a command's input.
+    undecided: Cell<Option<watch::Receiver<()>>>,
+    /// Why the server has failed, as a sentence for the user.
+    failure: Cell<Option<String>>,
+    /// Of limits on calls in flight, once the exchange has ended without the response. The front may still fetch that.
+    permits: RefCell<Vec<Reservation>>,
+    is_answered: Cell<bool>,
+    /// The front sets this when the client cancels the request.
+    is_cancelled: RefCell<Option<Rc<Cell<bool>>>>,
+    /// The user has been told why the call was not forwarded.
+    is_explained: Cell<bool>,
+    /// It is one round of a held call, which is recorded when it is forwarded or finally answered.
+    is_round: Cell<bool>,
+}
+
+impl std::fmt::Debug for RequestReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("RequestReport")
+    }
+}
+
+impl RequestReport {
+    pub(in crate::gateway) fn new(client: &Arc<SoleClient>) -> Self {
+        Self {
+            client: client.clone(),
+            undecided: Cell::default(),
+            failure: Cell::default(),
+            permits: RefCell::default(),
+            is_answered: Cell::default(),
+            is_cancelled: RefCell::default(),
+            is_explained: Cell::default(),
+            is_round: Cell::default(),
+        }
+    }
+
+    /// Keeps `undecided` until the request is forwarded or has ended.
+    pub(in crate::gateway) fn keep_until_forwarded(&self, undecided: watch::Receiver<()>) {
+        self.undecided.set(Some(undecided));
+    }
+
+    pub(in crate::gateway) fn watch_cancellation(&self, is_cancelled: Rc<Cell<bool>>) {
+        self.is_cancelled.replace(Some(is_cancelled));
+    }
+
+    pub(in crate::gateway) fn note_forwarding(&self, record: &mut Record) {
+        if let Some(trail) = &self.client.trail
+            && (record.tool.is_some() || record.notes.is_some())
+        {
+            trail.note_forwarding(record);
+        }
+        self.undecided.set(None);
+    }
+
+    /// Whether a call can be recorded, which it cannot while earlier lines wait for the file.
+    pub(in crate::gateway) fn can_record(&self) -> bool {
+        (self.client.trail.as_ref()).is_none_or(DirectoryTrail::flush)
+    }
+
+    pub(in crate::gateway) fn note_failure(&self, code: &str, detail: &str) {
+        let what = match code {
+            // The client gets the server's own error.
+            HTTP_ERROR => return,
+            "upstream_credentials" | "not_connected" => "cannot be used",
+            "upstream_connect" | "overloaded" => "cannot be reached",
+            _ => "failed",
+        };
+        let sentence = format!("The server {what}: {detail}");
+        self.failure.set(Some(sentence));
+    }
+
+    pub(in crate::gateway) fn take_failure(&self) -> Option<String> {
+        self.failure.take()
+    }
+
+    pub(in crate::gateway) fn keep_permits(&self, permits: Reservation) {
+        if !permits.is_empty() {
+            self.permits.borrow_mut().push(permits);
+        }
+    }
+
+    /// Notes that the client gets its response now, so the call is no longer in flight.
+    pub(in crate::gateway) fn note_response(&self) {
+        self.is_answered.set(true);
+        self.permits.take();
+    }
+
+    /// Notes that a held call is answered with a request to call again.
+    pub(in crate::gateway) fn note_round(&self) {
+        self.is_round.set(true);
+    }
+
+    /// Tells the user why a held call ends. The notice's text is left out, because it may quote arguments.
+    pub(in crate::gateway) fn note_notice(&self, notice: &Notice) {
+        self.is_explained.set(true);
+        let why = notice.state.unwrap_or(notice.code.as_str());
+        tell_user(format_args!(
+            "a held call was not forwarded: {why} {}",
+            notice.rule
+        ));
+    }
+
+    pub(in crate::gateway) fn finish(&self, record: &mut Record) {
+        self.report(record);
+        if let Some(trail) = &self.client.trail {
+            trail.note_end(record.request);
+        }
+    }
+
+    /// Reports a denial, and records it, like calls and lists of tools and reads of resources and prompts.
+    fn report(&self, record: &mut Record) {
+        let is_denial = matches!(record.decision, "deny" | "shadow");
+        let is_withdrawn = record.decision == "deny" && record.end != "complete";
+        if self.is_round.get() || record.decision == "refuse" {
+            return;
+        }
+        if is_withdrawn {
+            let rule = record.rule.as_deref().unwrap_or_default();
+            tell_user(format_args!(
+                "a held call was not forwarded: cancelled {rule}"
+            ));
+            record.end = "complete";
+        } else if is_denial && !self.is_explained.get() {
+            tell_denial(record);
+        }
+        if record.code == Some("session_restarted") {
+            tell_user("the server lost the session; a new one is open");
+        }
+        let is_about_tools = matches!(record.method.as_deref(), Some("tools/call" | "tools/list"));
+        let trail = self.client.trail.as_ref();
+        let Some(trail) = trail.filter(|_| is_denial || is_about_tools || record.notes.is_some())
+        else {
+            return;
+        };
+        record.session = Some(self.client.session.clone());
+        let is_cancelled = self.is_cancelled.take().is_some_and(|flag| flag.get());
+        if is_cancelled && record.decision != "deny" {
+            // A command may answer all the same.
+            record.end = "cancelled";
+        } else if record.end == "cancelled" && self.is_answered.get() {
+            record.end = "complete";
+        } else if record.end == "cancelled" && self.client.has_ended.load(Relaxed) {
+            record.end = "cut";
+        }
+        // This trail has no HTTP status that could show the failure.
+        if record.upstream_status.is_some_and(|status| status >= 400) {
+            record.decision = "error";
+            record.side = Some("upstream");
+        }
+        trail.write(record);
+    }
+}
+
+impl Drop for RequestReport {
+    /// The server may go on with a call that has no response, so that call counts as in flight for a while.
+    fn drop(&mut self) {
+        let permits = self.permits.take();
+        if !permits.is_empty() && !self.client.has_ended.load(Relaxed) {
+            spawn(async move {
+                tokio::time::sleep(CANCEL_GRACE).await;
+                drop(permits);
+            });
+        }
+    }
+}
+
+/// The denial's message is left out, because it may quote arguments.
+fn tell_denial(record: &Record) {
+    let action = match record.decision {
+        "shadow" => "would deny",
+        _ => "denied",
+    };
+    let name = record.tool.as_deref().or(record.method.as_deref());
+    tell_user(format_args!(
+        "{action} {:?}: {} {}",
+        name.unwrap_or_default(),
+        record.code.unwrap_or_default(),
+        record.rule.as_deref().unwrap_or_default()
+    ));
+}

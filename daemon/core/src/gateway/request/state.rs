@@ -1,0 +1,280 @@
+//! What the stages share.
+
+use super::{
+    access::{Caller, InFlightCounters},
+    context::RequestContext,
+    sole_client::SoleClient,
+};
+use crate::{
+    audit::Audit,
+    auth::{
+        credentials::Credentials,
+        identity::{Identities, TokenError},
+    },
+    base::{
+        attempts::Attempts,
+        bounds::Bounds,
+        budget::ByteBudget,
+        drain::Drain,
+        freshness::Freshness,
+        metrics::Metrics,
+        permit::{Permit, Permits, PermitsBy},
+        seal::Sealer,
+        tasks::spawn,
+        view::{ActiveView, Grant, Person, View, split_grant_id},
+    },
+    rules::{approvals::ApprovalStore, deciders::AnswerCache},
+    servers::{
+        catalog::{Catalog, Listings},
+        sessions::{Access, Holder, Sessions},
+        upstream::{Upstreams, bridge::WaitingCalls, stdio},
+    },
+    spans::Spans,
+    state::{
+        limiter::Limiter,
+        marks::{CallerMarks, MarkStore},
+        peers::Peers,
+        pins::{PinStore, Pins},
+    },
+};
+use bytes::Bytes;
+use dashmap::DashMap;
+use proto::{
+    id::{GrantId, ServerName},
+    time::Now,
+};
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
+use tokio::sync::{mpsc::Sender, watch};
+
+/// Shared by all threads: immutable, atomic, or behind a queue.
+pub struct SharedState {
+    pub views: Arc<ActiveView>,
+    /// How old this node's knowledge of the cluster's grants is.
+    pub freshness: Arc<Freshness>,
+    pub identities: Arc<Identities>,
+    pub limiter: Arc<Limiter>,
+    pub audit: Audit,
+    pub approvals: Arc<ApprovalStore>,
+    pub marks: Arc<CallerMarks>,
+    pub pins: Arc<Pins>,
+    /// Of outside deciders.
+    pub answers: AnswerCache,
+    pub decider_failures: Attempts<String>,
+    pub metrics: Arc<Metrics>,
+    /// `None`: none are exported.
+    pub spans: Option<Arc<Spans>>,
+    pub sessions: Arc<Sessions>,
+    pub peers: Arc<Peers>,
+    pub sealer: Sealer,
+    pub waiting: Arc<WaitingCalls>,
+    /// Each holds a permit for its stream.
+    pub sse_clients: DashMap<u128, SseClient>,
+    pub catalog: Arc<Catalog>,
+    pub credentials: Arc<Credentials>,
+    pub listings: Listings,
+    pub stdio: Arc<stdio::Pool>,
+    pub drain: Drain,
+    pub in_flight: InFlight,
+    /// Memory for bodies that are still coming and events that are not read yet.
+    pub bytes: ByteBudget,
+    pub failed_tokens: Attempts<IpAddr>,
+    /// Requests of each grant that were rejected.
+    pub rejections: Attempts<GrantId>,
+    /// The client of `tollgate wrap` or `tollgate connect`; `None` in a daemon.
+    pub sole_client: Option<Arc<SoleClient>>,
+}
+
+/// A reply was cut short: the connection is closed in the middle, so that the client notices.
+#[derive(Debug, thiserror::Error)]
+#[error("the reply was cut")]
+pub struct Cut;
+
+pub type EventSender = Sender<Result<Bytes, Cut>>;
+
+/// A client over HTTP+SSE: its stream, and the id of its session once it has one.
+#[derive(Clone)]
+pub struct SseClient {
+    pub out: EventSender,
+    pub session: watch::Sender<Option<Arc<str>>>,
+}
+
+/// Calls and streams in flight.
+#[derive(Debug, Default)]
+pub struct InFlight {
+    pub calls: Permits,
+    pub calls_of_grants: PermitsBy<GrantId>,
+    pub calls_to_servers: PermitsBy<ServerName>,
+    /// Calls that wait for a person, and have none of the permits above.
+    pub held: Permits,
+    pub held_of_grants: PermitsBy<GrantId>,
+    /// With the server, for those that the stream of an endpoint for several servers consists of.
+    streams_of_grants: PermitsBy<(GrantId, Option<ServerName>)>,
+}
+
+impl std::fmt::Debug for SharedState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SharedState")
+    }
+}
+
+impl SharedState {
+    /// Asks the issuer again about an opaque token whose stream or held call has outlasted the last answer. If the token is no
+    /// longer active, the next check of the caller's access fails.
+    #[inline]
+    pub fn check_token_again(&self, view: &Arc<View>, person: Option<&Arc<Person>>, at_ms: u64) {
+        let Some(person) =
+            person.filter(|person| at_ms >= person.checked_until_ms && person.lives(at_ms))
+        else {
+            return;
+        };
+        let (identities, view, person) = (self.identities.clone(), view.clone(), person.clone());
+        spawn(async move {
+            if let Err(TokenError::Refused(_)) =
+                identities.verify(&view.auth, &person.token, at_ms).await
+            {
+                person.withdraw();
+            }
+        });
+    }
+
+    pub fn new(
+        freshness: Arc<Freshness>,
+        limiter: Arc<Limiter>,
+        audit: Audit,
+        metrics: Arc<Metrics>,
+        stdio: Arc<stdio::Pool>,
+        peers: Peers,
+        sealer: Sealer,
+    ) -> Self {
+        let (peers, views) = (Arc::new(peers), Arc::<ActiveView>::default());
+        let catalog = Arc::<Catalog>::default();
+        Self {
+            credentials: Credentials::of_node(peers.clone(), views.clone()),
+            views,
+            freshness,
+            identities: Arc::default(),
+            limiter,
+            audit,
+            approvals: ApprovalStore::in_cluster(peers.handle().clone()).into(),
+            marks: CallerMarks::new(MarkStore::Cluster(peers.handle().clone())).into(),
+            pins: Pins::new(PinStore::Cluster(peers.handle().clone())).into(),
+            answers: AnswerCache::default(),
+            decider_failures: Attempts::default(),
+            metrics,
+            spans: None,
+            sessions: Sessions::new(peers.clone()).into(),
+            peers,
+            sealer,
+            waiting: Arc::default(),
+            sse_clients: DashMap::new(),
+            listings: Listings::new(catalog.clone()),
+            catalog,
+            stdio,
+            drain: Drain::default(),
+            in_flight: InFlight::default(),
+            bytes: ByteBudget::default(),
+            failed_tokens: Attempts::default(),
+            rejections: Attempts::default(),
+            sole_client: None,
+        }
+    }
+
+    pub fn bounds(&self) -> Arc<Bounds> {
+        let view = self.views.load();
+        view.map(|view| view.bounds.clone()).unwrap_or_default()
+    }
+
+    pub fn counters(&self, grant: &GrantId, server: &ServerName) -> InFlightCounters {
+        InFlightCounters {
+            grant: self.in_flight.calls_of_grants.of(grant),
+            server: self.in_flight.calls_to_servers.of(server),
+        }
+    }
+
+    pub fn stream_permit(&self, context: &RequestContext) -> Option<Permit> {
+        let caller = &context.caller;
+        let key = (
+            caller.grant.id.clone(),
+            caller.is_member.then(|| caller.server.clone()),
+        );
+        self.in_flight
+            .streams_of_grants
+            .of(&key)
+            .try_take(context.view.bounds.streams_grant)
+    }
+
+    /// For what this caller keeps for the gateway.
+    pub fn holder<'a>(&'a self, caller: &'a Caller, now: Now) -> Holder<'a> {
+        Holder {
+            sealer: &self.sealer,
+            grant: caller.owner(),
+            endpoint: match &caller.upstream {
+                // A session at a server that tells callers apart belongs to one account.
+                Some((server, _)) if !caller.is_member => server.scope(),
+                Some(_) | None => &caller.endpoint,
+            },
+            unix_ms: now.unix_ms,
+        }
+    }
+
+    /// Closes idle sessions and those whose grant or server is gone, and forgets empty counters. Called every few seconds.
+    pub fn sweep(&self, now: Now) {
+        let Some(view) = self.views.load() else {
+            return;
+        };
+        let at_ms = self.freshness.expiry_ms(now);
+        let good = |grant: &Grant| !grant.revoked && !grant.barred && grant.lives(at_ms);
+        let alive: HashSet<(&str, &str)> = view
+            .grants
+            .values()
+            .filter(|grant| good(grant))
+            .flat_map(|grant| grant.servers.keys().map(|server| (&*grant.id, &**server)))
+            .collect();
+        self.identities.sweep(&view, at_ms);
+        let has_access = |grant: &str, server: &ServerName| {
+            let (grant, person) = split_grant_id(grant);
+            alive.contains(&(grant, &**server))
+                && person.is_none_or(|key| self.identities.people.may_return(key, &view))
+        };
+        self.sessions
+            .sweep(&view, |grant, server| has_access(grant, server));
+        let has_server = |server: &ServerName| view.servers.contains_key(server);
+        self.listings.sweep(has_server);
+        self.pins.sweep(has_server);
+        self.marks.sweep(now);
+        self.answers.sweep();
+        self.catalog.sweep(has_server, has_access);
+        self.in_flight.calls_of_grants.sweep();
+        self.in_flight.calls_to_servers.sweep();
+        self.in_flight.held_of_grants.sweep();
+        self.in_flight.streams_of_grants.sweep();
+        self.bytes.sweep();
+        self.metrics.set_sessions(self.sessions.count_held());
+    }
+}
+
+/// What one thread has for itself.
+pub struct Worker {
+    pub shared: Arc<SharedState>,
+    pub upstreams: Upstreams,
+}
+
+impl Worker {
+    /// `None`: the caller has chosen no server.
+    pub fn access<'a>(&'a self, caller: &'a Caller, bounds: &'a Arc<Bounds>) -> Option<Access<'a>> {
+        let (server, profile) = caller.upstream.as_ref()?;
+        Some(Access {
+            grant: &caller.grant.id,
+            server,
+            profile,
+            share: &caller.bytes,
+            upstreams: &self.upstreams,
+            bounds,
+            is_listing: false,
+            is_listening: false,
+            is_for_modern_client: false,
+            began_ns: None,
+            last_key: &caller.recent.slot_key,
+        })
+    }
+}

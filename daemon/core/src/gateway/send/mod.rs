@@ -1,0 +1,5 @@
+//! Sends a request on: `forward` to its server, or `pass` to the node that has its session.
+
+pub mod forward;
+pub mod initialize;
+pub mod pass;

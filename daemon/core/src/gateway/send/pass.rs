@@ -1,0 +1,239 @@
+//! Passes a request on to another node, which identifies, decides, charges and records it as if its client had come there.
+
+use crate::{
+    base::{
+        drain::{Drain, Phase},
+        permit::Permit,
+    },
+    gateway::{
+        reply::body::ResponseBody,
+        request::{
+            account,
+            context::RequestContext,
+            error::{self, Rejection},
+            headers,
+            state::{Cut, SharedState},
+        },
+    },
+    net::{
+        http_client::{HttpBody, send_over},
+        http_io::Response,
+    },
+    servers::upstream::messages::{event, is_media},
+    state::peers::{Preface, Unreached},
+};
+use bytes::Bytes;
+use futures_util::{FutureExt, future::join_all};
+use http::Method;
+use proto::{
+    http1::{FieldName, RequestHead},
+    id::NodeId,
+    mcp,
+};
+use std::{future::poll_fn, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+
+/// How often a request is passed on at most. The second time is for a first node whose knowledge was old.
+const HOPS_MAX: u8 = 2;
+/// After this long without a reply of a node, the ledger is asked whether it still has the session.
+const DOUBT_AFTER: Duration = Duration::from_millis(500);
+/// How long a message for all nodes waits for the slowest.
+const ALL_NODES_WAIT: Duration = Duration::from_secs(1);
+/// Headers of the other node's reply that this node writes itself.
+const HOP_BY_HOP: [FieldName; 4] = [
+    FieldName::Connection,
+    FieldName::ContentLength,
+    FieldName::TransferEncoding,
+    FieldName::Date,
+];
+
+/// A request as it came.
+pub struct Passed<'a> {
+    pub verb: &'a Method,
+    pub path: String,
+    pub body: Bytes,
+    /// Of a request, JSON text.
+    pub id: Option<Bytes>,
+    /// It opens a stream without an end of its own.
+    pub is_endless: bool,
+    /// See [`Preface`].
+    pub continues_call: bool,
+}
+
+pub enum PassError {
+    /// The node has received nothing, and what it held is lost.
+    Gone,
+    Failed(Rejection),
+}
+
+impl Passed<'_> {
+    fn preface(&self, context: &RequestContext) -> Preface {
+        Preface {
+            is_admin: false,
+            client: context.connection.peer,
+            hops: context
+                .connection
+                .via
+                .map_or(1, |via| via.hops.saturating_add(1)),
+            continues_call: self.continues_call,
+        }
+    }
+
+    fn request(&self, context: &RequestContext) -> (RequestHead, Bytes) {
+        let mut headers = headers::between_nodes(&context.headers);
+        if let Some(person) = &context.caller.person {
+            headers.append_named(headers::BASE, &person.base);
+        }
+        account::forwarded(context).for_each(|field| headers.append(field));
+        if context.caller.is_member {
+            headers.append_named(headers::MEMBER, &context.caller.server);
+        }
+        let (method, uri) = (self.verb.clone(), self.path.parse().unwrap_or_default());
+        (
+            RequestHead {
+                method,
+                uri,
+                headers,
+                ..RequestHead::default()
+            },
+            self.body.clone(),
+        )
+    }
+}
+
+/// `permit` is that of the grant. `has_moved` tells whether what the node had is elsewhere now.
+pub async fn to_node(
+    shared: &SharedState,
+    context: &RequestContext,
+    permit: Option<Permit>,
+    node: NodeId,
+    passed: Passed<'_>,
+    has_moved: impl Future<Output = bool>,
+) -> Result<Response<ResponseBody>, PassError> {
+    let (preface, bounds) = (passed.preface(context), context.view.bounds.clone());
+    if preface.hops > HOPS_MAX {
+        return Err(PassError::Failed(error::NODE_UNREACHABLE));
+    }
+    let permit = match (passed.is_endless, permit) {
+        (true, _) => shared.stream_permit(context).ok_or(error::STREAMS_GRANT),
+        (false, permit) => permit.ok_or(error::CALLS_GRANT),
+    };
+    let permit = permit.map_err(PassError::Failed)?;
+    let connected = tokio::select! {
+    connected = shared.peers.connect(node, preface) => connected,
+    true = sleep(DOUBT_AFTER).then(|()| has_moved) => Err(Unreached::Gone),
+    };
+    let stream = connected.map_err(|unreached| match unreached {
+        Unreached::Gone => PassError::Gone,
+        Unreached::NoWay => PassError::Failed(error::NODE_UNREACHABLE),
+    })?;
+    // The other node keeps the deadlines, and its connection ends if it does.
+    let sent = send_over(
+        stream,
+        passed.request(context),
+        Instant::now() + bounds.call_life,
+        &bounds,
+    )
+    .await;
+    let Response {
+        status,
+        mut headers,
+        mut body,
+    } = sent.map_err(|_| PassError::Failed(error::NODE_LOST))?;
+    headers.retain(|field| field.known().is_none_or(|name| !HOP_BY_HOP.contains(&name)));
+    let (length, share) = (body.remaining(), context.caller.bytes.clone());
+    if length == Some(0) {
+        return Ok(Response {
+            status,
+            headers,
+            body: ResponseBody::Full(None),
+        });
+    }
+    let (mut phases, last_phase) = (
+        shared.drain.subscribe(),
+        if passed.is_endless {
+            Phase::Stopping
+        } else {
+            Phase::Ended
+        },
+    );
+    // Clients take a stream that breaks off for one that they can resume, and wait. The empty line ends half an event.
+    let id = passed
+        .id
+        .filter(|_| is_media(&headers, "text/event-stream"));
+    let last_event = move |cut| {
+        let error = mcp::error(
+            Some(id.as_deref().ok_or(cut)?),
+            -32603,
+            error::NODE_LOST.message,
+            None,
+        );
+        Ok([b"\n\n", &event(&error)[..]].concat().into())
+    };
+    let body = ResponseBody::relayed(shared.drain.subscribe(), length, |out| async move {
+        let copying = async {
+            while let Some(chunk) = next(&mut body).await {
+                let (is_cut, chunk) = (
+                    chunk.is_err(),
+                    chunk.map(|chunk| share.counted(chunk)).or_else(&last_event),
+                );
+                // A client that does not read must not keep the stream between the nodes.
+                if timeout(bounds.body_timeout, out.send(chunk)).await.is_err() || is_cut {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = copying => {}
+            () = out.closed() => {}
+            () = Drain::reached(&mut phases, last_phase) => {}
+        }
+        drop(permit);
+    });
+    Ok(Response {
+        status,
+        headers,
+        body,
+    })
+}
+
+async fn next(body: &mut HttpBody) -> Option<Result<Bytes, Cut>> {
+    let chunk = poll_fn(|cx| body.poll_data(cx)).await?;
+    Some(chunk.map_err(|_| Cut))
+}
+
+/// Sends a short message of a session to the other nodes too, any of which may have its calls.
+pub async fn to_all_nodes(shared: &SharedState, context: &RequestContext, body: &Bytes) {
+    if context.connection.via.is_some() || body.len() > crate::base::budget::UNCOUNTED_BYTES {
+        return;
+    }
+    let passed = Passed {
+        verb: &Method::POST,
+        path: context.caller.path(),
+        body: body.clone(),
+        id: None,
+        is_endless: false,
+        continues_call: true,
+    };
+    let deadline = Instant::now() + ALL_NODES_WAIT;
+    let send = async |node| {
+        let stream = shared
+            .peers
+            .try_connect(node, passed.preface(context))
+            .await
+            .ok()?;
+        send_over(
+            stream,
+            passed.request(context),
+            deadline,
+            &context.view.bounds,
+        )
+        .await
+        .ok()
+    };
+    let _ = timeout(
+        ALL_NODES_WAIT,
+        join_all(shared.peers.others().await.into_iter().map(send)),
+    )
+    .await;
+}

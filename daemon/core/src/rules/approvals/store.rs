@@ -1,0 +1,350 @@
+//! Where approvals are asked for, answered and spent.
+
+use super::{
+    directory,
+    large::{self, LargeArguments},
+};
+use crate::{base::clock, lock};
+use cluster::handle::{Error, Handle};
+use proto::{approval::Approver, command::Role, grant::TokenHash, held::Inquiry, id::NodeId};
+use proto::{
+    approval::{Answer, Approval, ApprovalId, Change, Fingerprint, Page, Query, Refusal},
+    command::MemberRefusal,
+    id::RequestId,
+};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+const LOG: &str = "daemon::approvals::store";
+
+/// How often a node looks for answers while calls are held. All of them share one look.
+const LOOK_PAUSE: Duration = Duration::from_millis(200);
+
+#[derive(Debug, thiserror::Error)]
+pub enum ApprovalError {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error("{}", cluster_problem(.0))]
+    Cluster(#[from] Error),
+    #[error("the approvals in the state directory cannot be used: {0}")]
+    Directory(#[from] io::Error),
+}
+
+impl ApprovalError {
+    /// Whether it fails until somebody upgrades the cluster.
+    pub fn needs_upgrade(&self) -> bool {
+        matches!(self, Self::Cluster(Error::Member(MemberRefusal::Rules)))
+    }
+}
+
+fn cluster_problem(error: &Error) -> String {
+    match error {
+        Error::Member(MemberRefusal::Rules) => {
+            "this approval needs a newer release on every voter of the cluster".into()
+        }
+        Error::Unreachable => "the cluster's leader did not reply".into(),
+        other => other.to_string(),
+    }
+}
+
+/// Proof that a yes was spent for one attempt to forward a call.
+#[derive(Debug)]
+pub struct SpentApproval {
+    pub id: ApprovalId,
+    attempt: u64,
+}
+
+#[derive(Debug)]
+enum Backing {
+    Cluster(Handle),
+    Directory(PathBuf),
+}
+
+#[derive(Debug)]
+pub struct ApprovalStore {
+    backing: Backing,
+    /// The approvals that were open at the last look, and when that began.
+    open: Mutex<Option<(Instant, Vec<ApprovalId>)>>,
+    looking: tokio::sync::Mutex<()>,
+    large: LargeArguments,
+    /// Some approval that this node has asked for, or has taken an answer to, may be pending.
+    may_have_pending: AtomicBool,
+}
+
+impl ApprovalStore {
+    pub fn in_cluster(handle: Handle) -> Self {
+        Self::new(Backing::Cluster(handle))
+    }
+
+    /// For `wrap`, whose processes share a state directory.
+    pub fn in_directory(directory: PathBuf) -> Self {
+        Self::new(Backing::Directory(directory))
+    }
+
+    fn new(backing: Backing) -> Self {
+        Self {
+            backing,
+            open: Mutex::default(),
+            looking: tokio::sync::Mutex::default(),
+            large: LargeArguments::default(),
+            may_have_pending: AtomicBool::new(true),
+        }
+    }
+
+    /// In a directory there are no nodes, and this is zero.
+    pub fn node(&self) -> NodeId {
+        match &self.backing {
+            Backing::Cluster(handle) => handle.node(),
+            Backing::Directory(_) => NodeId(0),
+        }
+    }
+
+    /// The version of the control plane that this node has read.
+    pub(super) fn control_version(&self) -> u64 {
+        match &self.backing {
+            Backing::Cluster(handle) if handle.freshness().borrow().asked_ns == 0 => u64::MAX,
+            Backing::Cluster(handle) => handle.control().borrow().version(),
+            Backing::Directory(_) => 0,
+        }
+    }
+
+    /// The other voters, each with whether this one reaches it. `None`: this is no voter.
+    pub(super) async fn other_voters(&self) -> Option<Vec<(NodeId, bool)>> {
+        let Backing::Cluster(handle) = &self.backing else {
+            return None;
+        };
+        if handle.role() != Role::Voter {
+            return None;
+        }
+        let others = handle
+            .members()
+            .await
+            .into_iter()
+            .filter(|member| member.role == Role::Voter && member.node != handle.node());
+        Some(
+            others
+                .map(|member| (member.node, member.reachable != Some(false)))
+                .collect(),
+        )
+    }
+
+    pub(super) fn note_pending(&self) {
+        self.may_have_pending.store(true, Relaxed);
+    }
+
+    pub(super) fn take_may_have_pending(&self) -> bool {
+        self.may_have_pending.swap(false, Relaxed)
+    }
+
+    pub(super) fn sweep(&self) {
+        self.large.sweep();
+    }
+
+    async fn keeps_details(&self) -> Result<bool, Error> {
+        match &self.backing {
+            Backing::Cluster(handle) => handle.keeps_details().await,
+            Backing::Directory(_) => Ok(true),
+        }
+    }
+
+    /// The approval that answers this inquiry now: open, approved or refused. If there is none, one is opened.
+    pub async fn ask(&self, inquiry: &Inquiry) -> Result<Approval, ApprovalError> {
+        self.keep_arguments(inquiry).await?;
+        let id = ApprovalId::new(u32::from_le_bytes(clock::random()));
+        let Inquiry {
+            fingerprint,
+            question,
+            life_ms,
+            terms,
+            ..
+        } = inquiry.clone();
+        let change = match terms.is_essential() || self.keeps_details().await? {
+            true => Change::AskWith {
+                id,
+                fingerprint,
+                question,
+                life_ms,
+                terms: terms.into(),
+            },
+            false => Change::Ask {
+                id,
+                fingerprint,
+                question,
+                life_ms,
+            },
+        };
+        self.change(change).await
+    }
+
+    /// Keeps the arguments of an inquiry whose question has only an excerpt.
+    pub(super) async fn keep_arguments(&self, inquiry: &Inquiry) -> Result<(), ApprovalError> {
+        let Some((whole, text)) = inquiry
+            .terms
+            .whole_arguments
+            .zip(inquiry.whole_arguments.clone())
+        else {
+            return Ok(());
+        };
+        let sha256 = TokenHash(whole.sha256);
+        match &self.backing {
+            Backing::Cluster(_) => self.large.keep(
+                sha256,
+                &inquiry.question.grant,
+                text,
+                Duration::from_millis(inquiry.life_ms),
+            ),
+            Backing::Directory(path) => {
+                let path = path.clone();
+                blocking(move || large::save(&path, sha256, &text)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The large arguments with this hash, if they are kept here.
+    pub fn arguments(&self, sha256: TokenHash) -> Option<Arc<str>> {
+        match &self.backing {
+            Backing::Cluster(_) => self.large.get(sha256),
+            Backing::Directory(path) => large::load(path, sha256),
+        }
+    }
+
+    /// The answer of the user of `wrap`, whose role nothing withdraws.
+    pub async fn answer(
+        &self,
+        id: ApprovalId,
+        by: &str,
+        yes: bool,
+        note: &str,
+    ) -> Result<Approval, ApprovalError> {
+        let approver = Approver {
+            node: self.node(),
+            proof: String::new(),
+            account: None,
+        };
+        self.answer_as(id, (by, approver), yes, note).await
+    }
+
+    pub async fn answer_as(
+        &self,
+        id: ApprovalId,
+        (by, approver): (&str, Approver),
+        yes: bool,
+        note: &str,
+    ) -> Result<Approval, ApprovalError> {
+        let answer = Answer {
+            by: by.to_owned(),
+            yes,
+            note: note.trim().to_owned(),
+            nonce: u64::from_le_bytes(clock::random()),
+        };
+        self.change(match self.keeps_details().await? {
+            true => Change::AnswerAs {
+                id,
+                answer,
+                approver,
+            },
+            false => Change::Answer { id, answer },
+        })
+        .await
+    }
+
+    /// Spends a yes; of all who try, one succeeds. After an error the call must not be forwarded.
+    pub async fn spend(
+        &self,
+        id: ApprovalId,
+        fingerprint: Fingerprint,
+        request: RequestId,
+    ) -> Result<SpentApproval, ApprovalError> {
+        let attempt = u64::from_le_bytes(clock::random());
+        let change = Change::Use {
+            id,
+            fingerprint,
+            attempt,
+            request: request.0,
+        };
+        self.change(change).await?;
+        Ok(SpentApproval { id, attempt })
+    }
+
+    /// Gives a yes back whose call was certainly not sent. If that fails, the yes stays spent.
+    pub async fn release(&self, SpentApproval { id, attempt }: SpentApproval) {
+        if let Err(error) = self.change(Change::Release { id, attempt }).await {
+            tracing::warn!(target: LOG, %id, %error, "an approval stays spent although its call was not sent");
+        }
+    }
+
+    /// Returns once an approval that was open is no longer. It does not return while the approvals cannot be read.
+    pub async fn wait_for_answer(&self, id: ApprovalId) {
+        let mut after = Instant::now();
+        loop {
+            sleep(LOOK_PAUSE).await;
+            let _turn = self.looking.lock().await;
+            let is_recent = lock(&self.open).as_ref().is_some_and(|(at, _)| *at > after);
+            if !is_recent {
+                let began = Instant::now();
+                let Ok(page) = self.read(Self::OPEN_IDS).await else {
+                    continue;
+                };
+                *lock(&self.open) = Some((began, page.open));
+            }
+            if let Some((at, open)) = &*lock(&self.open) {
+                if !open.contains(&id) {
+                    return;
+                }
+                after = *at;
+            }
+        }
+    }
+
+    pub(super) const OPEN_IDS: Query = Query::List {
+        open: true,
+        skip: 0,
+        most: 0,
+    };
+
+    pub async fn get(&self, id: ApprovalId) -> Result<Approval, ApprovalError> {
+        let found = self.read(Query::One(id)).await?.approvals.pop();
+        Ok(found.ok_or(Refusal::Unknown)?)
+    }
+
+    pub async fn read(&self, query: Query) -> Result<Page, ApprovalError> {
+        match &self.backing {
+            Backing::Cluster(handle) => Ok(handle.approvals(query).await?),
+            Backing::Directory(path) => {
+                let path = path.clone();
+                blocking(move || directory::read(&path, query)).await
+            }
+        }
+    }
+
+    pub(super) async fn change(&self, change: Change) -> Result<Approval, ApprovalError> {
+        let changed = match &self.backing {
+            Backing::Cluster(handle) => {
+                let changed = handle.change_approval(change).await;
+                self.note_pending();
+                changed?
+            }
+            Backing::Directory(path) => {
+                let path = path.clone();
+                blocking(move || directory::change(&path, &change)).await?
+            }
+        };
+        Ok(changed?)
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, ApprovalError> {
+    Ok(spawn_blocking(work).await.map_err(io::Error::other)??)
+}

@@ -1,0 +1,226 @@
+//! Authority that is withdrawn is gone from approvals too. Each node has its own files, so each judges what it has vouched for:
+//! the grant and the server of a call that it has asked about, and the people whose answers it has taken.
+
+use super::{ApprovalError, ApprovalStore};
+use crate::{
+    auth::identity::Identities,
+    base::{
+        clock,
+        hash::fingerprint,
+        seal::Sealer,
+        view::{ActiveView, Binding, Grant, Transport, View, split_grant_id},
+    },
+};
+use proto::{
+    admin::people::AdminRole,
+    approval::{Approval, Change, Query, Terms},
+    grant::TokenHash,
+    id::NodeId,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+const LOG: &str = "daemon::approvals::withdrawn";
+
+/// How often pending approvals are looked at although the view has not changed. A grant also ends by its time.
+const LOOK_PAUSE: Duration = Duration::from_secs(5);
+
+/// The [`Terms::target`] of a call.
+pub fn target(grant: &Grant, binding: &Binding, sealer: &Sealer) -> u64 {
+    let server = match &binding.server.transport {
+        Transport::Http(http) => {
+            // A header may choose the tenant. The gateway's own token can be replaced without asking anew.
+            let headers = http
+                .headers
+                .iter()
+                .filter(|(name, _)| name != http::header::AUTHORIZATION);
+            let headers = headers.map(|(name, value)| {
+                format!("\n{name}: {}", String::from_utf8_lossy(value.as_bytes()))
+            });
+            http.url.to_string() + &String::from_iter(headers)
+        }
+        Transport::Stdio(stdio) => serde_json::json!([
+            stdio.command,
+            stdio.env,
+            stdio.dir.as_ref().map(|dir| dir.to_string_lossy())
+        ])
+        .to_string(),
+    };
+    let people = grant.who.as_ref().map(|who| who.to_value().to_string());
+    let hash = sealer.keyed_hash(&[server.as_bytes(), people.unwrap_or_default().as_bytes()]);
+    u64::from_le_bytes(hash.as_chunks().0[0])
+}
+
+/// A hash of what lets somebody approve under this name; `None`: nothing does. An account keeps too few claims to be compared
+/// with a revocation, so every revocation changes its proof.
+pub fn proof(view: &View, name: &str, has_account: bool) -> Option<String> {
+    if name == "local" || name.starts_with("uid:") {
+        return Some(String::new());
+    }
+    let access = view.admin_access.as_ref()?;
+    let person = view
+        .admin_people
+        .iter()
+        .find(|person| *person.name == *name);
+    let hashes =
+        |hashes: [Option<TokenHash>; 2]| hashes.map(|hash| hash.map(|hash| hash.to_string()));
+    let proofs = match person {
+        Some(person) if person.role >= AdminRole::Approver => serde_json::json!([
+            hashes([person.token, person.certificate]),
+            has_account.then(|| (
+                view.admin_claims_up_to(person),
+                view.revocations_text(),
+                view.auth.for_browsers().map(|issuer| &*issuer.name)
+            )),
+        ]),
+        None if name != "token" && !name.starts_with("certificate:") => return None,
+        Some(_) | None => serde_json::json!([
+            name,
+            hashes([access.token, access.authority]),
+            access.certificate_role
+        ]),
+    };
+    Some(fingerprint(&proofs.to_string()))
+}
+
+impl ApprovalStore {
+    /// Picks the nodes whose approvers this one judges: its own, and if it has approvers, those of voters that cannot do so.
+    async fn judged_nodes(&self, view: &View) -> impl Fn(NodeId) -> bool + use<> {
+        let own = self.node();
+        let present = match view.admin_access {
+            Some(_) => self.other_voters().await,
+            None => None,
+        };
+        move |node| {
+            node == own
+                || present
+                    .as_ref()
+                    .is_some_and(|voters| !voters.contains(&(node, true)))
+        }
+    }
+
+    /// Takes back each yes that this node has taken from somebody who may no longer give it. Returns whether there was one.
+    pub(super) async fn retract_withdrawn(
+        &self,
+        approval: &Approval,
+        view: &View,
+    ) -> Result<bool, ApprovalError> {
+        let (mut has_retracted, vouchers) = (false, self.judged_nodes(view).await);
+        for (_, answer) in &approval.answers {
+            if let Some(approver) = approval.details.approvers.get(&answer.nonce)
+                && vouchers(approver.node)
+                && !approver.proof.is_empty()
+                && proof(view, &answer.by, approver.account.is_some()).as_ref()
+                    != Some(&approver.proof)
+            {
+                self.change(Change::Retract {
+                    id: approval.id,
+                    nonce: answer.nonce,
+                })
+                .await?;
+                tracing::warn!(target: LOG, id = %approval.id, by = answer.by, "an approval is taken back: its approver's role or proof has changed, or the revocations of people have");
+                has_retracted = true;
+            }
+        }
+        Ok(has_retracted)
+    }
+}
+
+/// Looks at this node's pending approvals after each change of the view.
+pub struct Withdrawals {
+    pub views: Arc<ActiveView>,
+    pub store: Arc<ApprovalStore>,
+    pub identities: Arc<Identities>,
+    pub sealer: Sealer,
+}
+
+impl Withdrawals {
+    pub async fn run(self) {
+        let mut changes = self.views.subscribe();
+        loop {
+            self.store.sweep();
+            if self.store.take_may_have_pending() && !matches!(self.look().await, Ok(0)) {
+                self.store.note_pending();
+            }
+            let has_changed = timeout(LOOK_PAUSE, changes.changed()).await.is_ok();
+            if has_changed
+                && self
+                    .views
+                    .load()
+                    .is_some_and(|view| view.admin_access.is_some())
+            {
+                self.store.note_pending();
+            }
+        }
+    }
+
+    /// Returns how many approvals were pending.
+    async fn look(&self) -> Result<usize, ApprovalError> {
+        let node = self.store.node();
+        let silent = self
+            .store
+            .other_voters()
+            .await
+            .into_iter()
+            .flatten()
+            .filter(|(_, is_reachable)| !is_reachable);
+        let mut pending = Vec::new();
+        for node in silent.map(|(node, _)| node).chain([node]) {
+            let mut skip = 0;
+            loop {
+                let page = self.store.read(Query::PendingOf { node, skip }).await?;
+                skip += page.approvals.len() as u32;
+                let is_last = page.approvals.is_empty() || skip >= page.total;
+                pending.extend(page.approvals);
+                if is_last {
+                    break;
+                }
+            }
+        }
+        for approval in &pending {
+            let Some(view) = self.views.load() else {
+                break;
+            };
+            let terms = approval
+                .details
+                .terms
+                .as_ref()
+                .filter(|terms| terms.node == node);
+            if terms.is_some_and(|terms| self.is_gone(approval, terms, &view)) {
+                self.store
+                    .change(Change::Withdraw { id: approval.id })
+                    .await?;
+                tracing::info!(target: LOG, id = %approval.id, "an approval is closed: its grant or its server has changed");
+            } else {
+                self.store.retract_withdrawn(approval, &view).await?;
+            }
+        }
+        Ok(pending.len())
+    }
+
+    fn is_gone(&self, approval: &Approval, terms: &Terms, view: &View) -> bool {
+        // A node that has just started does not know the cluster's grants yet.
+        if view.control < self.store.control_version() {
+            return false;
+        }
+        let (id, person) = split_grant_id(&approval.question.grant);
+        // After a restart the person's claims are not known, so any new revocation may be theirs.
+        let is_revoked = |key| {
+            let known = self.identities.people.is_revoked(key, view);
+            known.unwrap_or_else(|| self.views.has_revoked_people(approval.asked_ms))
+        };
+        let grant = match person {
+            Some(key) if is_revoked(key) => None,
+            Some(_) => view.grants_of_people().find(|grant| *grant.id == *id),
+            None => view
+                .grants
+                .get(&TokenHash(terms.grant_key))
+                .filter(|grant| *grant.id == *id),
+        };
+        let grant = grant.filter(|grant| !grant.revoked && grant.lives(clock::now().unix_ms));
+        let binding = grant.and_then(|grant| grant.servers.get(&*approval.question.server));
+        grant
+            .zip(binding)
+            .is_none_or(|(grant, binding)| target(grant, binding, &self.sealer) != terms.target)
+    }
+}

@@ -1,0 +1,218 @@
+//! Asks an outside decision server about a call, by the evaluation API of AuthZEN 1.0 (docs/src/deciders.md).
+
+use crate::{
+    base::{bounds::Bounds, hash::sha256, view::Decider},
+    net::{fetch::Request, http_client::HttpClient},
+};
+use bytes::Bytes;
+use dashmap::DashMap;
+use http::StatusCode;
+use proto::{
+    http1::FieldName, id::RequestId, identity::Claims, policy::Target, printable, scan::Object,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+/// Longest answer, bytes, and longest reason that an agent is told, characters.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+const REASON_CHARS_MAX: usize = 500;
+/// Most answers that are kept.
+const CACHED_MAX: usize = 50_000;
+
+/// A call, as a decider is asked about it.
+pub struct Question<'a> {
+    pub grant: &'a str,
+    /// The subject and the claims of a person's token.
+    pub person: Option<(&'a str, Claims)>,
+    pub method: &'a str,
+    pub server: &'a str,
+    pub target: Target<'a>,
+    /// A JSON object.
+    pub arguments: Option<&'a [u8]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Allow,
+    /// With the decider's reason, if it gave one.
+    Deny(Option<String>),
+}
+
+/// Answers that may be used again, by the hash of the decider and the question.
+#[derive(Debug, Default)]
+pub struct AnswerCache(DashMap<[u8; 32], (Answer, Instant)>);
+
+impl Question<'_> {
+    pub fn to_json(&self) -> Bytes {
+        let mut subject = match &self.person {
+            Some((id, claims)) => {
+                json!({ "type": "person", "id": id, "properties": { "claims": serde_json::from_str::<Value>(&claims.to_json()).unwrap_or_default() } })
+            }
+            None => json!({ "type": "grant", "id": self.grant, "properties": {} }),
+        };
+        subject["properties"]["grant"] = self.grant.into();
+        let mut question = Object::default();
+        question.set("subject", subject.to_string());
+        question.edit("action", |action| action.set_text("name", self.method));
+        question.edit("resource", |resource| {
+            resource.set_text("type", self.target.kind.noun());
+            resource.set_text("id", self.target.name);
+            resource.edit("properties", |properties| {
+                properties.set_text("server", self.server);
+                // As they were written, so that the decider reads the very numbers that the server will.
+                properties.set("arguments", self.arguments.unwrap_or(b"{}"));
+            });
+        });
+        question.to_json().into()
+    }
+}
+
+impl AnswerCache {
+    /// An error says for the operator why there is no answer.
+    pub async fn ask(
+        &self,
+        decider: &Decider,
+        question: Bytes,
+        request: RequestId,
+        client: &HttpClient,
+        bounds: &Bounds,
+    ) -> Result<Answer, String> {
+        let now = Instant::now();
+        let asked = || {
+            format!(
+                "{} {:?} {:?}",
+                decider.target.url,
+                decider.cache,
+                decider
+                    .target
+                    .headers
+                    .iter()
+                    .map(|(name, value)| (name, value.as_bytes()))
+                    .collect::<Vec<_>>()
+            )
+        };
+        let key =
+            (!decider.cache.is_zero()).then(|| sha256(&[asked().as_bytes(), &question].concat()));
+        if let Some(kept) = key
+            .and_then(|key| self.0.get(&key))
+            .filter(|kept| now < kept.1)
+        {
+            return Ok(kept.0.clone());
+        }
+        let deadline = now + decider.timeout;
+        let answered = timeout_at(deadline, post(decider, question, request, client, bounds)).await;
+        let answer = read(&answered.map_err(|_| "it did not answer in time")??)?;
+        if let Some(key) = key.filter(|_| self.0.len() < CACHED_MAX) {
+            self.0.insert(key, (answer.clone(), now + decider.cache));
+        }
+        Ok(answer)
+    }
+
+    pub fn sweep(&self) {
+        let now = Instant::now();
+        self.0.retain(|_, (_, until)| now < *until);
+    }
+}
+
+async fn post(
+    decider: &Decider,
+    question: Bytes,
+    request: RequestId,
+    client: &HttpClient,
+    bounds: &Bounds,
+) -> Result<Bytes, String> {
+    let mut post = Request::post(
+        &decider.target,
+        "application/json",
+        question,
+        decider.timeout,
+    );
+    post.reply_bytes_max = ANSWER_BYTES_MAX;
+    post.head
+        .headers
+        .insert(FieldName::Accept, "application/json");
+    post.head
+        .headers
+        .insert_named("x-request-id", &request.to_string());
+    let reply = post
+        .send(client, bounds)
+        .await
+        .map_err(|error| error.detail)?;
+    match reply.status {
+        StatusCode::OK => reply.body,
+        status => Err(format!("it answered {status}")),
+    }
+}
+
+/// Only one member `decision` that is `true` allows.
+fn read(body: &[u8]) -> Result<Answer, String> {
+    #[derive(Deserialize)]
+    struct Evaluation {
+        decision: bool,
+        #[serde(default)]
+        context: Value,
+    }
+    let evaluation = serde_json::from_slice::<Evaluation>(body)
+        .ok()
+        .filter(|_| body.trim_ascii_start().starts_with(b"{"));
+    let Evaluation { decision, context } =
+        evaluation.ok_or("its answer is no JSON object with `decision: true` or `false`")?;
+    // A reason is a text, or texts by language or by code. `reason_admin` is not for the caller.
+    let text = |reason: &Value| {
+        let first = reason
+            .get("en")
+            .or_else(|| reason.as_object()?.values().next());
+        let text: String = first
+            .unwrap_or(reason)
+            .as_str()?
+            .chars()
+            .take(REASON_CHARS_MAX)
+            .collect();
+        Some(printable::line(&text).into_owned()).filter(|text| !text.trim().is_empty())
+    };
+    Ok(match decision {
+        true => Answer::Allow,
+        false => Answer::Deny(text(&context["reason_user"]).or_else(|| text(&context["reason"]))),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_explicit_true_allows() {
+        assert_eq!(read(br#"{"decision":true}"#), Ok(Answer::Allow));
+        for body in [
+            "",
+            "true",
+            "[true]",
+            "{}",
+            r#"{"decision":"true"}"#,
+            r#"{"decision":1}"#,
+            r#"{"decision":false,"decision":true}"#,
+            r#"{"Decision":true}"#,
+        ] {
+            assert!(read(body.as_bytes()).is_err(), "{body}");
+        }
+    }
+
+    #[test]
+    fn the_agent_gets_only_the_reason_that_is_meant_for_it() {
+        for (context, reason) in [
+            (json!({ "reason": "Frozen" }), Some("Frozen")),
+            (
+                json!({ "reason_admin": { "403": "Rule 7" }, "reason_user": { "403": "Ask Ana" } }),
+                Some("Ask Ana"),
+            ),
+            (json!({ "reason_admin": "Rule 7" }), None),
+        ] {
+            let body = json!({ "decision": false, "context": context }).to_string();
+            assert_eq!(
+                read(body.as_bytes()),
+                Ok(Answer::Deny(reason.map(str::to_owned)))
+            );
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The rules that ask somebody else: `approvals` asks a person, and `deciders` a decision server.
+//! What a policy decides by itself is in `proto`.
+
+pub mod approvals;
+pub mod deciders;

@@ -1,0 +1,280 @@
+//! What this node knows and holds of one session or shared connection, and how it agrees with the ledger.
+
+use super::id::{Located, Location, SessionName, Usage};
+use crate::{
+    base::{
+        permit::{Permit, Permits},
+        tasks::spawn,
+        view::Server,
+    },
+    lock,
+    servers::upstream::{Connection, bridge::Bridge},
+    state::peers::Peers,
+};
+use proto::{
+    generation::Generation,
+    id::{GrantId, ServerName},
+    location::{Locate, LocationKey},
+    mcp::bridge::LogLevel,
+};
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+/// A location in use is written again after this time. That keeps it in the ledger, and ends any disagreement that an
+/// outage has left.
+const CONFIRM_EVERY: Duration = Duration::from_secs(60);
+
+/// The way to a server from this node.
+#[derive(Clone)]
+pub enum ServerLink {
+    /// Messages pass as they are.
+    Direct(Connection),
+    Bridge(Arc<Bridge>),
+}
+
+impl ServerLink {
+    pub(super) fn connection(&self) -> &Connection {
+        match self {
+            Self::Direct(connection) => connection,
+            Self::Bridge(bridge) => &bridge.client.connection,
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        match self {
+            Self::Direct(connection) => connection.has_ended(),
+            Self::Bridge(bridge) => bridge.has_ended(),
+        }
+    }
+}
+
+/// A process or a connection of this node. Dropping it ends that.
+pub(super) struct HeldConnection {
+    pub(super) link: ServerLink,
+    /// As it was configured then.
+    pub(super) server: Arc<Server>,
+    /// `None`: the client has opened it with its own `initialize`.
+    pub(super) generation: Option<Generation>,
+    pub(super) _room: RoomPermits,
+}
+
+/// A place among the sessions of the node, and one among those of the grant at the server.
+pub(super) type RoomPermits = [Permit; 2];
+
+impl Drop for HeldConnection {
+    fn drop(&mut self) {
+        match &self.link {
+            ServerLink::Direct(connection) => connection.release(),
+            ServerLink::Bridge(bridge) => bridge.release(),
+        }
+    }
+}
+
+pub struct Slot {
+    pub(super) key: LocationKey,
+    pub(super) name: SessionName,
+    /// `None`: it is for all grants on this node.
+    pub(super) grant: Option<GrantId>,
+    pub(super) server: ServerName,
+    /// It is for clients without a session.
+    pub(super) is_shared: bool,
+    /// Its server remembers nothing, so each node has one of its own, and the ledger does not have it.
+    pub(super) is_local: bool,
+    pub(super) calls: Permits,
+    pub(super) streams: Permits,
+    /// Locked while the location is read, renewed or written.
+    pub(super) turn: tokio::sync::Mutex<()>,
+    pub(super) state: Mutex<SlotState>,
+}
+
+/// What a session's stream tells of its client. Many clients never end their sessions, but all close their streams.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    Unknown,
+    Listens,
+    /// When its stream was first missed.
+    LeftAt(Instant),
+}
+
+pub(super) struct SlotState {
+    pub(super) located: Option<Located>,
+    /// Nothing is at that location any more.
+    pub(super) is_lost: bool,
+    pub(super) held: Option<HeldConnection>,
+    /// What the ledger had when it last replied.
+    recorded: Option<Arc<[u8]>>,
+    /// When the location is to be written again; `None`: no other node needs it.
+    pub(super) confirm_at: Option<Instant>,
+    pub(super) used: Instant,
+    pub(super) presence: Presence,
+    /// Messages of servers that wait for the stream of a session at an endpoint for several.
+    pub(super) for_stream: Vec<Vec<u8>>,
+    pub(super) log_level: Option<LogLevel>,
+    /// A stream of its session on this node has asked the server for its own stream.
+    pub(super) is_followed: bool,
+    /// Its client has subscribed to a resource.
+    pub(super) has_subscribed: bool,
+    /// Its connection was closed for another one, and it has had none since.
+    pub(super) has_made_room: bool,
+}
+
+impl SlotState {
+    /// With the location that the client's id names.
+    pub(super) fn new(location: Option<Location>) -> Self {
+        Self {
+            confirm_at: location.as_ref().map(|_| Instant::now() + CONFIRM_EVERY),
+            located: location.map(|location| Located::new(location, Usage::Used)),
+            is_lost: false,
+            held: None,
+            recorded: None,
+            used: Instant::now(),
+            presence: Presence::Unknown,
+            for_stream: Vec::new(),
+            log_level: None,
+            is_followed: false,
+            has_subscribed: false,
+            has_made_room: false,
+        }
+    }
+
+    pub(super) fn location(&self) -> Option<&Location> {
+        self.located.as_ref().map(|located| &located.location)
+    }
+
+    pub(super) fn usage(&self) -> Usage {
+        self.located
+            .as_ref()
+            .map_or(Usage::Unused, |located| located.usage)
+    }
+
+    pub(super) fn set(&mut self, located: Located) {
+        if self.location() != Some(&located.location) {
+            (self.is_lost, self.held) = (false, None);
+        }
+        self.located = Some(located);
+    }
+
+    /// Takes over what the ledger has, if that is news. A change that it never received stays.
+    fn adopt(&mut self, recorded: Arc<[u8]>) {
+        if self.recorded.as_ref() != Some(&recorded)
+            && let Some(located) = Located::decode(&recorded)
+        {
+            // A node that was gone may have written this.
+            self.is_lost &= !matches!(located.location, Location::Node(..));
+            self.set(located);
+        }
+        self.recorded = Some(recorded);
+        self.confirm_at = Some(Instant::now() + CONFIRM_EVERY);
+    }
+}
+
+impl Slot {
+    /// A slot of one session, without a connection.
+    pub(super) fn new(id: u64, name: SessionName, grant: &GrantId, server: &ServerName) -> Self {
+        Self {
+            key: super::location_key(grant, id),
+            name,
+            grant: Some(grant.clone()),
+            server: server.clone(),
+            is_shared: false,
+            is_local: false,
+            calls: Permits::default(),
+            streams: Permits::default(),
+            turn: tokio::sync::Mutex::default(),
+            state: SlotState::new(None).into(),
+        }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, SlotState> {
+        lock(&self.state)
+    }
+
+    /// Calls and streams.
+    pub(super) fn in_flight(&self) -> usize {
+        self.calls.in_use() + self.streams.in_use()
+    }
+
+    /// Since when its client is gone, as far as that can be told.
+    pub(super) fn left_at(&self, state: &mut SlotState) -> Option<Instant> {
+        if state.presence == Presence::Listens && self.in_flight() == 0 {
+            state.presence = Presence::LeftAt(Instant::now());
+        }
+        match state.presence {
+            Presence::LeftAt(at) if !self.is_shared => Some(at),
+            Presence::Unknown | Presence::Listens | Presence::LeftAt(_) => None,
+        }
+    }
+
+    pub(super) async fn read(&self, peers: &Peers) {
+        if !self.is_local
+            && let Some(recorded) = peers.location(self.key).await
+        {
+            self.state().adopt(recorded);
+        }
+    }
+
+    /// Returns `false` if another node was first, whose location holds then. Without the ledger this node goes on alone.
+    pub(super) async fn write(&self, located: Located, peers: &Peers, life: Duration) -> bool {
+        let (new, expected) = (located.encode(), self.state().recorded.clone());
+        let locate = Locate {
+            key: self.key,
+            expected: expected.clone(),
+            new: new.clone(),
+            life_ms: life.as_millis() as u64,
+        };
+        let recorded = peers.locate(locate).await;
+        let is_first = recorded.is_none() || recorded == Some(new) || recorded == expected;
+        let mut state = self.state();
+        state.confirm_at = Some(Instant::now() + CONFIRM_EVERY);
+        if let Some(recorded) = recorded {
+            state.adopt(recorded);
+        }
+        if is_first {
+            state.set(located);
+        }
+        is_first
+    }
+
+    /// Changes the usage, if it is `from`. Of all nodes that try at once, one gets `true`.
+    pub(super) async fn change_usage(
+        &self,
+        from: Usage,
+        to: Usage,
+        peers: &Peers,
+        life: Duration,
+    ) -> bool {
+        let _turn = self.turn.lock().await;
+        let located = self.state().located.clone();
+        match located.filter(|located| located.usage == from) {
+            Some(located) => {
+                self.write(Located::new(located.location, to), peers, life)
+                    .await
+            }
+            None => false,
+        }
+    }
+
+    /// Writes the location again in the background, if that is due.
+    pub(super) fn confirm(
+        self: &Arc<Self>,
+        state: &mut SlotState,
+        peers: &Arc<Peers>,
+        life: Duration,
+    ) {
+        let now = state.used;
+        let Some(due) = state.confirm_at.as_mut().filter(|due| **due <= now) else {
+            return;
+        };
+        *due = now + CONFIRM_EVERY;
+        let (slot, peers) = (self.clone(), peers.clone());
+        spawn(async move {
+            let _turn = slot.turn.lock().await;
+            let located = slot.state().located.clone();
+            if let Some(located) = located.filter(|located| located.location != Location::Ledger) {
+                slot.write(located, &peers, life).await;
+            }
+        });
+    }
+}

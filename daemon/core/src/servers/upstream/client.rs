@@ -1,0 +1,507 @@
+//! The gateway as a client in its own name: finds out what a server speaks, begins sessions, and sends requests.
+
+mod discovery;
+
+pub use discovery::open_command;
+
+use super::{
+    Call, Connection, Context, Error, ErrorKind, Reply,
+    duplex::message::cancel,
+    messages::{self, Messages},
+    pages::{PAGES_MAX, Pages},
+};
+use crate::base::{clock, tasks::spawn_local, view::Server};
+use futures_util::future::Either;
+use http::StatusCode;
+use proto::{
+    mcp::{self, Capabilities, Description, Era, LEGACY, MODERN, bridge},
+    scan::{self, Body, Envelope, Object, Sender, repair},
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const LOG: &str = "daemon::upstream::client";
+
+/// Longest time for ending a session, or for a cancellation.
+const NOTICE_WAIT: Duration = Duration::from_secs(60);
+/// A server that has not answered `server/discover` in this time is sent `initialize` too: some ignore what they do not know.
+const DISCOVER_WAIT: Duration = Duration::from_secs(2);
+/// Longest result that describes a server, bytes.
+const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
+
+/// The `clientInfo` of the one client that this process serves, if it is `wrap` or `connect`.
+static SOLE_CLIENT_INFO: std::sync::OnceLock<Value> = std::sync::OnceLock::new();
+
+/// Makes this process renew sessions in the name of its only client.
+pub fn introduce_as(info: Value) {
+    let _ = SOLE_CLIENT_INFO.set(info);
+}
+
+/// A connection, and the version that is spoken on it.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pub connection: Connection,
+    pub version: &'static str,
+    /// Its server tells callers apart, and it is one caller's.
+    pub is_for_account: bool,
+    wait: Duration,
+    /// For its credentials, which no error may quote.
+    rules: crate::base::view::ServerRules,
+}
+
+/// A server that has said what it is.
+pub struct Greeted {
+    pub client: Client,
+    pub description: Description,
+    /// The status with which it rejected a Modern request.
+    pub rejects_modern: Option<StatusCode>,
+    /// It has declined `initialize`.
+    pub rejects_legacy: bool,
+}
+
+/// A request that the server has answered without a result.
+pub struct Declined {
+    status: StatusCode,
+    /// That of a JSON-RPC error.
+    code: Option<i64>,
+    kind: ErrorKind,
+    why: String,
+}
+
+impl From<Declined> for Error {
+    fn from(declined: Declined) -> Self {
+        Self::unsent(declined.kind, declined.why)
+    }
+}
+
+/// Whether a server may mean by this status that it does not know the session, the era or the transport.
+pub fn may_be_mismatch(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 404 | 405 | 406 | 422)
+}
+
+/// Whether this status for the POST of a request is reason to try HTTP+SSE. That transport does not say what a POST to its stream
+/// is answered with, so any status is but the one of a response.
+pub fn may_be_sse(status: StatusCode) -> bool {
+    status != StatusCode::OK
+}
+
+/// Whether the status of a reply without a result tells of the server's own trouble.
+pub fn is_outage(status: StatusCode) -> bool {
+    status != StatusCode::OK && !rejects_post(status)
+}
+
+/// Whether the status says that a POST is out of place at this URL. Any other more likely tells of the server's own trouble.
+fn rejects_post(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 403..=406 | 415 | 422 | 501)
+}
+
+impl Client {
+    pub fn new(connection: Connection, version: &'static str, server: &Server) -> Self {
+        Self {
+            rules: server.rules.clone(),
+            connection,
+            version,
+            is_for_account: server.account().is_some(),
+            wait: server.timeout,
+        }
+    }
+
+    pub fn era(&self) -> Era {
+        match MODERN.contains(&self.version) {
+            true => Era::Modern,
+            false => Era::Legacy,
+        }
+    }
+
+    /// Whether the server can remember something of this client.
+    pub fn has_state(&self) -> bool {
+        self.connection.is_held() || self.connection.session_id().is_some()
+    }
+
+    /// Connects in whichever era the server speaks. A URL is asked `server/discover`, then `initialize`, then for the stream
+    /// of HTTP+SSE. A command gets `initialize` first, since some end at anything else, and so does a server with which a
+    /// session of `version` is wanted.
+    pub async fn open(
+        server: &Server,
+        version: Option<&'static str>,
+        capabilities: Capabilities,
+        context: &Context,
+    ) -> Result<Greeted, Error> {
+        let connection = Connection::open(server, context).await?;
+        let legacy = version.unwrap_or(LEGACY[0]);
+        let greet =
+            |version| Self::new(connection.clone(), version, server).greet(&capabilities, context);
+        let (mut modern, mut initializing) = (Box::pin(greet(MODERN[0])), Box::pin(greet(legacy)));
+        let (discovered, initialized) = if connection.is_held() || version.is_some() {
+            match initializing.await? {
+                Ok(greeted) => return Ok(greeted),
+                Err(declined) => (modern.await, Err(declined)),
+            }
+        } else {
+            let late = async {
+                sleep(DISCOVER_WAIT.min(server.timeout / 2)).await;
+                (&mut initializing).await
+            };
+            let first = tokio::select! {
+                biased;
+                discovered = &mut modern => Either::Left(discovered),
+                initialized = late => Either::Right(initialized),
+            };
+            match first {
+                Either::Left(Ok(Ok(greeted))) | Either::Right(Ok(Ok(greeted))) => {
+                    return Ok(greeted);
+                }
+                // Some servers hang up on what they do not know.
+                Either::Left(Err(error))
+                    if !matches!(error.kind, ErrorKind::Protocol | ErrorKind::Timeout) =>
+                {
+                    return Err(error);
+                }
+                Either::Left(discovered) => (discovered, initializing.await?),
+                Either::Right(initialized) => match modern.await {
+                    Ok(Ok(greeted)) => return Ok(greeted),
+                    discovered => (discovered, initialized?),
+                },
+            }
+        };
+        let rejects_modern = match discovered {
+            Ok(Ok(greeted)) => {
+                return match initialized {
+                    // A server of both eras that fails for a moment has not stopped offering sessions.
+                    Err(failure)
+                        if version.is_some()
+                            && !connection.is_held()
+                            && is_outage(failure.status) =>
+                    {
+                        Err(failure.into())
+                    }
+                    Ok(_) | Err(_) => Ok(Greeted {
+                        rejects_legacy: true,
+                        ..greeted
+                    }),
+                };
+            }
+            Ok(Err(declined)) => Some(declined.status),
+            Err(_) => None,
+        };
+        let greeted = match initialized {
+            Ok(greeted) => greeted,
+            // A web framework may also answer with 200 and a page, which has no code of JSON-RPC.
+            Err(failure)
+                if connection.finds_transport()
+                    && (may_be_sse(failure.status) || failure.code.is_none()) =>
+            {
+                let both = |error: Error| match (failure.kind, error.kind) {
+                    (ErrorKind::Credentials | ErrorKind::OAuth, _) => failure.into(),
+                    (_, kind) if kind.is_of_credentials() => error,
+                    _ if !rejects_post(failure.status) => failure.into(),
+                    _ => Error::unsent(error.kind, format!("{}; {}", failure.why, error.detail)),
+                };
+                let connection = Connection::open_sse(server, context).await.map_err(both)?;
+                Self::new(connection, legacy, server)
+                    .greet(&capabilities, context)
+                    .await??
+            }
+            Err(failure) => return Err(failure.into()),
+        };
+        Ok(Greeted {
+            rejects_modern,
+            ..greeted
+        })
+    }
+
+    async fn greet(
+        mut self,
+        capabilities: &Capabilities,
+        context: &Context,
+    ) -> Result<Result<Greeted, Declined>, Error> {
+        let (method, params) = match self.era() {
+            Era::Modern => ("server/discover", json!({})),
+            Era::Legacy => (
+                "initialize",
+                json!({
+                    "protocolVersion": self.version, "capabilities": capabilities.to_json(), "clientInfo": SOLE_CLIENT_INFO.get().cloned().unwrap_or_else(mcp::own_info),
+                }),
+            ),
+        };
+        let reply = match self.request(method, &params, context).await {
+            // A server of HTTP+SSE may send a POST at its stream to a page for people.
+            Err(error)
+                if error.kind == ErrorKind::Redirect && self.connection.finds_transport() =>
+            {
+                Err(Declined {
+                    code: None,
+                    kind: error.kind,
+                    status: StatusCode::FOUND,
+                    why: error.detail,
+                })
+            }
+            reply => reply?,
+        };
+        let result: Value = match reply {
+            Ok(result) if result.len() > DESCRIPTION_BYTES_MAX => Value::Null,
+            Ok(result) => serde_json::from_slice(&result).unwrap_or_default(),
+            Err(declined) => return Ok(Err(declined)),
+        };
+        let supported = result["supportedVersions"].as_array();
+        match (self.era(), result["protocolVersion"].as_str()) {
+            (Era::Modern, _)
+                if supported.is_some_and(|all| all.iter().any(|one| one == self.version)) => {}
+            (Era::Legacy, Some(version)) => {
+                self.version = mcp::session_version(Some(version));
+                self.tell(
+                    &mcp::notification("notifications/initialized", &json!({})),
+                    context,
+                )
+                .await?;
+            }
+            (Era::Modern | Era::Legacy, _) => {
+                let why = format!("{method}: the result names no version that is supported");
+                return Ok(Err(Declined {
+                    code: None,
+                    kind: ErrorKind::Protocol,
+                    status: StatusCode::OK,
+                    why,
+                }));
+            }
+        }
+        Ok(Ok(Greeted {
+            client: self,
+            description: Description::of(&result),
+            rejects_modern: None,
+            rejects_legacy: false,
+        }))
+    }
+
+    /// Scans a message that the gateway has built or edited, and adds its headers.
+    pub fn call(&self, message: &[u8], context: &Context) -> Result<Call, Error> {
+        Ok(self.call_of(&Self::scan(message, context)?))
+    }
+
+    pub fn call_of(&self, message: &Envelope<'_>) -> Call {
+        // A server may reject a header with a version that it does not know, before it has negotiated another.
+        let negotiated = Some(self.version).filter(|_| message.method != "initialize");
+        messages::call(message, negotiated, self.wait)
+    }
+
+    pub fn scan<'m>(message: &'m [u8], context: &Context) -> Result<Envelope<'m>, Error> {
+        match scan::read(message, &context.bounds.scan(), Sender::Client) {
+            Ok(Body::One(message)) => Ok(message),
+            _ => Err(Error::unsent(
+                ErrorKind::Protocol,
+                "the message cannot be translated",
+            )),
+        }
+    }
+
+    pub async fn send(&self, call: Call, context: &Context) -> Result<Reply, Error> {
+        self.connection
+            .call(&context.upstreams, call, &context.bounds, &mut false)
+            .await
+    }
+
+    /// Sends a notification or a response.
+    pub async fn tell(&self, message: &[u8], context: &Context) -> Result<(), Error> {
+        self.send(self.call(message, context)?, context)
+            .await
+            .map(drop)
+    }
+
+    /// Sends a request and returns its result as JSON text. No tool runs, so every error counts as `unsent`.
+    pub async fn request(
+        &self,
+        method: &str,
+        params: &Value,
+        context: &Context,
+    ) -> Result<Result<Vec<u8>, Declined>, Error> {
+        self.request_json(method, &params.to_string(), context)
+            .await
+    }
+
+    /// As [`Self::request`], with the parameters as JSON text.
+    pub async fn request_json(
+        &self,
+        method: &str,
+        params: &str,
+        context: &Context,
+    ) -> Result<Result<Vec<u8>, Declined>, Error> {
+        // An integer, because some servers answer no other id.
+        let id = clock::message_id();
+        let mut request = format!(
+            r#"{{"jsonrpc":"2.0","id":{id},"method":{},"params":{params}}}"#,
+            json!(method)
+        )
+        .into_bytes();
+        if self.era() == Era::Modern {
+            request = bridge::modern_request(&request, Capabilities::default(), None);
+        }
+        let requested = timeout(self.wait, self.result(method, &request, context)).await;
+        match requested.unwrap_or_else(|_| Err(Error::unsent(ErrorKind::Timeout, ""))) {
+            Err(error) if error.kind == ErrorKind::Timeout => {
+                // MCP: `initialize` must not be cancelled.
+                if method != "initialize" {
+                    self.cancel(id.to_string().as_bytes(), context);
+                }
+                let why = format!(
+                    "{method}: no response in time (its `timeout` is {:?})",
+                    self.wait
+                );
+                Err(Error::unsent(ErrorKind::Timeout, why))
+            }
+            Err(error) if error.kind == ErrorKind::OtherTransport => Ok(Err(Declined {
+                status: StatusCode::METHOD_NOT_ALLOWED,
+                code: None,
+                kind: error.kind,
+                why: error.detail,
+            })),
+            requested => requested.map_err(|error| Error::unsent(error.kind, error.detail)),
+        }
+    }
+
+    async fn result(
+        &self,
+        method: &str,
+        request: &[u8],
+        context: &Context,
+    ) -> Result<Result<Vec<u8>, Declined>, Error> {
+        let call = self.call(request, context)?;
+        let id = call
+            .expects
+            .as_ref()
+            .map(|expects| expects.id.clone())
+            .unwrap_or_default();
+        let reply = self.send(call, context).await?;
+        let status = reply.status;
+        let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
+        let mut response = messages.response_to(&id).await?.unwrap_or_default();
+        if method == "tools/list"
+            && let Some(repaired) = repair::message(&response, &context.bounds.scan())
+        {
+            tracing::warn!(
+                target: LOG,
+                tools = repaired.left_out,
+                "tools are left out of a list: they cannot be read strictly"
+            );
+            response = repaired.bytes;
+        }
+        let response = Object::read(&response).unwrap_or_default();
+        if let Some(result) = response.get("result").filter(|_| status.is_success()) {
+            return Ok(Ok(result.to_vec()));
+        }
+        let error = response.child("error");
+        let target = match &self.connection {
+            Connection::Http(target, _) => Some(&**target),
+            Connection::Sse(_) | Connection::Stdio(_) => None,
+        };
+        let said = error.text("message").map(|said| {
+            crate::base::view::without_credentials(&said, &self.rules.credentials, target)
+        });
+        let (kind, why) = match (self.connection.rejection(status), said) {
+            (Some(rejection), None) => (rejection.kind, rejection.detail),
+            (Some(rejection), Some(said)) => {
+                (rejection.kind, format!("{said:.200}; {}", rejection.detail))
+            }
+            (None, said) => {
+                let said = said.as_deref().unwrap_or("no response");
+                (ErrorKind::Protocol, format!("{said:.200} ({status})"))
+            }
+        };
+        Ok(Err(Declined {
+            status,
+            code: error
+                .get("code")
+                .and_then(|code| serde_json::from_slice(code).ok()),
+            kind,
+            why: proto::printable::line(&format!("{method}: {why}")).into_owned(),
+        }))
+    }
+
+    /// Tells a server with a session over streamable HTTP that the request with this id has missed its deadline. Elsewhere the
+    /// closed connection or the channel says that, and without a session the id could be another client's.
+    pub fn cancel(&self, id: &[u8], context: &Context) {
+        if self.connection.session_id().is_none() {
+            return;
+        }
+        let (client, context, notice) = (self.clone(), context.clone(), cancel(id, "timeout"));
+        spawn_local(async move {
+            let _ = timeout(NOTICE_WAIT, client.tell(&notice, &context)).await;
+        });
+    }
+
+    /// Calls `each` with every page of the server's tools.
+    pub async fn list_tools(
+        &self,
+        context: &Context,
+        mut each: impl FnMut(Vec<u8>),
+    ) -> Result<(), Error> {
+        let (mut params, mut pages, mut bytes) = (json!({}), Pages::default(), 0);
+        loop {
+            let page = match self.request("tools/list", &params, context).await? {
+                Err(_) if pages.may_have_ended() => return Ok(()),
+                page => page?,
+            };
+            let cursor = Object::read(&page).and_then(|page| page.text("nextCursor"));
+            bytes += page.len();
+            each(page);
+            match pages.next(cursor) {
+                Ok(None) => return Ok(()),
+                Ok(Some(next)) if bytes <= context.bounds.reply_bytes => params = next,
+                Ok(Some(_)) | Err(_) => {
+                    let why = format!(
+                        "its list of tools has over {PAGES_MAX} pages or bounds.reply_bytes"
+                    );
+                    return Err(Error::unsent(ErrorKind::Protocol, why));
+                }
+            }
+        }
+    }
+
+    /// After a request was rejected: whether the server rejects harmless ones alike, because it has lost the session or speaks
+    /// another era now. The status alone does not say that: it may come from a tool that has run. Nor does `ping` alone, which
+    /// a server may lack.
+    pub async fn is_lost(&self, status: StatusCode, context: &Context) -> bool {
+        let methods: &[&str] = match self.era() {
+            Era::Legacy => &["ping", "tools/list"],
+            Era::Modern => &["server/discover"],
+        };
+        for method in methods {
+            let declined = match self.request(method, &json!({}), context).await {
+                Ok(Err(declined)) if declined.status == status => declined,
+                _ => return false,
+            };
+            match (self.era(), declined.code) {
+                (Era::Modern, _) | (Era::Legacy, Some(-32022)) => return true,
+                // The server has looked for the method, so it knows the session.
+                (Era::Legacy, Some(-32601)) => return false,
+                (Era::Legacy, _) if self.connection.session_id().is_none() => return false,
+                (Era::Legacy, _) => {}
+            }
+        }
+        true
+    }
+
+    /// Whether a Legacy server declines harmless requests, in whatever way. A server that is slow or busy does not.
+    pub async fn is_broken(&self, context: &Context) -> bool {
+        for method in ["ping", "tools/list"] {
+            match self.request(method, &json!({}), context).await {
+                Ok(Err(declined))
+                    if declined.status != StatusCode::TOO_MANY_REQUESTS
+                        && declined.code != Some(-32601) => {}
+                _ => return false,
+            }
+        }
+        true
+    }
+
+    /// Ends the session, at the server too.
+    pub async fn close(&self, context: &Context) {
+        let headers = messages::headers(Some(self.version));
+        let _ = timeout(
+            self.wait.min(NOTICE_WAIT),
+            self.connection
+                .close(&context.upstreams, headers, &context.bounds),
+        )
+        .await;
+    }
+}

@@ -1,0 +1,36 @@
+//! The memory for what a server sends and has not read yet, as a part of what its session's grant may hold.
+
+use crate::base::{
+    bounds::Bounds,
+    budget::{BUDGET_POLL, ByteShare, UNCOUNTED_BYTES},
+};
+use bytes::Bytes;
+use std::sync::{Arc, OnceLock};
+use tokio::time::sleep;
+
+/// Whose share it is and how large that may be, once the session is known.
+#[derive(Clone, Default)]
+pub struct SessionMemory(Arc<OnceLock<(ByteShare, Bounds)>>);
+
+impl SessionMemory {
+    pub fn count_in(&self, share: &ByteShare, bounds: &Bounds) {
+        let _ = self.0.set((share.clone(), bounds.clone()));
+    }
+
+    /// Waits until the grant's clients have read enough. Meanwhile nothing more is read from the server.
+    pub async fn room(&self) {
+        while let Some((share, bounds)) = self.0.get()
+            && share.is_exceeded(bounds)
+        {
+            sleep(BUDGET_POLL).await;
+        }
+    }
+
+    /// The same message, counted for as long as anybody has it. Only what somebody waits for is counted: that has an end.
+    pub fn counted(&self, message: Bytes) -> Bytes {
+        match self.0.get() {
+            Some((share, _)) if message.len() > UNCOUNTED_BYTES => share.counted(message),
+            _ => message,
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! Servers over streamable HTTP.
+
+mod authorized;
+mod cookies;
+pub mod credentials;
+pub(super) mod redirect;
+mod restart;
+
+pub(super) use cookies::cookies_of;
+
+use super::{Body, Call, Error, ErrorKind, Reply, Upstreams};
+use crate::{
+    auth::credentials::Credentials,
+    base::{
+        bounds::Bounds,
+        budget::UNCOUNTED_BYTES,
+        heap::{apart, rarely},
+        view::HttpTarget,
+    },
+    net::{
+        http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, USER_AGENT},
+        http_io::Response,
+    },
+};
+use bytes::Bytes;
+use http::{Method, StatusCode, Uri};
+use proto::{
+    http1::{FieldName, Fields, RequestHead},
+    scan::Object,
+};
+use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
+use tokio::time::Instant;
+
+/// The id by which a server knows its session, and the cookies that lead to it.
+pub type SessionId = OnceLock<Arc<str>>;
+
+/// Where a session over HTTP+SSE takes its messages.
+pub struct Endpoint {
+    pub path: Uri,
+    pub cookies: String,
+}
+
+pub async fn call(
+    upstreams: &Upstreams,
+    target: &HttpTarget,
+    session: &SessionId,
+    call: Call,
+    bounds: &Bounds,
+    sent: &mut bool,
+) -> Result<Reply, Error> {
+    let opens = call.expects.as_ref().is_some_and(|e| e.is_initialize);
+    let request = request(Method::POST, call.headers, target, session);
+    let mut sending = Sending::new(upstreams, target, request, call.deadline, bounds);
+    let reply = sending.send(None, call.body, sent).await?;
+    if opens && let Some(id) = reply.headers.get(FieldName::McpSessionId) {
+        let _ = session.set(cookies::with_id(id, &reply.headers));
+    }
+    Ok(reply)
+}
+
+/// Sends a message whose reply comes on another way.
+pub async fn post(
+    upstreams: &Upstreams,
+    target: &HttpTarget,
+    endpoint: &Endpoint,
+    body: Bytes,
+    deadline: Option<std::time::Instant>,
+    bounds: &Bounds,
+) -> Result<Reply, Error> {
+    let mut request = request(Method::POST, Fields::default(), target, &SessionId::new());
+    cookies::add(&mut request.headers, &endpoint.cookies);
+    Sending::new(upstreams, target, request, deadline, bounds)
+        .send(Some(&endpoint.path), body, &mut false)
+        .await
+}
+
+pub async fn stream(
+    upstreams: &Upstreams,
+    target: &HttpTarget,
+    session: &SessionId,
+    headers: Fields,
+    bounds: &Bounds,
+) -> Result<Reply, Error> {
+    let request = request(Method::GET, headers, target, session);
+    Sending::new(upstreams, target, request, None, bounds)
+        .send(None, Bytes::new(), &mut false)
+        .await
+}
+
+pub async fn close(
+    upstreams: &Upstreams,
+    target: &HttpTarget,
+    session: &SessionId,
+    headers: Fields,
+    bounds: &Bounds,
+) -> Result<Reply, Error> {
+    let request = request(Method::DELETE, headers, target, session);
+    Sending::new(upstreams, target, request, None, bounds)
+        .send(None, Bytes::new(), &mut false)
+        .await
+}
+
+fn request(
+    method: Method,
+    mut headers: Fields,
+    target: &HttpTarget,
+    session: &SessionId,
+) -> RequestHead {
+    if method == Method::POST {
+        headers.insert(FieldName::ContentType, "application/json");
+    }
+    headers.insert(FieldName::Host, &target.host);
+    headers.insert(FieldName::UserAgent, USER_AGENT);
+    for (name, value) in &target.headers {
+        headers.insert_named(name.as_str(), &String::from_utf8_lossy(value.as_bytes()));
+    }
+    if let Some(session) = session.get() {
+        let (id, cookies) = cookies::split(session);
+        headers.insert(FieldName::McpSessionId, id);
+        cookies::add(&mut headers, cookies);
+    }
+    RequestHead {
+        method,
+        headers,
+        ..RequestHead::default()
+    }
+}
+
+/// One request, which may have to be sent more than once.
+struct Sending<'a> {
+    client: &'a HttpClient,
+    /// Until the request has the credential that its server needs.
+    credentials: Option<&'a Arc<Credentials>>,
+    target: &'a HttpTarget,
+    request: RequestHead,
+    deadline: Instant,
+    bounds: &'a Bounds,
+}
+
+type Attempt = Result<Response<HttpBody>, HttpError>;
+
+impl<'a> Sending<'a> {
+    #[inline]
+    fn new(
+        upstreams: &'a Upstreams,
+        target: &'a HttpTarget,
+        request: RequestHead,
+        deadline: Option<std::time::Instant>,
+        bounds: &'a Bounds,
+    ) -> Self {
+        Self {
+            client: &upstreams.http,
+            credentials: target.auth.is_some().then_some(&upstreams.credentials),
+            target,
+            request,
+            deadline: deadline.map_or_else(
+                || Instant::now() + bounds.upstream_timeout,
+                Instant::from_std,
+            ),
+            bounds,
+        }
+    }
+
+    /// `path` takes the place of the server's own.
+    async fn send(
+        &mut self,
+        path: Option<&Uri>,
+        body: Bytes,
+        sent: &mut bool,
+    ) -> Result<Reply, Error> {
+        if let Some(credentials) = self.credentials.take() {
+            return apart(|| authorized::send(self, credentials, path, body, sent)).await;
+        }
+        let (target, observed) = (self.target, &self.target.observed);
+        let known = observed
+            .path
+            .get()
+            .filter(|_| path.is_none() && !observed.has_moved.load(Relaxed));
+        self.request.uri = path.or(known).unwrap_or(&target.path).clone();
+        // A server may work for long, and a large body is not held meanwhile for a redirect that nothing announces.
+        let is_kept =
+            known.is_none() || body.len() <= UNCOUNTED_BYTES || !target.restart_wait.is_zero();
+        let kept = is_kept.then(|| body.clone());
+        let attempt = (self.client)
+            .send(
+                &target.pool,
+                &mut self.request,
+                body,
+                self.deadline,
+                self.bounds,
+                sent,
+            )
+            .await;
+        match attempt {
+            Ok(reply) if known.is_some() && reply.status.is_success() => Ok(reply.map(Body::Http)),
+            attempt => {
+                let (is_known, finds_path) = (known.is_some(), path.or(known).is_none());
+                rarely(|| async {
+                    let attempt = restart::outlast(self, attempt, kept.as_ref(), sent).await;
+                    self.go_on(attempt, kept, is_known, finds_path).await
+                })
+                .await
+            }
+        }
+    }
+
+    /// Repeats the request where that is safe, and follows redirects.
+    async fn go_on(
+        &mut self,
+        mut attempt: Attempt,
+        body: Option<Bytes>,
+        is_known: bool,
+        mut finds_path: bool,
+    ) -> Result<Reply, Error> {
+        let Self {
+            client,
+            target,
+            request,
+            deadline,
+            bounds,
+            ..
+        } = self;
+        let failed = |kind, detail| Error {
+            kind,
+            unsent: false,
+            detail,
+        };
+        let mut hops = 0;
+        loop {
+            let reply = match (attempt, &body) {
+                (Err(error), Some(body))
+                    if error.kind == HttpErrorKind::Stale && is_safe_to_repeat(body) =>
+                {
+                    client
+                        .send_again(&target.pool, request, body.clone(), *deadline, bounds)
+                        .await?
+                }
+                (attempt, _) => attempt?,
+            };
+            let status = reply.status;
+            if status.is_informational() {
+                return Err(Error::broken(format!("the server answered {status}")));
+            }
+            if !status.is_redirection() {
+                if status.is_success() && finds_path {
+                    let _ = target.observed.path.set(request.uri.clone());
+                }
+                if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+                    credentials::note(target, &request.headers, status, &reply.headers);
+                }
+                return Ok(reply.map(Body::Http));
+            }
+            let hop = redirect::hop(target, request, status, &reply.headers);
+            let hop = hop.map_err(|why| failed(ErrorKind::Redirect, why))?;
+            hops += 1;
+            if hops > redirect::HOPS_MAX {
+                let why = format!(
+                    "the server redirects more than {} times: correct its `url`",
+                    redirect::HOPS_MAX
+                );
+                return Err(failed(ErrorKind::Redirect, why));
+            }
+            target.observed.has_moved.fetch_or(is_known, Relaxed);
+            let Some(body) = body.clone() else {
+                let why = format!(
+                    "the server has begun to answer {status}, which is followed from now on"
+                );
+                return Err(Error::unsent(ErrorKind::Redirect, why));
+            };
+            (request.uri, finds_path) = (hop.path, finds_path && hop.holds_for_all);
+            attempt = client
+                .send(&target.pool, request, body, *deadline, bounds, &mut false)
+                .await;
+        }
+    }
+}
+
+/// Whether it does no harm if a server receives this body twice. A tool's call may do anything, and so may an unknown method.
+fn is_safe_to_repeat(body: &[u8]) -> bool {
+    // Without a body it is the end of a session, and without a method an answer that the server takes once.
+    let Some(message) = Object::read(body) else {
+        return body.is_empty();
+    };
+    message.get("method").is_none()
+        || message.text("method").is_some_and(|method| {
+            method.starts_with("notifications/")
+                || matches!(
+                    &*method,
+                    "initialize"
+                        | "server/discover"
+                        | "ping"
+                        | "tools/list"
+                        | "prompts/list"
+                        | "prompts/get"
+                        | "resources/list"
+                        | "resources/templates/list"
+                        | "resources/read"
+                        | "resources/subscribe"
+                        | "resources/unsubscribe"
+                        | "subscriptions/listen"
+                        | "completion/complete"
+                        | "logging/setLevel"
+                        | "tasks/list"
+                        | "tasks/get"
+                        | "tasks/result"
+                )
+        })
+}

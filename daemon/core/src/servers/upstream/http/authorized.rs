@@ -1,0 +1,124 @@
+//! Requests to a server whose credential is fetched: they carry the present one, and are repeated once with the next.
+
+use super::{Sending, credentials::warn};
+use crate::{
+    auth::credentials::{Challenge, Credentials, Problem, Rejection},
+    base::view::HttpTarget,
+    servers::upstream::{Body, Error, ErrorKind, Reply},
+};
+use bytes::Bytes;
+use http::{StatusCode, Uri};
+use proto::http1::{FieldName, Fields};
+use std::sync::Arc;
+use tokio::time::timeout_at;
+
+/// Stands between a server's session id and the time at which its account was chosen. That time travels with the id to every
+/// node, and is taken off before the server sees it.
+const ACCOUNT_MARK: &str = "~account~";
+
+/// Takes the mark off the request's session id, and returns its time.
+fn unmark_session(headers: &mut Fields) -> Option<u64> {
+    let (id, time) = headers
+        .get(FieldName::McpSessionId)?
+        .rsplit_once(ACCOUNT_MARK)?;
+    let account_ms = time.parse().ok()?;
+    let id = id.to_owned();
+    headers.insert(FieldName::McpSessionId, &id);
+    Some(account_ms)
+}
+
+fn mark_session(headers: &mut Fields, account_ms: u64) {
+    if let Some(id) = headers
+        .get(FieldName::McpSessionId)
+        .filter(|_| account_ms > 0)
+    {
+        let marked = format!("{id}{ACCOUNT_MARK}{account_ms}");
+        headers.insert(FieldName::McpSessionId, &marked);
+    }
+}
+
+/// A server answers 401 or 403 before it reads the message, so a repeat runs no tool twice.
+pub(super) async fn send(
+    sending: &mut Sending<'_>,
+    credentials: &Arc<Credentials>,
+    path: Option<&Uri>,
+    body: Bytes,
+    sent: &mut bool,
+) -> Result<Reply, Error> {
+    let (target, deadline) = (sending.target, sending.deadline);
+    let late = || Problem::Failed("no credential came in time".into());
+    let session_account_ms = unmark_session(&mut sending.request.headers);
+    let presenting = async {
+        let presented = credentials.present(target).await?;
+        if session_account_ms <= Some(presented.account_ms) {
+            return Ok(presented);
+        }
+        // Another node has begun this session with a newer connection than this one knows.
+        credentials.read_again(target);
+        credentials.present(target).await
+    };
+    let presented = timeout_at(deadline, presenting).await;
+    let presented = presented.unwrap_or_else(|_| Err(late()));
+    let mut presented = presented.map_err(|problem| failure(target, problem, true))?;
+    for (name, value) in target.account.iter().flat_map(|account| &account.headers) {
+        sending.request.headers.insert_named(name.as_str(), value);
+    }
+    let mut is_repeat = false;
+    loop {
+        // What a session has gathered for one account must not reach another, so it counts as lost and a new one is begun.
+        if presented.account_ms > 0
+            && session_account_ms.is_some_and(|began| began != presented.account_ms)
+        {
+            return Ok(Reply {
+                status: StatusCode::NOT_FOUND,
+                ..Reply::new(Body::Full(None))
+            });
+        }
+        let headers = &mut sending.request.headers;
+        for (name, key) in &presented.keys {
+            headers.insert_named(name, &key.0);
+            target.note_presented(&key.0);
+        }
+        if let Some(token) = presented.token() {
+            headers.insert(FieldName::Authorization, &format!("Bearer {}", token.0));
+            target.note_presented(&token.0);
+        }
+        let mut reply = sending.send(path, body.clone(), sent).await?;
+        if !matches!(
+            reply.status,
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+        ) {
+            mark_session(&mut reply.headers, presented.account_ms);
+            if presented.was_refused && reply.status.is_success() {
+                let _ = timeout_at(deadline, credentials.accepted(target)).await;
+            }
+            return Ok(reply);
+        }
+        let rejection = Rejection {
+            status: reply.status,
+            challenge: Challenge::of(&reply.headers),
+            is_repeat,
+        };
+        let next = timeout_at(deadline, credentials.rejected(target, presented, rejection)).await;
+        match next.unwrap_or_else(|_| Err(late())) {
+            Ok(Some(next)) if !is_repeat => (presented, is_repeat) = (next, true),
+            Ok(_) => return Ok(reply),
+            Err(problem) => return Err(failure(target, problem, false)),
+        }
+    }
+}
+
+fn failure(target: &HttpTarget, problem: Problem, unsent: bool) -> Error {
+    let (kind, detail) = match problem {
+        Problem::NotConnected(why) => (ErrorKind::NotConnected, why),
+        Problem::Failed(why) => {
+            warn(target, &why);
+            (ErrorKind::OAuth, why)
+        }
+    };
+    Error {
+        kind,
+        unsent,
+        detail,
+    }
+}

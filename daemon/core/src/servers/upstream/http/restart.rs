@@ -1,0 +1,62 @@
+//! Waits for a server that cannot be reached, and so has certainly received nothing.
+
+use super::{Attempt, Sending};
+use crate::{
+    base::logs::tell_user,
+    net::http_client::{HttpError, HttpErrorKind},
+};
+use bytes::Bytes;
+use http::Method;
+use proto::http1::FieldName;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
+
+/// Repeats a failed attempt for as long as the target's `restart_wait`, and returns the last one.
+pub(super) async fn outlast(
+    sending: &mut Sending<'_>,
+    mut attempt: Attempt,
+    body: Option<&Bytes>,
+    sent: &mut bool,
+) -> Attempt {
+    let Sending {
+        client,
+        target,
+        request,
+        deadline,
+        bounds,
+        ..
+    } = sending;
+    let wait = target.restart_wait;
+    let (Err(error), Some(body)) = (&attempt, body) else {
+        return attempt;
+    };
+    // Whoever reads a session's stream opens it again, and no client waits for that.
+    let is_stream =
+        request.method == Method::GET && request.headers.contains(FieldName::McpProtocolVersion);
+    if wait.is_zero() || is_stream || !may_pass(error) {
+        return attempt;
+    }
+    tell_user(format_args!(
+        "The server cannot be reached: {}; trying again for {} s",
+        error.detail,
+        wait.as_secs()
+    ));
+    let until = (Instant::now() + wait).min(*deadline);
+    while attempt.as_ref().is_err_and(may_pass) && Instant::now() < until {
+        sleep(RECONNECT_PAUSE).await;
+        attempt = client
+            .send(&target.pool, request, body.clone(), *deadline, bounds, sent)
+            .await;
+    }
+    attempt
+}
+
+fn may_pass(error: &HttpError) -> bool {
+    error.unsent
+        && matches!(
+            error.kind,
+            HttpErrorKind::Connect | HttpErrorKind::Timeout | HttpErrorKind::Descriptors
+        )
+}

@@ -1,0 +1,267 @@
+//! The counters of a policy, in a file. A call locks it, reads it, and writes it before the call is forwarded, so limits
+//! hold over any number of processes, whenever they are killed.
+
+use super::ReserveError;
+use crate::base::{file, sys::files};
+use proto::{
+    limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled},
+    policy::{Code, Usage},
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, TryLockError},
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The format of `counters.json`. Its version is in a file of its own, so that wraps of a release that knows no versions can
+/// share the directory; without that file it is 1.
+const VERSION: u32 = 1;
+/// Most counters in a file; each call reads and writes all of them.
+const COUNTERS_MAX: usize = 20_000;
+/// Longest file: a counter takes less than 256 bytes.
+const FILE_BYTES_MAX: u64 = COUNTERS_MAX as u64 * 256;
+/// A write within one page is whole or absent when its process is killed.
+const PAGE_BYTES: usize = 4_096;
+/// How long a call waits for the lock. Its holder may have been suspended.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+const LOCK_POLL: Duration = Duration::from_millis(1);
+
+/// Counters whose windows have not ended, by their keys.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Counters(BTreeMap<u128, Counter>);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Counter {
+    /// The identity of its limit.
+    limit: u128,
+    /// The end of its window, milliseconds since 1970.
+    end_ms: u64,
+    used: u64,
+    refunded: u64,
+}
+
+/// What a call took of one limit.
+#[derive(Debug)]
+pub(super) struct Receipt {
+    pub limit: Arc<Limit>,
+    pub key: CounterKey,
+    pub amount: u64,
+    pub window: u64,
+    /// The end of that window, milliseconds since 1970.
+    pub end_ms: u64,
+}
+
+impl Counters {
+    /// Forgets the windows that have ended.
+    pub(super) fn expire(&mut self, unix_ms: u64) {
+        self.0.retain(|_, counter| unix_ms < counter.end_ms);
+    }
+
+    /// Takes a charge; `None`: there is nothing to count. After a refusal the counters must not be saved, because a call takes
+    /// all its charges or none.
+    pub(super) fn take(
+        &mut self,
+        charge: &Charge<'_>,
+        unix_ms: u64,
+    ) -> Result<Option<Receipt>, ReserveError> {
+        let Charge {
+            limit, key, amount, ..
+        } = *charge;
+        let (Kind::Rate(window), 1..) = (limit.kind, amount) else {
+            return Ok(None);
+        };
+        match self.check_room(charge) {
+            Err(_) if limit.counts_only => return Ok(None),
+            checked => checked.map_err(ReserveError::of)?,
+        }
+        if !limit.counts_only
+            && let Some(retry_after_ms) = self.known_refusal(limit, key, amount, unix_ms)
+        {
+            return Err(ReserveError {
+                remaining: limit.max.saturating_sub(self.used(limit, key, unix_ms)),
+                retry_after_ms,
+                ..ReserveError::of(Code::Limit)
+            });
+        }
+        let counter = self.0.entry(key.0).or_insert(Counter {
+            limit: limit.identity.0,
+            end_ms: window.bounds_ms(window.id(unix_ms)).1,
+            used: 0,
+            refunded: 0,
+        });
+        counter.used = counter.used.saturating_add(amount);
+        Ok(Some(Receipt {
+            limit: limit.clone(),
+            key,
+            amount,
+            window: window.id(counter.end_ms - 1),
+            end_ms: counter.end_ms,
+        }))
+    }
+
+    fn check_room(&self, charge: &Charge<'_>) -> Result<(), Code> {
+        if self.0.contains_key(&charge.key.0) {
+            return Ok(());
+        }
+        let keys = self
+            .0
+            .values()
+            .filter(|counter| counter.limit == charge.limit.identity.0);
+        if charge
+            .keys_max
+            .is_some_and(|max| keys.count() >= max as usize)
+        {
+            return Err(Code::Rule);
+        }
+        match self.0.len() < COUNTERS_MAX {
+            true => Ok(()),
+            false => Err(Code::Overloaded),
+        }
+    }
+
+    /// Refunds a charge within its window. Calls that reached the server count towards `refund_max`.
+    pub(super) fn refund(&mut self, receipt: &Receipt, outcome: Outcome) -> Settled {
+        let counter = self.0.get_mut(&receipt.key.0);
+        let Some(counter) = counter.filter(|counter| counter.end_ms == receipt.end_ms) else {
+            return Settled::Charged;
+        };
+        if outcome != Outcome::Unsent {
+            let refunded = counter.refunded.saturating_add(receipt.amount);
+            if refunded > receipt.limit.refund_max {
+                return Settled::RefundBound;
+            }
+            counter.refunded = refunded;
+        }
+        counter.used = counter.used.saturating_sub(receipt.amount);
+        Settled::Refunded
+    }
+}
+
+impl Usage for Counters {
+    fn used(&self, _: &Limit, key: CounterKey, _: u64) -> u64 {
+        self.0.get(&key.0).map_or(0, |counter| counter.used)
+    }
+
+    fn known_refusal(
+        &self,
+        limit: &Limit,
+        key: CounterKey,
+        amount: u64,
+        unix_ms: u64,
+    ) -> Option<Option<u64>> {
+        if amount > limit.max {
+            return Some(None);
+        }
+        let counter = self.0.get(&key.0)?;
+        (counter.used > limit.max - amount).then(|| Some(counter.end_ms.saturating_sub(unix_ms)))
+    }
+}
+
+/// The file of a directory's counters, which no other process can use until this is dropped.
+#[derive(Debug)]
+pub(super) struct CounterFile {
+    path: PathBuf,
+    /// The length of the file as it was read.
+    bytes: usize,
+    _lock: File,
+}
+
+impl CounterFile {
+    pub(super) fn open(directory: &Path) -> io::Result<(Self, Counters)> {
+        let lock = File::open(directory).or_else(|_| {
+            files::create_private_directory(directory)?;
+            File::open(directory)
+        })?;
+        let began = Instant::now();
+        loop {
+            match lock.try_lock() {
+                Ok(()) => break,
+                Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_WAIT => {
+                    std::thread::sleep(LOCK_POLL)
+                }
+                Err(TryLockError::WouldBlock) => {
+                    return Err(io::Error::other("another process keeps them locked"));
+                }
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
+        }
+        check_version(&directory.join("counters.version"))?;
+        let path = directory.join("counters.json");
+        let (counters, bytes) = match file::regular(&path, FILE_BYTES_MAX) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (Counters::default(), 0),
+            read => {
+                let text = read?;
+                let counters = serde_json::from_slice(&text).map_err(|_| {
+                    io::Error::other("counters.json is damaged; delete it to count from zero")
+                })?;
+                (counters, text.len())
+            }
+        };
+        Ok((
+            Self {
+                path,
+                bytes,
+                _lock: lock,
+            },
+            counters,
+        ))
+    }
+
+    pub(super) fn save(self, counters: &Counters) -> io::Result<()> {
+        let mut text = serde_json::to_vec(counters)?;
+        // Replacing a file makes ext4 write it to the disk at once, which takes ten times as long as the call.
+        if (text.len()..=PAGE_BYTES).contains(&self.bytes)
+            && let Ok(file) = File::options().write(true).open(&self.path)
+        {
+            text.resize(self.bytes, b' ');
+            return files::overwrite_start(&file, &text);
+        }
+        let beside = self.path.with_extension("new");
+        fs::write(&beside, text)?;
+        fs::rename(&beside, &self.path)
+    }
+}
+
+/// Refuses counters of another format, and marks a directory that has no version yet.
+fn check_version(path: &Path) -> io::Result<()> {
+    let text = match file::regular(path, FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        read => String::from_utf8_lossy(&read?).into_owned(),
+    };
+    match text.trim().parse::<u32>() {
+        Ok(VERSION) => Ok(()),
+        Ok(newer) if newer > VERSION => Err(io::Error::other(format!(
+            "a newer Tollgate wrote them, in format {newer}; upgrade this one, or give it another --state"
+        ))),
+        // A process that is killed while it writes the file leaves it empty.
+        _ if text.is_empty() => fs::write(path, format!("{VERSION}\n")),
+        _ => Err(io::Error::other("counters.version is damaged; delete it")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_are_read_as_they_were_saved_when_the_file_grows_and_shrinks() {
+        let directory = tempfile::tempdir().unwrap();
+        for count in [1, 2, 2, 0, 1, 200, 3, 2] {
+            let counter = |key| Counter {
+                limit: key,
+                end_ms: 1,
+                used: count as u64,
+                refunded: 0,
+            };
+            let saved = Counters((0..count).map(|key| (key, counter(key))).collect());
+            let (file, _) = CounterFile::open(directory.path()).unwrap();
+            file.save(&saved).unwrap();
+            let (_, read) = CounterFile::open(directory.path()).unwrap();
+            assert_eq!(format!("{read:?}"), format!("{saved:?}"));
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Pins: which definitions of tools and prompts, and which instructions, a server is known to have (docs/src/definitions.md).
+//!
+//! Each server has one [`PinDocument`] in a [`PinStore`], which all nodes share. [`ServerPins`] is a node's copy of it. Every list
+//! that passes is observed in that copy at once, and saved apart from the request. The node whose write records a change is the
+//! one that reports it.
+
+mod comparison;
+mod document;
+mod server;
+mod store;
+
+pub use comparison::{Comparison, comparison, set_digest};
+pub use document::PinDocument;
+pub use server::{PinStanding, ServerPins};
+pub use store::PinStore;
+
+use crate::{
+    base::{clock, metrics::Metrics, tasks::spawn, view::ActiveView},
+    lock,
+};
+use dashmap::DashMap;
+use document::Sighting;
+use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+use tokio::time::{sleep, timeout};
+
+const LOG: &str = "daemon::pins";
+
+/// For how long a node enforces its copy without asking the store whether it is the newest.
+const CONFIRMED_FOR: Duration = Duration::from_millis(500);
+/// How long a request waits for that answer before it goes on with the copy.
+const CONFIRM_WAIT: Duration = Duration::from_secs(2);
+/// How often a node asks for the changes of all servers, and repeats a write that has failed.
+const POLL: Duration = Duration::from_secs(2);
+const SAVES_MAX: usize = 30;
+
+/// Tells people of the definitions of a server that have changed, by their kinds and names.
+pub type Reporter = Box<dyn Fn(&ServerName, &[(DefinitionKind, String)]) + Send + Sync>;
+
+pub struct Pins {
+    pub store: PinStore,
+    pub reporter: OnceLock<Reporter>,
+    servers: DashMap<ServerName, Arc<ServerPins>>,
+    hasher: RandomState,
+}
+
+impl std::fmt::Debug for Pins {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Pins")
+    }
+}
+
+impl Pins {
+    pub fn new(store: PinStore) -> Self {
+        Self {
+            store,
+            reporter: OnceLock::new(),
+            servers: DashMap::new(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    pub fn of(&self, server: &ServerName) -> Arc<ServerPins> {
+        let known = self.servers.get(server).map(|pins| pins.clone());
+        known.unwrap_or_else(|| self.servers.entry(server.clone()).or_default().clone())
+    }
+
+    /// Notes the definitions in a result that has passed the scanner. `reader` is given if its calls are judged by them.
+    pub fn observe(
+        self: &Arc<Self>,
+        server: &ServerName,
+        kind: DefinitionKind,
+        result: &[u8],
+        reader: Option<String>,
+    ) {
+        let pins = self.of(server);
+        let is_new = lock(&pins.0).is_new_result(self.hasher.hash_one((kind, result)));
+        let sighting = (is_new || reader.is_some())
+            .then(|| Sighting::of(kind, Value::new(result), clock::now().unix_ms));
+        let mut known = lock(&pins.0);
+        if let Some(sighting) = sighting {
+            known.observe(sighting, reader);
+        }
+        if !known.unsaved.is_empty() && !std::mem::replace(&mut known.is_saving, true) {
+            spawn(self.clone().save(server.clone(), pins.clone()));
+        }
+    }
+
+    async fn save(self: Arc<Self>, server: ServerName, pins: Arc<ServerPins>) {
+        let mut failures = 0;
+        loop {
+            let sightings = {
+                let mut known = lock(&pins.0);
+                known.is_saving = !known.unsaved.is_empty() && failures < SAVES_MAX;
+                if !known.is_saving {
+                    return;
+                }
+                known.unsaved.clone()
+            };
+            let count = sightings.len();
+            let observe = move |document: &mut PinDocument| {
+                let of_each = sightings.iter().flat_map(|sighting| {
+                    document
+                        .observe(sighting)
+                        .into_iter()
+                        .map(|name| (sighting.kind, name))
+                });
+                of_each.collect::<Vec<_>>()
+            };
+            match self.store.update(&server, observe).await {
+                Ok(((document, version), changed)) => {
+                    let mut known = lock(&pins.0);
+                    known.unsaved.drain(..count);
+                    known.adopt(document, version);
+                    let is_reported = !changed.is_empty() && known.may_report();
+                    drop(known);
+                    self.reporter
+                        .get()
+                        .filter(|_| is_reported)
+                        .into_iter()
+                        .for_each(|report| report(&server, &changed));
+                }
+                Err(why) => {
+                    failures += 1;
+                    if failures == SAVES_MAX {
+                        tracing::warn!(target: LOG, %server, "its definitions cannot be compared with its pins: {why}");
+                    }
+                    sleep(POLL).await;
+                }
+            }
+        }
+    }
+
+    /// Whether the node's copy can be enforced without a question to the store.
+    pub fn is_confirmed(&self, server: &ServerName) -> bool {
+        lock(&self.of(server).0)
+            .confirmed
+            .is_some_and(|at| at.elapsed() < CONFIRMED_FOR)
+    }
+
+    /// Brings the node's copy up to date. If that fails, the copy stays as it is.
+    pub async fn confirm(&self, server: &ServerName) -> Result<(), String> {
+        let pins = self.of(server);
+        let confirming = async {
+            let version = self.store.version(server).await?;
+            if !pins.is_read() || lock(&pins.0).version != version {
+                let (document, version) = self.store.read(server).await?;
+                lock(&pins.0).adopt(document, version);
+            }
+            Ok(())
+        };
+        let confirmed = match pins.is_read() {
+            true => timeout(CONFIRM_WAIT, confirming)
+                .await
+                .unwrap_or_else(|_| Err("no answer came in time".to_owned())),
+            false => confirming.await,
+        };
+        // After a failure too, so that not every request waits for a leader that is gone.
+        let at = pins.is_read().then(Instant::now);
+        lock(&pins.0).confirmed = at;
+        confirmed
+    }
+
+    /// Accepts the changes with these digests. Returns those of them that the server has not shown.
+    pub async fn accept(
+        &self,
+        server: &ServerName,
+        digests: Vec<String>,
+    ) -> Result<Vec<String>, String> {
+        let accept = move |document: &mut PinDocument| {
+            let mut changed = document.clone();
+            let unknown = changed.accept(&digests);
+            if unknown.is_empty() {
+                *document = changed;
+            }
+            unknown
+        };
+        let ((document, version), unknown) = self.store.update(server, accept).await?;
+        lock(&self.of(server).0).adopt(document, version);
+        Ok(unknown)
+    }
+
+    /// How many definitions of a server wait to be accepted, as this node has heard last.
+    pub fn count_changed(&self, server: &ServerName) -> usize {
+        self.servers
+            .get(server)
+            .map_or(0, |pins| lock(&pins.0).changed)
+    }
+
+    pub fn sweep(&self, has_server: impl Fn(&ServerName) -> bool) {
+        self.servers.retain(|server, pins| {
+            lock(&pins.0).sweep();
+            has_server(server)
+        });
+    }
+
+    /// Follows what other nodes record and operators accept, until it is dropped.
+    pub async fn follow(self: Arc<Self>, views: Arc<ActiveView>, metrics: Arc<Metrics>) {
+        loop {
+            sleep(POLL).await;
+            let (Some(view), Ok(heads)) = (views.load(), self.store.heads().await) else {
+                continue;
+            };
+            for server in view.servers.values() {
+                let Some((version, changed)) = heads.get(&*server.name) else {
+                    continue;
+                };
+                let pins = self.of(&server.name);
+                if pins.is_read() && lock(&pins.0).version != *version {
+                    let _ = self.confirm(&server.name).await;
+                } else {
+                    lock(&pins.0).changed = *changed;
+                }
+                metrics.definitions_changed(
+                    &server.name,
+                    if server.rules.is_pinned() {
+                        *changed
+                    } else {
+                        0
+                    },
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! What one node knows of one server's pins.
+
+use super::document::{BYTES_MAX, Definition, PinDocument, Sighting};
+use crate::{base::clock, lock};
+use proto::{mcp::DefinitionKind, replies::AcceptedDefinitions};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Mutex,
+    time::{Duration, Instant},
+};
+
+/// For how long a caller's calls are judged by the list that passed last, if no node reports a change meanwhile.
+const LIST_LIFE: Duration = Duration::from_secs(60);
+/// Most results that are recognised by their hash.
+const RESULTS_MAX: usize = 256;
+/// Most reports of one server in an hour.
+const REPORTS_MAX: usize = 10;
+const HOUR: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Default)]
+pub struct ServerPins(pub(super) Mutex<KnownPins>);
+
+#[derive(Debug, Default)]
+pub(super) struct KnownPins {
+    /// The stored document with the sightings that are not stored yet. `None`: it has not been read.
+    pub document: Option<PinDocument>,
+    pub version: u64,
+    /// When the store last had this version.
+    pub confirmed: Option<Instant>,
+    pub unsaved: Vec<Sighting>,
+    pub is_saving: bool,
+    /// How many definitions have changed, as the store said last.
+    pub changed: usize,
+    /// Hashes of the results that were observed under this version.
+    results: HashSet<u64>,
+    /// By reader. Only `enforce` keeps these.
+    lists: HashMap<(String, DefinitionKind), ReadersList>,
+    reports: Vec<Instant>,
+    /// When the server last said that its lists have changed.
+    outdated: Option<Instant>,
+}
+
+/// The forms that a server has listed to one reader.
+#[derive(Debug)]
+struct ReadersList {
+    /// A name that one page has twice has both digests.
+    digests: HashMap<String, Vec<String>>,
+    is_whole: bool,
+    listed: Instant,
+    /// See [`PinDocument::changes_seen`].
+    changes_seen: u64,
+}
+
+/// What pins say about a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PinStanding {
+    Accepted,
+    Changed,
+    /// The server's list lacks it.
+    Unlisted,
+    /// The node has no list of this reader that is recent enough.
+    Unknown,
+}
+
+impl KnownPins {
+    /// Whether this result is new to the node. It is not the next time.
+    pub(super) fn is_new_result(&mut self, hash: u64) -> bool {
+        if self.results.len() == RESULTS_MAX {
+            self.results.clear();
+        }
+        self.results.insert(hash)
+    }
+
+    /// Takes a sighting into the node's document, and keeps it for the store if it may change that one.
+    pub(super) fn observe(&mut self, sighting: Sighting, reader: Option<String>) {
+        let is_news = self.document.as_mut().is_none_or(|document| {
+            let before = document.clone();
+            document.observe(&sighting);
+            *document != before
+        });
+        if let Some(reader) = reader {
+            self.note_list(reader, &sighting);
+        }
+        let is_kept = |kept: &Sighting| {
+            (kept.kind, &kept.definitions) == (sighting.kind, &sighting.definitions)
+        };
+        let has_room = self.unsaved.iter().map(Sighting::bytes).sum::<usize>() < BYTES_MAX;
+        if is_news && has_room && !self.unsaved.last().is_some_and(is_kept) {
+            self.unsaved.push(sighting);
+        }
+    }
+
+    fn note_list(&mut self, reader: String, sighting: &Sighting) {
+        let changes_seen = self
+            .document
+            .as_ref()
+            .map_or(0, |document| document.changes_seen);
+        let key = (reader, sighting.kind);
+        // The pages of one list follow each other.
+        let earlier = self
+            .lists
+            .remove(&key)
+            .filter(|list| !list.is_whole && list.listed.elapsed() < LIST_LIFE);
+        let (mut digests, listed) = earlier.map_or_else(
+            || (HashMap::new(), Instant::now()),
+            |list| (list.digests, list.listed),
+        );
+        sighting
+            .definitions
+            .iter()
+            .for_each(|definition| drop(digests.remove(&definition.name)));
+        for Definition { name, digest, .. } in &sighting.definitions {
+            digests
+                .entry(name.clone())
+                .or_default()
+                .push(digest.clone());
+        }
+        self.lists.insert(
+            key,
+            ReadersList {
+                digests,
+                is_whole: sighting.is_last_page,
+                listed,
+                changes_seen,
+            },
+        );
+    }
+
+    /// Takes the document that the store has now.
+    pub(super) fn adopt(&mut self, mut document: PinDocument, version: u64) {
+        self.changed = document.count_changed();
+        self.unsaved
+            .iter()
+            .for_each(|sighting| drop(document.observe(sighting)));
+        if version != self.version {
+            self.results.clear();
+        }
+        (self.document, self.version) = (Some(document), version);
+    }
+
+    /// Whether another report fits into this hour.
+    pub(super) fn may_report(&mut self) -> bool {
+        self.reports.retain(|at| at.elapsed() < HOUR);
+        let has_room = self.reports.len() < REPORTS_MAX;
+        self.reports.extend(has_room.then(Instant::now));
+        has_room
+    }
+
+    pub(super) fn sweep(&mut self) {
+        self.lists
+            .retain(|_, list| list.listed.elapsed() < LIST_LIFE);
+    }
+}
+
+impl ServerPins {
+    /// `has_listed`: the gateway has requested the whole list for this very call, so that list counts whatever has happened since.
+    pub fn standing(
+        &self,
+        reader: String,
+        kind: DefinitionKind,
+        name: &str,
+        has_listed: bool,
+    ) -> PinStanding {
+        let known = lock(&self.0);
+        let (Some(document), Some(list)) = (&known.document, known.lists.get(&(reader, kind)))
+        else {
+            return PinStanding::Unknown;
+        };
+        let is_recent = list.listed.elapsed() < LIST_LIFE
+            && list.changes_seen == document.changes_seen
+            && known.outdated < Some(list.listed);
+        let is_accepted =
+            |digest: &String| document.accepts(kind, name, digest, clock::now().unix_ms);
+        match list.digests.get(name) {
+            _ if !is_recent && !has_listed => PinStanding::Unknown,
+            Some(digests) if digests.iter().all(is_accepted) => PinStanding::Accepted,
+            // The server may have taken the change back.
+            Some(_) | None if !has_listed && list.listed.elapsed() > Duration::from_secs(1) => {
+                PinStanding::Unknown
+            }
+            Some(_) => PinStanding::Changed,
+            None if has_listed => PinStanding::Unlisted,
+            None => PinStanding::Unknown,
+        }
+    }
+
+    /// Makes the next call of each reader list first.
+    pub fn outdate_lists(&self) {
+        lock(&self.0).outdated = Some(Instant::now());
+    }
+
+    /// Changes whenever definitions may have left the lists or come back.
+    pub fn revision(&self) -> u64 {
+        lock(&self.0)
+            .document
+            .as_ref()
+            .map_or(0, |document| document.acceptances)
+    }
+
+    pub fn is_read(&self) -> bool {
+        lock(&self.0).document.is_some()
+    }
+}
+
+impl AcceptedDefinitions for ServerPins {
+    fn accepts(&self, kind: DefinitionKind, name: &str, definition: &[u8]) -> bool {
+        let digest = Definition::new(name, definition).digest;
+        let known = lock(&self.0);
+        known
+            .document
+            .as_ref()
+            .is_some_and(|document| document.accepts(kind, name, &digest, clock::now().unix_ms))
+    }
+}
