@@ -6,6 +6,9 @@ use std::{env, path::Path, process::Command};
 
 /// The version with its commit, as in `0.1.0 (597c760d1e)`. `TOLLGATE_COMMIT` takes the place of git's answer; without
 /// either it is the version alone.
+///
+/// Git is asked only when this crate is built without debug assertions, as in the profiles
+/// `release` and `dist`. In `dev`, `test` and `trial`, a new commit therefore relinks nothing.
 #[proc_macro]
 pub fn version(_: TokenStream) -> TokenStream {
     let named = env::var("TOLLGATE_COMMIT").ok();
@@ -30,6 +33,9 @@ pub fn version(_: TokenStream) -> TokenStream {
 
 /// What git says about the workspace. A repository that merely contains an unpacked source tree is not asked.
 fn git(arguments: &[&str]) -> Option<String> {
+    if cfg!(debug_assertions) {
+        return None;
+    }
     let caller = env::var_os("CARGO_MANIFEST_DIR")?;
     let mut git = Command::new("git");
     git.current_dir(Path::new(&caller).parent()?)
