@@ -29,6 +29,9 @@ AS_ZIGBUILD = {
     "CARGO_UNSTABLE_TARGET_APPLIES_TO_HOST": "true",
     "CARGO_TARGET_APPLIES_TO_HOST": "false",
 }
+# .cargo/config.toml turns AWS-LC's jitter entropy off. A value that is no boolean restores its
+# default, which is on wherever it compiles. "0" would break a build for macOS without Apple's SDK.
+WITH_JITTER = {"AWS_LC_SYS_NO_JITTER_ENTROPY": "auto"}
 COMPLETIONS = {
     "bash": "share/bash-completion/completions/tollgate",
     "fish": "share/fish/vendor_completions.d/tollgate.fish",
@@ -57,14 +60,15 @@ def tools() -> Path:
 
 def trained_profile(release: Release) -> Path:
     """Counts which code calls run through. The profile names functions by hashes that hold for this machine's target only."""
-    printed = run(sys.executable, ROOT / "benches/pgo", "--profile-only", env={"TOLLGATE_COMMIT": release.commit, **AS_ZIGBUILD})
+    env = {"TOLLGATE_COMMIT": release.commit, **AS_ZIGBUILD, **WITH_JITTER}
+    printed = run(sys.executable, ROOT / "benches/pgo", "--profile-only", env=env)
     return Path(printed.splitlines()[-1])
 
 
 def binaries(target: Target, profile: str, release: Release, guide: Path | None = None) -> Path:
     """Builds the programs, guided by a profile of calls if there is one, and returns their folder."""
     triple = f"{target.triple}.{GLIBC[0]}.{GLIBC[1]}" if target.is_linux else target.triple
-    env = {"PATH": f"{tools()}:{os.environ['PATH']}", "TOLLGATE_COMMIT": release.commit}
+    env = {"PATH": f"{tools()}:{os.environ['PATH']}", "TOLLGATE_COMMIT": release.commit, **WITH_JITTER}
     if guide:
         env["RUSTFLAGS"] = f"{os.environ.get('RUSTFLAGS', '')} -Cprofile-use={guide}".strip()
     run("cargo-zigbuild", "zigbuild", "--profile", profile, "--locked", *CRATES, "--bins", "--target", triple, env=env)
@@ -77,7 +81,7 @@ def binaries(target: Target, profile: str, release: Release, guide: Path | None 
 
 def check_guided(program: Path, guide: Path) -> None:
     """The compiler says nothing when a profile knows none of the gateway's functions."""
-    built, profiled = (set(re.findall(rb"_ZN6daemon7gateway\w+?17h[0-9a-f]{16}E", path.read_bytes())) for path in (program, guide))
+    built, profiled = (set(re.findall(rb"_ZN10data_plane7gateway\w+?17h[0-9a-f]{16}E", path.read_bytes())) for path in (program, guide))
     if not built & profiled:
         raise Failure("the profile does not fit this build, which is therefore not profile-guided: --no-pgo makes a plain one")
 
