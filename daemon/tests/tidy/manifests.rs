@@ -1,10 +1,7 @@
-//! The workspace's layout, its manifests and what it depends on.
+//! The rules for the workspace's layout and manifests that `deny.toml` cannot express.
 
 use super::{files, files_ending, none, read, root};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    process::Command,
-};
+use std::{collections::BTreeSet, process::Command};
 
 /// Folders at the top. The layout is fixed: a new thing finds its room in one of these.
 const FOLDERS: &[&str] = &[
@@ -14,12 +11,29 @@ const FOLDERS: &[&str] = &[
 /// Files at the top.
 const FILES: &[&str] = &[
     "CHANGELOG.md",
+    "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
     "NOTICE",
     "README.md",
     "clippy.toml",
+    "deny.toml",
+];
+
+/// The folders of the crates. `deny.toml` says which of them may depend on which.
+const CRATES: &[&str] = &[
+    "benches",
+    "cluster",
+    "cluster/platform",
+    "daemon",
+    "daemon/commit",
+    "daemon/core",
+    "daemon/tests/support",
+    "loadtest",
+    "loadtest/server",
+    "proto",
+    "proto/fuzz",
 ];
 
 /// Nothing of `proto` may bring sockets, clocks, dice or an executor with it.
@@ -107,56 +121,32 @@ fn the_top_level_is_fixed() {
             problems.push(format!("{name} is missing"));
         }
     }
+    for manifest in crates() {
+        if !CRATES.contains(&manifest.trim_end_matches("/Cargo.toml")) {
+            problems.push(format!(
+                "{manifest}: not a crate of the map in architecture.md"
+            ));
+        }
+    }
     none(problems);
 }
 
 #[test]
 fn proto_brings_no_io_no_clock_and_no_dice() {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args([
-            "tree",
-            "--offline",
-            "-p",
-            "tollgate-proto",
-            "-e",
-            "normal",
-            "--prefix",
-            "none",
-            "--format",
-            "{p}",
-        ])
-        .current_dir(root())
-        .output()
-        .unwrap();
-    let tree = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success(),
-        "cargo tree: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let tree = tree("tollgate-proto", &[]);
     let names: BTreeSet<&str> = tree
-        .lines()
+        .iter()
         .filter_map(|line| line.split(' ').next())
         .collect();
     assert!(
         names.contains("tollgate-proto") && names.contains("serde"),
-        "{tree}"
+        "{tree:#?}"
     );
     let found: Vec<_> = NOT_IN_PROTO
         .iter()
         .filter(|name| names.contains(**name))
         .collect();
     assert!(found.is_empty(), "tollgate-proto depends on {found:?}");
-    let own: Vec<_> = names
-        .iter()
-        .filter(|name| name.starts_with("tollgate-"))
-        .collect();
-    assert_eq!(
-        own,
-        [&"tollgate-proto"],
-        "proto imports no other crate of the workspace"
-    );
 }
 
 /// Every package below one, with the features that are on in a plain build of it.
@@ -181,13 +171,13 @@ fn tree(package: &str, more: &[&str]) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// Packages of a tree that have planted faults, or a ledger that forgets.
+/// Packages of a tree that have planted faults, a ledger that forgets, or a clock for tests.
 fn faulty(tree: &[String]) -> Vec<&String> {
     let has_faults = |line: &&String| {
         let features = line.split_once('[').map_or("", |(_, features)| features);
         features
             .split([',', ']'])
-            .any(|name| matches!(name, "faults" | "memory"))
+            .any(|name| matches!(name, "faults" | "memory" | "testing"))
     };
     tree.iter().filter(has_faults).collect()
 }
@@ -201,75 +191,15 @@ fn the_shipped_binaries_have_no_planted_faults_and_no_ledger_that_forgets() {
             "{tree:#?}"
         );
         assert_eq!(faulty(&tree), Vec::<&String>::new(), "{package}");
+        // `deny.toml` cannot admit a crate as a dev-dependency only.
+        for name in ["tollgate-loadtest", "tollgate-test-support"] {
+            let is_linked = tree[1..].iter().any(|line| line.starts_with(name));
+            assert!(!is_linked, "{package} depends on {name}");
+        }
     }
     // And it would be seen if they had.
     let with = tree("tollgate-cluster", &["--features", "faults"]);
     assert!(faulty(&with).len() >= 2, "{with:#?}");
-}
-
-#[test]
-fn crates_depend_on_one_another_only_as_drawn() {
-    let drawn = BTreeMap::from([
-        ("proto/Cargo.toml", vec![]),
-        ("proto/fuzz/Cargo.toml", vec!["proto"]),
-        ("daemon/commit/Cargo.toml", vec![]),
-        ("cluster/Cargo.toml", vec!["proto"]),
-        ("loadtest/server/Cargo.toml", vec!["proto"]),
-        ("loadtest/Cargo.toml", vec!["proto", "test-server"]),
-        ("daemon/core/Cargo.toml", vec!["cluster", "proto"]),
-        (
-            "daemon/Cargo.toml",
-            vec!["data-plane", "cluster", "proto", "test-server"],
-        ),
-        (
-            "benches/Cargo.toml",
-            vec!["cluster", "daemon", "proto", "test-server"],
-        ),
-    ]);
-    let mut problems = Vec::new();
-    for manifest in crates() {
-        let Some(may) = drawn.get(&*manifest) else {
-            problems.push(format!(
-                "{manifest}: not a crate of the map in architecture.md"
-            ));
-            continue;
-        };
-        for (table, name, _) in dependencies(&manifest) {
-            // The tidy tests list the load tester's flags beside the gateway's.
-            let is_for_tidy = table == "dev-dependencies" && name == "loadtest";
-            if [
-                "proto",
-                "cluster",
-                "daemon",
-                "data-plane",
-                "loadtest",
-                "test-server",
-            ]
-            .contains(&&*name)
-                && !(is_for_tidy && manifest == "daemon/Cargo.toml")
-                && !may.contains(&&*name)
-            {
-                problems.push(format!("{manifest}: must not depend on `{name}`"));
-            }
-        }
-    }
-    none(problems);
-}
-
-#[test]
-fn consensus_transport_and_codec_are_dependencies_of_cluster_alone() {
-    let mut problems = Vec::new();
-    for manifest in crates()
-        .iter()
-        .filter(|manifest| *manifest != "cluster/Cargo.toml")
-    {
-        for (_, name, _) in dependencies(manifest) {
-            if ["raft", "raft-engine", "quinn", "bincode"].contains(&&*name) {
-                problems.push(format!("{manifest}: `{name}` belongs to cluster/"));
-            }
-        }
-    }
-    none(problems);
 }
 
 #[test]
@@ -292,8 +222,9 @@ fn every_crate_follows_the_lints_and_versions_of_the_workspace() {
 
 #[test]
 fn every_dependency_is_used() {
+    // cargo-deny overlooks an unused entry of the root manifest if a library needs the same crate.
+    let mut unused = shared();
     let mut problems = Vec::new();
-    let mut wanted = BTreeSet::new();
     for manifest in crates() {
         let folder = manifest.trim_end_matches("Cargo.toml");
         // A crate in a folder of this one has its own manifest.
@@ -316,11 +247,12 @@ fn every_dependency_is_used() {
             }) {
                 problems.push(format!("{manifest}: `{name}` is not used"));
             }
-            wanted.insert(name);
+            unused.remove(&name);
         }
     }
-    let unused = shared().into_iter().filter(|name| !wanted.contains(name));
-    problems.extend(unused.map(|name| format!("Cargo.toml: no crate wants `{name}`")));
+    for name in unused {
+        problems.push(format!("Cargo.toml: no crate wants `{name}`"));
+    }
     none(problems);
 }
 
@@ -350,7 +282,7 @@ fn every_direct_dependency_is_explained() {
 fn packages_come_from_the_public_registries() {
     let mut problems = Vec::new();
     let mut told = |path: &str, line: &str| {
-        // Cargo names the public index by its repository; the other clients' locks are not kept here.
+        // Cargo names the public index by its repository; other locks name no address.
         let public = ["registry+https://github.com/rust-lang/"];
         let source = line.contains("source = ")
             || line.contains("\"resolved\":")
@@ -378,7 +310,10 @@ fn no_file_names_a_path_of_the_machine_it_was_written_on() {
         concat!("/ro", "ot/"),
     ];
     let mut problems = Vec::new();
-    for path in files("").into_iter().chain(files(".ci")) {
+    for path in ["", ".cargo", ".ci", ".config", ".github"]
+        .into_iter()
+        .flat_map(files)
+    {
         let Ok(text) = std::fs::read_to_string(root().join(&path)) else {
             continue;
         };
