@@ -28,14 +28,28 @@ finish() {
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# A check that cannot run is a failure under CI, and a loud line elsewhere.
+# A check that cannot run fails, with a status by which .ci/long tells it from other failures.
+unavailable=69
 cannot_run() {
-  if [[ -n ${CI:-} ]]; then
-    printf 'FAILED: %s\n' "$*" >&2
-    exit 1
-  fi
-  printf '\n!!!! SKIPPED: %s\n\n' "$*" >&2
+  printf 'FAILED: %s\n' "$*" >&2
+  exit "$unavailable"
 }
+
+# Runs a program of conda-forge in the given version. Without micromamba, the one on the path serves.
+pinned() {
+  local name=$1 version=$2 folder=$PWD/target/lint/$1-$2
+  if [[ ! -x $folder/bin/$name ]] && have micromamba; then
+    micromamba create --yes --quiet --prefix "$folder" --override-channels --channel conda-forge "$name=$version"
+  fi
+  local PATH=$folder/bin:$PATH
+  have "$name" || cannot_run "$name is missing: install its version $version, or micromamba"
+  "$name" "${@:3}"
+}
+
+deny() { pinned cargo-deny 0.19.0 --workspace --locked check --allow unused-wrapper "$@"; }
+
+# These targets have `test = false`, so Cargo leaves them out even of --all-targets.
+further_tests=(peers system slow)
 
 # Installs what the tests and the checks need, from Debian's packages.
 install_tools() {
@@ -59,6 +73,7 @@ install_tools() {
     have "$component" || missing+=("$component")
   done
   if ((${#missing[@]})); then
+    have apt-get || cannot_run "install what these Debian packages provide: ${missing[*]}"
     ((EUID == 0)) || sudo=(sudo)
     "${sudo[@]}" apt-get update
     # Packages of servers start them; RUNLEVEL tells Debian's scripts not to.
@@ -83,6 +98,10 @@ lints() {
   cargo fmt --all --check
   step 'lints of scripts'
   .ci/scripts
+  step 'actionlint and cargo deny'
+  pinned actionlint 1.7.12
+  deny bans licenses sources
   step 'cargo clippy'
   cargo clippy --workspace --all-targets -- -D warnings
+  cargo clippy --workspace "${further_tests[@]/#/--test=}" -- -D warnings
 }

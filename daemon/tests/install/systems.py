@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
@@ -93,6 +94,16 @@ def macos(trial):
         assert len(programs) == 2
         for program in programs:
             assert b"/usr/lib/libSystem.B.dylib" in archive.extractfile(program).read(1 << 16)
+
+
+def macos_tests(_trial):
+    """Checks what `cargo test --workspace` compiles on a Mac. zig compiles the libraries' C code."""
+    triple = "aarch64-apple-darwin"
+    env = cross_environment(triple)
+    tools = run(sys.executable, "-c", "from packaging import build; print(build.tools())", cwd=ROOT / "config").strip()
+    env["PATH"] = f"{tools}:{env.get('PATH', os.environ['PATH'])}"
+    selection = ["--locked", "--workspace", "--lib", "--bins", "--tests", "--examples", "--target", triple]
+    run("cargo-zigbuild", "check", "--keep-going", *selection, env=env)
 
 
 def portable(_trial):
