@@ -32,6 +32,9 @@ def read(folders=()):
                 raise Failed(f"{path}: {error}") from error
             if wrong := (NEEDED - adapter.keys()) | (adapter.keys() - KNOWN):
                 raise Failed(f"{path}: missing or unknown: {', '.join(sorted(wrong))}")
+            for name in ("package.json", "requirements.txt"):
+                if (manifest := path.with_suffix("") / name).is_file():
+                    adapter["manifest"] = manifest
             found[adapter["name"]] = adapter
     return found
 
@@ -58,7 +61,9 @@ def starts_command(adapter):
 def install(adapter):
     """Installs its package into a folder of its own."""
     home = _home(adapter)
-    if "pip" in adapter:
+    if "manifest" in adapter:
+        steps = [[ROOT / "daemon/tests/peers/install", adapter["manifest"], home]]
+    elif "pip" in adapter:
         steps = [[sys.executable, "-m", "venv", home],
                  [home / "bin" / "pip", "install", "--quiet", "--disable-pip-version-check", adapter["pip"]]]
     elif "npm" in adapter:

@@ -16,8 +16,8 @@ from stage import (
     OWN_PATH,
     Agent,
     Case,
+    Failed,
     Route,
-    Skipped,
     Stage,
     Target,
     case_at,
@@ -89,7 +89,7 @@ def next_client(stage: Stage, route: Route) -> None:
 
 def own_users(stage: Stage) -> None:
     if os.geteuid() != 0:
-        raise Skipped("only root can give commands users of their own")
+        raise Failed("only root can give commands users of their own")
     program, *arguments = peers.playwright(stage.folder, "--isolated")
     url = stage.gateway({name: {"command": program, "args": arguments} for name in ("first", "second")})
     expect_separate_logins(stage, LEGACY, Target(f"{url}/first"), Target(f"{url}/second"))

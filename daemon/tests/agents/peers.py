@@ -16,12 +16,12 @@ PYTHON_MCP1, PYTHON_MCP2 = (str(TARGET / name / "bin/python") for name in ("mcp1
 def install() -> None:
     def with_uv(folder: Path, manifest: Path) -> None:
         world.run("python3", "-m", "venv", "--without-pip", folder)
-        world.run(TARGET / "uv/bin/uv", "pip", "install", "--quiet", "--python", folder / "bin/python", "-r", manifest)
+        world.run(TARGET / "uv/bin/uv", "pip", "install", "--quiet", "--no-deps", "--python", folder / "bin/python", "-r", manifest)
 
-    world.provide(TARGET / "uv", HERE / "requirements-uv.txt", world.python)
+    world.provide(TARGET / "uv", HERE / "requirements-uv.txt", world.packages)
     for name in ("mcp1", "mcp2"):
         world.provide(TARGET / name, HERE / f"requirements-{name}.txt", with_uv)
-    world.provide(TARGET / "node", HERE / "package.json", world.node)
+    world.provide(TARGET / "node", HERE / "package.json", world.packages)
 
 
 def npm_server(name: str, *arguments: str) -> list[str]:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import peers
-from stage import Case, Failed, Skipped, Stage, Target, expect
+from stage import Case, Failed, Stage, Target, expect
 
 CLIENT = "TypeScript SDK 1"
 # `proxy: env` leaves out localhost, so the server has another name, which nss_wrapper resolves to loopback.
@@ -23,7 +23,7 @@ class Network:
     def __init__(self, stage: Stage) -> None:
         library = next(Path("/usr/lib").glob("*/libnss_wrapper.so"), None)
         if not library:
-            raise Skipped("Debian's libnss-wrapper is missing")
+            raise Failed("Debian's libnss-wrapper is missing")
         (stage.folder / "hosts").write_text(f"127.0.0.1 {HOST}\n")
         self.resolver = {"LD_PRELOAD": str(library), "NSS_WRAPPER_HOSTS": str(stage.folder / "hosts")}
         self.stage, self.password = stage, secrets.token_hex(12)

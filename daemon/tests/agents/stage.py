@@ -32,10 +32,6 @@ class Failed(Exception):
     """Says what a case expected, and what it saw."""
 
 
-class Skipped(Exception):
-    """Says what a case needs to run."""
-
-
 def expect(part: str, text: str, what: str) -> None:
     if part not in text:
         raise Failed(f"{what}: expected {part!r} in {text[:500]!r}")

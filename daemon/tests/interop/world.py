@@ -26,24 +26,21 @@ def run(*command):
     return subprocess.run([str(word) for word in command], check=True, stdout=subprocess.PIPE, timeout=1_200).stdout
 
 
-def node(folder, manifest):
-    shutil.copy(manifest, folder)
-    run("npm", "install", "--no-audit", "--no-fund", "--no-package-lock", "--loglevel=error", "--prefix", folder)
-
-
-def python(folder, manifest):
-    run("python3", "-m", "venv", folder)
-    run(folder / "bin/pip", "install", "--quiet", "-r", manifest)
+def packages(folder: Path, manifest: Path) -> None:
+    run(HERE.parent / "peers/install", manifest, folder)
 
 
 def provide(folder, manifest, make):
-    """Fills the folder anew unless it was made from this manifest."""
-    if not (folder / "installed").exists() or (folder / "installed").read_text() != manifest.read_text():
+    """Fills the folder anew unless it was made from this manifest and its lock."""
+    wanted = manifest.read_text()
+    if manifest.name == "package.json":
+        wanted += manifest.with_name("package-lock.json").read_text()
+    if not (folder / "installed").exists() or (folder / "installed").read_text() != wanted:
         print(f"installing {folder}", flush=True)
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         make(folder, manifest)
-        shutil.copy(manifest, folder / "installed")
+        (folder / "installed").write_text(wanted)
 
 
 def install():
@@ -54,8 +51,8 @@ def install():
             name = next(name for name in package.getnames() if name.endswith("mcp_everything_server/server.py"))
             (folder / "example.py").write_bytes(package.extractfile(name).read())
 
-    for name, manifest, make in (("node", "package.json", node), ("python", "requirements.txt", python),
-                                 ("example", "requirements.txt", example), ("flux", "../peers/requirements.txt", python)):
+    for name, manifest, make in (("node", "package.json", packages), ("python", "requirements.txt", packages),
+                                 ("example", "requirements.txt", example), ("flux", "../peers/requirements.txt", packages)):
         provide(TARGET / name, HERE / manifest, make)
 
 

@@ -10,7 +10,7 @@ PEERS = HERE.parent / "peers"
 
 
 def npm_folder() -> Path:
-    return peers.provide("oauth-node", HERE / "package.json", world.node)
+    return peers.provide("oauth-node", HERE / "package.json", world.packages)
 
 
 def node() -> Path:

@@ -23,8 +23,8 @@ WAIT_SECONDS_MAX = 180
 def vault_folder():
     def create(folder, manifest):
         if not shutil.which("micromamba"):
-            print("SKIPPED: these checks need micromamba to install Vault")
-            sys.exit(1 if os.environ.get("CI") else 0)
+            print("FAILED: these checks need micromamba to install Vault", file=sys.stderr)
+            sys.exit(os.EX_UNAVAILABLE)
         world.run("micromamba", "create", "--yes", "--quiet", "-c", "conda-forge", "-p", folder / "env", "--file", manifest)
 
     return peers.provide("vault", HERE / "conda.txt", create) / "env/bin"

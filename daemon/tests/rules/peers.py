@@ -19,7 +19,7 @@ def provide(name: str, manifest: Path, make: Callable[[Path, Path], None]) -> Pa
 
 
 def npm_package(name: str) -> Path:
-    provide("node", HERE / "package.json", world.node)
+    provide("node", HERE / "package.json", world.packages)
     return MODULES / name
 
 
@@ -32,9 +32,9 @@ def official_server(name: str, *arguments: str) -> list[str]:
 
 
 def with_uv(folder: Path, manifest: Path) -> None:
-    uv = provide("uv", HERE.parent / "agents/requirements-uv.txt", world.python) / "bin/uv"
+    uv = provide("uv", HERE.parent / "agents/requirements-uv.txt", world.packages) / "bin/uv"
     world.run(sys.executable, "-m", "venv", "--without-pip", folder)
-    world.run(uv, "pip", "install", "--quiet", "--python", folder / "bin/python", "-r", manifest)
+    world.run(uv, "pip", "install", "--quiet", "--no-deps", "--python", folder / "bin/python", "-r", manifest)
 
 
 def python(name: str) -> str:

@@ -56,8 +56,8 @@ def isolate(install: Callable[[], object]) -> None:
         world.run("ip", "link", "set", "lo", "up")
         return
     if subprocess.run([*UNSHARE, "true"], check=False).returncode:
-        print("SKIPPED: these checks need a network namespace, and so root")
-        sys.exit(1 if os.environ.get("CI") else 0)
+        print("FAILED: these checks need a network namespace, and so root", file=sys.stderr)
+        sys.exit(os.EX_UNAVAILABLE)
     install()
     variables = {"PATH": os.environ["PATH"], "TOLLGATE_TEST_ISOLATED": "1"}
     os.execvpe(UNSHARE[0], [*UNSHARE, sys.executable, *sys.argv], variables)
