@@ -128,13 +128,10 @@ fn compare(found: &Baseline) -> Result<(), String> {
 fn compare_with_baseline(found: &Baseline) -> Result<(), String> {
     let compared = Baseline::read()?.compare(found);
     match compared {
-        Compared::Elsewhere(why) if std::env::var_os("CI").is_some() => Err(format!(
+        Compared::Elsewhere(why) => Err(format!(
             "nothing was compared: {why}. Count the commit before the change with `-- --update`, then compare."
         )),
-        Compared::Elsewhere(why) => {
-            eprintln!("\n!!!! SKIPPED: nothing was compared: {why}.\n");
-            Ok(())
-        }
+
         Compared::Changes(lines) => {
             for line in &lines {
                 println!("{line}");

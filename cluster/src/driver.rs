@@ -32,15 +32,13 @@ use crate::{
     wire::{LogPosition, Push, Request, Response},
 };
 use members::{MemberList, WARN_NS};
+use platform::{clock, simulated::ClockBrake};
 use proto::{command::NodeId, control, time::Now};
 use raft::eraftpb::{Message, MessageType};
 use refusal::RefusalLog;
 use states::Job;
 use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::Instant,
-};
+use tokio::sync::{mpsc, oneshot};
 
 /// Most inputs of one kind that are taken before effects are performed.
 const BURST: usize = 1_024;
@@ -454,7 +452,7 @@ impl Driver {
     /// Hands leadership over, waits for the disk and closes all connections. Requests that still wait end as
     /// unreachable.
     async fn stop(mut self, inputs: &mut Inputs) {
-        let until = Instant::now() + STOP;
+        let until = clock::tokio_instant() + STOP;
         let own = Some(self.shared.info.node);
         let leader = |driver: &Self| driver.voter.as_ref().and_then(|v| v.replica.leader());
         let is_needed = self.shared.failed.borrow().is_none() && leader(&self) == own;
@@ -466,7 +464,11 @@ impl Driver {
         // Until another node leads, this one's vote may be needed.
         let is_over = |driver: &Self| leader(driver).is_some_and(|leader| Some(leader) != own);
         let mut requests = Vec::new();
-        while is_needed && !is_over(&self) && self.members.has_others() && Instant::now() < until {
+        while is_needed
+            && !is_over(&self)
+            && self.members.has_others()
+            && clock::tokio_instant() < until
+        {
             let sleep = self.sleep(self.now()).min(Duration::from_millis(10));
             let input = wait(inputs, &mut requests, sleep).await;
             let now = self.now();
@@ -490,6 +492,8 @@ impl Driver {
             voter.writer.close();
         }
         if let Some(written) = &mut inputs.written {
+            let mut brake = ClockBrake::default();
+            brake.set(true);
             // The channel closes once the thread has written everything that was queued.
             let closed = async { while written.recv().await.is_some() {} };
             let _ = tokio::time::timeout(STOP_DISK, closed).await;

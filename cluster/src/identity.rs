@@ -18,6 +18,7 @@ use crate::{
     tls::sha256,
 };
 use aws_lc_rs::rand;
+use platform::atomic_file;
 use proto::{
     command::{NodeId, Role},
     limit::HashKey,
@@ -279,7 +280,7 @@ fn write(path: &Path, value: &impl Serialize) -> Result<(), OpenError> {
         .map_err(io::Error::from)
         .map_err(disk::at(path))?;
     let head = format!("{MAGIC}{VERSION} {}\n", sha256_hex(&json));
-    disk::replace(path, &[head.as_bytes(), &json, b"\n"]).map_err(disk::at(path))
+    atomic_file::write(path, &[head.as_bytes(), &json, b"\n"].concat()).map_err(disk::at(path))
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, OpenError> {

@@ -19,6 +19,7 @@ use crate::{
     replica::{Persist, Recovered},
     snapshot_file,
 };
+use platform::atomic_file;
 use proto::{command::NodeId, limit::ledger::Bounds};
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
@@ -137,7 +138,7 @@ impl Log {
                 .map_err(full)?;
         }
         self.engine.write(&mut batch, true).map_err(full)?;
-        disk::sync_parent(&self.dir.join("any")).map_err(disk::at(&self.dir))
+        atomic_file::sync_parent(&self.dir.join("any")).map_err(disk::at(&self.dir))
     }
 
     /// Reads everything that is on disk.

@@ -23,7 +23,6 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    thread,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -89,13 +88,11 @@ pub fn open(bounds: Bounds, clock: Clock) -> io::Result<(Handle, InMemoryLedger)
     let (driver, mut requests) = mpsc::channel(REQUESTS_MAX);
     let handle = Handle::new(memory.shared.clone(), driver);
     let ledger = memory.clone();
-    thread::Builder::new()
-        .name("memory".into())
-        .spawn(move || {
-            while let Some(request) = requests.blocking_recv() {
-                ledger.handle(request);
-            }
-        })?;
+    platform::thread::spawn("memory", async move || {
+        while let Some(request) = requests.recv().await {
+            ledger.handle(request);
+        }
+    })?;
     Ok((handle, memory))
 }
 

@@ -22,8 +22,6 @@ use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use std::{
     net::UdpSocket,
     sync::{Arc, mpsc::sync_channel},
-    thread,
-    time::Duration,
 };
 use tokio::sync::mpsc;
 
@@ -52,38 +50,24 @@ pub fn open(settings: Settings) -> Result<Handle, OpenError> {
     };
     let (started, starts) = sync_channel(1);
     // Some parts of a node cannot move between threads, so the new thread makes them.
-    thread::Builder::new()
-        .name("cluster".into())
-        .spawn(move || run(settings, data, identity, |made| drop(started.send(made))))
+    let run = move || {
+        let made = make(settings, data, identity);
+        let (outcome, running) = match made {
+            Ok((handle, driver, inputs)) => (Ok(handle), Some(Box::pin(driver.run(inputs)))),
+            Err(error) => (Err(error), None),
+        };
+        let _ = started.send(outcome);
+        async {
+            if let Some(running) = running {
+                running.await;
+            }
+        }
+    };
+    platform::thread::spawn("cluster", run)
         .map_err(|error| OpenError::Unusable(format!("cannot start a thread: {error}")))?;
     starts
         .recv()
         .map_err(|_| OpenError::Unusable("the node's thread ended while it started".into()))?
-}
-
-fn run(
-    settings: Settings,
-    data: DataDir,
-    identity: Identity,
-    report: impl FnOnce(Result<Handle, OpenError>),
-) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => return report(Err(OpenError::Unusable(error.to_string()))),
-    };
-    // Sockets can only be made inside a runtime.
-    let _inside = runtime.enter();
-    match make(settings, data, identity) {
-        Ok((handle, driver, inputs)) => {
-            report(Ok(handle));
-            runtime.block_on(driver.run(inputs));
-            runtime.shutdown_timeout(Duration::from_secs(1));
-        }
-        Err(error) => report(Err(error)),
-    }
 }
 
 fn make(

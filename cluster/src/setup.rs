@@ -30,6 +30,7 @@ use crate::{
     upkeep,
     wire::Operate,
 };
+use platform::atomic_file;
 use proto::{
     command::{NodeId, Role},
     limit::ledger::Bounds,
@@ -100,7 +101,7 @@ fn certify(data: &DataDir, identity: &mut Identity, now: Now) -> Result<(), Setu
     let authority = Authority::new(identity.cluster, now.unix_ms)?;
     let own = authority.issue(identity.node, identity.role, now.unix_ms)?;
     let key = data.path(CA_KEY);
-    disk::replace(&key, &[authority.key_pem().as_bytes()]).map_err(disk::at(&key))?;
+    atomic_file::write(&key, authority.key_pem().as_bytes()).map_err(disk::at(&key))?;
     identity.tls = Some(Certificates {
         ca: cert_pem(authority.cert()),
         certificate: cert_pem(&own.cert),
@@ -208,7 +209,7 @@ pub fn forget(data_dir: &Path) -> Result<(), SetupError> {
         if kept.is_dir() {
             fs::remove_dir_all(&kept).map_err(disk::at(&kept))?;
         }
-        let moved = fs::rename(&path, &kept).and_then(|()| disk::sync_parent(&kept));
+        let moved = fs::rename(&path, &kept).and_then(|()| atomic_file::sync_parent(&kept));
         moved.map_err(disk::at(&path))?;
     }
     Ok(())
@@ -221,7 +222,7 @@ fn save_joined(
 ) -> Result<Identity, SetupError> {
     if let Some(key) = &joined.ca_key {
         let path = data.path(CA_KEY);
-        disk::replace(&path, &[key.0.as_bytes()]).map_err(disk::at(&path))?;
+        atomic_file::write(&path, key.0.as_bytes()).map_err(disk::at(&path))?;
     }
     let credentials = &joined.credentials;
     let mut identity = Identity {
@@ -262,7 +263,7 @@ pub fn restore(
     let (_, about) = snapshot_file::load_any(file, bounds).map_err(state)?;
     let first = data.path(FIRST_STATE);
     let bytes = fs::read(file).map_err(disk::at(file))?;
-    disk::replace(&first, &[&bytes]).map_err(disk::at(&first))?;
+    atomic_file::write(&first, &bytes).map_err(disk::at(&first))?;
     let mut identity = Identity::new_cluster(name, address.unwrap_or_default());
     if let Some(secret) = about.secret {
         identity.secret = secret;

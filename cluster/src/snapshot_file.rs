@@ -9,11 +9,11 @@
 //! without which its counters could not be matched to callers. Such a file is as secret as the data directory.
 
 use crate::{
-    disk,
     error::{Newer, OpenError},
     machine::{Image, Loader, Machine, MachineError, Manifest},
 };
 use aws_lc_rs::digest::{self, Context, SHA256};
+use platform::atomic_file::AtomicFile;
 use proto::limit::ledger::Bounds;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -99,10 +99,9 @@ pub fn write(dir: &Path, image: &Image) -> io::Result<PathBuf> {
 
 /// Writes a state to this path.
 pub fn write_to(path: &Path, image: &Image, info: &SnapshotInfo) -> io::Result<()> {
-    let beside = path.with_extension("new");
-    let file = disk::create(&beside)?;
+    let new = AtomicFile::create(path)?;
     let mut out = Hashed {
-        to: BufWriter::with_capacity(BUFFER_BYTES, file),
+        to: BufWriter::with_capacity(BUFFER_BYTES, &new.file),
         hash: Context::new(&SHA256),
     };
     out.write(MAGIC)?;
@@ -113,12 +112,10 @@ pub fn write_to(path: &Path, image: &Image, info: &SnapshotInfo) -> io::Result<(
         out.write(&chunk)?;
     }
     out.write(&0_u32.to_le_bytes())?;
-    let Hashed { mut to, hash } = out;
-    to.write_all(hash.finish().as_ref())?;
-    let file = to.into_inner().map_err(io::IntoInnerError::into_error)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
-    disk::sync_parent(path)
+    out.to.write_all(out.hash.clone().finish().as_ref())?;
+    out.to.flush()?;
+    drop(out);
+    new.commit()
 }
 
 /// Reads the machine that a manifest describes.
@@ -202,12 +199,12 @@ pub fn remove_old(dir: &Path, newest: u64, keep: &[u64]) -> io::Result<()> {
     Ok(())
 }
 
-struct Hashed {
-    to: BufWriter<File>,
+struct Hashed<'a> {
+    to: BufWriter<&'a File>,
     hash: Context,
 }
 
-impl Hashed {
+impl Hashed<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.hash.update(bytes);
         self.to.write_all(bytes)

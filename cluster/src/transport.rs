@@ -41,6 +41,7 @@ use crate::{
     wire::{Extra, Push, Request, Response},
 };
 use link::Link;
+use platform::clock;
 use proto::command::{NodeId, Role};
 use queue::Queue;
 use raft::eraftpb::Message;
@@ -59,7 +60,7 @@ use std::{
 use tokio::{
     runtime::Handle,
     sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, watch},
-    time::{Instant, sleep},
+    time::sleep,
 };
 
 /// Request ids are below this. The upper bits distinguish connections of the same node.
@@ -371,10 +372,10 @@ impl Transport {
             .collect::<Vec<_>>();
         links.iter().for_each(|queues| queues.drain());
         responses.iter().for_each(|queue| queue.drain());
-        let end = Instant::now() + CLOSE;
+        let end = clock::tokio_instant() + CLOSE;
         let sent =
             || links.iter().all(|q| q.is_delivered()) && responses.iter().all(|q| q.is_delivered());
-        while !sent() && Instant::now() < end {
+        while !sent() && clock::tokio_instant() < end {
             sleep(Duration::from_millis(2)).await;
         }
         write(&shared.links).clear();

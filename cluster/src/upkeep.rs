@@ -8,6 +8,7 @@ use crate::{
     join::Candidate,
     wire::{MemberStatus, Operate, Status},
 };
+use platform::clock;
 use proto::command::{NodeId, Role};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -63,7 +64,7 @@ pub(crate) async fn remove_silent_clients(handle: WeakHandle, after: Duration) {
             silent_since.clear();
             continue;
         };
-        let (before, now) = (std::mem::take(&mut silent_since), Instant::now());
+        let (before, now) = (std::mem::take(&mut silent_since), clock::tokio_instant());
         let mut gone = Vec::new();
         for member in &status.members {
             if member.role == Role::Client && !member.reachable {

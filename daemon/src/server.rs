@@ -5,9 +5,12 @@ mod leaders;
 pub mod node;
 mod observe;
 mod shutdown;
+mod signals;
 mod sockets;
 mod warnings;
 mod withdrawals;
+
+pub use signals::Signal;
 
 use crate::{
     admin, approvals,
@@ -40,6 +43,7 @@ use crate::{
 };
 use anyhow::Context;
 use cluster::handle::{Failure, Handle, Stop};
+use platform::thread::{self, Thread};
 use std::{
     net::{SocketAddr, TcpListener},
     path::PathBuf,
@@ -49,12 +53,9 @@ use std::{
         Arc, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    thread::JoinHandle,
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{
-    runtime::LocalOptions,
-    signal::unix::{SignalKind, signal},
     sync::{mpsc, oneshot, watch},
     task::LocalSet,
 };
@@ -184,6 +185,20 @@ impl Server {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
+        let serving = self.serve(signals::of_process, stop, ready);
+        let result = LocalSet::new().block_on(&runtime, Box::pin(serving));
+        runtime.shutdown_timeout(Duration::from_secs(1));
+        result
+    }
+
+    /// Does the work of [`Server::run`] on the caller's runtime, which must allow local tasks. It
+    /// calls `signals` once the gateway can obey them.
+    pub async fn serve(
+        self,
+        signals: impl FnOnce() -> std::io::Result<mpsc::Receiver<Signal>>,
+        stop: watch::Receiver<bool>,
+        ready: impl FnOnce(),
+    ) -> anyhow::Result<ExitCode> {
         let Self {
             shared,
             handle,
@@ -213,10 +228,8 @@ impl Server {
         };
         let mut keeper = ViewManager::new(targets, loaded, path);
         // Before the first connection is served: what came early waits in the sockets' queues.
-        runtime.block_on(async {
-            node::wait_for_leader(&handle).await;
-            keeper.begin().await
-        })?;
+        node::wait_for_leader(&handle).await;
+        keeper.begin().await?;
         let threads = start_workers(&shared, &connections, sockets)?;
         let running = Running {
             shared,
@@ -229,9 +242,7 @@ impl Server {
             reload_state,
             seen,
         };
-        let result = LocalSet::new().block_on(&runtime, running.govern(stop, ready));
-        runtime.shutdown_timeout(Duration::from_secs(1));
-        result
+        Box::pin(running.govern(signals()?, stop, ready)).await
     }
 }
 
@@ -239,12 +250,12 @@ fn start_workers(
     shared: &Arc<SharedState>,
     connections: &Arc<Connections>,
     sockets: Vec<Sockets>,
-) -> anyhow::Result<Vec<JoinHandle<()>>> {
+) -> anyhow::Result<Vec<Thread>> {
     let mut threads = Vec::new();
     for (index, mine) in sockets.into_iter().enumerate() {
         let (shared, connections) = (shared.clone(), connections.clone());
-        let thread = std::thread::Builder::new().name(format!("core-{index}"));
-        threads.push(thread.spawn(move || worker(shared, connections, mine))?);
+        let work = move || worker(shared, connections, mine);
+        threads.push(thread::spawn(&format!("core-{index}"), work)?);
     }
     Ok(threads)
 }
@@ -254,7 +265,7 @@ struct Running {
     shared: Arc<SharedState>,
     handle: Handle,
     connections: Arc<Connections>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<Thread>,
     settings: Settings,
     keeper: ViewManager,
     console: Arc<Console>,
@@ -266,15 +277,12 @@ struct Running {
 impl Running {
     async fn govern(
         self,
+        mut signals: mpsc::Receiver<Signal>,
         mut stop: watch::Receiver<bool>,
         ready: impl FnOnce(),
     ) -> anyhow::Result<ExitCode> {
         let shared = self.shared.clone();
-        let (mut term, mut int, mut hup) = (
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::hangup())?,
-        );
+
         let admin_listeners = admin::Listeners::open(&self.settings.admin)?;
         let note = admin::running::GatewayNote {
             config: self.keeper.path(),
@@ -324,7 +332,7 @@ impl Running {
             manager: view_requests.clone(),
             reload_state: self.reload_state.clone(),
             pages: Some(self.console.clone()),
-            started: Instant::now(),
+            started: clock::instant(),
             draining: draining.clone(),
             sessions: shared.sessions.clone(),
             catalog: shared.catalog.clone(),
@@ -374,14 +382,13 @@ impl Running {
         let mut interrupted = false;
         let failure = loop {
             tokio::select! {
-                _ = term.recv() => break None,
-                _ = int.recv() => {
-                    interrupted = true;
-                    break None;
-                }
                 _ = stop.wait_for(|stop| *stop) => break None,
                 Ok(failure) = failed.wait_for(Option::is_some) => break failure.clone(),
-                _ = hup.recv() => {
+                Some(signal) = signals.recv() => {
+                    if signal != Signal::Hangup {
+                        interrupted = signal == Signal::Interrupt;
+                        break None;
+                    }
                     shared.audit.reopen();
                     // With a full queue there is a reload waiting already, or about to.
                     let (reply, _) = oneshot::channel();
@@ -413,8 +420,9 @@ impl Running {
         };
         let ending = async {
             shutdown::drain(&shared, &self.connections, delay, patience).await;
-            let until = Instant::now() + WORKERS_END;
-            while self.threads.iter().any(|thread| !thread.is_finished()) && Instant::now() < until
+            let until = clock::instant() + WORKERS_END;
+            while self.threads.iter().any(|thread| !thread.is_finished())
+                && clock::instant() < until
             {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -442,8 +450,7 @@ impl Running {
         };
         tokio::select! {
             () = ending => {}
-            _ = term.recv() => std::process::exit(1),
-            _ = int.recv() => std::process::exit(1),
+            Some(()) = signals::next_ending(&mut signals) => std::process::exit(1),
         }
         Ok(exit_code(failure))
     }
@@ -465,42 +472,29 @@ async fn join<T>(
 }
 
 /// One runtime: accepts on its own sockets, listening on its own connections, until the shutdown ends.
-fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sockets) {
-    let runtime = match tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build_local(LocalOptions::default())
-    {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            tracing::error!(%error, "cannot start a runtime");
-            return shared.drain.advance(Phase::Ended);
+async fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sockets) {
+    let mut phase = shared.drain.subscribe();
+    let worker = Rc::new(Worker {
+        upstreams: Upstreams {
+            http: Rc::default(),
+            stdio: shared.stdio.clone(),
+            credentials: shared.credentials.clone(),
+        },
+        shared,
+    });
+    downstream::start(&worker, &connections, sockets);
+    let sweeping = async {
+        loop {
+            tokio::time::sleep(http_client::SWEEP).await;
+            worker.upstreams.http.sweep();
+            allocator::release_unused();
         }
     };
-    runtime.block_on(async move {
-        let mut phase = shared.drain.subscribe();
-        let worker = Rc::new(Worker {
-            upstreams: Upstreams {
-                http: Rc::default(),
-                stdio: shared.stdio.clone(),
-                credentials: shared.credentials.clone(),
-            },
-            shared,
-        });
-        downstream::start(&worker, &connections, sockets);
-        let sweeping = async {
-            loop {
-                tokio::time::sleep(http_client::SWEEP).await;
-                worker.upstreams.http.sweep();
-                allocator::release_unused();
-            }
-        };
-        tokio::select! {
-            () = Drain::reached(&mut phase, Phase::Ended) => {}
-            () = sweeping => {}
-        }
-        // Exchanges of connections that are cut settle when the runtime drops them.
-    });
-    drop(runtime);
+    tokio::select! {
+        () = Drain::reached(&mut phase, Phase::Ended) => {}
+        () = sweeping => {}
+    }
+    // Exchanges of connections that are cut settle when the runtime drops them.
 }
 
 fn exit_code(failure: Option<Failure>) -> ExitCode {

@@ -1,5 +1,10 @@
 //! A load tester for MCP endpoints, and a test of whether their limits are exact. A run writes a [`result::Document`].
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the load tester measures real time"
+)]
+
 mod check;
 pub mod cli;
 pub mod compare;

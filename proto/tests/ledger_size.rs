@@ -1,5 +1,7 @@
 //! What a counter costs in the ledger: at most 150 bytes a key and holder, at a million of them (performance.md).
 
+// The size of the process is read from /proc.
+#![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,

@@ -5,6 +5,7 @@ use crate::{
     snapshot_file,
     transport::SnapshotFile,
 };
+use platform::{atomic_file, simulated::ClockBrake};
 use proto::limit::ledger::Bounds;
 use raft::eraftpb::Message;
 use std::{
@@ -39,7 +40,7 @@ pub(crate) enum Done {
 }
 
 pub(crate) struct States {
-    to: SyncSender<Job>,
+    to: SyncSender<(Job, ClockBrake)>,
 }
 
 impl States {
@@ -54,17 +55,19 @@ impl States {
 
     /// Queues a job. Returns `false` if the queue is full.
     pub(crate) fn queue(&self, job: Job) -> bool {
-        self.to.try_send(job).is_ok()
+        let mut brake = ClockBrake::default();
+        brake.set(true);
+        self.to.try_send((job, brake)).is_ok()
     }
 }
 
 fn serve(
     dir: &std::path::Path,
     bounds: Bounds,
-    from: &Receiver<Job>,
+    from: &Receiver<(Job, ClockBrake)>,
     results: &mpsc::Sender<Done>,
 ) {
-    while let Ok(job) = from.recv() {
+    while let Ok((job, _brake)) = from.recv() {
         let done = match job {
             Job::Write(image) => {
                 let written = snapshot_file::write(dir, &image).map(|_| ());
@@ -113,7 +116,7 @@ fn load(
     let machine = snapshot_file::load(&file.path, manifest, bounds).map_err(|e| e.to_string())?;
     let path = snapshot_file::path(dir, manifest.index);
     fs::rename(&file.path, &path)
-        .and_then(|()| crate::disk::sync_parent(&path))
+        .and_then(|()| atomic_file::sync_parent(&path))
         .map_err(|error| error.to_string())?;
     Ok(machine)
 }

@@ -49,10 +49,11 @@ impl Syncs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use platform::clock;
 
     #[test]
     fn a_disk_is_slow_from_its_second_slow_sync_or_while_one_hangs() {
-        let (ms, now) = (Duration::from_millis, Instant::now());
+        let (ms, now) = (Duration::from_millis, clock::instant());
         let mut syncs = Syncs::default();
         syncs.end(ms(900));
         assert_eq!(syncs.slow(now), None);
@@ -66,7 +67,7 @@ mod tests {
 
     #[test]
     fn slow_syncs_are_forgotten_after_an_idle_minute() {
-        let (took, now) = (Duration::from_millis(300), Instant::now());
+        let (took, now) = (Duration::from_millis(300), clock::instant());
         let mut syncs = Syncs::default();
         for _ in 0..2 {
             syncs.begin(now);

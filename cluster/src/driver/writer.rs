@@ -2,6 +2,10 @@
 
 use super::syncs::Syncs;
 use crate::{lock::lock, log::Log, replica::Persist, settings::SyncObserver};
+use platform::{
+    clock,
+    simulated::{self, ClockBrake},
+};
 use std::{
     panic::{self, AssertUnwindSafe},
     sync::{
@@ -9,7 +13,7 @@ use std::{
         mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::sync::mpsc;
 
@@ -34,6 +38,7 @@ pub(crate) struct Writer {
     queued: usize,
     engine_bytes: Box<dyn Fn() -> u64 + Send>,
     syncs: Arc<Mutex<Syncs>>,
+    brake: ClockBrake,
 }
 
 impl Writer {
@@ -47,14 +52,17 @@ impl Writer {
         let engine_bytes = Box::new(log.size_reader());
         let syncs = Arc::<Mutex<Syncs>>::default();
         let timed = syncs.clone();
-        thread::Builder::new()
-            .name("log".into())
-            .spawn(move || run(log, &from, &results, &synced, &timed))?;
+        let machine = simulated::current();
+        thread::Builder::new().name("log".into()).spawn(move || {
+            simulated::join(machine);
+            run(log, &from, &results, &synced, &timed);
+        })?;
         let writer = Self {
             to: Some(to),
             queued: 0,
             engine_bytes,
             syncs,
+            brake: ClockBrake::default(),
         };
         Ok((writer, receiver))
     }
@@ -66,7 +74,7 @@ impl Writer {
 
     /// How long a sync takes, if the disk is slow.
     pub(crate) fn slow_sync(&self) -> Option<Duration> {
-        lock(&self.syncs).slow(Instant::now())
+        lock(&self.syncs).slow(clock::instant())
     }
 
     pub(crate) fn has_room(&self) -> bool {
@@ -83,6 +91,7 @@ impl Writer {
         match to.try_send(persist) {
             Ok(()) => {
                 self.queued += 1;
+                self.brake.set(true);
                 Ok(())
             }
             Err(TrySendError::Full(_)) => Err("the log's queue is full".into()),
@@ -93,11 +102,13 @@ impl Writer {
     /// A write was completed.
     pub(crate) fn written(&mut self) {
         self.queued = self.queued.saturating_sub(1);
+        self.brake.set(!self.is_idle());
     }
 
     /// Ends the thread once it has written what is queued.
     pub(crate) fn close(&mut self) {
         self.to = None;
+        self.brake.set(false);
     }
 }
 
@@ -149,14 +160,14 @@ fn serve(
             bytes += size(&next);
             writes.push(next);
         }
-        let begun = Instant::now();
+        let begun = clock::instant();
         let must_sync = writes.iter().any(|write| write.must_sync);
         if must_sync {
             lock(syncs).begin(begun);
         }
         log.write(&writes)?;
         if must_sync {
-            let took = begun.elapsed();
+            let took = clock::since(begun);
             lock(syncs).end(took);
             synced(took);
         }

@@ -12,6 +12,7 @@ use crate::{
     },
 };
 use bytes::BytesMut;
+use platform::clock;
 use proto::{command::MemberRefusal, limit::HashKey};
 use quinn::{ConnectionError, Endpoint, TransportErrorCode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
@@ -20,7 +21,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivatePkcs8KeyDer},
 };
 use std::{collections::VecDeque, io, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Timeout for one address; longer than that of the ledger behind it.
 const ATTEMPT: Duration = Duration::from_secs(15);
@@ -57,7 +58,7 @@ pub async fn join_or_found(
 ) -> Result<Option<Joined>, JoinError> {
     let mut attempt = Attempt::new(token, wanted)?;
     attempt.founder = may_found.then(|| wanted.address.clone());
-    let until = Instant::now()
+    let until = clock::tokio_instant()
         + match token.is_secret() {
             true => SECRET_PATIENCE,
             false => PATIENCE,
@@ -67,7 +68,9 @@ pub async fn join_or_found(
         let error = match attempt.send_to_each(addresses).await {
             Ok(joined) => return Ok(Some(joined)),
             Err(JoinError::NoCluster) if may_found => return Ok(None),
-            Err(error) if !error.may_pass() || Instant::now() + PAUSE > until => return Err(error),
+            Err(error) if !error.may_pass() || clock::tokio_instant() + PAUSE > until => {
+                return Err(error);
+            }
             Err(error) => error.to_string(),
         };
         if logged != error {

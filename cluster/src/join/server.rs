@@ -13,6 +13,7 @@ use crate::{
     transport::{Close, Reader, Transport, close, read_class},
 };
 use bytes::BytesMut;
+use platform::clock;
 use proto::command::{MemberRefusal, NodeId, Role};
 use quinn::{Connection, ConnectionError, StoppedError};
 use std::{
@@ -149,7 +150,7 @@ impl JoinServer {
                     proof: binding.sign_reply(&hash, &empty_statement(address, founder)),
                 });
             }
-            _ if !self.throttle.try_acquire(Instant::now()) => return Ok(JoinReply::Busy),
+            _ if !self.throttle.try_acquire(clock::tokio_instant()) => return Ok(JoinReply::Busy),
             JoinHandler::Redirect(find) => return Ok(JoinReply::Redirect(find().await)),
             JoinHandler::Authority {
                 authority,
@@ -167,7 +168,7 @@ impl JoinServer {
         };
         let used: Vec<_> = {
             let mut used = lock(&self.used);
-            used.retain(|(since, _)| since.elapsed() < USED_FOR);
+            used.retain(|(since, _)| clock::since(*since) < USED_FOR);
             used.iter().map(|(_, hash)| *hash).collect()
         };
         let used = proved(&used);
@@ -227,7 +228,7 @@ impl JoinServer {
         if used.len() >= USED_MAX {
             used.remove(0);
         }
-        used.push((Instant::now(), token));
+        used.push((clock::tokio_instant(), token));
     }
 }
 
@@ -279,7 +280,7 @@ mod tests {
     #[test]
     fn questions_pass_in_a_burst_and_then_one_by_one() {
         let throttle = JoinThrottle::default();
-        let start = Instant::now();
+        let start = clock::tokio_instant();
         let passed = (0..100).filter(|_| throttle.try_acquire(start)).count();
         assert_eq!(passed, BURST as usize);
         assert!(!throttle.try_acquire(start + ONE_EVERY / 2));

@@ -5,6 +5,7 @@ use super::{
     verify::{self, CheckedFile, Rest},
 };
 use crate::{disk, error::OpenError};
+use platform::atomic_file;
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Read as _},
@@ -55,7 +56,7 @@ fn cut(path: &Path, bytes: usize) -> io::Result<()> {
     if bytes == 0 {
         // The engine does not accept a file without a header, and creates it again.
         fs::remove_file(path)?;
-        return disk::sync_parent(path);
+        return atomic_file::sync_parent(path);
     }
     let file = OpenOptions::new().write(true).open(path)?;
     file.set_len(bytes as u64)?;

@@ -8,7 +8,7 @@
 //! It says nothing about the latest run, and is never removed. The log only grows, so it stays true when the node is
 //! killed later, or is run by a version that does not know the file.
 
-use crate::disk;
+use platform::atomic_file;
 use std::{
     fs::File,
     io::{self, Read as _},
@@ -31,7 +31,10 @@ pub(super) fn write(dir: &Path, ends: &[FileEnd]) -> io::Result<()> {
     let line = |end: &FileEnd| format!("{} {}\n", end.name, end.bytes);
     let lines: String = ends.iter().map(line).collect();
     let head = head(&lines) + "\n";
-    disk::replace(&dir.join(NAME), &[head.as_bytes(), lines.as_bytes()])
+    atomic_file::write(
+        &dir.join(NAME),
+        &[head.as_bytes(), lines.as_bytes()].concat(),
+    )
 }
 
 /// The recorded ends. Without a usable file there are none, as if the node had never stopped cleanly.

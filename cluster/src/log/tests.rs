@@ -167,6 +167,7 @@ fn a_torn_end_is_cut_off() {
     assert_eq!(found(&mut log).last(), Some(&(19, 1)));
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn no_child_inherits_the_log() {
     let dir = tempfile::tempdir().unwrap();

@@ -12,6 +12,7 @@ use crate::{
     rng::Rng,
     tls::PeerIdentity,
 };
+use platform::clock;
 use proto::command::{NodeId, Role};
 use quinn::{Connection, ConnectionError};
 use raft::eraftpb::Message;
@@ -28,7 +29,7 @@ use std::{
 use tokio::{
     sync::Notify,
     task::{JoinHandle, JoinSet},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 /// First and longest pause between attempts, milliseconds.
@@ -170,7 +171,7 @@ impl Task {
         let mut rng = Rng::new(u64::from_le_bytes(crate::identity::random()));
         let mut attempts = 0_u32;
         loop {
-            let began = Instant::now();
+            let began = clock::tokio_instant();
             let mut is_refused = false;
             match timeout(ATTEMPT, self.connect(attempts)).await {
                 Ok(Ok(connection)) => {
@@ -194,7 +195,7 @@ impl Task {
                 }
             }
             self.drop_snapshot().await;
-            attempts = match began.elapsed() > STABLE {
+            attempts = match clock::since(began) > STABLE {
                 true => 1,
                 false => attempts.saturating_add(1),
             };

@@ -5,34 +5,30 @@ use cluster::{
     handle::{Error, OpenError},
     wire::{Counters, Operate},
 };
+use platform::clock;
 use proto::{
     command::Role,
     control::{self, Kind},
     limit::{CounterKey, lease::WAIT_MAX_NS, ledger::Refusal},
 };
-use std::{fs, time::Instant};
+use std::fs;
 
 #[test]
 fn an_empty_directory_becomes_a_cluster_of_one_at_once() {
     run(async {
         let dir = tempfile::tempdir().unwrap();
-        let began = Instant::now();
+        let began = clock::instant();
         let handle = open(dir.path()).unwrap();
         let session = begin(&handle).await;
         let heard = lease(&handle, session, 1, 4).await;
-        eprintln!("from nothing to a lease in {:?}", began.elapsed());
-        assert!(began.elapsed().as_millis() < 2_000);
+        assert!(clock::since(began).as_millis() < 2_000);
         assert_eq!(heard.verdict.unwrap().remaining, 6);
-        let began = Instant::now();
         for n in 1..=100 {
             lease(&handle, session, 1_000 + n, 1).await;
         }
-        eprintln!("a lease at a time takes {:?}", began.elapsed() / 100);
         handle.shutdown().await;
-        let began = Instant::now();
         let handle = open(dir.path()).unwrap();
         begin(&handle).await;
-        eprintln!("started again in {:?}", began.elapsed());
     });
 }
 

@@ -1,13 +1,12 @@
 //! Damage in the log of a real node.
 
-use crate::harness::{FORK_OR_REOPEN, begin, lease, open, run, settings};
+use crate::harness::{begin, lease, open, run, settings};
 use cluster::{handle::OpenError, log::Log, wire::Operate};
 use proto::control::{Change, Kind};
 use std::{fs, os::unix::fs::FileExt as _};
 
 #[test]
 fn after_a_clean_stop_every_flipped_bit_leaves_the_whole_state_or_stops_the_node() {
-    let _turn = FORK_OR_REOPEN.lock();
     let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let dir = dir.unwrap();
     let (cluster, node) = run(async {

@@ -6,6 +6,7 @@ use cluster::{
     setup,
     wire::Status,
 };
+use platform::clock;
 use proto::{
     command::{NodeId, Role},
     limit::{
@@ -16,19 +17,15 @@ use proto::{
     time::Now,
 };
 use std::{
-    net::{SocketAddr, UdpSocket},
+    net::SocketAddr,
     path::Path,
-    sync::{Arc, Mutex},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
 };
 use tempfile::TempDir;
 
 /// Timeout for everything in a test.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-
-/// A process that is being started shares the lock of every open log for a moment, so that a log which is closed just
-/// then cannot be opened again. A test holds this while it starts processes, or reopens a log many times.
-pub static FORK_OR_REOPEN: Mutex<()> = Mutex::new(());
 
 /// A limit of 10 a day.
 pub const LIMIT: Definition = Definition {
@@ -38,13 +35,10 @@ pub const LIMIT: Definition = Definition {
 };
 
 pub fn now() -> Now {
-    let unix_ms = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |passed| passed.as_millis() as u64);
-    let boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let time = support::system_time().duration_since(UNIX_EPOCH).unwrap();
     Now {
-        unix_ms,
-        boot_ns: boot.tv_sec as u64 * 1_000_000_000 + boot.tv_nsec as u64,
+        unix_ms: time.as_millis() as u64,
+        boot_ns: time.as_nanos() as u64,
     }
 }
 
@@ -91,17 +85,13 @@ pub fn back(key: u128, window: u64, returned_total: u128) -> LeaseReturn {
     }
 }
 
-/// Runs a test on a runtime of its own.
+/// Runs a test and its nodes on a simulated machine.
 pub fn run<T>(test: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
-        .block_on(async {
-            tokio::time::timeout(Duration::from_secs(120), test)
-                .await
-                .expect("the test takes too long")
-        })
+    support::simulation::block_on(async {
+        tokio::time::timeout(Duration::from_secs(120), test)
+            .await
+            .expect("the test takes too long")
+    })
 }
 
 /// A node of a larger cluster, in a directory of its own.
@@ -181,8 +171,7 @@ impl Node {
 
 /// An unused address on loopback.
 fn free_address() -> SocketAddr {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.local_addr().unwrap()
+    SocketAddr::from(([127, 0, 0, 1], support::free_port()))
 }
 
 /// Three nodes, after all of them have become voters.
@@ -197,19 +186,19 @@ pub async fn three_voters() -> [Node; 3] {
 
 /// Repeats an attempt until it succeeds.
 pub async fn eventually<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
-    let began = Instant::now();
+    let began = clock::instant();
     loop {
         if let Some(found) = attempt().await {
             return found;
         }
-        assert!(began.elapsed() < PATIENCE, "it does not happen");
+        assert!(clock::since(began) < PATIENCE, "it does not happen");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// Waits until the leader's status satisfies the condition, and returns it.
 pub async fn until(handle: &Handle, what: &str, is_so: impl Fn(&Status) -> bool) -> Status {
-    let began = Instant::now();
+    let began = clock::instant();
     loop {
         let status = handle.status().await;
         if let Ok(status) = &status
@@ -218,7 +207,7 @@ pub async fn until(handle: &Handle, what: &str, is_so: impl Fn(&Status) -> bool)
             return status.clone();
         }
         assert!(
-            began.elapsed() < PATIENCE,
+            clock::since(began) < PATIENCE,
             "it never came to this: {what}; at last {status:#?}, here {:#?}",
             handle.local()
         );

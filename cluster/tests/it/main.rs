@@ -1,4 +1,4 @@
-//! Real nodes with files, threads, the system's clock, and QUIC on loopback.
+//! Real nodes with files and QUIC on loopback, on a simulated clock.
 
 #![allow(
     clippy::unwrap_used,
@@ -7,12 +7,10 @@
 
 mod alone;
 mod damage;
-mod disk;
 mod harness;
 mod join;
 mod layers;
 mod newer;
-mod partition;
 mod several;
 mod three;
 mod transport;

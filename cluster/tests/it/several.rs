@@ -2,8 +2,8 @@
 
 use crate::harness::{Node, lease_eventually, run, three_voters, until, voters};
 use cluster::wire::Operate;
+use platform::clock;
 use proto::{command::Role, limit::ledger::Refusal};
-use std::time::Instant;
 
 #[test]
 fn another_voter_leads_when_the_leader_stops_and_what_was_leased_stays_used() {
@@ -13,10 +13,10 @@ fn another_voter_leads_when_the_leader_stops_and_what_was_leased_stays_used() {
         lease_eventually(client.handle(), 1, 7).await.unwrap();
         let leader = until(client.handle(), "a leader", |_| true).await.leader;
         let at = nodes.iter().position(|node| node.id() == leader).unwrap();
-        let began = Instant::now();
+        let began = clock::instant();
         nodes[at].stop().await;
         let status = lease_eventually(client.handle(), 2, 1).await.unwrap();
-        eprintln!("another leader after {:?}", began.elapsed());
+        eprintln!("another leader after {:?}", clock::since(began));
         assert_eq!(status.used, 1);
         let refused = lease_eventually(client.handle(), 1, 11).await;
         assert!(matches!(refused, Err(Refusal::Exhausted(status)) if status.used == 7));

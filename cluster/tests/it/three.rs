@@ -7,12 +7,12 @@ use cluster::{
     handle::{Error, OperateResult},
     wire::{Counters, Operate, Status},
 };
+use platform::clock;
 use proto::{
     command::{NodeId, Role},
     control::{Change, Kind},
     limit::{CounterKey, ledger::Refusal},
 };
-use std::time::Instant;
 
 /// Leases units, and returns how many are left.
 async fn lease(node: &Node, key: u128, units: u64) -> Result<u64, Refusal> {
@@ -37,9 +37,12 @@ fn one_limit_holds_over_three_voters_and_a_lease_client_whoever_leads() {
         assert_eq!(lease(&client, 1, 2).await, Ok(5));
         let leader = index_of(&nodes, status(&client).await.leader);
         nodes[leader].stop().await;
-        let began = Instant::now();
+        let began = clock::instant();
         assert_eq!(lease(&client, 2, 1).await, Ok(9));
-        eprintln!("a lease {:?} after the leader was gone", began.elapsed());
+        eprintln!(
+            "a lease {:?} after the leader was gone",
+            clock::since(began)
+        );
         let others: Vec<usize> = (0..3).filter(|other| *other != leader).collect();
         // A node without any quota is granted the earlier 2 units again, and 4 of the remaining 5.
         assert_eq!(lease(&client, 1, 6).await, Ok(1));

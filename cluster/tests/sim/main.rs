@@ -12,6 +12,11 @@
 //! ```
 //! `TOLLGATE_SIM_TRACE=1` prints the events of a replay, `-- --nocapture` a summary of the run.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the simulator reports how long it really took"
+)]
+
 mod accounts;
 mod calls;
 mod calm;

@@ -9,23 +9,21 @@ use super::{
     operate::{ChangeError, ChangeResult, audited},
     quorum,
 };
-use crate::control::{
-    Objection, WriteError, Writer,
-    access_changes::access_changes,
-    plan::{Action, Plan, is_for_people, plan, revokes, with_files},
+use crate::{
+    clock,
+    control::{
+        Objection, WriteError, Writer,
+        access_changes::access_changes,
+        plan::{Action, Plan, is_for_people, plan, revokes, with_files},
+    },
 };
 use ::cluster::handle::Error;
 use http::StatusCode;
-use proto::control::Refusal;
 use proto::{
     admin::control::{Applied, AppliedChange, Apply, Folder, kind_word},
-    control::{Change, Kind},
+    control::{Change, Kind, Refusal},
 };
-use std::collections::BTreeMap;
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
 
 /// No further change is begun after this time, so that the reply arrives while the command still waits.
@@ -40,7 +38,7 @@ pub(super) async fn apply(
     request: Apply,
     body: &[u8],
 ) -> Result<Applied, AdminError> {
-    let until = Instant::now() + TIME_MAX;
+    let until = clock::instant() + TIME_MAX;
     let folder: Folder = serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         bad(format!(
@@ -112,7 +110,7 @@ pub(super) async fn apply(
             expect: versions.get(&key).copied().or(planned.expect),
             ..planned.clone()
         };
-        let outcome = match made == 0 || Instant::now() < until {
+        let outcome = match made == 0 || clock::instant() < until {
             true => commit(state, caller, &writer, *action, change).await,
             false => Err((
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -1,7 +1,7 @@
 //! The same call on every other node. It travels as HTTP on a stream between nodes, and only voters may send one.
 
 use super::{AdminState, client};
-use crate::peers::Preface;
+use crate::{clock, peers::Preface};
 use ::cluster::handle::KnownMember;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -11,7 +11,7 @@ use proto::{
     command::Role,
 };
 use std::{net::Ipv4Addr, time::Duration};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
 /// Most nodes that are asked at once.
 const AT_ONCE: usize = 256;
@@ -29,7 +29,7 @@ pub(super) async fn ask<C: AdminCall>(
     request: &C,
     patience: Duration,
 ) -> Replies<C::Reply> {
-    let until = Instant::now() + patience;
+    let until = clock::tokio_instant() + patience;
     let mut members = state.cluster.members().await;
     members.retain(|member| member.node != state.cluster.node());
     members.sort_by(|one, other| one.name.cmp(&other.name));
@@ -67,9 +67,12 @@ pub(super) async fn first<C: AdminCall>(
     let wanted = asked
         .buffer_unordered(AT_ONCE)
         .filter_map(|reply| std::future::ready(reply.ok().filter(&is_wanted)));
-    timeout_at(Instant::now() + patience, std::pin::pin!(wanted).next())
-        .await
-        .ok()?
+    timeout_at(
+        clock::tokio_instant() + patience,
+        std::pin::pin!(wanted).next(),
+    )
+    .await
+    .ok()?
 }
 
 /// Whether all of these members answer now. This node does.
@@ -85,7 +88,7 @@ pub(super) async fn are_heard(
     let all = asked
         .buffer_unordered(AT_ONCE)
         .all(|reply| std::future::ready(reply.is_ok()));
-    timeout_at(Instant::now() + patience, all).await == Ok(true)
+    timeout_at(clock::tokio_instant() + patience, all).await == Ok(true)
 }
 
 async fn ask_one<C: AdminCall>(

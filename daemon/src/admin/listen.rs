@@ -32,7 +32,6 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, UnixListener},
-    runtime::LocalOptions,
     sync::{oneshot, watch},
     time::{sleep, timeout},
 };
@@ -86,22 +85,13 @@ impl Listeners {
         shutdown: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
         let (mut ended, end) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("admin".into());
-        thread.spawn(move || {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = match runtime.enable_all().build_local(LocalOptions::default()) {
-                Ok(runtime) => runtime,
-                Err(error) => return drop(ended.send(Err(error.into()))),
+        platform::thread::spawn("admin", async move || {
+            dashboard::start(&state);
+            spawn_local(serve_voters(state.clone()));
+            let served = tokio::select! {
+                served = self.accept(state, shutdown) => served,
+                () = ended.closed() => Ok(()),
             };
-            let served = runtime.block_on(async {
-                dashboard::start(&state);
-                spawn_local(serve_voters(state.clone()));
-                tokio::select! {
-                    served = self.accept(state, shutdown) => served,
-                    () = ended.closed() => Ok(()),
-                }
-            });
-            runtime.shutdown_background();
             let _ = ended.send(served);
         })?;
         end.await.context("admin: its thread failed")?

@@ -4,6 +4,7 @@ use super::{
     AdminState,
     fleet::{self, Replies},
 };
+use crate::clock;
 use proto::admin::AdminCall;
 use std::{
     sync::Arc,
@@ -33,14 +34,14 @@ impl<C: AdminCall> Default for Remembered<C> {
 impl<C: AdminCall + PartialEq> Remembered<C> {
     pub(super) async fn ask(&self, state: &AdminState, request: C) -> Arc<Replies<C::Reply>> {
         let mut entries = self.0.lock().await;
-        entries.retain(|entry| entry.replied.elapsed() < KEPT);
+        entries.retain(|entry| clock::since(entry.replied) < KEPT);
         if let Some(entry) = entries.iter().find(|entry| entry.request == request) {
             return entry.replies.clone();
         }
         let replies = Arc::new(fleet::ask(state, &request, PATIENCE).await);
         entries.push(Entry {
             request,
-            replied: Instant::now(),
+            replied: clock::instant(),
             replies: replies.clone(),
         });
         replies

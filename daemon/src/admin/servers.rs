@@ -27,11 +27,7 @@ use proto::{
     id::ServerName,
     time::{parse_rfc3339, rfc3339},
 };
-use std::{
-    rc::Rc,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{rc::Rc, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 /// A server whose last request succeeded is degraded if one has failed within this time, and one in so many of the last
@@ -154,11 +150,11 @@ pub(super) async fn test(
     request: TestServer,
     document: &[u8],
 ) -> Result<Tested, AdminError> {
-    let (view, began) = (active(state)?, Instant::now());
+    let (view, began) = (active(state)?, clock::instant());
     let tested = |described: Result<Arc<AssessedTools>, Arc<str>>| Tested {
         tools: described.as_ref().map_or(0, |list| list.tools.len()),
         error: described.err().map(|why| why.to_string()),
-        took_ms: began.elapsed().as_millis() as u64,
+        took_ms: clock::since(began).as_millis() as u64,
     };
     if document.trim_ascii().is_empty() {
         let server = find(&view, &request.name)?;

@@ -42,7 +42,7 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
     Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id(),
-        uptime_s: state.started.elapsed().as_secs(),
+        uptime_s: clock::since(state.started).as_secs(),
         ready: view.is_some() && audit.ready() && !draining,
         draining,
         revision: view.as_ref().map(|view| view.revision),

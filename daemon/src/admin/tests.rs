@@ -1,9 +1,12 @@
 //! The whole admin API on real sockets.
 
 use super::{show::tests::sample, *};
-use crate::hash::hash_token;
-use crate::settings::{AdminTcp, AuditFile, AuditSettings, AuditSink, TlsFiles};
-use crate::view::AdminAccess;
+use crate::{
+    clock,
+    hash::hash_token,
+    settings::{AdminTcp, AuditFile, AuditSettings, AuditSink, TlsFiles},
+    view::AdminAccess,
+};
 use bytes::Bytes;
 use http::Method;
 use proto::{
@@ -120,7 +123,7 @@ fn state(
         manager: reload,
         reload_state: Arc::default(),
         pages: None,
-        started: Instant::now(),
+        started: clock::instant(),
         draining: Arc::default(),
         sessions: Sessions::new(crate::peers::Peers::none().into()).into(),
         marks: Arc::new(crate::marks::CallerMarks::new(
@@ -434,11 +437,13 @@ async fn over_mutual_tls_only_a_client_of_the_authority_is_accepted() {
     assert!(reply.starts_with(b"HTTP/1.1 200 "));
 }
 
-#[tokio::test]
-async fn a_silent_connection_is_ended() {
-    let running = Running::start(None);
-    let stream = UnixStream::connect(socket(&running.dir)).await.unwrap();
-    talk(stream, "GET /v1/status HTT").await;
+#[test]
+fn a_silent_connection_is_ended() {
+    support::simulation::block_on(async {
+        let running = Running::start(None);
+        let stream = UnixStream::connect(socket(&running.dir)).await.unwrap();
+        talk(stream, "GET /v1/status HTT").await;
+    });
 }
 
 #[tokio::test]

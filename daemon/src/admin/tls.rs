@@ -4,6 +4,7 @@
 //! be of the listener's authority.
 
 use crate::{
+    clock,
     hash::hash_token,
     settings::TlsFiles,
     tls,
@@ -52,7 +53,7 @@ impl Certificates {
         Ok(Self {
             acceptor: Acceptor::new(&files, None, &views)?,
             access: None,
-            read: Instant::now(),
+            read: clock::instant(),
             files,
             views,
         })
@@ -62,8 +63,8 @@ impl Certificates {
     pub(super) fn acceptor(&mut self) -> Acceptor {
         let access = self.views.load().and_then(|view| view.admin_access.clone());
         let is_reloaded = access.as_ref().map(Arc::as_ptr) != self.access.as_ref().map(Arc::as_ptr);
-        if is_reloaded || self.read.elapsed() >= READ_AGAIN {
-            self.read = Instant::now();
+        if is_reloaded || clock::since(self.read) >= READ_AGAIN {
+            self.read = clock::instant();
             self.access = access;
             let access = self.access.as_deref();
             // Whether the listener has TLS at all changes only with a restart.
@@ -120,6 +121,10 @@ impl Acceptor {
         let chain = stream.get_ref().1.peer_certificates();
         let shown = chain.and_then(<[_]>::split_first).map(|(own, others)| {
             // The handshake may have accepted it as a person's, who can be removed before the request comes.
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "rustls has judged the handshake by this clock"
+            )]
             let verified = self.verifier.by_authority(own, others, UnixTime::now());
             ClientCertificate {
                 sha256: hash_token(own.as_ref()),

@@ -7,18 +7,16 @@ use super::{
     guard::Caller,
     names::{self, Limits},
 };
-use crate::audit::read::{Cursor, when};
 use crate::{
-    audit::read::{Census, Question, Trail, merge},
+    audit::read::{Census, Cursor, Question, Trail, merge, when},
     clock,
 };
 use ::cluster::wire::Departure;
 use http::StatusCode;
 use jiff::tz::TimeZone;
 use proto::{
-    admin::Unheard,
     admin::{
-        AdminCall,
+        AdminCall, Unheard,
         trail::{
             AuditLine, AuditPage, AuditPart, GetAudit, GetAuditPart, GetUsage, SEARCH_GOES_ON,
             Usage,
@@ -225,7 +223,7 @@ async fn read<T: Send + 'static>(
     work: impl FnOnce(Trail, u64, Instant) -> T + Send + 'static,
 ) -> Result<T, AdminError> {
     let (audit, node) = (state.audit.clone(), state.cluster.node().0);
-    let deadline = Instant::now() + READ_TIME;
+    let deadline = clock::instant() + READ_TIME;
     off_thread(move || work(audit.trail(), node, deadline)).await
 }
 

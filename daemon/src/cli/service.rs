@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     admin::running,
+    clock,
     config::{self, Sources},
 };
 use anyhow::{Context as _, bail, ensure};
@@ -23,7 +24,7 @@ use std::{
     io::Write as _,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long the gateway may take to answer after its start.
@@ -219,14 +220,14 @@ fn install(
     manager
         .restart(&definition)
         .map_err(|why| anyhow::anyhow!("{}\n{why:#}", failed()))?;
-    let began = Instant::now();
+    let began = clock::instant();
     let is_ready = |socket: &PathBuf| {
         Gateway::at(socket.clone())
             .call(&GetStatus {})
             .is_ok_and(|status| status.ready)
     };
     while !(manager.runs() && socket.iter().all(is_ready)) {
-        if began.elapsed() > START_WAIT {
+        if clock::since(began) > START_WAIT {
             bail!(failed());
         }
         std::thread::sleep(Duration::from_millis(200));

@@ -10,20 +10,22 @@ use super::{
         words::{self, count},
     },
 };
-use crate::audit::read::{RULE_FIELDS, Totals, rule_effects, rule_summary};
-use crate::hash::fingerprint;
+use crate::{
+    audit::read::{RULE_FIELDS, Totals, rule_effects, rule_summary},
+    clock,
+    hash::fingerprint,
+};
 use axum::{Router, response::IntoResponse as _, routing::get};
 use http::{StatusCode, header};
 use maud::{Markup, html};
-use proto::admin::trail::{SEARCH_GOES_ON, Usage};
 use proto::{
-    admin::trail::{AuditLine, GetAudit, GetUsage, LINES_MAX},
+    admin::trail::{AuditLine, GetAudit, GetUsage, LINES_MAX, SEARCH_GOES_ON, Usage},
     printable,
     time::parse_rfc3339,
 };
 use serde::Deserialize;
 use serde_json::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const COUNT_WAIT: Duration = Duration::from_secs(20);
 const SHOWN: [(&str, &str); 5] = [
@@ -266,13 +268,13 @@ async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
 
 /// Asks until all records are counted, or a page has taken too long.
 async fn counted(visit: &Visit, mut request: GetUsage) -> Result<Usage, Failure> {
-    let (limit, began, mut totals) = (request.limit.take(), Instant::now(), Totals::default());
+    let (limit, began, mut totals) = (request.limit.take(), clock::instant(), Totals::default());
     loop {
         let mut part = visit.call(request.clone()).await?;
         request.after = part.next.clone().filter(|_| part.more);
         part.remarks.retain(|remark| remark != SEARCH_GOES_ON);
         totals.add("", part);
-        if request.after.is_none() || began.elapsed() > COUNT_WAIT {
+        if request.after.is_none() || clock::since(began) > COUNT_WAIT {
             let mut usage = totals.finish(limit);
             usage.remarks.sort();
             usage.remarks.dedup();

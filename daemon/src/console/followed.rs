@@ -3,7 +3,7 @@
 //! A search for rare lines reads the whole trail. A refresh only asks for the lines that were written since the last answer.
 
 use super::{Failure, Visit};
-use crate::{audit::read::when, lock};
+use crate::{audit::read::when, clock, lock};
 use jiff::tz::TimeZone;
 use proto::{
     admin::trail::{AuditPage, GetAudit, GetUsage, Usage},
@@ -102,11 +102,11 @@ pub(super) async fn counts(visit: &Visit, request: GetUsage) -> Result<Usage, Fa
     let question = format!("{request:?}");
     if let Some((_, usage)) = counts
         .get(&question)
-        .filter(|(at, _)| visit.is_refresh && at.elapsed() < COUNTS_LIFE)
+        .filter(|(at, _)| visit.is_refresh && clock::since(*at) < COUNTS_LIFE)
     {
         return Ok(usage);
     }
     let usage = visit.call(request).await?;
-    counts.keep(question, (Instant::now(), usage.clone()));
+    counts.keep(question, (clock::instant(), usage.clone()));
     Ok(usage)
 }

@@ -193,7 +193,7 @@ impl ViewManager {
                 tracing::warn!(
                     "the ledger cannot be reached: calls with limits are denied until it can"
                 );
-                self.late = Some(Instant::now());
+                self.late = Some(clock::instant());
                 match self.build(self.files.clone()).await {
                     Ok(view) => view,
                     Err(failed) => return Err(rejected(failed.why())),
@@ -226,7 +226,7 @@ impl ViewManager {
         let mut freshness = self.targets.cluster.freshness();
         let mut age = interval(AGE_INTERVAL);
         age.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut not_before = Instant::now();
+        let mut not_before = clock::instant();
         loop {
             tokio::select! {
                 request = requests.recv() => match request {
@@ -246,13 +246,13 @@ impl ViewManager {
                     let _ = self.reload("file change").await;
                 }
                 () = changed(&mut control, not_before) => {
-                    let began = Instant::now();
+                    let began = clock::instant();
                     self.follow_cluster().await;
                     // Whatever changes meanwhile is in the next view.
-                    not_before = Instant::now() + (2 * began.elapsed()).min(PAUSE_MAX);
+                    not_before = clock::instant() + (2 * clock::since(began)).min(PAUSE_MAX);
                 }
                 _ = age.tick() => {
-                    if self.late.is_some_and(|since| since.elapsed() >= RETRY) {
+                    if self.late.is_some_and(|since| clock::since(since) >= RETRY) {
                         self.try_again().await;
                     }
                 }
@@ -330,7 +330,7 @@ impl ViewManager {
                 let (control, unresolved) = (view.control, view.unresolved.clone());
                 let former = self.targets.views.load();
                 self.activate(view);
-                self.late = self.waiting.as_ref().map(|_| Instant::now());
+                self.late = self.waiting.as_ref().map(|_| clock::instant());
                 self.watch_cluster().await;
                 tracing::info!(
                     revision = self.revision,
@@ -352,7 +352,7 @@ impl ViewManager {
                     let why = failed.why();
                     tracing::warn!(why, "a stored change cannot be activated yet");
                 }
-                self.late = Some(Instant::now());
+                self.late = Some(clock::instant());
             }
         }
         self.confirm();
@@ -376,7 +376,7 @@ impl ViewManager {
     }
 
     async fn try_again(&mut self) {
-        self.late = Some(Instant::now());
+        self.late = Some(clock::instant());
         match self.waiting.take() {
             None => self.follow_cluster().await,
             Some(files) => match self.adopt(files).await {

@@ -11,12 +11,12 @@ use crate::{
     view::{ActiveView, Stop, StopTarget, Stops},
 };
 use cluster::handle::Handle;
+use platform::atomic_file;
 use proto::control::{Control, Kind, Resource};
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs::{self},
+    io::{self},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -148,7 +148,7 @@ impl StopKeeper {
             views,
             freshness,
             active,
-            started: std::time::Instant::now(),
+            started: clock::instant(),
         };
         keeper.update(&mut control);
         spawn(store(path, to_store));
@@ -180,7 +180,8 @@ impl StopKeeper {
             .filter(|_| !is_confirmed)
         {
             // Until a leader replies this node has only its own clock, which may be ahead. Only this much time has certainly passed.
-            at_ms = at_ms.min(newest_ms.saturating_add(self.started.elapsed().as_millis() as u64));
+            at_ms =
+                at_ms.min(newest_ms.saturating_add(clock::since(self.started).as_millis() as u64));
         }
         self.freshness.follow_ledger(at_ms, now);
         stops.retain(|stop| stop.read().is_in_force(at_ms));
@@ -225,14 +226,8 @@ fn write(path: &Path, stops: Vec<StoredStop>) -> io::Result<()> {
             return Ok(());
         }
         fs::remove_file(path)?;
-    } else {
-        let (format, beside) = (FILE_FORMAT, path.with_extension("new"));
-        let mut options = File::options();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let mut file = options.open(&beside)?;
-        file.write_all(&serde_json::to_vec(&StopsFile { format, stops })?)?;
-        file.sync_all()?;
-        fs::rename(beside, path)?;
+        return atomic_file::sync_parent(path);
     }
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    let format = FILE_FORMAT;
+    atomic_file::write(path, &serde_json::to_vec(&StopsFile { format, stops })?)
 }

@@ -13,7 +13,7 @@ use proto::{
     control::{Change, Control, Kind},
     grant::TokenHash,
 };
-use std::{path::Path, sync::Arc, time::Instant};
+use std::{path::Path, sync::Arc};
 
 const FILES: &str = r#"
 servers:
@@ -351,9 +351,8 @@ fn a_change_is_checked_by_the_view_that_it_would_make() {
     );
 }
 
-/// Not a benchmark: a bound that a debug build on a busy machine still keeps.
 #[test]
-fn twenty_thousand_grants_are_assembled_in_seconds_and_one_more_in_less_than_one() {
+fn one_grant_more_than_twenty_thousand_assembles_none_of_the_others_again() {
     let (files, mut control) = (files(FILES), log());
     let both = r#"{"theirs": "some", "mine": "all"}"#;
     for i in 0..20_000_u32 {
@@ -363,20 +362,14 @@ fn twenty_thousand_grants_are_assembled_in_seconds_and_one_more_in_less_than_one
         put(&mut control, Kind::Grant, &format!("g{i}"), &body);
     }
     let mut builder = ViewBuilder::default();
-    let began = Instant::now();
     let view = builder.build(&files, &control, 1);
-    let first = began.elapsed();
+    let first = view.grants.clone();
     assert_eq!(view.grants.len(), 20_002);
     put(&mut control, Kind::Grant, "more", &grant(5, both));
-    let began = Instant::now();
     let view = builder.build(&files, &control, 2);
-    let next = began.elapsed();
     assert_eq!(view.grants.len(), 20_003);
-    eprintln!("first {first:?}, next {next:?}");
-    assert!(
-        first.as_secs() < 60 && next.as_secs() < 5,
-        "{first:?} {next:?}"
-    );
+    let is_kept = |(hash, grant): (&TokenHash, &Arc<Grant>)| Arc::ptr_eq(grant, &view.grants[hash]);
+    assert!(first.iter().all(is_kept));
 }
 
 #[test]

@@ -11,11 +11,7 @@ use proto::{
     admin::control::Written,
     control::{BODY_BYTES_MAX, Change, Control, Kind, Refusal, Resource},
 };
-use std::{
-    cell::RefCell,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{cell::RefCell, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{sleep, timeout},
@@ -243,14 +239,14 @@ impl Writer<'_> {
     /// A resource that this node does not know may exist all the same, until the newest version is known.
     async fn must_exist(&self, kind: Kind, name: &str) -> Result<(), WriteError> {
         let asked_ns = clock::now().boot_ns;
-        let until = Instant::now() + CATCH_UP_WAIT;
+        let until = clock::instant() + CATCH_UP_WAIT;
         while self.control().get(kind, name).is_none() {
             let fresh = *self.cluster.freshness().borrow();
             let newest = fresh.asked_ns > asked_ns && self.control().version() >= fresh.version;
             if newest && self.control().get(kind, name).is_none() {
                 return Err(self.missing(kind, name).await);
             }
-            if Instant::now() >= until {
+            if clock::instant() >= until {
                 return Err(Error::Unreachable.into());
             }
             sleep(Duration::from_millis(25)).await;

@@ -1,7 +1,8 @@
 //! One line in the log for each change of the cluster's leader.
 
+use crate::clock;
 use cluster::handle::Handle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a node looks who leads. Leaders change less often.
 const EVERY: Duration = Duration::from_millis(500);
@@ -11,14 +12,14 @@ const LEADERLESS: Duration = Duration::from_secs(2);
 
 /// Reports who leads, for as long as the node runs.
 pub(super) async fn report(handle: Handle) {
-    let (mut reported, mut heard) = (None, Instant::now());
+    let (mut reported, mut heard) = (None, clock::instant());
     loop {
         tokio::time::sleep(EVERY).await;
         let leader = handle.local().leader;
         if leader.is_some() {
-            heard = Instant::now();
+            heard = clock::instant();
         }
-        if leader.is_none() && reported.is_some() && heard.elapsed() >= LEADERLESS {
+        if leader.is_none() && reported.is_some() && clock::since(heard) >= LEADERLESS {
             tracing::warn!(
                 "the cluster has no leader: quota that is not leased yet cannot be used. `tollgate cluster status` shows \
                  which nodes are missing"

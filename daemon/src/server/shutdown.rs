@@ -1,7 +1,7 @@
 //! The shutdown of what clients see: load balancers notice, sockets close, calls finish, and what is left is cut off.
 
-use crate::{downstream::Connections, drain::Phase, gateway::SharedState};
-use std::time::{Duration, Instant};
+use crate::{clock, downstream::Connections, drain::Phase, gateway::SharedState};
+use std::time::Duration;
 use tokio::time::sleep;
 
 /// How long no request may have come before idle connections are closed. HTTP/1.1 cannot announce that, and a request that a
@@ -48,24 +48,24 @@ pub(super) async fn drain(
 
 /// Waits until no call is in flight and no request has come for a while, or nobody is connected.
 async fn until_quiet(shared: &SharedState, connections: &Connections) {
-    let (mut replies, mut since) = (shared.drain.replies(), Instant::now());
-    while connections.open() > 0 && since.elapsed() < QUIET {
+    let (mut replies, mut since) = (shared.drain.replies(), clock::instant());
+    while connections.open() > 0 && clock::since(since) < QUIET {
         sleep(LOOK_EVERY).await;
         let now = shared.drain.replies();
         if now != replies || shared.in_flight.calls.in_use() > 0 {
-            (replies, since) = (now, Instant::now());
+            (replies, since) = (now, clock::instant());
         }
     }
 }
 
 /// Logs what the shutdown waits for, until its time is over.
 async fn report(shared: &SharedState, connections: &Connections, patience: Duration) {
-    let until = Instant::now() + patience;
+    let until = clock::instant() + patience;
     let mut pause = FIRST_REPORT;
     loop {
-        sleep(pause.min(until.saturating_duration_since(Instant::now()))).await;
+        sleep(pause.min(until.saturating_duration_since(clock::instant()))).await;
         pause = REPORT_EVERY;
-        let left = until.saturating_duration_since(Instant::now());
+        let left = until.saturating_duration_since(clock::instant());
         let (calls, connections) = (shared.in_flight.calls.in_use(), connections.open());
         if left.is_zero() {
             tracing::warn!(calls, connections, "cut off (bounds.drain_timeout)");

@@ -12,8 +12,8 @@ from pathlib import Path
 from trial import KEPT, ROOT, need, one, run
 
 QEMU = ["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu"]
-# The modules of daemon/tests/it with `wrap`, `connect`, `import` and `serve`.
-PORTABLE = ["wrap::", "import::", "calls::", "commands::", "demo::", "ports::", "reload::", "service::", "shutdown::", "stdio::"]
+# The modules of daemon/tests with `wrap`, `connect`, `import` and `serve`.
+PORTABLE = ["wrap::", "import::", "calls::", "commands::", "demo::", "reload::", "service::", "shutdown::", "stdio::"]
 # These need what only Linux has: a drain that keeps new clients out, and users for commands.
 LINUX_ONLY = [
     "every_connection_that_was_accepted_gets_its_reply",
@@ -108,5 +108,5 @@ def macos_tests(_trial):
 
 def portable(_trial):
     skipped = [word for name in LINUX_ONLY for word in ("--skip", name)]
-    selection = ["--workspace", "--test", "it", "--features", "tollgate-daemon/portable"]
+    selection = ["--workspace", "--test=it", "--test=peers", "--test=slow", "--test=system", "--features", "tollgate-daemon/portable"]
     subprocess.run(["cargo", "test", *selection, "--", *PORTABLE, *skipped], cwd=ROOT, check=True)

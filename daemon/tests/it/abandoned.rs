@@ -1,16 +1,16 @@
 //! Clients that leave before their reply: what a limit of calls in flight counts is what runs at the server.
 
-use crate::harness::*;
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
+use support::{scripted::read_message, *};
 
 /// How long the server works on a call, whether anybody waits or not.
 const WORK: Duration = Duration::from_millis(400);
@@ -25,21 +25,16 @@ struct Working {
 
 /// A server that finishes its work even if its client has closed the connection, as many do.
 fn stubborn_server() -> (SocketAddr, Arc<Working>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
     let working = Arc::new(Working::default());
     let counts = working.clone();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let counts = counts.clone();
-            std::thread::spawn(move || serve(stream, &counts));
-        }
+    let address = listen(move |stream| {
+        serve(stream, &counts);
     });
     (address, working)
 }
 
 fn serve(mut stream: TcpStream, counts: &Working) -> Option<()> {
-    let mut reader = BufReader::new(stream.try_clone().ok()?);
+    let mut reader = BufReader::new(Connection::Socket(stream.try_clone().ok()?));
     while let Some(request) = read_message(&mut reader) {
         let method = request["method"].as_str().unwrap_or_default();
         if request["params"]["arguments"]["resume"] == true {
@@ -57,7 +52,7 @@ fn serve(mut stream: TcpStream, counts: &Working) -> Option<()> {
                 counts.most.fetch_max(now, Relaxed);
                 counts.total.fetch_add(1, Relaxed);
                 let ms = request["params"]["arguments"]["ms"].as_u64();
-                std::thread::sleep(ms.map_or(WORK, Duration::from_millis));
+                pause(ms.map_or(WORK, Duration::from_millis));
                 counts.now.fetch_sub(1, Relaxed);
                 json!({ "resultType": "complete", "content": [] })
             }
@@ -76,31 +71,6 @@ fn serve(mut stream: TcpStream, counts: &Working) -> Option<()> {
     None
 }
 
-/// The message of the next request; null where it has no body.
-pub fn read_message(reader: &mut BufReader<TcpStream>) -> Option<Value> {
-    let mut bytes = Vec::new();
-    let mut length = 0;
-    loop {
-        let mut line = String::new();
-        if std::io::BufRead::read_line(reader, &mut line).ok()? == 0 {
-            return None;
-        }
-        let line = line.trim_end().to_ascii_lowercase();
-        if let Some(value) = line.strip_prefix("content-length:") {
-            length = value.trim().parse().ok()?;
-        }
-        if line.is_empty() {
-            break;
-        }
-    }
-    if length == 0 {
-        return Some(Value::Null);
-    }
-    bytes.resize(length, 0);
-    std::io::Read::read_exact(reader, &mut bytes).ok()?;
-    serde_json::from_slice(&bytes).ok()
-}
-
 fn gate(server: SocketAddr, token: &Token) -> Gate {
     let tools = json!({ "slow": { "limits": [{ "max_in_flight": 1, "scope": "grant" }] } });
     let policy = json!({ "version": "1", "default": "deny", "tools": tools });
@@ -112,13 +82,14 @@ fn gate(server: SocketAddr, token: &Token) -> Gate {
 
 /// Sends a call and leaves before its reply.
 fn abandon(gate: &Gate, bytes: &[u8]) {
-    let mut stream = open(gate.address);
+    let mut stream = Connection::to(gate.address);
     stream.write_all(bytes).unwrap();
-    std::thread::sleep(LEAVES_AFTER);
+    pause(LEAVES_AFTER);
 }
 
 #[test]
 fn abandoned_calls_of_a_session_run_one_at_a_time_where_one_is_allowed() {
+    let _simulation = Simulation::start();
     let (token, (server, working)) = (new_token(), stubborn_server());
     let gate = gate(server, &token);
     let mut client = gate.client("s", &token);
@@ -142,6 +113,7 @@ fn abandoned_calls_of_a_session_run_one_at_a_time_where_one_is_allowed() {
 
 #[test]
 fn cancelled_calls_keep_their_permit_while_the_server_may_still_be_working() {
+    let _simulation = Simulation::start();
     let (token, (server, working)) = (new_token(), stubborn_server());
     let gate = gate(server, &token);
     let client = gate.client("s", &token);
@@ -165,6 +137,7 @@ fn cancelled_calls_keep_their_permit_while_the_server_may_still_be_working() {
 
 #[test]
 fn calls_that_miss_their_deadline_keep_their_permit_while_the_server_may_still_be_working() {
+    let _simulation = Simulation::start();
     let (token, (server, working)) = (new_token(), stubborn_server());
     let gate = gate(server, &token);
     let mut session = gate.client("s", &token);
@@ -194,11 +167,12 @@ fn calls_that_miss_their_deadline_keep_their_permit_while_the_server_may_still_b
 
 #[test]
 fn a_call_whose_stream_the_server_has_closed_for_a_later_resumption_keeps_its_permit() {
+    let _simulation = Simulation::start();
     let (token, (server, _)) = (new_token(), stubborn_server());
     let gate = gate(server, &token);
     let mut client = gate.client("s", &token);
     client.initialize("2025-11-25");
-    let began = std::time::Instant::now();
+    let began = clock::instant();
     let closed = client.legacy_call("slow", json!({ "resume": true }));
     assert!(closed.text().contains("id: 1"), "{}", closed.text());
     eventually("the next call is admitted", || {
@@ -208,7 +182,7 @@ fn a_call_whose_stream_the_server_has_closed_for_a_later_resumption_keeps_its_pe
             .is_none()
     });
     assert!(
-        began.elapsed() >= Duration::from_secs(1),
+        clock::since(began) >= Duration::from_secs(1),
         "before the timeout"
     );
 }

@@ -1,11 +1,12 @@
 //! Calls that are charged more or less than one unit.
 
-use crate::harness::*;
 use serde_json::json;
-use std::{thread, time::Duration};
+use std::time::Duration;
+use support::*;
 
 #[test]
 fn the_last_call_that_fits_is_admitted_although_the_node_holds_only_a_part_of_its_amount() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let limit = json!({ "counter": "c", "window": "300d", "max": 21, "scope": "grant",
         "increment_from": "args.amount", "key": "args.account" });
@@ -21,7 +22,7 @@ fn the_last_call_that_fits_is_admitted_although_the_node_holds_only_a_part_of_it
         assert_eq!(call(first), None);
         // A large call reserves the rest of the lease for a moment. Afterwards that is in the bucket again.
         assert_eq!(call(21.0).as_deref(), Some("limit"));
-        thread::sleep(Duration::from_millis(100));
+        pause(Duration::from_millis(100));
         assert_eq!(call(21.0 - first), None, "{account}");
         assert_eq!(call(first).as_deref(), Some("limit"));
     }

@@ -1,13 +1,13 @@
 //! `tollgate apply` (docs/src/grants.md#a-folder-in-git).
 
-use crate::{commands::ask, control_cluster::told, harness::*};
 use serde_json::{Value, json};
 use std::{
     fs,
     io::Write as _,
-    process::{Command, Output, Stdio},
+    process::{Output, Stdio},
     sync::atomic::Ordering::Relaxed,
 };
+use support::*;
 use tempfile::TempDir;
 use test_server::Running;
 
@@ -269,7 +269,7 @@ fn a_packed_folder_is_applied_from_standard_input() {
     let world = World::new();
     let packed = world.run(&["--pack"]).stdout;
     let send = |bytes: &[u8]| {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_tollgate"))
+        let mut child = program(tollgate_binary())
             .args(["apply", "-", "--prune", "--socket"])
             .arg(world.gate.path("admin/admin.sock"))
             .stdin(Stdio::piped())
@@ -303,8 +303,8 @@ fn no_call_passes_in_between_that_both_folders_deny() {
     let is_done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let until = std::time::Instant::now() + 3 * PATIENCE;
-            while !is_done.load(Relaxed) && std::time::Instant::now() < until {
+            let until = clock::instant() + 3 * PATIENCE;
+            while !is_done.load(Relaxed) && clock::instant() < until {
                 client.call("echo", json!({}));
             }
         });
@@ -327,7 +327,7 @@ fn check_says_how_a_file_of_an_applied_folder_is_checked() {
     let file = folder.path().join("servers/crm.yaml");
     std::fs::create_dir(file.parent().unwrap()).unwrap();
     std::fs::write(&file, "url: http://127.0.0.1:9/mcp\n").unwrap();
-    let checked = crate::commands::tollgate(&["check", file.to_str().unwrap()]);
+    let checked = tollgate(&["check", file.to_str().unwrap()]);
     let said = told(&checked);
     assert!(!checked.status.success(), "{said}");
     assert!(said.contains("`tollgate apply DIR --dry-run`"), "{said}");

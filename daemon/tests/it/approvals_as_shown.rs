@@ -1,54 +1,14 @@
 //! An approval means what its approver saw, and lasts no longer than what it was given for (docs/src/approvals.md).
 
-use crate::{
-    approver::Approver,
-    bridge::{Open, askable, text},
-    commands::ask,
-    control_cluster::{four, told},
-    dashboard::Tab,
-    harness::*,
-    held_calls::{Setup, always, files, state},
-};
+use crate::held_calls::Setup;
 use serde_json::json;
-
-fn script() -> String {
-    format!("{}rm -r data", "echo fine\n".repeat(30_000))
-}
-
-#[test]
-fn the_last_line_of_a_large_argument_is_read_on_another_node_and_without_it_nothing_is_approved() {
-    let (server, token) = (upstream(), new_token());
-    let mut nodes = four(&files(&server.url(), &always(), &[&token], "0s"));
-    let call = |gate: &Gate, name: &str| {
-        gate.client("s", &token)
-            .call("echo", json!({ "name": name, "script": script() }))
-            .message()
-    };
-    for name in ["first", "second"] {
-        assert_eq!(state(&call(nodes[3].gate(), name)), "open");
-    }
-    let approver = Approver::at(nodes[0].gate());
-    let [first, second] = ["first", "second"].map(|name| approver.asked(name));
-    assert!(first.is_excerpt);
-    let shown = told(&ask(nodes[0].gate(), &["approvals", "show", &first.id]));
-    assert!(
-        shown.contains("│ echo fine\n") && shown.contains("│ rm -r data"),
-        "{shown:.900}"
-    );
-    assert!(
-        Tab::open(nodes[0].gate())
-            .page(&format!("approvals/{}", first.id))
-            .contains("rm -r data")
-    );
-    approver.answer(&first.id, true, "").unwrap();
-    call(nodes[3].gate(), "first");
-    assert_eq!(server.recorder().count("echo"), 1);
-
-    nodes[3].kill();
-    assert!(approver.answer(&second.id, true, "").is_err());
-    call(nodes[1].gate(), "second");
-    approver.answer(&second.id, true, "").unwrap();
-}
+use support::{
+    Simulation, ask,
+    calls::{Open, askable, text},
+    eventually,
+    setups::held_calls::{always, files, state},
+    told, upstream,
+};
 
 #[test]
 fn an_approval_does_not_follow_its_server_to_another_address() {
@@ -62,6 +22,7 @@ fn an_approval_does_not_follow_its_server_to_another_address() {
 
 #[test]
 fn the_newest_of_equal_requests_gets_the_result_and_a_repeat_is_offered_with_a_warning() {
+    let _simulation = Simulation::start();
     let setup = Setup::start(&always(), "1m");
     let client = askable(setup.client.clone());
     let call = |id: u32| {
@@ -99,7 +60,7 @@ fn a_held_call_ends_with_its_grant_and_leaves_the_list() {
     setup
         .gate
         .rewrite(&files(&setup.server.url(), &always(), &[], "1m"));
-    crate::withdrawn::reload(&setup.gate);
+    support::operator::reload(&setup.gate);
     assert!(call.join().unwrap().message()["error"].is_object());
     eventually("nobody is asked", || setup.approver.open().is_empty());
 }

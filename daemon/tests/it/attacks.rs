@@ -1,19 +1,15 @@
 //! What a client with a grant tries in order to harm the others.
 
-use crate::{
-    abandoned::read_message,
-    direct::{http, raw_server},
-    edges::allow,
-    harness::{
-        Client, Gate, eventually, inline, new_token, open, read_head, read_reply, sections, send,
-        upstream,
-    },
-};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
     net::{SocketAddr, TcpListener},
     time::Duration,
+};
+use support::{
+    calls::allow,
+    scripted::{http, raw_server, read_message},
+    *,
 };
 
 #[test]
@@ -31,39 +27,6 @@ fn a_client_that_is_still_sending_gets_the_reason_why_its_body_is_refused() {
         assert_eq!(reply.status, 413, "{}", reply.text());
         assert!(reply.text().contains("bounds.body_bytes"));
     }
-}
-
-#[test]
-fn unfinished_bodies_of_many_connections_leave_memory_for_others() {
-    let (upstream, bad, good) = (upstream(), new_token(), new_token());
-    let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
-    let grants = [("bad", &bad, "p"), ("good", &good, "p")];
-    let gate = Gate::before(&upstream, &policy, &grants, "");
-    let (attacker, other) = (gate.client("s", &bad), gate.client("s", &good));
-    let request = attacker.bytes("POST", &[], &vec![b' '; 4 << 20]);
-    let unfinished = &request[..request.len() - 1];
-    let connections: Vec<_> = (0..200)
-        .map(|_| {
-            let mut stream = open(gate.address);
-            // Most are refused while they still send.
-            let _ = stream.write_all(unfinished);
-            stream
-        })
-        .collect();
-    let reply = other.call("echo", json!({ "text": "x".repeat(1 << 20) }));
-    assert_eq!((reply.status, reply.denial()), (200, None));
-    drop(connections);
-    assert_eq!(attacker.call("echo", json!({})).status, 200);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", gate.pid())).unwrap();
-    let most = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:"))
-        .unwrap();
-    let most_kib: u64 = most.trim().trim_end_matches(" kB").parse().unwrap();
-    assert!(
-        most_kib < 512 << 10,
-        "{most_kib} KiB of 800 MiB were resident"
-    );
 }
 
 /// A server that never answers a cancellation.
@@ -100,6 +63,7 @@ fn silent_server() -> SocketAddr {
 
 #[test]
 fn notifications_that_a_server_does_not_take_are_bounded_though_their_clients_have_left() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
     let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
     let gate = Gate::start(&format!(
@@ -115,7 +79,7 @@ fn notifications_that_a_server_does_not_take_are_bounded_though_their_clients_ha
         let mut stream = open(gate.address);
         stream.write_all(&request).unwrap();
         // Whoever leaves before the request is read sends none.
-        std::thread::sleep(Duration::from_millis(150));
+        pause(Duration::from_millis(150));
     }
     assert_eq!(send(gate.address, &request).status, 503);
 }
@@ -258,14 +222,15 @@ fn a_reply_too_many_never_reaches_the_next_caller() {
 
 #[test]
 fn broken_connections_without_a_token_do_not_flood_the_log() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let policy = inline("p", &json!({ "version": "1", "default": "allow" }));
     let gate = Gate::before(&upstream, &policy, &[("g", &token, "p")], "");
-    let began = std::time::Instant::now();
+    let began = clock::instant();
     for _ in 0..400 {
         assert_eq!(send(gate.address, "nonsense\r\n\r\n").status, 400);
     }
-    let seconds = began.elapsed().as_secs() as usize + 2;
+    let seconds = clock::since(began).as_secs() as usize + 2;
     eventually("they are counted", || {
         !gate
             .audit(0, |line| line["suppressed"].as_u64() > Some(0))

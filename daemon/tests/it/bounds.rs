@@ -1,18 +1,11 @@
 //! Every bound at its edge: one less passes, one more is told so.
 
-use crate::{bridge, harness::*};
 use serde_json::json;
 use std::{
     io::{BufReader, Read, Write},
-    time::{Duration, Instant},
+    time::Duration,
 };
-
-fn allow() -> String {
-    inline(
-        "p",
-        &json!({ "version": "1", "default": "allow", "tools": {} }),
-    )
-}
+use support::{calls::allow, *};
 
 #[test]
 fn a_body_at_the_bound_passes_and_one_byte_more_is_413() {
@@ -97,42 +90,42 @@ fn depth_and_keys_stop_at_their_edges() {
 
 #[test]
 fn calls_in_flight_of_a_grant_are_bounded() {
+    let _simulation = Simulation::start();
     let (upstream, token, other) = (upstream(), new_token(), new_token());
     let grants = [("g", &token, "p"), ("h", &other, "p")];
     let gate = Gate::before(&upstream, &allow(), &grants, "bounds:\n  calls_grant: 2\n");
     let client = gate.client("s", &token);
-    std::thread::scope(|scope| {
-        let slow: Vec<_> = (0..2)
-            .map(|_| scope.spawn(|| client.call("slow", json!({ "ms": 1500 }))))
-            .collect();
-        eventually("both are on their way", || {
-            upstream.recorder().requests().len() == 2
-        });
-        let third = client.call("echo", json!({}));
-        assert_eq!(
-            third.denial().as_deref(),
-            Some("overloaded"),
-            "{}",
-            third.text()
-        );
-        assert!(third.header("retry-after").is_some());
-        assert_eq!(client.modern("tools/list", json!({})).status, 503);
-        assert_eq!(
-            gate.client("s", &other).call("echo", json!({})).denial(),
-            None
-        );
-        slow.into_iter()
-            .for_each(|call| assert_eq!(call.join().unwrap().denial(), None));
+    let slow: Vec<_> = (0..2)
+        .map(|_| client.begin_call("slow", json!({ "ms": 15_000 })))
+        .collect();
+    eventually("both are on their way", || {
+        upstream.recorder().requests().len() == 2
     });
+    let third = client.call("echo", json!({}));
+    assert_eq!(
+        third.denial().as_deref(),
+        Some("overloaded"),
+        "{}",
+        third.text()
+    );
+    assert!(third.header("retry-after").is_some());
+    assert_eq!(client.modern("tools/list", json!({})).status, 503);
+    assert_eq!(
+        gate.client("s", &other).call("echo", json!({})).denial(),
+        None
+    );
+    slow.into_iter()
+        .for_each(|call| assert_eq!(call.reply().denial(), None));
     assert_eq!(client.call("echo", json!({})).denial(), None);
 }
 
 #[test]
 fn a_client_finds_room_unless_all_sessions_of_its_grant_are_in_use() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
     let more = "bounds:\n  sessions_grant: 2\n  sessions_new_minute: 9\n  session_wait: 1s\n";
     let gate = Gate::start(
-        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&token]) + more),
+        &(calls::config(&json!({ "s": calls::command() }), &json!({}), &[&token]) + more),
     );
     // Clients that exit without a word.
     let mut clients: Vec<Client> = (0..4).map(|_| gate.client("s", &token)).collect();
@@ -153,7 +146,7 @@ fn a_client_finds_room_unless_all_sessions_of_its_grant_are_in_use() {
             stream
         })
         .collect();
-    let refused = gate.client("s", &token).initialize("2025-11-25");
+    let refused = skipping(|| gate.client("s", &token).initialize("2025-11-25"));
     assert_eq!(refused.status, 429, "{}", refused.text());
     assert!(refused.header("retry-after").is_some());
     assert_eq!(clients[2].request("DELETE", &[], b"").status, 204);
@@ -163,57 +156,51 @@ fn a_client_finds_room_unless_all_sessions_of_its_grant_are_in_use() {
 
 #[test]
 fn a_slow_head_a_slow_body_and_an_idle_connection_are_ended() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let more = "bounds:\n  header_timeout: 1s\n  body_timeout: 1s\n  idle_timeout: 2s\n";
     let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
     let client = gate.client("s", &token);
-    let ends_within = |stream: &mut std::net::TcpStream, what: &str| {
-        let began = Instant::now();
+    let ends_within = |stream: &mut Connection, what: &str| {
+        let began = clock::instant();
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest);
         assert!(
-            began.elapsed() < Duration::from_secs(8),
+            clock::since(began) < Duration::from_secs(8),
             "{what} took {:?}",
-            began.elapsed()
+            clock::since(began)
         );
         String::from_utf8_lossy(&rest).into_owned()
     };
-    let mut silent = open(gate.address);
+    let mut silent = Connection::to(gate.address);
     ends_within(&mut silent, "a silent connection");
-    let mut slow = open(gate.address);
+    let mut slow = Connection::to(gate.address);
     let bytes = client.bytes("POST", &[], b"{}");
-    let dripping = slow.try_clone().unwrap();
-    let drip = std::thread::spawn(move || {
-        let mut dripping = dripping;
-        for byte in bytes.iter().take(40) {
-            if dripping.write_all(&[*byte]).is_err() {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(100));
-        }
+    let dripped = bytes.iter().take(40).take_while(|byte| {
+        pause(Duration::from_millis(100));
+        slow.write_all(&[**byte]).is_ok()
     });
+    assert!(dripped.count() < 40);
     ends_within(&mut slow, "a dripping head");
-    drop(slow);
-    drip.join().unwrap();
-    let mut body = open(gate.address);
+    let mut body = Connection::to(gate.address);
     body.write_all(&client.bytes("POST", &[("Content-Length", "100")], b"{"))
         .unwrap();
     assert!(ends_within(&mut body, "a slow body").contains(" 408 "));
-    let mut idle = open(gate.address);
+    let mut idle = Connection::to(gate.address);
     idle.write_all(format!("GET /healthz HTTP/1.1\r\nHost: {}\r\n\r\n", gate.address).as_bytes())
         .unwrap();
-    let kept = Instant::now();
+    let kept = clock::instant();
     assert!(ends_within(&mut idle, "an idle connection").contains(" 200 "));
     assert!(
-        kept.elapsed() > Duration::from_millis(1500),
+        clock::since(kept) > Duration::from_millis(1500),
         "kept only {:?}",
-        kept.elapsed()
+        clock::since(kept)
     );
     let mut half = open(gate.address);
     half.write_all(b"POST /mcp/s HTTP/1.1\r\nHost: localhost\r\n")
         .unwrap();
     half.shutdown(std::net::Shutdown::Write).unwrap();
-    ends_within(&mut half, "a half-closed connection");
+    ends_within(&mut Connection::Socket(half), "a half-closed connection");
     assert_eq!(client.call("echo", json!({})).status, 200);
 }
 

@@ -1,8 +1,8 @@
 //! Calls: denials in the specified words, limits to the exact call, refunds, two grants that do not touch each other.
 
-use crate::harness::*;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use support::*;
 
 fn limited(max: u64, refund: &[&str]) -> Value {
     json!({ "version": "1", "default": "deny", "hide": ["delete_account"], "tools": {
@@ -338,6 +338,7 @@ fn max_in_flight_frees_its_place_when_the_reply_ends() {
 
 #[test]
 fn a_modern_client_that_leaves_cancels_and_stays_charged() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let gate = Gate::before(
         &upstream,
@@ -358,7 +359,7 @@ fn a_modern_client_that_leaves_cancels_and_stays_charged() {
             ("Mcp-Method", "tools/call"),
             ("Mcp-Name", "slow"),
         ];
-        let mut stream = open(gate.address);
+        let mut stream = Connection::to(gate.address);
         stream
             .write_all(&client.bytes("POST", &headers, body.as_bytes()))
             .unwrap();

@@ -1,76 +1,15 @@
 //! The commands, run as an operator runs them, against a running gateway.
 
-use crate::{harness::*, operate::replace, smuggling::loadtest_binary};
+use crate::operate::replace;
 use serde_json::{Value, json};
-use std::{
-    os::unix::fs::PermissionsExt as _,
-    process::{Command, Output, Stdio},
-};
-
-/// Runs `tollgate` with these arguments.
-pub fn tollgate(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
-    command
-        .args(arguments)
-        .env(
-            "XDG_RUNTIME_DIR",
-            concat!(env!("CARGO_TARGET_TMPDIR"), "/no-gateways"),
-        )
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
-}
-
-fn out(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// Asks the gateway's socket, once it is there; the last two arguments are filled in.
-pub fn ask(gate: &Gate, arguments: &[&str]) -> Output {
-    let socket = gate.path("admin/admin.sock");
-    eventually("the socket is there", || socket.exists());
-    let socket = socket.to_str().unwrap().to_owned();
-    tollgate(&[arguments, &["--socket", &socket]].concat())
-}
+use std::os::unix::fs::PermissionsExt as _;
+use support::{operator::out, *};
 
 fn limited(max: u64) -> String {
     let limits = json!([{ "counter": "c", "window": "day", "max": max, "scope": "grant" }]);
     let policy =
         json!({ "version": "1", "default": "allow", "tools": { "echo": { "limits": limits } } });
     inline("p", &policy)
-}
-
-#[test]
-fn a_misspelt_tool_is_found_where_the_servers_are() {
-    let (upstream, token) = (upstream(), new_token());
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("tollgate.yaml");
-    let checked = |servers: &str| {
-        let policy =
-            json!({ "version": "1", "default": "allow", "hide": ["ech", "slow*"], "tools": {} });
-        let grants = sections(&inline("p", &policy), &[("g", &token, "p")]);
-        std::fs::write(&file, format!("servers:\n  s: {servers}\n{grants}")).unwrap();
-        let output = tollgate(&["check", "--live", file.to_str().unwrap()]);
-        (
-            output.status.success(),
-            out(&output) + &String::from_utf8_lossy(&output.stderr),
-        )
-    };
-    let command = format!(
-        "{{command: {}, args: [upstream, --stdio]}}",
-        loadtest_binary().display()
-    );
-    for server in [format!("{{url: {}}}", upstream.url()), command] {
-        let (fine, told) = checked(&server);
-        assert!(fine && told.contains("echo"), "{told}");
-        assert!(
-            told.contains("has a tool `ech`; did you mean `echo`?"),
-            "{told}"
-        );
-        assert!(!told.contains("`slow*`"), "{told}");
-    }
-    let (fine, told) = checked("{url: http://127.0.0.1:1/mcp}");
-    assert!(!fine && told.contains("server s: cannot connect"), "{told}");
 }
 
 #[test]
@@ -118,6 +57,7 @@ fn status_and_limits_show_a_running_gateway_on_a_socket_for_its_owner_alone() {
 
 #[test]
 fn a_grant_that_was_just_made_works_as_printed_and_is_rotated_without_a_gap() {
+    let _simulation = Simulation::start();
     let upstream = upstream();
     let made = tollgate(&["grant", "new", "--id", "ci", "--server", "s=p"]);
     assert!(made.status.success(), "{made:?}");
@@ -169,7 +109,7 @@ fn a_grant_that_was_just_made_works_as_printed_and_is_rotated_without_a_gap() {
     assert_eq!(new.legacy_call("echo", json!({})).status, 200);
     // An editor that deletes and writes anew.
     std::fs::remove_file(&file).unwrap();
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    pause(std::time::Duration::from_millis(500));
     assert_eq!(
         new.legacy_call("echo", json!({})).status,
         200,
@@ -202,7 +142,7 @@ fn check_tells_every_problem_with_its_place_and_what_a_policy_says_of_a_call() {
     for place in ["tollgate.yaml:4:", "tollgate.yaml:5:"] {
         assert!(told.contains(place), "{place} in {told}");
     }
-    let served = Command::new(env!("CARGO_BIN_EXE_tollgate"))
+    let served = program(tollgate_binary())
         .args(["serve", "--config", &broken])
         .output()
         .unwrap();
@@ -296,7 +236,7 @@ fn a_comparison_of_configurations_names_who_gains_access() {
         "new.yaml",
         "{ id: g, who: { groups: [x, y] }, servers: { s: b } }",
     );
-    let said = crate::control_cluster::told(&tollgate(&["check", &new, "--against", &old]));
+    let said = told(&tollgate(&["check", &new, "--against", &old]));
     for change in [
         "is for groups=x → is for groups=x|y",
         "the policy at s: a → b",

@@ -1,20 +1,15 @@
 //! Grants, policies and servers of the cluster, as an operator puts them and a client uses them.
 
-use crate::{commands::ask, harness::*};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write as _},
-    process::{Command, Output},
-    time::{Duration, Instant},
+    process::Output,
+    time::Duration,
 };
+use support::*;
 use tempfile::TempDir;
 
 const POLICY: &str = "version: \"1\"\ndefault: deny\ntools: { echo: {}, slow: {} }\n";
-
-fn told(output: &Output) -> String {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    text(&output.stdout) + &text(&output.stderr)
-}
 
 /// Runs a command that must succeed.
 fn done(gate: &Gate, arguments: &[&str]) -> Output {
@@ -124,13 +119,14 @@ fn what_is_put_is_served_and_listed_and_outlives_a_restart() {
 
 #[test]
 fn a_revoked_grant_is_refused_at_once_and_its_stream_ends() {
+    let _simulation = Simulation::start();
     let upstream = upstream();
     let gate = Gate::start("");
     let granted = put_all(&gate, &upstream.url());
     let mut client = gate.client("s", &granted);
     client.initialize("2025-11-25");
     assert_eq!(client.legacy_call("echo", json!({})).denial(), None);
-    let mut stream = open(gate.address);
+    let mut stream = Connection::to(gate.address);
     stream
         .write_all(&client.bytes("GET", &[("Accept", "text/event-stream")], b""))
         .unwrap();
@@ -139,9 +135,9 @@ fn a_revoked_grant_is_refused_at_once_and_its_stream_ends() {
     done(&gate, &["grant", "revoke", "g"]);
     // Acknowledged means committed and active on the node that received the command.
     assert_eq!(client.legacy_call("echo", json!({})).status, 401);
-    let began = Instant::now();
+    let began = clock::instant();
     while read_chunk(&mut reader).is_some() {}
-    assert!(began.elapsed() < Duration::from_secs(5));
+    assert!(clock::since(began) < Duration::from_secs(5));
     assert_eq!(rows(&gate, "grant")[0]["state"], "revoked");
     assert!(refused(&gate, &["grant", "rotate", "g"]).contains("revoked"));
     assert!(refused(&gate, &["grant", "revoke", "nobody"]).contains("no stored grant `nobody`"));
@@ -157,13 +153,14 @@ fn a_revoked_grant_is_refused_at_once_and_its_stream_ends() {
 
 #[test]
 fn a_rotated_token_ends_at_once_or_after_the_overlap() {
+    let _simulation = Simulation::start();
     let upstream = upstream();
     let gate = Gate::start("");
     let first = put_all(&gate, &upstream.url());
     let may = |token: &Token| gate.client("s", token).call("echo", json!({})).status == 200;
     let second = token(&done(&gate, &["grant", "rotate", "g"]));
     assert!(!may(&first) && may(&second));
-    let third = token(&done(&gate, &["grant", "rotate", "g", "--overlap", "2s"]));
+    let third = token(&done(&gate, &["grant", "rotate", "g", "--overlap", "15s"]));
     assert!(may(&third));
     assert!(may(&second), "within the overlap");
     eventually("the overlap is over", || !may(&second));
@@ -309,7 +306,7 @@ fn files_that_take_a_name_of_the_cluster_are_refused_and_the_old_view_stays() {
 /// Checks the gateway's configuration against its cluster.
 fn check(gate: &Gate) -> Output {
     let (config, socket) = (gate.path("tollgate.yaml"), gate.path("admin/admin.sock"));
-    Command::new(env!("CARGO_BIN_EXE_tollgate"))
+    program(tollgate_binary())
         .arg("check")
         .arg(config)
         .arg("--log-of")
@@ -325,7 +322,7 @@ fn a_conflict_that_is_there_at_the_start_bars_the_clusters_and_is_shown() {
     let cluster = format!("cluster:\n  data_dir: {}\n", state.path().display());
     let mut gate = Gate::start(&cluster);
     let granted = put_all(&gate, &upstream.url());
-    gate.signal(rustix::process::Signal::TERM);
+    gate.signal(rustix::process::Signal::INT);
     gate.wait();
     drop(gate);
     let own = new_token();

@@ -1,15 +1,15 @@
 //! A call is counted once and for as long as it runs, and what is a grant's stays its own, in every era and spelling.
 
-use crate::{
-    bridge::{config, only, text},
-    harness::*,
-    own_reply::two_nodes,
-    piped::denial,
-    review::{Scripted, reply},
-    ways::{Agent, World},
-};
+use crate::ways::{Agent, World};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use support::{
+    calls::{config, only, text},
+    piped::denial,
+    scripted::{Scripted, reply},
+    setups::own_reply::two_nodes,
+    *,
+};
 use test_server::Eras;
 
 const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
@@ -106,6 +106,7 @@ fn a_question_that_was_answered_pays_for_no_further_call_on_any_way_in() {
 
 #[test]
 fn many_questions_at_once_are_each_paid_for_but_only_within_their_windows() {
+    let _simulation = Simulation::beside_processes();
     let (server, token) = (only(Eras::Modern), new_token());
     let limits = json!([
         { "counter": "all", "window": "366d", "max": 24 },
@@ -132,7 +133,7 @@ fn many_questions_at_once_are_each_paid_for_but_only_within_their_windows() {
             .map(|()| scope.spawn(ask))
             .map(|asked| asked.join().unwrap())
     });
-    std::thread::sleep(std::time::Duration::from_millis(1_100));
+    pause(std::time::Duration::from_millis(1_100));
     for question in &questions {
         let done = call(Some(question));
         assert!(text(&done).starts_with("answered"), "{done}");

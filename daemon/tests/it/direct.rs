@@ -1,39 +1,16 @@
 //! What works between a client and a server directly, and must work through the gateway.
 
-use crate::{abandoned::read_message, edges::allow, harness::*};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
     net::{SocketAddr, TcpListener},
     time::Duration,
 };
-
-/// A server that answers each message of a connection with these bytes; none end the connection.
-pub fn raw_server(answer: impl FnMut(&Value) -> String + Clone + Send + 'static) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let mut answer = answer.clone();
-            std::thread::spawn(move || {
-                let mut reader = BufReader::new(stream.try_clone().unwrap());
-                while let Some(message) = read_message(&mut reader) {
-                    let bytes = answer(&message);
-                    if bytes.is_empty() || stream.write_all(bytes.as_bytes()).is_err() {
-                        break;
-                    }
-                }
-            });
-        }
-    });
-    address
-}
-
-/// A whole reply.
-pub fn http(status: u16, kind: &str, body: &str) -> String {
-    let length = body.len();
-    format!("HTTP/1.1 {status} X\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\r\n{body}")
-}
+use support::{
+    calls::allow,
+    scripted::{http, raw_server},
+    *,
+};
 
 fn before(server: SocketAddr, token: &Token, policy: &str) -> Gate {
     Gate::start(&format!(
@@ -169,6 +146,7 @@ fn a_refusal_of_the_call_reaches_the_agent_and_one_of_the_gateway_does_not() {
 
 #[test]
 fn a_call_that_is_left_while_the_gateway_connects_is_not_charged() {
+    let _simulation = Simulation::start();
     // It takes connections and never answers the TLS handshake.
     let (silent, token) = (TcpListener::bind("127.0.0.1:0").unwrap(), new_token());
     let limit = json!([{ "counter": "c", "window": "day", "max": 9, "scope": "grant" }]);
@@ -185,10 +163,10 @@ fn a_call_that_is_left_while_the_gateway_connects_is_not_charged() {
         ("Mcp-Method", "tools/call"),
         ("Mcp-Name", "echo"),
     ];
-    let mut stream = open(gate.address);
+    let mut stream = Connection::to(gate.address);
     let request = client.bytes("POST", &headers, body.to_string().as_bytes());
     stream.write_all(&request).unwrap();
-    std::thread::sleep(Duration::from_millis(500));
+    pause(Duration::from_millis(500));
     drop(stream);
     let line = &gate.audit(1, |line| line["tool"] == "echo")[0];
     assert_eq!(line["end"], "cancelled");
@@ -197,8 +175,9 @@ fn a_call_that_is_left_while_the_gateway_connects_is_not_charged() {
 
 #[test]
 fn a_call_that_its_client_cancels_at_a_command_ends_without_an_error() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
-    let command = crate::smuggling::loadtest_binary();
+    let command = loadtest_binary();
     let gate = Gate::start(&format!(
         "servers:\n  s: {{ command: {}, args: [upstream, --stdio] }}\n{}",
         command.display(),
@@ -209,24 +188,26 @@ fn a_call_that_its_client_cancels_at_a_command_ends_without_an_error() {
     let call = |id: u32, ms: u32| {
         let params = json!({ "name": "slow", "arguments": { "ms": ms } });
         let call = json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": params });
-        client.post(call.to_string().as_bytes())
+        Pending::send(
+            gate.address,
+            client.bytes("POST", &[], call.to_string().as_bytes()),
+        )
     };
-    std::thread::scope(|scope| {
-        let cancelled = scope.spawn(|| call(7, 30_000));
-        std::thread::sleep(Duration::from_millis(500));
-        // The id is taken, which is the client's mistake and costs nothing.
-        let twice = call(7, 0);
-        assert_eq!(twice.status, 400, "{}", twice.text());
-        let cancel = json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 7 } });
-        assert_eq!(client.post(cancel.to_string().as_bytes()).status, 202);
-        let cancelled = cancelled.join().unwrap();
-        assert_eq!(
-            cancelled.messages(),
-            Vec::<Value>::new(),
-            "{}",
-            cancelled.text()
-        );
-    });
+    client.legacy_call("echo", json!({}));
+    let cancelled = call(7, 30_000);
+    pause(Duration::from_millis(500));
+    // The id is taken, which is the client's mistake and costs nothing.
+    let twice = call(7, 0).reply();
+    assert_eq!(twice.status, 400, "{}", twice.text());
+    let cancel = json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": 7 } });
+    assert_eq!(client.post(cancel.to_string().as_bytes()).status, 202);
+    let cancelled = skipping(|| cancelled.reply());
+    assert_eq!(
+        cancelled.messages(),
+        Vec::<Value>::new(),
+        "{}",
+        cancelled.text()
+    );
     let lines = gate.audit(2, |line| line["tool"] == "slow");
     let codes: Vec<_> = lines
         .iter()

@@ -1,12 +1,15 @@
 //! The classes that `tools` and `policy draft` give (docs/src/policies.md). The expected classes are model-labelled.
 
-use crate::review::{Scripted, reply};
 use daemon::catalog::{
     ToolClass::{self, *},
     ToolDefinition,
 };
 use serde_json::{Value, json};
-use std::process::Command;
+use support::{
+    program,
+    scripted::{Scripted, reply},
+    tollgate_binary,
+};
 
 fn class(name: &str, description: &str, arguments: &Value, hints: &Value) -> ToolClass {
     ToolClass::of(&ToolDefinition {
@@ -212,7 +215,7 @@ fn an_odd_tool_is_named_and_denied_and_costs_no_other() {
         reply(stream, "200 OK", "application/json", response);
     });
     let printed = |command: &[&str]| {
-        let mut tollgate = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+        let mut tollgate = program(tollgate_binary());
         let url = format!("http://{}/mcp", server.address);
         let output = tollgate.args(command).arg(url).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();

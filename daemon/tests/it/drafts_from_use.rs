@@ -1,13 +1,6 @@
 //! `policy draft --from-audit`, and Draft from use in the dashboard (docs/src/policies.md).
 
-use crate::{
-    commands::ask,
-    control_cluster::told,
-    harness::*,
-    played::played,
-    policy_editor::{EDIT, Screen, before, put},
-    policy_form::read,
-};
+use crate::policy_editor::{EDIT, Screen, before, put};
 use daemon::policy_form::{Action, PolicySection, recorded_use::RecordedUse};
 use proto::{
     admin::{
@@ -17,6 +10,7 @@ use proto::{
     time::rfc3339,
 };
 use serde_json::{Value, json};
+use support::{Token, ask, played::played, setups::policy_form::read, told};
 
 /// The start of a day.
 const START_MS: u64 = 20_000 * 86_400_000;

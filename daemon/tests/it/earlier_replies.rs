@@ -3,7 +3,6 @@
 //! `daemon/tests/replies/<release>.jsonl` has exchanges that were recorded at the admin socket of that release's gateway:
 //! it had the server `s`, the policy `p` and the grant `g` in its cluster, and was killed once while it held a lease.
 
-use crate::{harness::*, neighbours::Operator};
 use serde_json::{Value, json};
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
@@ -11,6 +10,7 @@ use std::{
     path::Path,
     sync::mpsc,
 };
+use support::{Gate, PATIENCE, operator::Operator, upstream};
 use tempfile::TempDir;
 
 const RELEASES: [&str; 2] = ["e0417b9", "597c760"];

@@ -1,20 +1,15 @@
 //! Bounds on how many, each at its edge: what fits passes, one more is told so, and what ends makes room.
 
-use crate::{bridge, descriptors::call_on, harness::*, smuggling::loadtest_binary};
 use serde_json::json;
 use std::{
     io::{BufReader, Write},
     net::{SocketAddr, TcpStream},
-    time::Instant,
+};
+use support::{
+    calls::{allow, call_on},
+    *,
 };
 use test_server::{Options, Reply as ReplyForm, Upstream};
-
-pub fn allow() -> String {
-    inline(
-        "p",
-        &json!({ "version": "1", "default": "allow", "tools": {} }),
-    )
-}
 
 /// A policy that lets everything be called but hides one tool, so that lists must be held and filtered.
 fn hides_one() -> String {
@@ -47,20 +42,18 @@ fn stdio(more: &str) -> String {
 
 /// Runs `check` while these clients have a slow call each in flight.
 fn while_busy(upstream: &test_server::Running, busy: &[&Client], check: impl FnOnce()) {
-    std::thread::scope(|scope| {
-        let before = upstream.recorder().requests().len();
-        let calls: Vec<_> = busy
-            .iter()
-            .map(|client| scope.spawn(|| client.call("slow", json!({ "ms": 1500 }))))
-            .collect();
-        eventually("all are on their way", || {
-            upstream.recorder().requests().len() == before + busy.len()
-        });
-        check();
-        for call in calls {
-            assert_eq!(call.join().unwrap().denial(), None);
-        }
+    let before = upstream.recorder().requests().len();
+    let calls: Vec<_> = busy
+        .iter()
+        .map(|client| client.begin_call("slow", json!({ "ms": 15_000 })))
+        .collect();
+    eventually("all are on their way", || {
+        upstream.recorder().requests().len() == before + busy.len()
     });
+    check();
+    for call in calls {
+        assert_eq!(call.reply().denial(), None);
+    }
 }
 
 fn is_overloaded(reply: &Reply) -> bool {
@@ -69,6 +62,7 @@ fn is_overloaded(reply: &Reply) -> bool {
 
 #[test]
 fn calls_in_flight_are_bounded_in_all_and_on_a_server_that_may_set_its_own() {
+    let _simulation = Simulation::start();
     let (upstream, a, b) = (upstream(), new_token(), new_token());
     let url = upstream.url();
     let grants = [("a", &a), ("b", &b)];
@@ -134,13 +128,14 @@ fn connections_are_bounded_in_all_whatever_their_source() {
 
 #[test]
 fn sessions_are_bounded_in_all() {
+    let _simulation = Simulation::beside_processes();
     let (a, b, more) = (
         new_token(),
         new_token(),
         "bounds:\n  sessions: 2\n  session_wait: 1s\n",
     );
     let gate = Gate::start(
-        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&a, &b]) + more),
+        &(calls::config(&json!({ "s": calls::command() }), &json!({}), &[&a, &b]) + more),
     );
     let [mut first, mut second, mut third] = [&a, &a, &b].map(|token| gate.client("s", token));
     assert_eq!(first.initialize("2025-11-25").status, 200);
@@ -149,7 +144,7 @@ fn sessions_are_bounded_in_all() {
     for client in [&first, &second] {
         assert_eq!(client.legacy_call("echo", json!({})).status, 200);
     }
-    let refused = third.initialize("2025-11-25");
+    let refused = skipping(|| third.initialize("2025-11-25"));
     assert_eq!(refused.status, 429, "{}", refused.text());
     assert!(refused.header("retry-after").is_some());
     assert_eq!(first.request("DELETE", &[], b"").status, 204);
@@ -158,13 +153,14 @@ fn sessions_are_bounded_in_all() {
 
 #[test]
 fn new_sessions_of_a_grant_are_bounded_by_the_minute() {
+    let _simulation = Simulation::beside_processes();
     let (a, b, more) = (
         new_token(),
         new_token(),
         "bounds:\n  sessions_new_minute: 2\n",
     );
     let gate = Gate::start(
-        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&a, &b]) + more),
+        &(calls::config(&json!({ "s": calls::command() }), &json!({}), &[&a, &b]) + more),
     );
     let statuses = |token: &Token| {
         let mut client = gate.client("s", token);
@@ -177,9 +173,7 @@ fn new_sessions_of_a_grant_are_bounded_by_the_minute() {
             opened.status
         })
     };
-    // A minute may end while the first grant is at it; not while the second is, too.
-    let found = [statuses(&a), statuses(&b)];
-    assert!(found.contains(&[200, 200, 429]), "{found:?}");
+    assert_eq!([statuses(&a), statuses(&b)], [[200, 200, 429]; 2]);
 }
 
 #[test]
@@ -221,6 +215,7 @@ fn streams_of_a_grant_are_bounded_and_leaving_makes_room() {
 
 #[test]
 fn processes_are_bounded_on_a_server_and_in_all() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
     let config = two(
         &stdio(", processes_max: 2"),
@@ -246,7 +241,10 @@ fn processes_are_bounded_on_a_server_and_in_all() {
         })
     };
     let (on_t, _stream) = opened("t").expect("the first of t");
-    assert!(opened("t").is_none(), "processes_server is one");
+    assert!(
+        skipping(|| opened("t")).is_none(),
+        "processes_server is one"
+    );
     assert_eq!(on_t.request("DELETE", &[], b"").status, 204);
     let mut held = Vec::new();
     eventually("t has room again", || {
@@ -256,7 +254,7 @@ fn processes_are_bounded_on_a_server_and_in_all() {
     held.extend(opened("s"));
     held.extend(opened("s"));
     assert_eq!(held.len(), 3);
-    assert!(opened("s").is_none(), "its own maximum is two");
+    assert!(skipping(|| opened("s")).is_none(), "its own maximum is two");
     assert!(
         held.iter()
             .all(|(client, _)| client.legacy_call("echo", json!({})).status == 200)
@@ -265,6 +263,7 @@ fn processes_are_bounded_on_a_server_and_in_all() {
 
 #[test]
 fn processes_of_all_servers_together_are_bounded() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
     let more = "bounds:\n  processes: 1\n";
     let gate = Gate::start(&two(&stdio(""), &stdio(""), &[("g", &token)], more));
@@ -272,7 +271,7 @@ fn processes_of_all_servers_together_are_bounded() {
     assert_eq!(first.initialize("2025-11-25").status, 200);
     assert_eq!(first.legacy_call("echo", json!({})).status, 200);
     let mut second = gate.client("t", &token);
-    assert_eq!(second.initialize("2025-11-25").status, 503);
+    assert_eq!(skipping(|| second.initialize("2025-11-25")).status, 503);
     assert_eq!(first.request("DELETE", &[], b"").status, 204);
     eventually("there is room again", || {
         second.initialize("2025-11-25").status == 200
@@ -354,13 +353,8 @@ fn an_event_and_a_line_of_a_child_may_be_as_long_as_reply_bytes() {
                 .message()
         };
         assert!(big((64 << 10) - 512)["result"].is_object(), "{server}");
-        let began = Instant::now();
         let over = big((64 << 10) + 1);
-        assert!(
-            began.elapsed() < PATIENCE,
-            "{server}: {:?}",
-            began.elapsed()
-        );
+
         assert_eq!(over["error"]["code"], -32603, "{server}: {over}");
         assert!(big(16)["result"].is_object(), "{server} goes on");
     }

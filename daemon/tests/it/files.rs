@@ -1,31 +1,14 @@
 //! Files as people save them, and files that are too large, through the commands and a running gateway.
 
-use crate::{
-    commands::ask,
-    direct::{http, raw_server},
-    harness::*,
-};
-use serde_json::{Value, json};
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
+use serde_json::json;
+use std::{fs, path::Path};
+use support::{
+    setups::files::{capped, create, revoke},
+    *,
 };
 
 const HIDING: &str =
     "{\"version\": 1, \"default\": \"allow\", \"hide\": [\n  // never\n  \"echo\"]}\n";
-
-/// `tollgate` with 512 MiB of memory.
-fn capped() -> Command {
-    let mut command = Command::new("prlimit");
-    command.arg(format!("--data={}", 512 << 20));
-    command.arg(env!("CARGO_BIN_EXE_tollgate"));
-    command
-}
-
-fn told(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
-}
 
 /// Runs a command, and asserts its success or failure and a part of what it prints.
 fn assert_run(dir: &Path, arguments: &[&str], success: bool, part: &str) {
@@ -42,39 +25,6 @@ fn assert_run(dir: &Path, arguments: &[&str], success: bool, part: &str) {
 fn utf16(text: &str) -> Vec<u8> {
     let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
-}
-
-fn with_patterns(patterns: impl Iterator<Item = String>) -> String {
-    let rule = |(i, pattern)| {
-        let conditions = json!([{ "path": "args.a", "op": "regex", "value": pattern }]);
-        (
-            format!("t{i}"),
-            json!({ "require": [{ "conditions": conditions }] }),
-        )
-    };
-    let tools: Value = patterns.enumerate().map(rule).collect();
-    json!({ "version": "1", "default": "allow", "tools": tools }).to_string()
-}
-
-/// A grant of the cluster for the server `s` under the policy `p`.
-fn create(gate: &Gate, id: &str) -> Client {
-    let output = ask(gate, &["grant", "create", "--id", id, "--server", "s=p"]);
-    assert!(output.status.success(), "{}", told(&output));
-    let text = String::from_utf8(output.stdout).unwrap().trim().to_owned();
-    let sha256 = String::new();
-    let client = gate.client("s", &Token { text, sha256 });
-    eventually("it is served", || {
-        client.call("echo", json!({})).status == 200
-    });
-    client
-}
-
-fn revoke(gate: &Gate, id: &str, client: &Client) {
-    let output = ask(gate, &["grant", "revoke", id]);
-    assert!(output.status.success(), "{}", told(&output));
-    eventually("it is refused", || {
-        client.call("echo", json!({})).status == 401
-    });
 }
 
 #[test]
@@ -170,63 +120,10 @@ fn a_file_without_an_end_is_refused_by_every_command_and_a_pipe_is_read() {
     }
     for (text, part) in [(HIDING, "1 name hidden"), ("servers: {}", "fine")] {
         let script = "exec \"$0\" check <(printf %s \"$1\")";
-        let arguments = ["-c", script, env!("CARGO_BIN_EXE_tollgate"), text];
-        let output = Command::new("bash").args(arguments).output().unwrap();
+        let arguments = ["-c", script, tollgate_binary(), text];
+        let output = program("bash").args(arguments).output().unwrap();
         assert!(told(&output).contains(part), "{}", told(&output));
     }
-}
-
-#[test]
-fn large_patterns_and_renamed_tools_leave_a_small_gateway_serving_and_revoking() {
-    let name = |i| format!("list_the_records_of_kind_{i}");
-    let renamed =
-        (0..3000).map(|i| json!({ "name": format!("v2_{}", name(i)), "inputSchema": {} }));
-    let renamed: Value = renamed.collect();
-    let server = raw_server(move |request| {
-        let result = match request["method"].as_str() {
-            Some("tools/list") => json!({ "resultType": "complete", "tools": renamed }),
-            _ => json!({ "resultType": "complete", "content": [] }),
-        };
-        let reply = json!({ "jsonrpc": "2.0", "id": request["id"], "result": result });
-        http(200, "application/json", &reply.to_string())
-    });
-    let tools: Value = (0..3000).map(|i| (name(i), json!({}))).collect();
-    let policy = inline(
-        "p",
-        &json!({ "version": "1", "default": "allow", "tools": tools }),
-    );
-    let config = format!("servers: {{s: {{url: 'http://{server}/mcp'}}}}\npolicies:\n{policy}");
-    let gate = Gate::start_by(capped(), &config);
-    let (kept, revoked) = (create(&gate, "kept"), create(&gate, "revoked"));
-    assert_eq!(kept.modern("tools/list", json!({})).status, 200);
-    revoke(&gate, "revoked", &revoked);
-    let status = || told(&ask(&gate, &["status"]));
-    eventually("the names are reported", || {
-        status().contains("did you mean `v2_list_")
-    });
-
-    let reload = |file: &str, text: String| {
-        fs::write(gate.path(file), text).unwrap();
-        gate.rewrite(&format!("{config}  q: {{file: {file}}}\n"));
-        gate.signal(rustix::process::Signal::HUP);
-    };
-    reload(
-        "long.json",
-        with_patterns([r"\w".repeat(300_000)].into_iter()),
-    );
-    eventually("it is refused", || {
-        status().contains("a pattern has at most")
-    });
-    reload(
-        "many.json",
-        with_patterns((0..500).map(|i| format!(r"^\w{{1,16}}-{i}$"))),
-    );
-    // A debug build compiles these patterns for seconds, and other tests share its cores.
-    crate::cluster::within(6 * PATIENCE, "they are loaded", || {
-        !status().contains("a pattern has at most")
-    });
-    assert!(!status().contains("pattern"), "{}", status());
-    assert_eq!(kept.call("echo", json!({})).denial(), None);
 }
 
 #[test]

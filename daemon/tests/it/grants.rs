@@ -1,7 +1,7 @@
 //! Tokens: who is let in, and what of them travels.
 
-use crate::harness::*;
 use serde_json::json;
+use support::*;
 
 fn allow() -> String {
     inline(
@@ -76,6 +76,7 @@ fn wrong_expired_and_revoked_tokens_are_401_and_another_servers_is_403_before_a_
 
 #[test]
 fn failed_tokens_are_limited_by_source_address_and_a_good_one_elsewhere_is_not_touched() {
+    let _simulation = Simulation::start();
     let (upstream, good) = (upstream(), new_token());
     let gate = Gate::before(
         &upstream,
@@ -87,13 +88,7 @@ fn failed_tokens_are_limited_by_source_address_and_a_good_one_elsewhere_is_not_t
     let statuses: Vec<u16> = (0..5)
         .map(|_| wrong.call("echo", json!({})).status)
         .collect();
-    // A minute may end in between; then the count begins anew.
-    if statuses != [401, 401, 401, 429, 429] {
-        let again: Vec<u16> = (0..5)
-            .map(|_| wrong.call("echo", json!({})).status)
-            .collect();
-        assert!(again.contains(&429), "{statuses:?} {again:?}");
-    }
+    assert_eq!(statuses, [401, 401, 401, 429, 429]);
     assert_eq!(
         gate.client("s", &good).call("echo", json!({})).status,
         200,

@@ -1,38 +1,16 @@
 //! What a yes covers, and what becomes of a call while it waits (docs/src/approvals.md).
 
-use crate::{
-    approver::Approver,
-    bridge::{Open, config, text},
-    commands::ask,
-    control_cluster::four,
-    harness::*,
-    nodes::at,
-    ports::free_port,
-};
 use proto::{held::arguments::canonical, policy::Code};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::thread::scope;
+use support::{
+    approver::Approver,
+    calls::{Open, text},
+    setups::held_calls::{again, always, files, state},
+    *,
+};
 use test_server::Running;
-
-/// Of the approval that a tool result names.
-pub fn state(response: &Value) -> &str {
-    let denial = &response["result"]["_meta"]["dev.tollgate/denial"];
-    denial["state"].as_str().unwrap_or_default()
-}
-
-pub fn files(url: &str, echo: &Value, tokens: &[&Token], hold: &str) -> String {
-    let files = config(
-        &json!({ "s": { "url": url } }),
-        &json!({ "echo": echo }),
-        tokens,
-    );
-    format!("{files}approvals: {{ hold: {hold} }}\nreload_interval: 0s\n")
-}
-
-pub fn always() -> Value {
-    json!({ "approve": [{}] })
-}
 
 /// A gateway with two grants, and these rules for the tool `echo`.
 pub struct Setup {
@@ -88,12 +66,6 @@ impl Setup {
     pub fn executions(&self) -> usize {
         self.server.recorder().count("echo")
     }
-}
-
-fn again(client: &Client, message: &str, state: &Value) -> Value {
-    let params =
-        json!({ "name": "echo", "arguments": { "message": message }, "requestState": state });
-    client.modern("tools/call", params).message()
 }
 
 #[test]
@@ -291,24 +263,23 @@ fn the_eleventh_answer_is_final_and_says_how_to_go_on() {
 
 #[test]
 fn a_yes_after_expiry_or_twice_by_one_person_is_refused() {
+    let _simulation = Simulation::start();
     let setup = Setup::start(
-        &json!({ "approve": [{ "expires": "3s", "needs": 2 }] }),
+        &json!({ "approve": [{ "expires": "15s", "needs": 2 }] }),
         "1m",
     );
-    scope(|scope| {
-        let held = scope.spawn(|| setup.echo("m"));
-        let id = setup.approver.approve("m");
-        let twice = setup.approver.answer(&id, true, "").unwrap_err();
-        assert!(twice.contains("has answered already"), "{twice}");
-        assert_eq!(state(&held.join().unwrap()), "expired");
-        assert!(
-            setup
-                .approver
-                .answer(&id, true, "")
-                .unwrap_err()
-                .contains("expired")
-        );
-    });
+    let held = setup.client.begin_call("echo", json!({ "message": "m" }));
+    let id = setup.approver.approve("m");
+    let twice = setup.approver.answer(&id, true, "").unwrap_err();
+    assert!(twice.contains("has answered already"), "{twice}");
+    assert_eq!(state(&held.reply().message()), "expired");
+    assert!(
+        setup
+            .approver
+            .answer(&id, true, "")
+            .unwrap_err()
+            .contains("expired")
+    );
     assert_eq!(setup.executions(), 0);
 }
 
@@ -469,80 +440,4 @@ fn a_draining_node_answers_held_calls_at_once_and_its_successor_goes_on() {
         ("", 1),
         "{done}"
     );
-}
-
-/// Sends the call to these nodes at once, each until it has a final answer, while `meanwhile` runs.
-fn race(
-    clients: &[Client],
-    message: &str,
-    states: &[Value],
-    meanwhile: impl FnOnce(),
-) -> Vec<Value> {
-    scope(|scope| {
-        let calls = clients.iter().zip(states).map(|(client, state)| {
-            scope.spawn(move || {
-                let mut reply = again(client, message, state);
-                while reply["result"]["requestState"].is_string() {
-                    reply = again(client, message, &reply["result"]["requestState"]);
-                }
-                reply
-            })
-        });
-        let calls: Vec<_> = calls.collect();
-        meanwhile();
-        calls.into_iter().map(|call| call.join().unwrap()).collect()
-    })
-}
-
-#[test]
-fn one_yes_is_one_execution_on_three_nodes_at_once_and_when_the_leader_is_killed() {
-    let (server, token) = (upstream(), new_token());
-    let mut nodes = four(&files(&server.url(), &always(), &[&token], "1s"));
-    let client = nodes[0].gate().client("s", &token);
-    let status = ask(nodes[0].gate(), &["cluster", "status", "--json"]);
-    let status: Value = serde_json::from_slice(&status.stdout).unwrap();
-    let members = status["led"]["members"].as_array().unwrap();
-    let leader = members
-        .iter()
-        .find(|member| member["leader"] == true)
-        .unwrap_or_else(|| panic!("{status}"));
-    let leader = ["a", "b", "c"]
-        .iter()
-        .position(|name| leader["name"] == *name)
-        .unwrap();
-    nodes.swap(0, leader);
-    let clients: Vec<_> = nodes[1..].iter().map(|node| at(node, &client)).collect();
-    let approver = Approver::at(nodes[1].gate());
-    // Each state is taken to another node than the one that made it.
-    let states = |message: &str| {
-        let state = clients[2]
-            .call("echo", json!({ "message": message }))
-            .message();
-        vec![state["result"]["requestState"].clone(); 3]
-    };
-
-    let replies = race(&clients, "first", &states("first"), || {
-        drop(approver.approve("first"))
-    });
-    let mut fates: Vec<_> = replies.iter().map(state).collect();
-    fates.sort_unstable();
-    assert_eq!(fates, ["", "used", "used"], "{replies:?}");
-    assert_eq!(server.recorder().count("echo"), 1);
-
-    let waiting = states("second");
-    approver.approve("second");
-    race(&clients, "second", &waiting, || nodes[0].kill());
-    // A call that found no leader was not executed, and its yes is either unused or spent.
-    eventually("the yes is spent", || {
-        state(&again(&clients[0], "second", &waiting[0])) == "used"
-    });
-    let calls = server.recorder().count("echo");
-    assert!(calls <= 2, "{calls}");
-
-    // Without a majority nobody can be asked.
-    nodes[1].kill();
-    let reply = clients[2].call("echo", json!({ "message": "third" }));
-    assert_eq!(reply.denial().as_deref(), Some("unreachable"));
-    assert!(text(&reply.message()).contains("needs approval, and was not executed"));
-    assert_eq!(server.recorder().count("echo"), calls);
 }

@@ -1,16 +1,18 @@
 //! A call waits for a person in the same way on every way in (docs/src/approvals.md).
 
-use crate::{
-    approver::Approver,
-    bridge::{Open, askable, command, config, only, text},
-    harness::*,
-    held_calls::state,
-    peers,
-    piped::Piped,
-    ways::{Agent, Entry, World},
-};
+use crate::ways::{Agent, Entry, World};
 use serde_json::{Value, json};
-use std::{process::Command, thread::scope};
+use std::thread::scope;
+use support::{
+    Gate,
+    approver::Approver,
+    calls::{Open, askable, command, config, only, text},
+    new_token,
+    piped::Piped,
+    program,
+    setups::held_calls::state,
+    tollgate_binary,
+};
 use test_server::Eras;
 
 const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
@@ -202,11 +204,11 @@ fn the_user_of_a_session_confirms_or_declines_on_the_calls_own_stream() {
 
 #[test]
 fn wrap_goes_on_while_a_call_is_held_and_tells_only_its_user_how_to_approve() {
-    let (dir, tollgate) = (tempfile::tempdir().unwrap(), env!("CARGO_BIN_EXE_tollgate"));
+    let (dir, tollgate) = (tempfile::tempdir().unwrap(), tollgate_binary());
     let tools = json!({ "create_charge": { "approve": [{}], "confirm": [{}] } });
     std::fs::write(dir.path().join("p.json"), policy(&tools).to_string()).unwrap();
     let mut wrap = Piped::start(
-        Command::new(tollgate)
+        program(tollgate)
             .current_dir(&dir)
             .args(["wrap", "--policy", "p.json", "--state", "state", "--"])
             .args([tollgate, "demo", "server", "--stdio"]),
@@ -254,12 +256,12 @@ fn wrap_goes_on_while_a_call_is_held_and_tells_only_its_user_how_to_approve() {
 /// With a hold of `hold`, the yes comes once the gateway has answered `rounds` requests of the call.
 #[test]
 fn a_yes_for_wrap_covers_one_account_and_needs_a_terminal() {
-    let (dir, tollgate) = (tempfile::tempdir().unwrap(), env!("CARGO_BIN_EXE_tollgate"));
+    let (dir, tollgate) = (tempfile::tempdir().unwrap(), tollgate_binary());
     let tools = json!({ "create_charge": { "approve": [{}] } });
     std::fs::write(dir.path().join("p.json"), policy(&tools).to_string()).unwrap();
     let charge = |account: &str| {
         let mut wrap = Piped::start(
-            Command::new(tollgate)
+            program(tollgate)
                 .current_dir(&dir)
                 .env("ACCOUNT", account)
                 .args([
@@ -286,68 +288,9 @@ fn a_yes_for_wrap_covers_one_account_and_needs_a_terminal() {
         "--state",
         directory.to_str().unwrap(),
     ];
-    let refused = String::from_utf8(crate::commands::tollgate(&command).stderr).unwrap();
+    let refused = String::from_utf8(support::tollgate(&command).stderr).unwrap();
     assert!(refused.contains("run this in a terminal"), "{refused}");
     approver.approve("11");
     assert_eq!(state(&charge("production")), "open");
     assert!(text(&charge("test")).contains("charged 11"));
-}
-
-fn waits_through_an_approval(client: peers::Client, hold: &str, rounds: usize) {
-    let (server, token) = (upstream(), new_token());
-    let tools = json!({ "echo": { "approve": [{}] } });
-    let files = config(&json!({ "s": { "url": server.url() } }), &tools, &[&token]);
-    let gate = Gate::start(&format!("{files}approvals: {{ hold: {hold} }}\n"));
-    let (url, approver) = (
-        format!("http://{}/mcp/s", gate.address),
-        Approver::at(&gate),
-    );
-    let steps = json!([{ "call": "echo", "arguments": { "message": "first" } }, { "call": "echo", "arguments": { "message": "second" } }]);
-    let answers = scope(|scope| {
-        let running = scope.spawn(|| client.run(&url, &token.text, &steps));
-        // The client may have to be installed first.
-        while approver.open().is_empty() && !running.is_finished() {
-            std::thread::sleep(std::time::Duration::from_millis(100));
-        }
-        if !running.is_finished() {
-            gate.audit(rounds, |line| line["code"] == "approval");
-            approver.approve("first");
-            approver
-                .answer(&approver.asked("second").id, false, "")
-                .unwrap();
-        }
-        running.join().unwrap()
-    });
-    let Some(answers) = answers else { return };
-    assert!(text(&answers[0]).contains("first"), "{answers:?}");
-    assert_eq!(state(&answers[1]), "refused", "{answers:?}");
-    assert_eq!(server.recorder().count("echo"), 1);
-}
-
-#[test]
-fn the_official_clients_of_sessions_wait_through_an_approval() {
-    for client in peers::Client::LEGACY {
-        waits_through_an_approval(client, "30s", 0);
-    }
-}
-
-#[test]
-fn the_official_clients_of_2026_call_again_by_themselves_until_the_yes() {
-    for client in [peers::Client::TypeScriptModern, peers::Client::PythonModern] {
-        waits_through_an_approval(client, "700ms", 2);
-    }
-}
-
-#[test]
-fn the_official_clients_of_2026_get_a_tool_result_when_their_rounds_end() {
-    let (server, token) = (upstream(), new_token());
-    let tools = json!({ "echo": { "approve": [{}] } });
-    let files = config(&json!({ "s": { "url": server.url() } }), &tools, &[&token]);
-    let gate = Gate::start(&format!("{files}approvals: {{ hold: 1ms }}\n"));
-    let url = format!("http://{}/mcp/s", gate.address);
-    for client in [peers::Client::TypeScriptModern, peers::Client::PythonModern] {
-        if let Some(answers) = client.run(&url, &token.text, &json!([{ "call": "echo" }])) {
-            assert_eq!(state(&answers[0]), "open", "{answers:?}");
-        }
-    }
 }

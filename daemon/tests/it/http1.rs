@@ -1,6 +1,5 @@
 //! HTTP/1.1 over time: requests that do not wait for each other, pauses, and replies that come early or in bulk.
 
-use crate::harness::*;
 use flate2::{Compression, write::GzEncoder};
 use serde_json::json;
 use std::{
@@ -9,6 +8,7 @@ use std::{
     thread,
     time::Duration,
 };
+use support::{calls::allow, *};
 
 const HEALTH: &str = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
 const CALL: [(&str, &str); 3] = [
@@ -16,10 +16,6 @@ const CALL: [(&str, &str); 3] = [
     ("Mcp-Method", "tools/call"),
     ("Mcp-Name", "echo"),
 ];
-
-fn allow() -> String {
-    inline("p", &json!({ "version": "1", "default": "allow" }))
-}
 
 fn call(text: &str) -> Vec<u8> {
     Client::modern_body(
@@ -42,7 +38,7 @@ fn in_front_of(server: impl FnOnce(&TcpStream) + Send + 'static, bounds: &str) -
         let (mut stream, _) = listener.accept().unwrap();
         stream.read_exact(&mut [0]).unwrap();
         server(&stream);
-        thread::sleep(PATIENCE);
+        hang();
     });
     let client = gate.client("s", &token);
     (gate, client)
@@ -94,15 +90,16 @@ fn only_a_known_client_is_asked_for_its_body() {
 
 #[test]
 fn a_further_head_must_come_in_time_but_an_empty_line_is_none() {
+    let _simulation = Simulation::start();
     let (gate, _) = in_front_of(|_| (), "header_timeout: 1s");
-    let mut reader = BufReader::new(open(gate.address));
+    let mut reader = BufReader::new(Connection::to(gate.address));
     for after in ["\r\n", "GE"] {
         reader
             .get_mut()
             .write_all(format!("{HEALTH}{after}").as_bytes())
             .unwrap();
         assert_eq!(read_reply(&mut reader).unwrap().status, 200);
-        thread::sleep(Duration::from_millis(1_500));
+        pause(Duration::from_millis(1_500));
     }
     assert_eq!(reader.read(&mut [0]).unwrap(), 0);
     gate.audit(1, |line| line["reason"] == "http_timeout");

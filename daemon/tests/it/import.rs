@@ -7,92 +7,9 @@ mod files;
 mod policies;
 
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, fs, path::PathBuf, process::Command};
-use tempfile::TempDir;
+use support::{setups::import::Project, tollgate_binary};
 
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
 const STRICT: &str = "version: \"1\"\ndefault: deny\ntools: { echo: {} }\n";
-
-struct Project(TempDir);
-
-impl Project {
-    fn with(file: &str, text: &str) -> Self {
-        let project = Self(tempfile::tempdir().unwrap());
-        project.write(file, text);
-        project
-    }
-
-    fn write(&self, file: &str, text: &str) {
-        let path = self.0.path().join(file);
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
-    }
-
-    fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.0.path().join(file)).unwrap()
-    }
-
-    fn json(&self, file: &str) -> Value {
-        proto::doc::from_node(&proto::doc::parse(&self.read(file)).unwrap()).unwrap()
-    }
-
-    /// A client's file with these entries under `mcpServers`.
-    fn of(file: &str, entries: Value) -> Self {
-        Self::with(file, &json!({ "mcpServers": entries }).to_string())
-    }
-
-    fn path(&self, file: &str) -> String {
-        let path = self.0.path().canonicalize().unwrap().join(file);
-        path.to_str().unwrap().trim_end_matches('/').to_owned()
-    }
-
-    /// A program in the project, whose environment has `KEY` and the home folder `home`.
-    fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
-        command
-            .current_dir(&self.0)
-            .env_clear()
-            .env("PATH", std::env::var_os("PATH").unwrap())
-            .env("HOME", self.path("home"))
-            .env("KEY", "k");
-        command
-    }
-
-    /// Its standard error, as an error if it failed.
-    fn import(&self, arguments: &[&str]) -> Result<String, String> {
-        self.import_with(&[], arguments)
-    }
-
-    fn import_with(&self, env: &[(&str, &str)], arguments: &[&str]) -> Result<String, String> {
-        let mut command = self.command(TOLLGATE);
-        command.arg("import").args(arguments);
-        let output = command.envs(env.iter().copied()).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        if output.status.success() {
-            Ok(said)
-        } else {
-            Err(said)
-        }
-    }
-
-    /// Every file with its content, and every folder.
-    fn contents(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
-        let (mut found, mut folders) = (BTreeMap::new(), vec![self.0.path().to_owned()]);
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).unwrap() {
-                let path = entry.unwrap().path();
-                folders.extend(path.is_dir().then(|| path.clone()));
-                found.insert(path.clone(), fs::read(path).ok());
-            }
-        }
-        found
-    }
-}
-
-#[track_caller]
-fn assert_says(said: &str, part: &str) {
-    assert!(said.contains(part), "no {part:?} in:\n{said}");
-}
 
 #[test]
 fn each_clients_file_is_changed_once_and_restored_byte_for_byte() {
@@ -108,7 +25,7 @@ fn each_clients_file_is_changed_once_and_restored_byte_for_byte() {
             "claude_desktop_config.json",
             "mcpServers",
             "hunter2",
-            format!(r#""command": "{TOLLGATE}""#),
+            format!(r#""command": "{}""#, tollgate_binary()),
         ),
         (".cursor/mcp.json", "mcpServers", "${env:KEY}", url("url")),
         (".vscode/mcp.json", "servers", "${input:KEY}", url("url")),
@@ -291,7 +208,7 @@ fn a_wrapped_entry_starts_its_command_from_any_directory() {
         .unwrap()
         .iter()
         .filter_map(Value::as_str);
-    let output = Command::new(wrapped["command"].as_str().unwrap())
+    let output = support::program(wrapped["command"].as_str().unwrap())
         .args(arguments)
         .output()
         .unwrap();

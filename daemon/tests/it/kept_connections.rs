@@ -1,11 +1,11 @@
 //! A connection remembers its last session and its last servers, and answers as a new connection would.
 
-use crate::{bridge::config, harness::*};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
     net::TcpStream,
 };
+use support::{calls::config, *};
 use test_server::Running;
 
 struct Kept(BufReader<TcpStream>);

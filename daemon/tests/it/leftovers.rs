@@ -1,15 +1,11 @@
 //! What a deleted grant, an earlier sink or a slip of the hand leaves behind reaches nobody unannounced.
 
-use crate::{
-    commands::{ask, tollgate},
-    control_cluster::told,
-    harness::{Gate, Token, eventually, new_token, open, read_chunk, read_head, upstream},
-};
 use serde_json::json;
-use std::io::{BufReader, Write as _};
+use support::*;
 
 #[test]
 fn a_new_grant_with_a_deleted_ones_id_has_neither_its_counters_nor_its_marks() {
+    let _simulation = Simulation::start();
     let server = upstream();
     let limits = json!([
         { "counter": "own", "window": "month", "max": 1 },
@@ -94,7 +90,7 @@ fn check_does_not_repeat_a_secret_that_stands_where_a_name_belongs() {
 
 #[test]
 fn a_stored_grant_does_not_take_the_key_of_a_grant_in_another_nodes_files() {
-    let mut world = crate::cluster::World::new();
+    let mut world = support::setups::shipped_cluster::World::new();
     let keyed = "servers:\n  keyed: { url: 'http://127.0.0.1:9/mcp', headers: { X-Key: { personal: Key } } }\n";
     let own = format!(
         "grants:\n  - {{ id: own, token_sha256: '{}', servers: {{ keyed: images }} }}\n",
@@ -138,57 +134,4 @@ fn a_stored_grant_does_not_take_the_key_of_a_grant_in_another_nodes_files() {
     eventually("the key stays", || {
         on_a(&["server", "connections", "keyed"]).contains("grant/own")
     });
-}
-
-#[test]
-fn no_event_follows_the_end_of_a_rotated_tokens_overlap() {
-    const SERVER: &str = r#"
-import json, sys
-for line in sys.stdin:
-    message = json.loads(line)
-    if "id" in message:
-        print(json.dumps({"jsonrpc": "2.0", "id": message["id"], "result": {"protocolVersion": "2025-11-25", "capabilities": {}}}), flush=True)
-    if message["method"] == "tools/call":
-        print(json.dumps({"jsonrpc": "2.0", "method": "notifications/resources/updated", "params": {"uri": "a:news"}}), flush=True)
-"#;
-    let server = json!({ "command": "python3", "args": ["-c", SERVER], "same_user": true });
-    let gate = Gate::start(&format!(
-        "servers: {{ s: {server} }}\npolicies: {{ p: {{ inline: {{ version: '1', default: allow }} }} }}\n"
-    ));
-    let client = |words: &[&str]| {
-        let text = String::from_utf8(ask(&gate, words).stdout)
-            .unwrap()
-            .trim()
-            .to_owned();
-        gate.client(
-            "s",
-            &Token {
-                text,
-                sha256: String::new(),
-            },
-        )
-    };
-    let mut old = client(&["grant", "create", "--id", "g", "--server", "s=p"]);
-    old.initialize("2025-11-25");
-    let mut stream = BufReader::new(open(gate.address));
-    stream
-        .get_mut()
-        .write_all(&old.bytes("GET", &[], b""))
-        .unwrap();
-    assert_eq!(read_head(&mut stream).unwrap().status, 200);
-    let mut has_news = || {
-        std::iter::from_fn(|| read_chunk(&mut stream))
-            .take(3)
-            .any(|event| String::from_utf8_lossy(&event).contains("a:news"))
-    };
-    old.legacy_call("echo", json!({}));
-    assert!(has_news());
-
-    let mut new = client(&["grant", "rotate", "g", "--overlap", "1s"]);
-    new.session = old.session.clone();
-    eventually("the overlap ends", || {
-        old.legacy("ping", json!({})).status == 401
-    });
-    assert_eq!(new.legacy_call("echo", json!({})).status, 200);
-    assert!(!has_news());
 }

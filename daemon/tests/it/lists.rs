@@ -1,11 +1,12 @@
 //! tools/list is filtered on JSON, SSE and compressed replies, page by page, and fails closed.
 
-use crate::{
-    bridge::{config, text},
-    harness::*,
+use serde_json::{Value, json};
+use support::{
+    Client, Gate,
+    calls::{config, text},
+    inline, new_token,
     played::played,
 };
-use serde_json::{Value, json};
 use test_server::{Encoding, Fault, Options, Reply as Form, Running, Upstream};
 
 fn start(options: Options) -> (Running, Gate, Client) {

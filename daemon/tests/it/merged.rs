@@ -1,12 +1,5 @@
 //! One endpoint for several servers (docs/src/endpoints.md).
 
-use crate::{
-    bridge::{Open, askable, command, config, only, text},
-    commands::ask,
-    control_cluster::told,
-    harness::*,
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
 use std::{
     net::TcpListener,
@@ -15,16 +8,12 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
+use support::{
+    calls::{Open, askable, command, config, names, only, text},
+    scripted::{Scripted, reply},
+    *,
+};
 use test_server::Eras;
-
-pub fn names(reply: &Reply) -> Vec<String> {
-    let tools = reply.message()["result"]["tools"].as_array().cloned();
-    let tools = tools.unwrap_or_else(|| panic!("{}", reply.text()));
-    tools
-        .iter()
-        .map(|tool| tool["name"].as_str().unwrap().to_owned())
-        .collect()
-}
 
 /// A Modern server with these tools, which return their names.
 fn with_tools(tools: Vec<String>, is_up: Arc<AtomicBool>) -> Scripted {
@@ -44,6 +33,7 @@ fn with_tools(tools: Vec<String>, is_up: Arc<AtomicBool>) -> Scripted {
 
 #[test]
 fn a_tool_has_one_policy_and_one_counter_whichever_way_it_is_reached() {
+    let _simulation = Simulation::start();
     let (old, new, token) = (only(Eras::Legacy), only(Eras::Modern), new_token());
     let servers =
         json!({ "old": { "url": old.url() }, "new": { "url": new.url(), "prefix": "n" } });
@@ -120,6 +110,7 @@ fn a_tool_has_one_policy_and_one_counter_whichever_way_it_is_reached() {
 
 #[test]
 fn a_server_that_hangs_or_fails_changes_nothing_for_the_others() {
+    let _simulation = Simulation::beside_processes();
     let (silent, token) = (TcpListener::bind("127.0.0.1:0").unwrap(), new_token());
     let is_up = Arc::new(AtomicBool::new(false));
     let shaky = with_tools(vec!["echo".into()], is_up.clone());
@@ -144,7 +135,10 @@ fn a_server_that_hangs_or_fails_changes_nothing_for_the_others() {
         "{first:?}"
     );
     is_up.store(true, Relaxed);
-    assert_eq!(changes.next()["method"], "notifications/tools/list_changed");
+    assert_eq!(
+        skipping(|| changes.next())["method"],
+        "notifications/tools/list_changed"
+    );
     let whole = list();
     assert_eq!(names(&whole), [vec!["a_echo".to_owned()], first].concat());
     for round in 0..100 {

@@ -1,12 +1,5 @@
 //! What works at a server's own path works at an endpoint for several, and on the connections that the gateway opens there.
 
-use crate::{
-    bridge::{Open, askable, text},
-    harness::*,
-    merged_lists::gate,
-    played::{played, tools},
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
 use std::{
     sync::{
@@ -14,6 +7,13 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
+};
+use support::{
+    calls::{Open, askable, text},
+    played::{played, tools},
+    scripted::{Scripted, reply},
+    setups::merged_lists::gate,
+    *,
 };
 
 const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
@@ -100,6 +100,7 @@ fn a_server_of_either_era_sees_the_extensions_of_a_client_of_either() {
 
 #[test]
 fn a_task_is_fetched_from_its_server_in_either_era_and_by_its_grant_alone() {
+    let _simulation = Simulation::start();
     for is_modern in [true, false] {
         let server = played(is_modern, move |asked| {
             let path = asked.head.split(' ').nth(1).unwrap().to_owned();
@@ -123,7 +124,7 @@ fn a_task_is_fetched_from_its_server_in_either_era_and_by_its_grant_alone() {
             [new_token(), new_token()],
             json!({ "a": server.at("a"), "b": server.at("b") }),
         );
-        let gate = Gate::start(&crate::bridge::config(
+        let gate = Gate::start(&support::calls::config(
             &servers,
             &json!({}),
             &[&tokens[0], &tokens[1]],
@@ -166,50 +167,6 @@ fn a_task_is_fetched_from_its_server_in_either_era_and_by_its_grant_alone() {
 }
 
 #[test]
-fn a_resource_is_read_from_the_server_that_lists_it_or_has_linked_to_it() {
-    let server = played(true, |asked| {
-        let path = asked.head.split(' ').nth(1).unwrap().to_owned();
-        match (asked.method, &*path) {
-            ("tools/call", _) => asked.result(json!({ "content": [{ "type": "resource_link", "uri": format!("report:/{path}"), "name": "r" }] })),
-            ("resources/read", _) => asked.result(json!({ "contents": [{ "text": path }] })),
-            ("resources/list", "/a") => asked.result(json!({ "resources": [{ "uri": "file:///notes.txt", "name": "n" }] })),
-            ("resources/templates/list", "/b") => asked.result(json!({ "resourceTemplates": [{ "uriTemplate": "file:///{+path}", "name": "t" }] })),
-            _ => asked.error(-32601),
-        }
-    });
-    let private = crate::own_process::stateful(json!({ "state": "session" }));
-    let servers =
-        json!({ "a": server.at("a"), "b": server.at("b"), "c": server.at("c"), "d": private });
-    let (gate, token) = gate(&servers, "endpoints: { one: { servers: [a, c, d] } }");
-    let read = |endpoint, uri| {
-        let read = gate
-            .client(endpoint, &token)
-            .modern("resources/read", json!({ "uri": uri }))
-            .message();
-        read["result"]["contents"][0]["text"]
-            .as_str()
-            .map(String::from)
-    };
-    assert_eq!(read("", "file:///notes.txt").unwrap(), "/a");
-    assert_eq!(read("", "file:///other.txt").unwrap(), "/b");
-    assert_eq!(read("", "report://b"), None);
-    assert_eq!(
-        read("one", "report://any").unwrap(),
-        "/a",
-        "no other has resources"
-    );
-    gate.client("", &token).call("a_report", json!({}));
-    askable(gate.client("", &token)).legacy_call("b_report", json!({}));
-    assert_eq!(
-        [
-            read("", "report://a").unwrap(),
-            read("", "report://b").unwrap()
-        ],
-        ["/a", "/b"]
-    );
-}
-
-#[test]
 fn the_update_of_a_part_reaches_who_has_subscribed_to_the_whole() {
     let server = played(false, |asked| match asked.method {
         "GET" => {
@@ -224,7 +181,7 @@ fn the_update_of_a_part_reaches_who_has_subscribed_to_the_whole() {
                     asked.stream,
                     format!("data: {update}\n\n").as_bytes(),
                 );
-                std::thread::sleep(std::time::Duration::from_millis(50));
+                pause(std::time::Duration::from_millis(50));
             }
         }
         _ => asked
@@ -287,6 +244,7 @@ fn retry_after_is_passed_on_ids_are_integers_and_a_stream_that_its_server_closes
 
 #[test]
 fn sessions_at_an_http_server_are_apart_beyond_the_bound_on_processes_and_are_ended_there() {
+    let _simulation = Simulation::start();
     let server = played(false, |asked| match asked.method {
         "GET" => reply(asked.stream, "405 No", "text/plain", ""),
         _ => asked.text(asked.session.unwrap()),
@@ -355,6 +313,7 @@ fn a_shared_session_that_its_server_has_lost_heals_when_a_client_begins() {
 
 #[test]
 fn a_call_that_has_run_is_not_repeated_when_its_server_then_declines_everything() {
+    let _simulation = Simulation::start();
     let ran = Arc::new(AtomicUsize::new(0));
     let counted = ran.clone();
     let server = played(false, move |asked| {
@@ -369,7 +328,7 @@ fn a_call_that_has_run_is_not_repeated_when_its_server_then_declines_everything(
     let (gate, token) = gate(&json!({ "s": server.entry() }), "");
     let client = gate.client("", &token);
     client.call("s_t", json!({}));
-    std::thread::sleep(std::time::Duration::from_millis(2_100));
+    pause(std::time::Duration::from_millis(2_100));
     let second = client.call("s_t", json!({}));
     assert_eq!(
         (second.status, ran.load(Relaxed)),
@@ -411,6 +370,7 @@ fn a_client_over_http_and_sse_has_all_servers_unless_one_is_called_sse() {
 
 #[test]
 fn the_bridge_resumes_a_stream_that_breaks_also_if_its_server_is_not_ready_at_once() {
+    let _simulation = Simulation::start();
     let (waiting, attempts) = (Mutex::new(Value::Null), AtomicUsize::new(0));
     let server = played(false, move |asked| match asked.method {
         "GET" if !asked.head.contains("last-event-id: 7") => {
@@ -454,7 +414,7 @@ fn a_call_is_not_sent_if_it_is_cancelled_or_its_session_ends_while_it_waits_for_
                 Some("initialize") => {
                     while slow.load(Relaxed) {
                         waiting.store(true, Relaxed);
-                        std::thread::sleep(Duration::from_millis(10));
+                        pause(Duration::from_millis(10));
                     }
                     json!({ "protocolVersion": "2025-11-25", "capabilities": { "tools": {} } })
                 }

@@ -1,83 +1,17 @@
 //! A list at an endpoint for several servers is complete, or says what it lacks (docs/src/endpoints.md).
 
-use crate::{
-    bridge::{askable, config, text},
-    harness::*,
-    merged::names,
-    own_process::{listening, stateful},
-    played::{played, tools},
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
-
-pub fn gate(servers: &Value, more: &str) -> (Gate, Token) {
-    let token = new_token();
-    (
-        Gate::start(&(config(servers, &json!({}), &[&token]) + more + "\n")),
-        token,
-    )
-}
-
-/// What a list says that it lacks, as `server: reason`.
-fn missing(list: &Reply) -> Vec<String> {
-    let all = list.message()["result"]["_meta"]["dev.tollgate/missing"]
-        .as_array()
-        .cloned();
-    let line = |one: Value| {
-        format!(
-            "{}: {}",
-            one["server"].as_str().unwrap(),
-            one["reason"].as_str().unwrap()
-        )
-    };
-    all.unwrap_or_default().into_iter().map(line).collect()
-}
-
-#[test]
-fn the_first_list_waits_for_a_server_that_starts_and_names_one_that_fails() {
-    let broken = played(true, |asked| {
-        reply(asked.stream, "500 Oops", "text/plain", "")
-    });
-    let servers = json!({ "slow": stateful(json!({ "start_s": 3 })), "broken": broken.entry() });
-    let (gate, token) = gate(
-        &servers,
-        "endpoints: { down: { servers: [broken] }, all: { search: true } }",
-    );
-    let list = askable(gate.client("", &token)).legacy("tools/list", json!({}));
-    assert!(names(&list).contains(&"slow_who".into()), "{}", list.text());
-    assert!(
-        matches!(&missing(&list)[..], [one] if one.starts_with("broken: ")),
-        "{}",
-        list.text()
-    );
-    eventually("the log says so", || {
-        gate.log().contains("a list is incomplete")
-    });
-    let found = gate
-        .client("all", &token)
-        .call("find_tools", json!({ "query": "who" }));
-    assert!(
-        found.message()["result"]["content"][1]["text"]
-            .as_str()
-            .unwrap()
-            .contains("broken: ")
-    );
-    let none = gate
-        .client("down", &token)
-        .modern("tools/list", json!({}))
-        .message();
-    assert!(
-        none["error"]["message"]
-            .as_str()
-            .unwrap()
-            .contains("broken: "),
-        "{none}"
-    );
-}
+use support::{
+    calls::{askable, config, listening, names, text},
+    played::{played, tools},
+    scripted::{Scripted, reply},
+    setups::merged_lists::{gate, missing},
+    *,
+};
 
 #[test]
 fn odd_cursors_and_many_pages_lose_nothing() {
@@ -125,8 +59,7 @@ fn odd_cursors_and_many_pages_lose_nothing() {
     );
     for name in ["circle", "empty", "long", "rejects"] {
         let config = gate.path("tollgate.yaml");
-        let listed =
-            crate::commands::tollgate(&["tools", name, "--config", config.to_str().unwrap()]);
+        let listed = tollgate(&["tools", name, "--config", config.to_str().unwrap()]);
         assert!(
             listed.status.success(),
             "{name}: {}",
@@ -159,6 +92,7 @@ fn many_pages_whose_tools_are_all_hidden_do_not_end_a_list() {
 
 #[test]
 fn streams_that_wait_for_servers_that_hang_hold_up_no_list() {
+    let _simulation = Simulation::start();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = json!({ "url": format!("http://{}/mcp", silent.local_addr().unwrap()) });
     let server = played(true, |asked| asked.result(tools(["t"])));
@@ -213,6 +147,7 @@ fn more_servers_than_the_grant_has_calls_are_all_listed() {
 
 #[test]
 fn a_name_without_a_prefix_stays_with_its_first_server_when_another_takes_it_too() {
+    let _simulation = Simulation::start();
     let clashes = Arc::new(AtomicBool::new(false));
     let is_later = clashes.clone();
     let server = played(true, move |asked| {
@@ -385,6 +320,7 @@ fn a_denied_list_is_said_and_recorded_as_at_its_servers_path() {
 
 #[test]
 fn the_lists_that_the_gateway_fetches_for_itself_record_no_denial() {
+    let _simulation = Simulation::start();
     let server = played(true, |asked| match asked.method {
         "tools/list" => asked.result(tools(["echo"])),
         "tools/call" => asked.text("done"),
@@ -414,7 +350,7 @@ fn the_lists_that_the_gateway_fetches_for_itself_record_no_denial() {
 fn with_instructions(hangs: Arc<AtomicBool>) -> (Scripted, Value) {
     let server = Scripted::start(move |head, message, stream| {
         while hangs.load(Relaxed) {
-            std::thread::sleep(std::time::Duration::from_millis(20));
+            pause(std::time::Duration::from_millis(20));
         }
         let tenant = head
             .lines()
@@ -435,6 +371,7 @@ fn with_instructions(hangs: Arc<AtomicBool>) -> (Scripted, Value) {
 
 #[test]
 fn a_server_that_is_known_to_hang_holds_up_no_later_caller_and_comes_back() {
+    let _simulation = Simulation::start();
     let hangs = Arc::new(AtomicBool::new(true));
     let (_hung, hung) = with_instructions(hangs.clone());
     let (_fine, fine) = with_instructions(Arc::default());
@@ -480,6 +417,7 @@ fn a_server_that_is_known_to_hang_holds_up_no_later_caller_and_comes_back() {
 
 #[test]
 fn the_first_client_gets_the_instructions_of_the_servers_that_answer() {
+    let _simulation = Simulation::start();
     let hangs = Arc::new(AtomicBool::new(true));
     let (_hung, hung) = with_instructions(hangs.clone());
     let (_fine, fine) = with_instructions(Arc::default());
@@ -518,19 +456,4 @@ fn each_account_gets_its_own_instructions() {
             format!("# s\n\nServe {tenant}.")
         );
     }
-}
-
-#[test]
-fn the_first_list_uses_the_process_that_was_asked_for_its_instructions() {
-    let (gate, token) = gate(
-        &json!({ "s": stateful(json!({})) }),
-        "endpoints: { all: { search: true } }",
-    );
-    askable(gate.client("all", &token));
-    assert!(gate.commands().is_empty());
-    let session = askable(gate.client("", &token));
-    eventually("the process runs", || gate.commands().len() == 1);
-    let started = gate.commands();
-    assert!(names(&session.legacy("tools/list", json!({}))).contains(&"s_who".into()));
-    assert_eq!(gate.commands(), started);
 }

@@ -1,75 +1,23 @@
 //! A session at an endpoint for several servers is a session at each server that it calls (docs/src/endpoints.md).
 
-use crate::{
-    bridge::{Open, askable, config, text},
-    control_cluster::four,
-    harness::*,
-    merged_lists::gate,
-    nodes::at,
-    played::{Played, played},
-    review::{Scripted, reply},
-};
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     io::{BufReader, Write},
-    net::TcpStream,
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed, mpsc},
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     time::Duration,
 };
-
-const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
-
-/// A server that asks on the session's own stream, and answers a call as JSON once it has the client's answer.
-fn asking_on_its_stream() -> Played {
-    let stream = Mutex::new(None::<TcpStream>);
-    let (answers, answered) = mpsc::channel::<Value>();
-    let answered = Mutex::new(answered);
-    played(false, move |asked| match asked.method {
-        "GET" if asked.head.starts_with("post") => {
-            answers.send(asked.message.clone()).unwrap();
-            reply(asked.stream, "202 Accepted", "text/plain", "");
-        }
-        "GET" => {
-            *stream.lock().unwrap() = Some(asked.stream.try_clone().unwrap());
-            asked.raw(EVENTS, ": open\n\n");
-            std::thread::sleep(Duration::from_secs(30));
-        }
-        "tools/call" => {
-            let question = json!({ "jsonrpc": "2.0", "id": 0, "method": "elicitation/create", "params": { "message": "Sure?" } });
-            let mut stream = stream
-                .lock()
-                .unwrap()
-                .as_ref()
-                .expect("its stream is open")
-                .try_clone()
-                .unwrap();
-            write!(stream, "data: {question}\n\n").unwrap();
-            let answer = answered.lock().unwrap().recv().unwrap();
-            if asked.params["name"] == "hang" {
-                std::thread::sleep(Duration::from_secs(30));
-            }
-            asked.text(format!("{} {}", answer["id"], answer["result"]["action"]));
-        }
-        _ => asked.error(-32601),
-    })
-}
-
-/// The next request on a session's stream.
-fn question(stream: &mut Open) -> Value {
-    std::iter::repeat_with(|| stream.next())
-        .find(|message| message.get("id").is_some())
-        .unwrap()
-}
-
-fn accept(client: &Client, question: &Value) {
-    let answer =
-        json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept" } });
-    assert_eq!(client.post(answer.to_string().as_bytes()).status, 202);
-}
+use support::{
+    calls::{EVENTS, Open, accept, askable, config, text},
+    played::played,
+    scripted::{Scripted, reply},
+    setups::merged_lists::gate,
+    *,
+};
 
 #[test]
 fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
+    let _simulation = Simulation::start();
     let streams = Arc::new(Mutex::new(Vec::new()));
     let opened = streams.clone();
     // The grant's shared session, on which the gateway lists, has a stream too.
@@ -81,7 +29,7 @@ fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
                 .lock()
                 .unwrap()
                 .push(asked.stream.try_clone().unwrap());
-            std::thread::sleep(Duration::from_secs(30));
+            hang();
         }
         "tools/call" => {
             *called.lock().unwrap() = asked.session;
@@ -116,15 +64,16 @@ fn a_reload_that_adds_a_server_leaves_the_streams_of_the_others_open() {
 
 #[test]
 fn a_stream_is_accepted_once_the_servers_that_were_called_have_accepted_theirs() {
+    let _simulation = Simulation::start();
     let is_open = Arc::new(Mutex::new(false));
     let opened = is_open.clone();
     let called = Mutex::new(None);
     let server = played(false, move |asked| match asked.method {
         "GET" if asked.session == *called.lock().unwrap() => {
-            std::thread::sleep(Duration::from_millis(500));
+            pause(Duration::from_millis(500));
             *opened.lock().unwrap() = true;
             asked.raw(EVENTS, ": open\n\n");
-            std::thread::sleep(Duration::from_secs(30));
+            hang();
         }
         "tools/call" => {
             *called.lock().unwrap() = asked.session;
@@ -142,11 +91,12 @@ fn a_stream_is_accepted_once_the_servers_that_were_called_have_accepted_theirs()
 
 #[test]
 fn a_call_does_not_wait_for_a_shared_connection_whose_server_has_hung() {
+    let _simulation = Simulation::start();
     let has_recovered = Arc::new(Mutex::new(false));
     let recovered = has_recovered.clone();
     let server = Scripted::start(move |_, message, stream| {
         if !*recovered.lock().unwrap() {
-            return std::thread::sleep(2 * PATIENCE);
+            return hang();
         }
         let result = json!({ "protocolVersion": "2025-11-25", "content": [{ "type": "text", "text": "done" }] });
         let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
@@ -165,51 +115,13 @@ fn a_call_does_not_wait_for_a_shared_connection_whose_server_has_hung() {
 }
 
 #[test]
-fn a_question_its_answer_and_its_call_may_each_be_on_another_node_and_the_timeout_waits_for_them() {
-    let server = asking_on_its_stream();
-    let mut entry = server.entry();
-    entry["timeout"] = json!("3s");
-    let token = new_token();
-    let nodes = four(&config(&json!({ "s": entry }), &json!({}), &[&token]));
-    let client = askable(nodes[0].gate().client("", &token));
-    // The first call opens the session at the server, which the stream on another node must then follow.
-    let mut stream = Open::new(&at(&nodes[1], &client), "GET", &[], "");
-    stream.begin();
-    at(&nodes[2], &client).legacy("prompts/get", json!({ "name": "s_none" }));
-    for (tool, pause_s) in [("s_slow", 4), ("s_hang", 0)] {
-        let calling = at(&nodes[2], &client);
-        let call = std::thread::spawn(move || calling.legacy_call(tool, json!({})));
-        let question = question(&mut stream);
-        assert_eq!(question["params"]["message"], "s: Sure?");
-        std::thread::sleep(Duration::from_secs(pause_s));
-        accept(&at(&nodes[3], &client), &question);
-        let called = call.join().unwrap();
-        match tool {
-            "s_slow" => assert_eq!(text(&called.message()), r#"0 "accept""#),
-            _ => assert_eq!(
-                called.status, 504,
-                "the timeout runs again after the answer"
-            ),
-        }
-    }
-    assert_eq!(
-        at(&nodes[0], &client).request("DELETE", &[], b"").status,
-        204
-    );
-    assert_eq!(server.ended.load(Relaxed), 1);
-    for node in &nodes {
-        assert_eq!(at(node, &client).legacy("ping", json!({})).status, 404);
-    }
-    while stream.data().is_some() {}
-}
-
-#[test]
 fn a_timeout_stands_still_while_the_user_is_asked_whatever_the_server_is() {
-    let legacy = crate::bridge::only(test_server::Eras::Legacy);
-    let modern = crate::bridge::only(test_server::Eras::Modern);
-    let mut servers = json!({ "old": { "url": legacy.url() }, "new": { "url": modern.url() }, "command": crate::bridge::command() });
+    let _simulation = Simulation::beside_processes();
+    let legacy = support::calls::only(test_server::Eras::Legacy);
+    let modern = support::calls::only(test_server::Eras::Modern);
+    let mut servers = json!({ "old": { "url": legacy.url() }, "new": { "url": modern.url() }, "command": support::calls::command() });
     for server in ["old", "new", "command"] {
-        servers[server]["timeout"] = json!("2s");
+        servers[server]["timeout"] = json!("10s");
     }
     let (gate, token) = gate(&servers, "");
     let mut open = Vec::new();
@@ -220,7 +132,7 @@ fn a_timeout_stands_still_while_the_user_is_asked_whatever_the_server_is() {
             open.push((call.next(), call, client, tool));
         }
     }
-    std::thread::sleep(Duration::from_secs(3));
+    pause(Duration::from_secs(12));
     for (question, mut call, client, tool) in open {
         accept(&client, &question);
         assert!(
@@ -297,7 +209,7 @@ fn the_stream_of_a_session_is_resumed_at_each_server_after_its_own_last_event_al
             let path = asked.head.split(' ').nth(1).unwrap();
             let notification = json!({ "jsonrpc": "2.0", "method": "acme/tick", "params": { "at": format!("{path} {next}") } });
             asked.raw(EVENTS, &format!("id: {next}\ndata: {notification}\n\n"));
-            std::thread::sleep(Duration::from_secs(30));
+            hang();
         }
         "tools/list" => asked.result(json!({ "tools": [] })),
         _ => asked.text("served"),
@@ -327,7 +239,7 @@ fn the_stream_of_a_session_is_resumed_at_each_server_after_its_own_last_event_al
         .rev()
         .find_map(|line| line.strip_prefix("id: "))
         .unwrap();
-    let gate = gate.restart(Signal::TERM);
+    let gate = gate.restart(Signal::INT);
     client.address = gate.address;
     let resumed = ticks(&client, &[("Last-Event-ID", last_id)]);
     assert!(
@@ -377,11 +289,11 @@ fn a_session_that_has_ended_calls_nothing_after_a_restart() {
         text(&client.legacy_call("a_t", json!({})).message()),
         "served"
     );
-    let gate = gate.restart(Signal::TERM);
+    let gate = gate.restart(Signal::INT);
     client.address = gate.address;
     assert_eq!(client.request("DELETE", &[], b"").status, 204);
     assert_eq!(server.ended.load(Relaxed), 1);
-    let gate = gate.restart(Signal::TERM);
+    let gate = gate.restart(Signal::INT);
     client.address = gate.address;
     for tool in ["b_t", "a_t"] {
         assert_eq!(client.legacy_call(tool, json!({})).status, 404);

@@ -1,19 +1,12 @@
 //! Commands that name no gateway, and the verbs, patterns and JSON that they share.
 
-use crate::{
-    commands::ask,
-    control_cluster::told,
-    harness::{Gate, eventually},
-};
 use serde_json::{Value, json};
-use std::{
-    path::Path,
-    process::{Command, Output},
-};
+use std::{path::Path, process::Output};
+use support::*;
 
 /// Runs a command in a folder, as the user whose runtime directory is that of this gateway.
 fn run(gate: &Gate, folder: &Path, line: &str) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+    let mut command = program(tollgate_binary());
     command
         .env("XDG_RUNTIME_DIR", gate.dir.path())
         .env("XDG_STATE_HOME", folder)

@@ -1,6 +1,5 @@
 //! What an operator's trouble looks like: an audit sink that does not take lines, files that change or are broken.
 
-use crate::{commands::ask, edges::allow, harness::*};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
@@ -8,6 +7,7 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::Path,
 };
+use support::{calls::allow, *};
 
 fn ready(gate: &Gate) -> u16 {
     let head = format!("GET /readyz HTTP/1.1\r\nHost: {}\r\n\r\n", gate.address);
@@ -23,6 +23,7 @@ pub fn replace(file: &Path, text: &str) {
 
 #[test]
 fn a_broken_policy_file_keeps_the_old_policy_and_a_good_one_takes_over() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("policy.yaml");
@@ -60,6 +61,7 @@ fn a_broken_policy_file_keeps_the_old_policy_and_a_good_one_takes_over() {
 
 #[test]
 fn an_audit_file_that_cannot_be_written_refuses_calls_until_it_can_and_loses_no_line() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let dir = tempfile::tempdir().unwrap();
     let (there, away) = (dir.path().join("audit"), dir.path().join("away"));

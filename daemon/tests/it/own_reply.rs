@@ -1,89 +1,19 @@
 //! A reply belongs to one request: ids that are used twice, and servers that answer once too often.
 
-use crate::{
-    bridge::{Open, config, only, text},
-    control_cluster::Node,
-    harness::*,
-    peers::EverythingHttp,
-    ports::free_port,
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Write},
     net::TcpListener,
     sync::{Arc, Mutex},
 };
+use support::{
+    Client, Gate,
+    calls::{Open, config, only, text},
+    eventually, new_token, open,
+    scripted::{Scripted, reply},
+    setups::own_reply::{at, request, two_nodes},
+};
 use test_server::{Eras, Outcome, Reply as Form};
-
-/// A voter and a lease client with this configuration.
-pub fn two_nodes(files: &str) -> [Node; 2] {
-    let listen = free_port();
-    let mut voter = Node::new("voter", "voter", Some(listen), &[], files);
-    voter.init();
-    voter.start();
-    let mut client = Node::new("client", "client", None, &[listen], files);
-    client.join(&voter, "client");
-    [voter, client]
-}
-
-fn at(node: &Node, client: &Client) -> Client {
-    Client {
-        address: node.gate().address,
-        ..client.clone()
-    }
-}
-
-fn request(id: &Value, method: &str, params: Value) -> String {
-    json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params }).to_string()
-}
-
-/// The official server sends a reply to the newest request that has its id.
-fn each_gets_its_own_reply(first: &Client, second: &Client) {
-    for id in [json!(7), json!("seven")] {
-        let slow = json!({ "name": "trigger-long-running-operation", "arguments": { "duration": 1, "steps": 10 }, "_meta": { "progressToken": 1 } });
-        let mut open = Open::new(first, "POST", &[], &request(&id, "tools/call", slow));
-        let mut next = || loop {
-            if let Ok(message) = serde_json::from_str::<Value>(&open.data().unwrap()) {
-                return message;
-            }
-        };
-        assert_eq!(next()["method"], "notifications/progress");
-        let echo = json!({ "name": "echo", "arguments": { "message": "second" } });
-        let quick = second
-            .post(request(&id, "tools/call", echo).as_bytes())
-            .message();
-        assert_eq!((&quick["id"], &*text(&quick)), (&id, "Echo: second"));
-        let slow = std::iter::repeat_with(next)
-            .find(|message| message["method"].is_null())
-            .unwrap();
-        assert!(
-            slow["id"] == id && text(&slow).contains("completed"),
-            "{slow}"
-        );
-    }
-}
-
-#[test]
-fn two_requests_with_one_id_get_their_own_replies_on_one_node_and_on_two() {
-    let (Some(server), token) = (EverythingHttp::start(), new_token()) else {
-        return;
-    };
-    let files = config(
-        &json!({ "s": { "url": server.url() } }),
-        &json!({}),
-        &[&token],
-    );
-    let gate = Gate::start(&files);
-    let mut client = gate.client("s", &token);
-    client.initialize("2025-11-25");
-    each_gets_its_own_reply(&client, &client);
-
-    let nodes = two_nodes(&files);
-    let mut client = nodes[0].gate().client("s", &token);
-    client.initialize("2025-11-25");
-    each_gets_its_own_reply(&client, &at(&nodes[1], &client));
-}
 
 #[test]
 fn a_cluster_keeps_the_type_of_an_id_and_any_node_cancels_its_request() {

@@ -1,15 +1,14 @@
 //! The dashboard's policy screens, as a browser without scripts uses them.
 
-use crate::{
-    commands::ask,
-    dashboard::Tab,
-    harness::*,
-    played::{played, tools},
-    policy_form::shipped,
-};
 use daemon::policy_form::EMPTY;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
+use support::{
+    dashboard::Tab,
+    played::{played, tools},
+    setups::policy_form::shipped,
+    *,
+};
 
 /// A tab's page, and the fields of its last form as they would be sent.
 #[derive(Clone)]
@@ -394,10 +393,7 @@ fn a_pasted_policy_of_another_format_is_tried_converted_and_drafted_on() {
 
 #[test]
 fn a_policy_of_a_file_and_a_viewer_get_the_changed_text_to_copy() {
-    let (viewer, address) = (
-        new_token(),
-        SocketAddr::from(([127, 0, 0, 1], crate::ports::free_port())),
-    );
+    let (viewer, address) = (new_token(), SocketAddr::from(([127, 0, 0, 1], free_port())));
     let dir = tempfile::tempdir().unwrap();
     let admin = json!({
         "socket": dir.path().join("admin/admin.sock"),

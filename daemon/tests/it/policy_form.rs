@@ -1,17 +1,9 @@
 //! The model behind the policy editor: rows are read from a document's text, and written back as small edits of it.
 
-use crate::policy_settings::GUARDED;
-use daemon::policy_form::{
-    ALL_TOOLS, Action, Condition, EMPTY, Effect, Field, Kind, Limit, PolicyForm, PolicySection,
-    Refusal, Row, Rule, SettingKey, arguments,
-};
-use proto::{mask::DataKind, policy::report};
+use daemon::policy_form::{Action, EMPTY, Effect, Field, Kind, Limit, Refusal, Row, arguments};
+use proto::policy::report;
 use serde_json::json;
-use std::path::Path;
-
-pub fn read(text: &str) -> PolicyForm {
-    PolicyForm::read(text).unwrap_or_else(|problems| panic!("{problems:?} in\n{text}"))
-}
+use support::setups::policy_form::{RICH, read, shipped, when};
 
 /// A native policy in YAML whose default is to deny.
 pub fn yaml(rest: &str) -> String {
@@ -23,28 +15,6 @@ pub fn edit(text: &str, tool: &str, change: impl Fn(&mut Row)) -> Result<String,
     let mut row = form.row(tool);
     change(&mut row);
     Ok(form.with_row(tool, &row, &[])?.text().to_owned())
-}
-
-fn when(effect: Effect, path: &str, op: &str, value: &str) -> Rule {
-    Rule::new(effect, vec![Condition::new(path, op, value)])
-}
-
-/// The policies of `config/policies` and of the book.
-pub fn shipped() -> Vec<String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let files = |dir: &str| {
-        let entries = std::fs::read_dir(root.join(dir)).unwrap();
-        let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-        paths.sort();
-        (paths.into_iter()).filter_map(|path| std::fs::read_to_string(path).ok())
-    };
-    let mut policies: Vec<String> = files("config/policies").collect();
-    for page in files("docs/src") {
-        let blocks = page.split(",policy\n").skip(1);
-        policies.extend(blocks.map(|block| block.split("```").next().unwrap().to_owned()));
-    }
-    assert!(policies.len() >= 10);
-    policies
 }
 
 const LIMIT: &str = "{ counter: calls, window: minute, max: 30 }";
@@ -144,35 +114,6 @@ fn json_stays_json_with_its_comments_and_commas() {
         assert_eq!(changed, Ok(json(after)), "{before}");
     }
 }
-
-const RICH: &str = "# Payments
-version: 1
-default: allow
-tools:
-  refund:   # money
-    limits:
-      - counter: spend
-        window: daily
-        max: \"1000\"   # euros
-        increment_from: args.amount
-        key: args.customer
-      - max_in_flight: 2
-    approve:
-      - by: [ana]
-        message: >
-          Over
-          the bound
-        conditions:
-          - path: args.amount
-            op: gt
-            value: 100
-          - {path: args.currency, op: in, value: [usd, 'a,b', '5', 5]}
-  get_*: {}
-  one: &same
-    deny_if: [{conditions: [{path: args.x, op: regex, value: '^a]'}]}]
-  two: *same
-hide: [drop_*]
-";
 
 #[test]
 fn a_changed_field_changes_its_value_and_no_other_byte() {
@@ -377,216 +318,6 @@ fn a_converted_policy_keeps_its_counters_and_its_rows() {
     let reading = "version: '1'\ntools:\n  a: {rules: [{name: n, rate_limit: 5/hour}]}\n  b:
     rules: [{name: n, conditions: [{path: state.a._rate_hour, op: gt, value: 0}]}]\n";
     assert!(read(reading).converted().unwrap_err().contains("line 5"));
-}
-
-/// What a policy decides about some calls of a tool, and what it charges.
-fn decisions(form: &PolicyForm, tool: &str) -> Vec<(&'static str, Vec<String>)> {
-    let decide = |arguments| {
-        let report = proto::policy::report::call(form.loaded(), tool, arguments, 0).unwrap();
-        (report.code, report.charges)
-    };
-    [
-        "{}",
-        r#"{"amount": 7, "currency": "usd"}"#,
-        r#"{"amount": 70000}"#,
-    ]
-    .map(decide)
-    .into()
-}
-
-/// One random change of a row.
-fn change(row: &mut Row, section: PolicySection, mut below: impl FnMut(usize) -> usize) {
-    let (rule, limit) = (
-        below(row.rules.len().max(1)),
-        below(row.limits.len().max(1)),
-    );
-    let tests = [
-        ("gt", "5"),
-        ("in", "usd, \"x y\", no"),
-        ("exists", "true"),
-        ("like", "*@example.com, a*"),
-        ("not_like", "https://example.com/*"),
-        ("eq", "{ claim: sub }"),
-        ("not_in", "{ claim: groups }"),
-        ("regex", "^a#[,}]"),
-    ];
-    let (op, value) = tests[below(tests.len())];
-    let settings = [
-        (SettingKey::Mask, "{ find: [card], fields: [password] }"),
-        (
-            SettingKey::Mask,
-            "{ find: [card] }, { find: [email], except: [\"*@example.com\"] }",
-        ),
-        (SettingKey::ResultMax, "64KiB"),
-        (SettingKey::Marks, "untrusted, web"),
-        (SettingKey::MarksLast, "2d"),
-        (
-            SettingKey::Set,
-            "args.repo: acme/app, args.user: { claim: sub }",
-        ),
-        (SettingKey::Authorize, "opa"),
-        (SettingKey::Confirm, "{ after: [web] }"),
-    ];
-    let (key, setting) = settings[below(settings.len())];
-    let [amount, currency] = if section == PolicySection::Resources {
-        ["args.uri"; 2]
-    } else {
-        ["args.amount", "args.currency"]
-    };
-    let is_open = row.action != Action::Deny;
-    match (
-        below(14),
-        row.rules.get_mut(rule),
-        row.limits.get_mut(limit),
-    ) {
-        (0, _, Some(limit)) => limit.max = below(1_000).to_string(),
-        (1, _, Some(_)) => drop(row.limits.remove(limit)),
-        (2, _, Some(_)) => row.limits.push(Limit::new(9, "hour")),
-        (3, Some(_), _) => drop(row.rules.remove(rule)),
-        (4, Some(rule), _) => rule.conditions.push(Condition::new(amount, op, value)),
-        (5, Some(rule), _) => rule.message = format!("no: \"{}\"", below(9)),
-        (6, ..) => row
-            .rules
-            .push(when(Effect::ALL[below(3)], currency, op, value)),
-        (7, Some(rule), _) => rule.after = ["", "web", "untrusted, web"][below(3)].into(),
-        (8 | 9, ..) if is_open && key.fits(section) => {
-            drop(row.settings.insert(key, setting.into()))
-        }
-        (10, ..) => drop(row.settings.remove(&key)),
-        (11, ..) if is_open => row.set_masked(DataKind::ALL[below(3)], below(2) == 0),
-        _ => {
-            row.action = Action::ALL[below(if section == PolicySection::Tools {
-                5
-            } else {
-                4
-            })]
-        }
-    }
-}
-
-#[test]
-fn any_edit_of_a_row_changes_the_meaning_of_that_tool_alone() {
-    let documents = shipped()
-        .into_iter()
-        .chain([RICH.to_owned(), EMPTY.to_owned()])
-        .chain(std::iter::repeat_n(GUARDED.to_owned(), 4));
-    for (seed, text) in (1_u64..).zip(documents) {
-        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut below = |bound: usize| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
-            (state >> 33) as usize % bound
-        };
-        let mut form = read(&text);
-        if !form.is_native() {
-            form = form.converted().unwrap();
-        }
-        let rows = rows(&form);
-        for _ in 0..40 {
-            let own = &rows[below(rows.len())];
-            let (section, tool) = (own.0, &own.1);
-            form = form.in_section(section);
-            let (before, mut row) = (form.row(tool), form.row(tool));
-            change(&mut row, section, &mut below);
-            let story = format!("seed {seed}: {tool} as {row:?} in\n{}", form.text());
-            let changed = match form.with_row(tool, &row, &[]) {
-                Ok(changed) => changed,
-                Err(refusal) => {
-                    let has_cause = form.text().contains('&')
-                        || before.action == Action::Hide && !form.standing(tool).named;
-                    assert!(
-                        has_cause && refusal.field == Field::Row,
-                        "{refusal:?}, {story}"
-                    );
-                    continue;
-                }
-            };
-            for (of, other) in rows.iter().filter(|other| *other != own) {
-                if *of == PolicySection::Tools && section != PolicySection::AllTools {
-                    assert_eq!(
-                        decisions(&form, other),
-                        decisions(&changed, other),
-                        "{story}"
-                    );
-                }
-                assert_eq!(
-                    form.in_section(*of).row(other),
-                    changed.in_section(*of).row(other),
-                    "{story}"
-                );
-            }
-            let after = changed.row(tool);
-            assert_eq!(after.settings, row.settings, "{story}");
-            if row.settings == before.settings {
-                assert_eq!(guards(&form), guards(&changed), "{story}");
-            }
-            if row.action == before.action {
-                assert_eq!(fields(&after), fields(&row), "{story}");
-            } else {
-                assert_eq!(after.action, row.action, "{story}");
-            }
-            if row.action != before.action && section == PolicySection::Tools {
-                let code = decisions(&changed, tool)[1].0;
-                assert_eq!(code == "hidden", row.action == Action::Hide, "{story}");
-                assert!(row.action != Action::Deny || code != "admit", "{story}");
-            }
-            form = changed;
-        }
-    }
-}
-
-/// The rows of every section, with a tool in the place of each pattern, and two tools without a rule.
-fn rows(form: &PolicyForm) -> Vec<(PolicySection, String)> {
-    let tools = form.names().chain(["new", "null"]);
-    let mut rows: Vec<_> = tools
-        .map(|name| (PolicySection::Tools, name.replace('*', "x")))
-        .collect();
-    rows.push((PolicySection::AllTools, ALL_TOOLS.into()));
-    for section in PolicySection::OPTIONAL {
-        rows.extend(
-            form.in_section(section)
-                .names()
-                .map(|name| (section, name.to_owned())),
-        );
-    }
-    rows
-}
-
-/// The masks, sizes, marks, fixed arguments and deciders of a policy, as the gateway has loaded them.
-fn guards(form: &PolicyForm) -> serde_json::Value {
-    let policy = &form.loaded().policy;
-    let sections = [
-        Some(policy),
-        policy.resources.as_deref(),
-        policy.prompts.as_deref(),
-    ];
-    let entries = sections
-        .into_iter()
-        .flatten()
-        .flat_map(|section| &section.tools);
-    let guarded = entries
-        .filter(|entry| !entry.guards.is_empty())
-        .map(|entry| (&entry.name, &entry.guards));
-    json!([policy.guards, policy.marks_last_ms, Vec::from_iter(guarded)])
-}
-
-/// What a row's fields hold, in any order.
-fn fields(row: &Row) -> Vec<String> {
-    let limits = (row.limits.iter()).map(|l| format!("{} {} {}", l.max, l.window, l.scope));
-    let rules = row.rules.iter().map(|rule| {
-        let conditions = rule.conditions.iter();
-        let tests: Vec<_> = conditions
-            .map(|c| (&c.path, &c.op, c.value.replace('"', "")))
-            .collect();
-        format!(
-            "{:?} {tests:?} {} {}",
-            rule.effect, rule.after, rule.message
-        )
-    });
-    let mut fields: Vec<String> = limits.chain(rules).collect();
-    fields.sort();
-    fields
 }
 
 #[test]

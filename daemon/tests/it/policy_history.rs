@@ -1,8 +1,8 @@
 //! The dry run of a policy, its history, and the way back.
 
-use crate::{commands::ask, control_cluster::told, harness::*};
 use serde_json::{Value, json};
 use std::process::Output;
+use support::*;
 
 fn policy(max: u64) -> String {
     format!(
@@ -195,10 +195,7 @@ fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
     for (name, output) in [
         ("applied", ask(&gate, &["apply", folder, "--dry-run"])),
         ("applied", ask(&gate, &["apply", folder])),
-        (
-            "in-file",
-            crate::commands::tollgate(&["check", config.to_str().unwrap()]),
-        ),
+        ("in-file", tollgate(&["check", config.to_str().unwrap()])),
     ] {
         let said = told(&output);
         let warning = format!("policy {name}: `by` names legal, who is no approver");

@@ -1,50 +1,16 @@
 //! Masks, marks, fixed arguments, deciders, resources and prompts in the policy editor.
 
 use crate::{
-    harness::upstream,
     policy_editor::{EDIT, Screen, before, put, stored},
-    policy_form::{edit, read, yaml},
+    policy_form::{edit, yaml},
 };
 use daemon::policy_form::{Action, EMPTY, Effect, Field, Row, SettingKey};
 use proto::mask::DataKind;
 use serde_json::json;
-
-/// A policy with each of these rules, in block and in flow style.
-pub const GUARDED: &str = r#"version: "1"
-default: deny
-marks_last: 8h
-all_tools:
-  mask: [{ find: [secrets] }]
-  result_max: 200KiB
-  deny_if: [{ after: [burnt] }]
-tools:
-  customer:
-    mask:
-      - find: [card] # for the auditors
-      - { in: args, find: [email], patterns: { ticket: 'T\.[0-9]+' } }
-    marks: private
-  mail:
-    approve:
-      - after: [untrusted]
-        conditions: [{ path: "args.to[*]", op: not_like, value: "*@example.com" }]
-    confirm: [{ after: [private] }]
-  post:
-    deny_if:
-      - after: untrusted
-  issues:
-    set: { args.repo: acme/app, args.top: 5 }
-    require: [{ conditions: [{ path: args.team, op: in, value: { claim: groups } }] }]
-  "refund_*": { authorize: [cerbos], marks: [untrusted], confirm: [{}] }
-resources:
-  default: deny
-  uris:
-    "file:///srv/my%20docs/*": { marks: [untrusted], approve: [{ needs: 2 }] }
-    "db://orders": {}
-prompts:
-  default: allow
-  names:
-    mail: { result_max: 4096, set: { args.user: { claim: sub } } }
-"#;
+use support::{
+    setups::policy_form::{GUARDED, read},
+    upstream,
+};
 
 #[test]
 fn a_changed_rule_changes_no_other_byte() {

@@ -1,14 +1,9 @@
 //! What operators learn and change about quota that no running node can account for.
 
-use crate::{
-    commands::ask,
-    control_cluster::{Node, told},
-    harness::*,
-    ports::free_port,
-};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::Duration;
+use support::{nodes::Node, *};
 
 const MAX: u64 = 100;
 
@@ -37,7 +32,7 @@ fn use_up(upstream: &test_server::Running, client: &Client) -> u64 {
             None => denied = 0,
             Some("limit") => denied += 1,
             // The node has just started, or the leader is being elected.
-            Some(_) => std::thread::sleep(Duration::from_millis(50)),
+            Some(_) => pause(Duration::from_millis(50)),
         }
     }
     upstream.recorder().count("echo") as u64

@@ -1,6 +1,6 @@
 //! The way to a server: how long it may take to get there, and which connections are kept.
 
-use crate::{edges::two, harness::*};
+use crate::edges::two;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use std::{
@@ -10,8 +10,9 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
+use support::*;
 
 /// A listener whose queue is full: who connects hears nothing.
 fn black_hole() -> (SocketAddr, Vec<Socket>) {
@@ -33,6 +34,7 @@ fn black_hole() -> (SocketAddr, Vec<Socket>) {
 
 #[test]
 fn a_server_that_cannot_be_reached_is_given_up_in_time_and_its_charge_given_back() {
+    let _simulation = Simulation::start();
     let ((address, _held), token) = (black_hole(), new_token());
     let limit = json!([{ "counter": "c", "window": "day", "max": 2, "scope": "grant" }]);
     let policy = json!({ "version": "1", "default": "allow", "all_tools": { "limits": limit }, "tools": {} });
@@ -42,13 +44,13 @@ fn a_server_that_cannot_be_reached_is_given_up_in_time_and_its_charge_given_back
     );
     let gate = Gate::start(&config);
     for _ in 0..2 {
-        let began = Instant::now();
+        let began = clock::instant();
         let reply = gate.client("s", &token).call("echo", json!({}));
         assert_eq!(reply.status, 502, "{}", reply.text());
         assert!(
-            began.elapsed() < Duration::from_secs(10),
+            clock::since(began) < Duration::from_secs(10),
             "{:?}",
-            began.elapsed()
+            clock::since(began)
         );
     }
     let lines = gate.audit(2, |line| line["code"] == "upstream_connect");

@@ -1,74 +1,12 @@
 //! What a client has from a session that its server has lost does not reach the next one (docs/src/protocol.md#sessions).
 
-use crate::{
-    bridge::{Open, askable, config},
-    harness::*,
-    merged_lists::gate,
-    piped::Piped,
-    played::{Played, played},
-};
 use serde_json::{Value, json};
-use std::{
-    io::BufReader,
-    io::Write,
-    process::Command,
-    sync::{Arc, Mutex},
+use std::io::{BufReader, Write};
+use support::{
+    calls::{Open, askable, config},
+    setups::{merged_lists::gate, renewed_sessions::server},
+    *,
 };
-
-const EVENTS: &str = "200 OK\r\ncontent-type: text/event-stream";
-
-#[derive(Default)]
-struct Seen {
-    /// The session that has called last.
-    session: Option<usize>,
-    lost: Option<usize>,
-    answers: Vec<Value>,
-    last_events: Vec<Option<String>>,
-}
-
-/// Each call asks question 0 in event 7. The stream of the session that has called has event 8, a change of a resource.
-fn server() -> (Played, Arc<Mutex<Seen>>) {
-    let shared = Arc::new(Mutex::new(Seen::default()));
-    let seen = shared.clone();
-    let server = played(false, move |asked| {
-        let mut seen = seen.lock().unwrap();
-        match asked.method {
-            _ if asked.session == seen.lost => asked.raw("404 Not Found", ""),
-            "GET" if asked.head.starts_with("post") => {
-                seen.answers
-                    .push(json!([asked.message["id"], asked.message["result"]]));
-                asked.raw("202 Accepted", "");
-            }
-            "GET" if asked.session == seen.session => {
-                let last = asked
-                    .head
-                    .lines()
-                    .find_map(|line| line.strip_prefix("last-event-id: "));
-                seen.last_events.push(last.map(Into::into));
-                let note = |method| json!({ "jsonrpc": "2.0", "method": method, "params": { "uri": "a:b" } });
-                let (updated, other) = (
-                    note("notifications/resources/updated"),
-                    note("notifications/acme"),
-                );
-                asked.raw(
-                    EVENTS,
-                    &format!("data: {updated}\n\nid: 8\ndata: {other}\n\n"),
-                );
-            }
-            "tools/call" if asked.params["name"] == "hang" => {
-                drop(seen);
-                std::thread::sleep(PATIENCE);
-            }
-            "tools/call" => {
-                seen.session = asked.session;
-                let question = json!({ "jsonrpc": "2.0", "id": 0, "method": "elicitation/create", "params": { "message": "Sure?" } });
-                asked.raw(EVENTS, &format!("id: 7\ndata: {question}\n\n"));
-            }
-            _ => asked.error(-32601),
-        }
-    });
-    (server, shared)
-}
 
 fn question(client: &Client) -> Value {
     let tool = if client.path == "/mcp/" {
@@ -134,7 +72,7 @@ fn an_answer_to_a_lost_sessions_question_answers_no_other() {
 #[test]
 fn an_answer_to_a_dead_process_does_not_reach_the_next() {
     for endpoint in ["s", ""] {
-        let (gate, token) = gate(&json!({ "s": crate::bridge::command() }), "");
+        let (gate, token) = gate(&json!({ "s": support::calls::command() }), "");
         let client = askable(gate.client(endpoint, &token));
         let tool = if endpoint.is_empty() { "s_ask" } else { "ask" };
         let ask = || {
@@ -188,6 +126,7 @@ fn a_stream_resumes_only_in_the_session_that_has_sent_its_last_event() {
 
 #[test]
 fn a_subscription_ends_when_a_reload_denies_subscribing() {
+    let _simulation = Simulation::start();
     for endpoint in ["s", ""] {
         let (server, _) = server();
         let servers = json!({ "s": server.entry() });
@@ -201,27 +140,6 @@ fn a_subscription_ends_when_a_reload_denies_subscribing() {
             !heard(&client, None).0.contains("resources/updated")
         });
     }
-}
-
-#[test]
-fn a_call_that_outlasts_the_input_of_connect_gets_an_error_and_the_command_fails() {
-    let (server, _) = server();
-    let mut connect = Command::new(env!("CARGO_BIN_EXE_tollgate"));
-    let mut connect =
-        Piped::start(connect.args(["connect", server.entry()["url"].as_str().unwrap()]))
-            .initialized();
-    connect.send(json!({ "jsonrpc": "2.0", "id": "last", "method": "tools/call", "params": { "name": "hang" } }));
-    drop(connect.child.stdin.take());
-    let reply = std::iter::repeat_with(|| connect.receive())
-        .find(|message| message["id"] == "last")
-        .unwrap();
-    assert!(
-        reply["error"]["message"]
-            .to_string()
-            .contains("Keep the input open"),
-        "{reply}"
-    );
-    assert_eq!(connect.finish().0, Some(1));
 }
 
 #[test]

@@ -1,79 +1,15 @@
 //! Lists, streams, clocks and refunds where an agent, or a careless server, leaves the beaten track.
 
-use crate::harness::*;
 use serde_json::{Value, json};
 use std::{
-    io::{BufRead, BufReader, Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    io::{BufReader, Read, Write},
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Duration,
 };
-
-/// A server that answers every request with what a function makes of its head and body; each on a connection of its own.
-pub struct Scripted {
-    pub address: SocketAddr,
-    heads: Arc<Mutex<Vec<String>>>,
-}
-
-impl Scripted {
-    pub fn start(answer: impl Fn(&str, &Value, &mut TcpStream) + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let heads = Arc::new(Mutex::new(Vec::new()));
-        let (seen, answer) = (heads.clone(), Arc::new(answer));
-        std::thread::spawn(move || {
-            for stream in listener.incoming().map_while(Result::ok) {
-                let (seen, answer) = (seen.clone(), answer.clone());
-                std::thread::spawn(move || serve(stream, &seen, &*answer));
-            }
-        });
-        Self { address, heads }
-    }
-
-    pub fn gate(&self, token: &Token, policy: &Value, more: &str) -> Gate {
-        let servers = format!("servers:\n  s:\n    url: http://{}/mcp\n", self.address);
-        let sections = sections(&inline("p", policy), &[("g", token, "p")]);
-        Gate::start(&format!("{servers}{sections}{more}"))
-    }
-}
-
-fn serve(
-    mut stream: TcpStream,
-    seen: &Mutex<Vec<String>>,
-    answer: &dyn Fn(&str, &Value, &mut TcpStream),
-) {
-    let mut reader = BufReader::new(stream.try_clone().unwrap());
-    let (mut head, mut length) = (String::new(), 0);
-    loop {
-        let mut line = String::new();
-        if reader.read_line(&mut line).unwrap_or(0) == 0 {
-            return;
-        }
-        if let Some(value) = line.to_ascii_lowercase().strip_prefix("content-length:") {
-            length = value.trim().parse().unwrap();
-        }
-        if line.trim().is_empty() {
-            break;
-        }
-        head.push_str(&line);
-    }
-    let mut body = vec![0; length];
-    if reader.read_exact(&mut body).is_err() {
-        return;
-    }
-    seen.lock().unwrap().push(head.clone());
-    let message = serde_json::from_slice(&body).unwrap_or(Value::Null);
-    answer(&head, &message, &mut stream);
-}
-
-pub fn reply(stream: &mut TcpStream, status: &str, kind: &str, body: impl AsRef<[u8]>) {
-    let body = body.as_ref();
-    let head = format!(
-        "HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
-        body.len()
-    );
-    let _ = stream.write_all(&[head.as_bytes(), body].concat());
-}
+use support::{
+    scripted::{Scripted, reply},
+    *,
+};
 
 fn list(id: &Value) -> String {
     json!({ "jsonrpc": "2.0", "id": id, "result": { "tools": [
@@ -147,9 +83,9 @@ fn a_list_that_is_under_way_when_its_policy_is_taken_away_shows_nothing() {
     let server = Scripted::start(move |_, message, stream| {
         let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n: hello\n\n";
         let _ = stream.write_all(head.as_bytes());
-        let until = Instant::now() + PATIENCE;
-        while !*wait.lock().unwrap() && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(10));
+        let until = clock::instant() + PATIENCE;
+        while !*wait.lock().unwrap() && clock::instant() < until {
+            pause(Duration::from_millis(10));
         }
         let _ = stream.write_all(format!("data: {}\n\n", list(&message["id"])).as_bytes());
     });
@@ -347,10 +283,9 @@ fn a_batch_holds_no_more_of_a_reply_than_its_bound() {
 
 #[test]
 fn a_grant_that_expires_while_its_body_arrives_is_refused() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
-    let now = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap();
+    let now = system_time().duration_since(std::time::UNIX_EPOCH).unwrap();
     let expires = now.as_secs() + 4;
     let config = format!(
         "servers:\n  s:\n    url: {}\n{}",
@@ -370,10 +305,10 @@ fn a_grant_that_expires_while_its_body_arrives_is_refused() {
     ];
     let body = Client::modern_body("tools/call", json!({ "name": "echo", "arguments": {} }));
     let bytes = client.bytes("POST", &headers, body.to_string().as_bytes());
-    let mut stream = open(gate.address);
+    let mut stream = Connection::to(gate.address);
     let (most, last) = bytes.split_at(bytes.len() - 1);
     stream.write_all(most).unwrap();
-    std::thread::sleep(Duration::from_millis(5_200));
+    pause(Duration::from_millis(5_200));
     stream.write_all(last).unwrap();
     let answer = read_reply(&mut BufReader::new(stream)).unwrap();
     assert_eq!(answer.status, 401, "{}", answer.text());

@@ -1,11 +1,5 @@
 //! People and their roles in the admin API (docs/src/roles.md).
 
-use crate::{
-    commands::{ask, tollgate},
-    control_cluster::told,
-    harness::*,
-    ports::free_port,
-};
 use proto::admin::{Form, METRICS, OPENAPI, ROUTES, people::AdminRole};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
@@ -13,6 +7,7 @@ use std::{
     net::{SocketAddr, TcpStream},
     process::Output,
 };
+use support::*;
 use tempfile::TempDir;
 
 const ROLES: [AdminRole; 4] = [

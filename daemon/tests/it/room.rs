@@ -1,182 +1,13 @@
 //! Room for a team: the defaults, who makes room for whom, and how a refusal is told (docs/src/protocol.md#bounds-on-sessions).
 
-use crate::{
-    bridge::{config, only},
-    commands::tollgate,
-    harness::*,
-    own_process::{listening, process},
-};
 use serde_json::{Value, json};
-use std::{collections::HashSet, thread};
-use test_server::Eras;
-
-/// A server whose tool `who` answers with the id of its process. Hundreds of shells start faster than any other program.
-const SHELL_SERVER: &str = r#"
-while read -r line; do
-  case $line in
-    *'"initialize"'*) result='{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"s","version":"1"}}' ;;
-    *'"tools/list"'*) result='{"tools":[{"name":"who","inputSchema":{"type":"object"}}]}' ;;
-    *'"tools/call"'*) result='{"content":[{"type":"text","text":"'$$'"}]}' ;;
-    *'"id"'*) result='{}' ;;
-    *) continue ;;
-  esac
-  id=${line#*\"id\":}
-  printf '{"jsonrpc":"2.0","id":%s,"result":%s}\n' "${id%%[,\}]*}" "$result"
-done
-"#;
-
-/// Commands `s0`, `s1` and so on, as `import` writes them. The directory holds their script.
-fn commands(count: usize) -> (Value, tempfile::TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    let script = dir.path().join("server.sh");
-    std::fs::write(&script, SHELL_SERVER).unwrap();
-    let command =
-        json!({ "command": "sh", "args": [script], "same_user": true, "state": "client" });
-    let servers = (0..count).map(|n| (format!("s{n}"), command.clone()));
-    (servers.collect(), dir)
-}
-
-/// A gateway at which each of so many grants has all servers.
-fn gate(servers: &Value, grants: usize, bounds: &str) -> (Gate, Vec<Token>) {
-    let tokens: Vec<_> = (0..grants).map(|_| new_token()).collect();
-    let config = config(servers, &json!({}), &Vec::from_iter(&tokens));
-    (
-        Gate::start(&format!("{config}bounds: {{ {bounds} }}\n")),
-        tokens,
-    )
-}
-
-#[track_caller]
-fn session(gate: &Gate, endpoint: &str, token: &Token) -> Client {
-    let mut client = gate.client(endpoint, token);
-    let reply = client.initialize("2025-11-25");
-    assert_eq!(reply.status, 200, "{}", reply.text());
-    client
-}
-
-fn list(client: &Client) -> String {
-    client.legacy("tools/list", json!({})).text()
-}
-
-fn status(gate: &Gate, flags: &[&str]) -> String {
-    let socket = gate.path("admin/admin.sock");
-    let arguments = [&["status", "--socket", socket.to_str().unwrap()], flags].concat();
-    String::from_utf8(tollgate(&arguments).stdout).unwrap()
-}
-
-fn bounds_reached(gate: &Gate) -> Vec<Value> {
-    let status: Value = serde_json::from_str(&status(gate, &["--json"])).unwrap();
-    status["bounds_reached"].as_array().unwrap().clone()
-}
-
-/// Runs `each` for all items at once.
-fn together<I: Send, T: Send>(
-    items: impl IntoIterator<Item = I>,
-    each: impl Fn(I) -> T + Sync,
-) -> Vec<T> {
-    thread::scope(|scope| {
-        let running: Vec<_> = items
-            .into_iter()
-            .map(|item| scope.spawn(|| each(item)))
-            .collect();
-        running
-            .into_iter()
-            .map(|thread| thread.join().unwrap())
-            .collect()
-    })
-}
-
-/// Runs `each` for all items, so many at once that their processes start in time on a busy machine: each start executes the
-/// binary, which is slow without optimisation.
-fn in_waves<I: Sync, T: Send>(items: &[I], each: impl Fn(&I) -> T + Sync) -> Vec<T> {
-    let is_optimised = std::env::var_os("TOLLGATE_TEST_BINARY").is_some();
-    let waves = items.chunks(if is_optimised { items.len() } else { 24 });
-    waves.flat_map(|wave| together(wave, &each)).collect()
-}
-
-/// The sessions of 64 agents at five commands are each served by a process of their own, twice.
-fn assert_apart(gate: &Gate, calls: &[(&Client, String)]) {
-    let pids = || in_waves(calls, |(client, tool)| process(client, tool, json!({})));
-    let first = pids();
-    assert_eq!(first.iter().collect::<HashSet<_>>().len(), 64 * 5);
-    assert_eq!(pids(), first);
-    assert_eq!(bounds_reached(gate), [] as [Value; 0]);
-}
-
-#[test]
-fn sixty_four_agents_of_one_grant_have_their_own_processes_at_the_servers_paths() {
-    let (servers, _dir) = commands(5);
-    let (gate, tokens) = gate(&servers, 1, "");
-    let agents = in_waves(&Vec::from_iter(0..64 * 5), |n| {
-        let client = session(&gate, &format!("s{}", n % 5), &tokens[0]);
-        (listening(&client), client)
-    });
-    let calls = agents.iter().map(|(_, client)| (client, "who".to_owned()));
-    assert_apart(&gate, &Vec::from_iter(calls));
-}
-
-#[test]
-fn sixty_four_agents_of_one_grant_have_their_own_processes_at_mcp() {
-    let (servers, _dir) = commands(5);
-    let (gate, tokens) = gate(&servers, 1, "");
-    let agents = in_waves(&[(); 64], |()| {
-        let client = session(&gate, "", &tokens[0]);
-        let stream = listening(&client);
-        assert_eq!(list(&client).matches("_who").count(), 5);
-        (stream, client)
-    });
-    let calls = agents
-        .iter()
-        .flat_map(|(_, client)| (0..5).map(move |n| (client, format!("s{n}_who"))));
-    assert_apart(&gate, &Vec::from_iter(calls));
-}
-
-/// Each of 300 people keeps a stream open and lists a command and so many HTTP servers. Every fifth calls the command.
-fn serves_three_hundred_people(http_servers: usize) {
-    let upstream = only(Eras::Legacy);
-    let (mut servers, _dir) = commands(1);
-    for n in 0..http_servers {
-        servers[format!("h{n}")] = json!({ "url": upstream.url() });
-    }
-    let (gate, tokens) = gate(&servers, 300, "");
-    let people = together(tokens.chunks(75), |tokens| {
-        let person = |(n, token)| {
-            let client = session(&gate, "", token);
-            let (stream, listed) = (listening(&client), list(&client));
-            assert!(
-                listed.contains("s0_who") && !listed.contains("dev.tollgate/missing"),
-                "{n}"
-            );
-            assert!(client.legacy_call("h0_echo", json!({})).message()["result"].is_object());
-            (
-                stream,
-                (n % 5 == 0).then(|| process(&client, "s0_who", json!({}))),
-            )
-        };
-        Vec::from_iter(tokens.iter().enumerate().map(person))
-    });
-    let pids: HashSet<u32> = people
-        .iter()
-        .flatten()
-        .filter_map(|(_, pid)| *pid)
-        .collect();
-    assert!(pids.len() == 60 && pids.iter().all(|pid| runs(*pid)));
-    assert_eq!(bounds_reached(&gate), [] as [Value; 0]);
-    eventually("few processes are kept for those who only list", || {
-        gate.commands().len() <= 60 + 32 + 16
-    });
-}
-
-#[test]
-fn three_hundred_people_list_and_only_those_who_call_keep_a_process() {
-    serves_three_hundred_people(1);
-}
-
-#[test]
-#[ignore = "12,000 connections take minutes without optimisation: .ci/long team"]
-fn three_hundred_people_list_forty_servers() {
-    serves_three_hundred_people(39);
-}
+use support::{
+    calls::{config, listening, process},
+    setups::room::{
+        bounds_reached, commands, gate, list, session, session_with_roots, status, together,
+    },
+    *,
+};
 
 #[test]
 fn what_has_only_listed_makes_room_for_anybody_and_its_listener_takes_nothing_back() {
@@ -208,49 +39,17 @@ fn what_has_only_listed_makes_room_for_anybody_and_its_listener_takes_nothing_ba
 
 #[test]
 fn a_grants_listener_takes_no_process_from_its_own_session() {
+    let _simulation = Simulation::beside_processes();
     let (servers, _dir) = commands(1);
     let (gate, tokens) = gate(&servers, 1, "sessions_grant: 1");
     let caller = session(&gate, "s0", &tokens[0]);
     let pid = process(&caller, "who", json!({}));
     let _stream = listening(&session(&gate, "", &tokens[0]));
+    pause(daemon::bounds::Bounds::default().session_wait);
     gate.audit(1, |line| {
         line["method"] == "subscriptions/listen" && line["status"] == 429
     });
     assert_eq!(process(&caller, "who", json!({})), pid);
-}
-
-/// If each waited for its own time, the last would take longer than a client of these tests waits for a reply.
-#[test]
-fn requests_that_queue_for_one_connection_wait_once_and_the_bound_is_named() {
-    let (servers, _dir) = commands(1);
-    let (gate, tokens) = gate(&servers, 1, "sessions_grant: 1, session_wait: 2s");
-    let first = session(&gate, "", &tokens[0]);
-    let _stream = listening(&first);
-    process(&first, "s0_who", json!({}));
-    let second = session(&gate, "", &tokens[0]);
-    let replies = together(0..16, |id| {
-        let call = json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": { "name": "s0_who" } });
-        second.post(call.to_string().as_bytes())
-    });
-    for reply in replies {
-        assert!(
-            reply.status == 429 && reply.text().contains("bounds.sessions_grant"),
-            "{}",
-            reply.text()
-        );
-    }
-    let [reached] = &bounds_reached(&gate)[..] else {
-        panic!("one bound was reached")
-    };
-    assert_eq!(
-        [&reached["key"], &reached["grant"], &reached["server"]],
-        ["bounds.sessions_grant", "g0", "s0"]
-    );
-    assert!(reached["refused"].as_u64().unwrap() >= 16);
-    assert!(
-        status(&gate, &[]).contains("\nbound     bounds.sessions_grant (the sessions of one grant")
-    );
-    assert_eq!(gate.log().matches("refused by the bound on").count(), 1);
 }
 
 #[test]
@@ -370,16 +169,6 @@ fn a_call_does_not_wait_behind_a_list_for_which_nothing_makes_room() {
     assert_ne!(process(&second, "s0_who", json!({})), first);
 }
 
-/// A session that has declared roots, for which a server with `roots: client` starts a process at the first list.
-fn session_with_roots(gate: &Gate, endpoint: &str, token: &Token) -> Client {
-    let mut client = gate.client(endpoint, token);
-    let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": { "roots": {} } });
-    let reply = client.legacy("initialize", hello);
-    assert_eq!(reply.status, 200, "{}", reply.text());
-    client.session = reply.header("mcp-session-id").map(String::from);
-    client
-}
-
 #[test]
 fn a_sessions_own_process_makes_room_while_it_has_only_listed_and_listened() {
     let (mut servers, _dir) = commands(1);
@@ -411,19 +200,4 @@ fn a_session_that_waits_for_updates_of_a_resource_keeps_its_process() {
             .status,
         503
     );
-}
-
-#[test]
-fn a_command_that_hangs_at_its_start_holds_up_only_the_first_session_with_roots() {
-    let (mut servers, _dir) = commands(2);
-    servers["s1"]["args"] = json!(["-c", "cat >/dev/null"]);
-    servers["s1"]["roots"] = "client".into();
-    let (gate, tokens) = gate(&servers, 1, "list_wait: 1s");
-    assert!(list(&session_with_roots(&gate, "", &tokens[0])).contains("has not answered"));
-    // A session that waited for all of this would outlast the test's patience.
-    gate.rewrite(&(config(&servers, &json!({}), &[&tokens[0]]) + "bounds: { list_wait: 1m }\n"));
-    crate::withdrawn::reload(&gate);
-    eventually("the other server is listed", || {
-        list(&session_with_roots(&gate, "", &tokens[0])).contains("s0_who")
-    });
 }

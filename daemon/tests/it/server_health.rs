@@ -1,15 +1,6 @@
 //! The health of servers, the test of a connection, and tools with their risk (docs/src/servers.md#health).
 
-use crate::{
-    bridge::{command, config},
-    commands::{ask, tollgate},
-    control_cluster::{four, told},
-    figures::admin,
-    harness::*,
-    ports::free_port,
-    review::{Scripted, reply},
-    roles::Office,
-};
+use crate::roles::Office;
 use daemon::catalog::{Assessment, ToolDefinition};
 use proto::admin::{
     people::AdminRole,
@@ -19,6 +10,13 @@ use serde_json::{Value, json};
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering::Relaxed},
+};
+use support::{
+    calls::{command, config},
+    nodes::four,
+    operator::admin,
+    scripted::{Scripted, reply},
+    *,
 };
 use test_server::{Options, Running, Upstream};
 
@@ -51,6 +49,7 @@ fn one_server(url: &str, token: &Token) -> String {
 
 #[test]
 fn a_dead_server_is_shown_as_failing_and_as_healthy_once_it_is_back() {
+    let _simulation = Simulation::start();
     let (port, token) = (free_port(), new_token());
     let gate = Gate::start(&one_server(&format!("http://127.0.0.1:{port}/mcp"), &token));
     let client = gate.client("s", &token);
@@ -219,22 +218,22 @@ fn the_last_of_many_lines_of_a_failing_command_is_shown() {
 
 #[test]
 fn a_session_that_ends_during_a_call_is_no_failure_of_its_command() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
     let gate = Gate::start(&config(&json!({ "s": command() }), &json!({}), &[&token]));
     let mut client = gate.client("s", &token);
     client.initialize("2025-11-25");
-    std::thread::scope(|scope| {
-        let call = scope.spawn(|| client.legacy_call("slow", json!({ "ms": 60_000 })));
-        eventually("it runs", || {
-            let sessions = admin(&gate, &proto::admin::GetSessions {})
-                .unwrap()
-                .sessions;
-            sessions.iter().any(|session| session.in_flight > 0)
-        });
-        assert!(client.request("DELETE", &[], b"").status < 300);
-        let text = call.join().unwrap().text();
-        assert!(text.contains("ended before the answer"), "{text}");
+    client.legacy_call("echo", json!({}));
+    let call = client.begin_call("slow", json!({ "ms": 60_000 }));
+    eventually("it runs", || {
+        let sessions = admin(&gate, &proto::admin::GetSessions {})
+            .unwrap()
+            .sessions;
+        sessions.iter().any(|session| session.in_flight > 0)
     });
+    assert!(client.request("DELETE", &[], b"").status < 300);
+    let text = call.reply().text();
+    assert!(text.contains("ended before the answer"), "{text}");
     let lines = gate.audit(1, |line| line["tool"] == "slow");
     assert_ne!(lines[0]["side"], "upstream", "{lines:?}");
     let health = health(&gate, "s");

@@ -1,8 +1,8 @@
 //! What the gateway tells a service manager.
 
-use crate::harness::*;
 use rustix::process::Signal;
-use std::{os::unix::net::UnixDatagram, process::Command};
+use std::os::unix::net::UnixDatagram;
+use support::{Gate, PATIENCE, program, tollgate_binary};
 
 #[test]
 fn the_service_manager_hears_that_the_gateway_is_ready_and_that_it_stops() {
@@ -15,7 +15,7 @@ fn the_service_manager_hears_that_the_gateway_is_ready_and_that_it_stops() {
         let length = manager.recv(&mut state).unwrap();
         String::from_utf8_lossy(&state[..length]).into_owned()
     };
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+    let mut command = program(tollgate_binary());
     command.env("NOTIFY_SOCKET", &path);
     let mut gate = Gate::start_by(command, "servers: {}\n");
     assert_eq!(heard(), "READY=1");

@@ -1,8 +1,8 @@
 //! Legacy sessions, over HTTP and stdio upstreams (docs/src/protocol.md#sessions).
 
-use crate::{harness::*, smuggling::loadtest_binary};
 use serde_json::{Value, json};
 use std::io::{BufReader, Write};
+use support::*;
 use test_server::Running;
 
 fn policy() -> String {
@@ -244,7 +244,7 @@ fn a_later_grant_with_the_same_id_gets_no_session_of_the_first_even_after_a_rest
         });
     }
     assert_eq!(client.legacy_call("echo", json!({})).status, 404);
-    let gate = gate.restart(rustix::process::Signal::TERM);
+    let gate = gate.restart(rustix::process::Signal::INT);
     let mut later = gate.client("s", &first);
     later.initialize("2025-11-25");
     assert_eq!(later.legacy_call("echo", json!({})).status, 200);

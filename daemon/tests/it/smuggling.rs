@@ -1,8 +1,8 @@
 //! What two parsers could read differently never reaches a server that would execute it (docs/src/security.md).
 
-use crate::harness::*;
 use serde_json::json;
 use std::fmt::Write as _;
+use support::*;
 use test_server::{Options, Parser, Running, Upstream};
 
 /// A body that some real server takes for a call of the denied tool.
@@ -477,7 +477,7 @@ fn framing_that_proxies_read_differently_ends_the_connection() {
     assert!(upstream.recorder().calls().is_empty());
     // The same length twice has one meaning (RFC 9112 section 6.3); the gateway forwards it once.
     let twice = with(&cl, &format!("{cl}\r\n{cl}"));
-    assert_eq!(crate::harness::send(gate.address, twice).status, 200);
+    assert_eq!(support::send(gate.address, twice).status, 200);
 }
 
 #[test]
@@ -508,29 +508,8 @@ fn a_bare_line_feed_in_a_head_ends_the_connection_and_one_in_a_body_does_not() {
         ("\r\n\r\n", "\r\n\n"),
         ("\r\n\r\n", "\n\n"),
     ] {
-        let reply = crate::harness::send(gate.address, good.replacen(from, to, 1));
+        let reply = support::send(gate.address, good.replacen(from, to, 1));
         assert_eq!(reply.status, 400, "{to:?}");
     }
     assert_eq!(upstream.recorder().calls().len(), 2);
-}
-
-/// The recording server as a program; built together with these tests.
-pub fn loadtest_binary() -> std::path::PathBuf {
-    let mut path = std::path::PathBuf::from(env!("CARGO_BIN_EXE_tollgate"));
-    path.set_file_name("tollgate-loadtest");
-    if !path.exists() {
-        let built = std::process::Command::new(env!("CARGO"))
-            .args([
-                "build",
-                "-q",
-                "-p",
-                "tollgate-loadtest",
-                "--bin",
-                "tollgate-loadtest",
-            ])
-            .status()
-            .unwrap();
-        assert!(built.success());
-    }
-    path
 }

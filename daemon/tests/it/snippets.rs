@@ -1,11 +1,8 @@
 //! The five published snippets, as shipped, enforced to the exact call; and an Intercept document beside them.
 
-use crate::harness::*;
 use serde_json::json;
-use std::{
-    path::PathBuf,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{path::PathBuf, time::Duration};
+use support::*;
 
 fn shipped(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -13,20 +10,9 @@ fn shipped(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// A minute's window must not end in the middle of the counting.
-fn wait_for_a_fresh_minute() {
-    let seconds = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs()
-        % 60;
-    if seconds > 50 {
-        std::thread::sleep(Duration::from_secs(61 - seconds));
-    }
-}
-
 #[test]
 fn each_of_the_five_snippets_admits_30_calls_a_minute_and_not_one_more() {
+    let _simulation = Simulation::start();
     let upstream = upstream();
     let tools = [
         "flux_edit_image",
@@ -49,7 +35,7 @@ fn each_of_the_five_snippets_admits_30_calls_a_minute_and_not_one_more() {
     let servers = format!("servers:\n  s:\n    url: {}\n", upstream.url());
     let gate = Gate::start(&format!("{servers}policies:\n{policies}grants:\n{grants}"));
     for (tool, token) in tools.iter().zip(&tokens) {
-        wait_for_a_fresh_minute();
+        pause_until_next(Duration::from_mins(1));
         // The catalogue counts an agent's session, the native form a grant: a session serves both.
         let mut client = gate.client("s", token);
         client.initialize("2025-11-25");

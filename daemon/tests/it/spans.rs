@@ -1,95 +1,22 @@
 //! Spans for OpenTelemetry (docs/src/tracing.md).
 
-use crate::{
-    bridge::{command, config, only},
-    commands::tollgate,
-    control_cluster::told,
-    harness::*,
-    peers,
-    ports::free_port,
-    review::{Scripted, reply},
-};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use opentelemetry_proto::tonic::{
-    collector::trace::v1::ExportTraceServiceRequest,
     common::v1::{KeyValue, any_value},
     trace::v1::{Span, span::SpanKind, status::StatusCode},
 };
-use prost::Message as _;
 use proto::trace::{TraceParent, TraceParentText};
 use serde_json::{Value, json};
 use std::{
-    io::{BufRead as _, BufReader, Read as _},
-    net::{TcpListener, TcpStream},
-    process::{Command, Stdio},
-    sync::{Arc, Mutex},
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    io::{BufRead as _, Read as _},
+    net::TcpListener,
+    time::UNIX_EPOCH,
+};
+use support::{
+    calls::{command, config, only},
+    setups::spans::{Collector, PARENT, TRACE, allow_all, call, hex, mirror, traceparent},
+    *,
 };
 use test_server::Eras;
-
-const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-const PARENT: &str = "00f067aa0ba902b7";
-
-fn traceparent(flags: &str) -> String {
-    format!("00-{TRACE}-{PARENT}-{flags}")
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Keeps the head and the body of every export.
-pub struct Collector {
-    pub url: String,
-    exports: Arc<Mutex<Vec<(String, ExportTraceServiceRequest)>>>,
-}
-
-impl Collector {
-    pub fn start() -> Self {
-        Self::answering(|_| "200 OK")
-    }
-
-    /// `status` gets the number of the request. Only what is answered with 200 is kept.
-    fn answering(status: fn(usize) -> &'static str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let exports = Arc::new(Mutex::new(Vec::new()));
-        let kept = exports.clone();
-        std::thread::spawn(move || {
-            for (number, mut stream) in listener.incoming().map_while(Result::ok).enumerate() {
-                let (mut reader, mut head) = (BufReader::new(&stream), String::new());
-                while reader.read_line(&mut head).is_ok_and(|read| read > 2) {}
-                let length = head.split_once("content-length: ").unwrap().1;
-                let mut body = vec![0; length.lines().next().unwrap().parse().unwrap()];
-                reader.read_exact(&mut body).unwrap();
-                if status(number) == "200 OK" {
-                    let export = ExportTraceServiceRequest::decode(&*body).unwrap();
-                    kept.lock().unwrap().push((head, export));
-                }
-                reply(&mut stream, status(number), "application/x-protobuf", "");
-            }
-        });
-        Self { url, exports }
-    }
-
-    fn section(&self, sample: f64) -> String {
-        format!("telemetry: {{ otlp: '{}', sample: {sample} }}\n", self.url)
-    }
-
-    pub fn so_far(&self) -> Vec<Span> {
-        let exports = self.exports.lock().unwrap();
-        let resources = exports.iter().flat_map(|(_, all)| &all.resource_spans);
-        let scopes = resources.flat_map(|resource| &resource.scope_spans);
-        scopes.flat_map(|scope| scope.spans.clone()).collect()
-    }
-
-    /// Ends the gateway, which exports what it still has.
-    fn all(&self, mut gate: Gate) -> Vec<Span> {
-        gate.signal(rustix::process::Signal::INT);
-        assert_eq!(gate.wait(), Some(0));
-        self.so_far()
-    }
-}
 
 fn attributes(all: &[KeyValue]) -> Value {
     Value::from_iter(all.iter().map(|pair| {
@@ -104,43 +31,6 @@ fn attributes(all: &[KeyValue]) -> Value {
 
 fn of_kind(spans: &[Span], kind: SpanKind) -> Vec<&Span> {
     spans.iter().filter(|span| span.kind() == kind).collect()
-}
-
-/// A server whose result is the trace context that it has received.
-fn mirror() -> Scripted {
-    Scripted::start(|head, message, stream| {
-        let header = |name| head.lines().find_map(|line| line.strip_prefix(name));
-        let result = json!({
-            "content": [], "resultType": "complete", "meta": message["params"]["_meta"]["traceparent"],
-            "header": header("traceparent: "), "state": header("tracestate: "),
-        });
-        let body = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
-        reply(stream, "200 OK", "application/json", body.to_string());
-    })
-}
-
-fn allow_all() -> Value {
-    json!({ "version": "1", "default": "allow", "tools": {} })
-}
-
-/// Calls `echo` with a parent in `_meta`, in the header, or in both.
-fn call(client: &Client, meta: Option<&str>, header: Option<&str>) -> Value {
-    let mut params = json!({ "name": "echo", "arguments": { "card": "4111-secret" } });
-    if let Some(meta) = meta {
-        params["_meta"]["traceparent"] = meta.into();
-    }
-    let mut headers = vec![
-        ("MCP-Protocol-Version", "2026-07-28"),
-        ("Mcp-Method", "tools/call"),
-        ("Mcp-Name", "echo"),
-    ];
-    if let Some(header) = header {
-        headers.extend([("traceparent", header), ("tracestate", "a=1")]);
-    }
-    let body = Client::modern_body("tools/call", params).to_string();
-    let reply = client.request("POST", &headers, body.as_bytes());
-    assert_eq!(reply.status, 200, "{}", reply.text());
-    reply.message()["result"].clone()
 }
 
 fn metric(gate: &Gate, series: &str) -> u64 {
@@ -181,7 +71,7 @@ fn a_traceparent_is_read_as_trace_context_defines_it() {
 fn a_call_has_two_spans_below_its_parent_and_the_server_sees_the_second() {
     let (collector, server, token) = (Collector::start(), mirror(), new_token());
     let gate = server.gate(&token, &allow_all(), &collector.section(0.0));
-    let unix_ns = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let unix_ns = || system_time().duration_since(UNIX_EPOCH).unwrap();
     let before = unix_ns().as_nanos() as u64;
     let other = format!("00-{}-{}-01", "ab".repeat(16), "cd".repeat(8));
     let client = gate.client("s", &token);
@@ -381,11 +271,11 @@ fn a_parents_flag_counts_a_hundred_times_a_second_and_the_rest_is_counted_as_dro
         &[&token],
     );
     let gate = Gate::start(&(files + &collector.section(0.0)));
-    let (client, began) = (gate.client("s", &token), Instant::now());
+    let (client, began) = (gate.client("s", &token), clock::instant());
     for _ in 0..CALLS {
         call(&client, Some(&traceparent("01")), None);
     }
-    let seconds = began.elapsed().as_secs() + 2;
+    let seconds = clock::since(began).as_secs() + 2;
     let exported = || metric(&gate, "tollgate_spans_exported_total");
     eventually("every span is exported or counted", || {
         exported() + metric(&gate, r#"tollgate_spans_dropped_total{reason="rate"}"#) == 2 * CALLS
@@ -396,6 +286,7 @@ fn a_parents_flag_counts_a_hundred_times_a_second_and_the_rest_is_counted_as_dro
 
 #[test]
 fn a_collector_that_hangs_holds_up_neither_calls_nor_the_shutdown() {
+    let _simulation = Simulation::start();
     // Connections wait in its backlog, and are never read.
     let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
     let (server, token, address) = (mirror(), new_token(), hanging.local_addr().unwrap());
@@ -416,6 +307,7 @@ fn a_collector_that_hangs_holds_up_neither_calls_nor_the_shutdown() {
 
 #[test]
 fn a_busy_collector_gets_its_spans_again_and_one_that_rejects_them_is_reported() {
+    let _simulation = Simulation::start();
     let collector = Collector::answering(|number| match number {
         0 => "503 Service Unavailable",
         1 => "200 OK",
@@ -439,7 +331,7 @@ fn a_busy_collector_gets_its_spans_again_and_one_that_rejects_them_is_reported()
 fn the_standard_variables_are_enough_and_their_headers_are_never_shown() {
     let (collector, server, token) = (Collector::start(), upstream(), new_token());
     let with_variables = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
+        let mut command = support::program(tollgate_binary());
         command.env(
             "OTEL_EXPORTER_OTLP_ENDPOINT",
             format!("{}/otlp/", collector.url),
@@ -531,45 +423,4 @@ fn mistakes_in_the_section_are_named() {
         assert_eq!(output.status.success(), is_fine, "{output:?}");
         assert!(told(&output).contains(said), "{output:?}");
     }
-}
-
-#[test]
-fn a_span_arrives_at_a_real_receiver_as_the_child_of_the_clients() {
-    let Some(program) = peers::oteltap() else {
-        return;
-    };
-    let (server, token, port) = (mirror(), new_token(), free_port());
-    let receiver = Command::new(program)
-        .args(["--port", &port.to_string(), "--await-span", "tools/call .*"])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let (has_come, printed, said) = std::thread::scope(|scope| {
-        let ended = scope.spawn(|| peers::output(receiver, 2 * PATIENCE));
-        eventually("it listens", || {
-            TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
-        let section = format!("telemetry: {{ otlp: 'http://127.0.0.1:{port}', sample: 0 }}\n");
-        let gate = server.gate(&token, &allow_all(), &section);
-        call(&gate.client("s", &token), Some(&traceparent("01")), None);
-        ended.join().unwrap()
-    });
-    assert!(has_come, "{printed}\n{said}");
-    let matched = printed.split_once("Received a match:").unwrap().1;
-    // Another thread of the receiver prints every span in a form of its own, before the match or after it.
-    let span = matched
-        .match_indices('{')
-        .filter_map(|(at, _)| {
-            serde_json::Deserializer::from_str(&matched[at..])
-                .into_iter::<Value>()
-                .next()?
-                .ok()
-        })
-        .find(|span| span["kind"].is_string() && span["traceId"] != TRACE)
-        .unwrap_or_else(|| panic!("{printed}"));
-    let id = |key: &str| hex(&STANDARD.decode(span[key].as_str().unwrap()).unwrap());
-    assert_eq!([id("traceId"), id("parentSpanId")], [TRACE, PARENT]);
-    assert!(span["name"] == "tools/call echo" && span["kind"] == "SPAN_KIND_SERVER");
 }

@@ -1,28 +1,19 @@
 //! `tollgate stop` and `tollgate resume` (docs/src/roles.md#stop).
 
-use crate::{
-    bridge::{Open, command, config, only},
-    commands::ask,
-    control_cluster::{Node, four, told},
-    harness::*,
-    review::Scripted,
-};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
     io::{BufReader, Read as _, Write as _},
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     thread,
-    time::Duration,
 };
-use test_server::{Eras, Outcome, Running};
-
-#[track_caller]
-fn done(gate: &Gate, arguments: &[&str]) -> String {
-    let output = ask(gate, arguments);
-    assert!(output.status.success(), "{arguments:?}: {}", told(&output));
-    told(&output)
-}
+use support::{
+    calls::{Open, command, config, only},
+    operator::done,
+    scripted::Scripted,
+    setups::stops::{echo, files},
+    *,
+};
+use test_server::{Eras, Outcome};
 
 #[track_caller]
 fn stop(gate: &Gate, what: &[&str]) -> String {
@@ -31,16 +22,6 @@ fn stop(gate: &Gate, what: &[&str]) -> String {
 
 fn is_stopped(reply: &Reply) -> bool {
     reply.text().contains(r#""code":"stopped""#)
-}
-
-fn echo(gate: &Gate, token: &Token) -> Option<String> {
-    gate.client("s", token).call("echo", json!({})).denial()
-}
-
-/// The servers `s` and `t`, and the grants `g0`, `g1`, … in the files.
-fn files(server: &Running, tokens: &[&Token]) -> String {
-    let url = json!({ "url": server.url() });
-    config(&json!({ "s": url, "t": url }), &json!({}), tokens)
 }
 
 #[test]
@@ -260,6 +241,7 @@ fn a_cut_ends_a_reply_whose_head_has_come_and_whose_body_has_not() {
 
 #[test]
 fn a_stop_for_a_time_tells_agents_how_long_and_ends_by_itself() {
+    let _simulation = Simulation::start();
     let (server, token) = (upstream(), new_token());
     let gate = Gate::start(&files(&server, &[&token]));
     stop(&gate, &["all", "--for", "1h"]);
@@ -269,7 +251,7 @@ fn a_stop_for_a_time_tells_agents_how_long_and_ends_by_itself() {
         (3_500_000..=3_600_000).contains(&wait_ms.unwrap()),
         "{reply}"
     );
-    stop(&gate, &["all", "--for", "1s"]);
+    stop(&gate, &["all", "--for", "10s"]);
     eventually("it has ended", || echo(&gate, &token).is_none());
     assert_eq!(done(&gate, &["stop"]), "nothing is stopped\n");
     eventually("its copy is gone", || {
@@ -333,109 +315,4 @@ fn a_mistake_stops_nothing_and_says_what_may_be_meant() {
     assert!(told(&ask(&gate, &["stop", "all", "--reason", " "])).contains("needs a reason"));
     assert!(told(&ask(&gate, &["resume", "all"])).contains("there is no stop of `all`"));
     assert_eq!(done(&gate, &["stop"]), "nothing is stopped\n");
-}
-
-#[test]
-fn under_load_no_node_that_has_confirmed_admits_a_call_and_one_that_is_cut_off_is_named() {
-    let (server, token) = (upstream(), new_token());
-    let nodes = four(&files(&server, &[&token]));
-    let leads = |node: &&Node| done(node.gate(), &["status"]).contains("voter, leads");
-    let at = nodes[..3].iter().position(|node| !leads(&node)).unwrap();
-    let (name, cut_off) = (["a", "b", "c"][at], nodes[at].gate());
-    let others: Vec<_> = nodes
-        .iter()
-        .map(Node::gate)
-        .filter(|gate| gate.pid() != cut_off.pid())
-        .collect();
-    cut_off.signal(Signal::STOP);
-    let (has_returned, denied) = (AtomicBool::new(false), AtomicUsize::new(0));
-    let mut reply = Value::Null;
-    thread::scope(|scope| {
-        for gate in &others {
-            scope.spawn(|| {
-                let began = std::time::Instant::now();
-                while denied.load(SeqCst) < 60 && began.elapsed() < 2 * PATIENCE {
-                    let is_late = has_returned.load(SeqCst);
-                    gate.client("s", &token)
-                        .call("echo", json!({ "late": is_late }));
-                    denied.fetch_add(is_late.into(), SeqCst);
-                    thread::sleep(Duration::from_millis(2));
-                }
-            });
-        }
-        eventually("calls pass", || server.recorder().total() > 30);
-        // On a loaded machine a node that runs may need more than the second, and is then named too.
-        eventually("the others confirm", || {
-            let output = ask(others[0], &["stop", "all", "--reason", "Drill", "--json"]);
-            assert_eq!(output.status.code(), Some(1));
-            reply = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            reply["confirmed"]
-                .as_array()
-                .is_some_and(|nodes| nodes.len() == 3)
-        });
-        has_returned.store(true, SeqCst);
-    });
-    assert_eq!(reply["unheard"][0]["node"], name, "{reply}");
-    assert!(denied.load(SeqCst) >= 60);
-    assert!(
-        server
-            .recorder()
-            .calls()
-            .iter()
-            .all(|call| call.arguments["late"] == false)
-    );
-    let tab =
-        crate::dashboard::Tab::follow(done(others[0], &["dashboard"]).lines().next().unwrap());
-    eventually("the Cluster screen warns", || {
-        tab.page("cluster").contains("Not heard by the leader:")
-    });
-    cut_off.signal(Signal::CONT);
-    eventually("it follows", || {
-        echo(cut_off, &token).as_deref() == Some("stopped")
-    });
-}
-
-#[test]
-fn a_node_without_a_leader_starts_with_its_stops_and_can_be_told_to_deny_everything() {
-    let (server, stopped, other) = (upstream(), new_token(), new_token());
-    let port = crate::ports::free_port();
-    let files = files(&server, &[&stopped, &other]);
-    let mut voter = Node::new("voter", "voter", Some(port), &[], "");
-    voter.init();
-    voter.start();
-    let mut clients =
-        ["lenient", "strict"].map(|name| Node::new(name, "client", None, &[port], &files));
-    clients[1].config += "  when_silent: deny\n";
-    for client in &mut clients {
-        client.join(&voter, "client");
-        eventually("it serves", || echo(client.gate(), &other).is_none());
-    }
-    // Only the lease clients have this grant in their files.
-    eventually("all confirm", || {
-        ask(voter.gate(), &["stop", "grant", "g0", "--reason", "Drill"])
-            .status
-            .success()
-    });
-    let copy = clients[0].state.path().join("data/stops.json");
-    eventually("it is stored", || copy.exists());
-    voter.kill();
-    eventually("the strict one denies", || {
-        echo(clients[1].gate(), &other).as_deref() == Some("unreachable")
-    });
-    let first_format = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/stored/stops-1/stops.json"
-    );
-    for fixture in [None, Some(first_format)] {
-        clients[0].kill();
-        if let Some(fixture) = fixture {
-            std::fs::copy(fixture, &copy).unwrap();
-        }
-        clients[0].start();
-        assert_eq!(
-            echo(clients[0].gate(), &stopped).as_deref(),
-            Some("stopped")
-        );
-        assert_eq!(echo(clients[0].gate(), &other), None);
-    }
 }

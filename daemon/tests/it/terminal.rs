@@ -1,24 +1,18 @@
 //! What commands print: strangers' text stays text, and a served folder that holds the policy is named.
 
-use crate::{
-    harness::*,
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
-use std::{
-    fs,
-    io::Write as _,
-    path::Path,
-    process::{Command, Stdio},
+use std::{fs, io::Write as _, path::Path, process::Stdio};
+use support::{
+    scripted::{Scripted, reply},
+    *,
 };
 
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
 /// It sets a terminal's title, clears the screen, forges a line and turns the rest around.
 const HOSTILE: &str = "x\u{1b}]0;t\u{7}\u{9b}2J\nforged\u{2028}\u{202e}\u{85}";
 
 /// Standard output and standard error of a command that gets this input.
 fn printed(dir: &Path, arguments: &[&str], input: &str) -> [String; 2] {
-    let mut command = Command::new(TOLLGATE);
+    let mut command = program(tollgate_binary());
     command
         .args(arguments)
         .current_dir(dir)

@@ -1,20 +1,21 @@
 //! Bounds on how long: sessions, servers that do not answer or cannot be reached, a drain, a client that left.
 
-use crate::{bridge, edges::allow, harness::*};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use socket2::Socket;
 use std::{
     io::{BufReader, Read, Write},
-    time::{Duration, Instant},
+    time::Duration,
 };
+use support::{calls::allow, *};
 
 #[test]
 fn a_process_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
-    let more = "bounds:\n  session_idle: 1s\n";
+    let more = "bounds:\n  session_idle: 15s\n";
     let gate = Gate::start(
-        &(bridge::config(&json!({ "s": bridge::command() }), &json!({}), &[&token]) + more),
+        &(calls::config(&json!({ "s": calls::command() }), &json!({}), &[&token]) + more),
     );
     let (mut idle, mut watching) = (gate.client("s", &token), gate.client("s", &token));
     assert_eq!(idle.initialize("2025-11-25").status, 200);
@@ -23,7 +24,7 @@ fn a_process_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
     let get = watching.bytes("GET", &[("Accept", "text/event-stream")], b"");
     stream.write_all(&get).unwrap();
     assert_eq!(read_head(&mut BufReader::new(&stream)).unwrap().status, 200);
-    let echo = |client: &Client| bridge::text(&client.legacy_call("echo", json!({})).message());
+    let echo = |client: &Client| calls::text(&client.legacy_call("echo", json!({})).message());
     let left = |count: usize| {
         gate.commands().len() == count
             && gate
@@ -31,38 +32,42 @@ fn a_process_ends_when_it_is_idle_but_not_while_a_stream_of_it_stands() {
                 .contains(&format!("tollgate_sessions {count}\n"))
     };
     assert_eq!(echo(&watching), "{}");
+    pause(Duration::from_secs(18));
     eventually("one is left", || left(1));
     assert_eq!(echo(&watching), "{}");
     drop(stream);
+    pause(Duration::from_secs(18));
     eventually("the other ends, too", || left(0));
-    assert!(echo(&watching).starts_with(crate::nodes::RESTARTED));
+    assert!(echo(&watching).starts_with(support::nodes::RESTARTED));
     assert_eq!(echo(&idle), "{}", "it has lost nothing");
 }
 
 #[test]
 fn a_stream_ends_after_session_life_and_its_session_goes_on() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let more = "bounds:\n  session_life: 2s\n";
     let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
     let mut client = gate.client("s", &token);
-    let began = Instant::now();
+    let began = clock::instant();
     assert_eq!(client.initialize("2025-11-25").status, 200);
-    let mut stream = open(gate.address);
+    let mut stream = Connection::to(gate.address);
     let get = client.bytes("GET", &[("Accept", "text/event-stream")], b"");
     stream.write_all(&get).unwrap();
     let mut reader = BufReader::new(stream);
     assert_eq!(read_head(&mut reader).unwrap().status, 200);
     while read_chunk(&mut reader).is_some() {}
     assert!(
-        began.elapsed() >= Duration::from_secs(2),
+        clock::since(began) >= Duration::from_secs(2),
         "{:?}",
-        began.elapsed()
+        clock::since(began)
     );
     assert_eq!(client.legacy_call("echo", json!({})).status, 200);
 }
 
 #[test]
 fn a_call_ends_at_its_timeout_which_a_server_may_set_itself_and_stays_charged() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let limit = json!([{ "counter": "c", "window": "day", "max": 9, "scope": "grant" }]);
     let policy = json!({ "version": "1", "default": "allow", "all_tools": { "limits": limit }, "tools": {} });
@@ -75,7 +80,7 @@ fn a_call_ends_at_its_timeout_which_a_server_may_set_itself_and_stays_charged() 
     );
     let gate = Gate::start(&config);
     let (client, patient) = (gate.client("s", &token), gate.client("t", &token));
-    let began = Instant::now();
+    let began = clock::instant();
     let late = client.call("slow", json!({ "ms": 60_000 }));
     assert_eq!(late.status, 504, "{}", late.text());
     assert_eq!(late.message()["error"]["code"], -32603);
@@ -92,9 +97,9 @@ fn a_call_ends_at_its_timeout_which_a_server_may_set_itself_and_stays_charged() 
     assert_eq!(late.message()["error"]["code"], -32603, "{}", late.text());
     assert!(late.messages().len() > 1);
     assert!(
-        began.elapsed() < Duration::from_secs(15),
+        clock::since(began) < Duration::from_secs(15),
         "{:?}",
-        began.elapsed()
+        clock::since(began)
     );
     assert_eq!(patient.call("slow", json!({ "ms": 1500 })).denial(), None);
     let lines = gate.audit(4, |line| line["tool"].is_string());
@@ -114,6 +119,7 @@ fn a_call_ends_at_its_timeout_which_a_server_may_set_itself_and_stays_charged() 
 
 #[test]
 fn a_drain_cuts_what_outlives_it_and_writes_that_down() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let more = "bounds:\n  drain_delay: 0s\n  drain_timeout: 1s\n";
     let mut gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], more);
@@ -132,7 +138,7 @@ fn a_drain_cuts_what_outlives_it_and_writes_that_down() {
             ("Mcp-Name", tool),
         ];
         let body = Client::modern_body("tools/call", params).to_string();
-        let mut stream = open(gate.address);
+        let mut stream = Connection::to(gate.address);
         stream
             .write_all(&client.bytes("POST", &headers, body.as_bytes()))
             .unwrap();
@@ -142,7 +148,7 @@ fn a_drain_cuts_what_outlives_it_and_writes_that_down() {
     eventually("they are on their way", || {
         upstream.recorder().requests().len() == 2
     });
-    let began = Instant::now();
+    let began = clock::instant();
     gate.signal(Signal::TERM);
     for stream in &mut streams {
         let mut rest = String::new();
@@ -150,7 +156,7 @@ fn a_drain_cuts_what_outlives_it_and_writes_that_down() {
         assert!(!rest.contains("\"result\""), "{rest}");
     }
     assert_eq!(gate.wait(), Some(0));
-    let took = began.elapsed();
+    let took = clock::since(began);
     assert!(
         (Duration::from_secs(1)..Duration::from_secs(15)).contains(&took),
         "{took:?}"
@@ -165,6 +171,7 @@ fn a_drain_cuts_what_outlives_it_and_writes_that_down() {
 
 #[test]
 fn a_client_that_leaves_in_the_middle_of_its_body_has_its_line_too() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let gate = Gate::before(&upstream, &allow(), &[("g", &token, "p")], "");
     let client = gate.client("s", &token);
@@ -173,7 +180,7 @@ fn a_client_that_leaves_in_the_middle_of_its_body_has_its_line_too() {
         let stream = open(gate.address);
         (&stream).write_all(&head).unwrap();
         // The gateway has read the head once a second request cannot be on its way before it.
-        std::thread::sleep(Duration::from_millis(200));
+        pause(Duration::from_millis(200));
         if reset {
             let socket = Socket::from(stream);
             socket.set_linger(Some(Duration::ZERO)).unwrap();

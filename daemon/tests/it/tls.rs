@@ -1,6 +1,5 @@
 //! TLS listeners: certificates that are replaced while it runs, client certificates, TLS upstreams.
 
-use crate::harness::*;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
@@ -13,6 +12,7 @@ use std::{
     path::Path,
     sync::Arc,
 };
+use support::*;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
@@ -235,10 +235,11 @@ fn without_window(headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
 
 #[test]
 fn an_http2_connection_stays_open_between_requests_whatever_frames_come() {
+    let _simulation = Simulation::beside_processes();
     let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
     let authority = authority("server");
     write(dir.path(), &authority);
-    let bounds = "bounds: { header_timeout: 500ms, idle_timeout: 10m }\n";
+    let bounds = "bounds: { header_timeout: 5s, idle_timeout: 10m }\n";
     let gate = Gate::start(&format!(
         "{}{bounds}",
         config(&upstream.url(), dir.path(), &token, "")
@@ -253,7 +254,7 @@ fn an_http2_connection_stays_open_between_requests_whatever_frames_come() {
     stream.get_mut().write_all(&first(&[], &head, b"")).unwrap();
     let acknowledged = |number: u8| frame(6, 1, 0, &[number; 8]);
     for number in 1..=4 {
-        std::thread::sleep(std::time::Duration::from_millis(400));
+        pause(std::time::Duration::from_secs(4));
         let ping = frame(6, 0, 0, &[number; 8]);
         stream.get_mut().write_all(&ping).unwrap();
     }
@@ -307,6 +308,7 @@ fn an_http2_client_is_sent_away_with_its_next_reply_once_the_gateway_drains() {
 
 #[test]
 fn an_http2_client_that_takes_no_byte_of_its_replies_holds_nothing_past_the_deadlines() {
+    let _simulation = Simulation::beside_processes();
     let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
     let authority = authority("server");
     write(dir.path(), &authority);
@@ -346,17 +348,19 @@ fn an_http2_client_that_takes_no_byte_of_its_replies_holds_nothing_past_the_dead
         let mut stream = send(&call, body.to_string().as_bytes());
         let line = gate.audit(1, |line| line["tool"] == tool).pop().unwrap();
         assert_eq!(line["status"], 200, "{line}");
-        let began = std::time::Instant::now();
+        let began = clock::instant();
+        pause(std::time::Duration::from_secs(3));
         let _ = stream.read_to_end(&mut Vec::new());
         assert!(
-            began.elapsed() < PATIENCE / 2,
+            clock::since(began) < PATIENCE / 2,
             "the connection of {tool} stands"
         );
     }
     let mut stream = send(&head("GET", "/healthz"), b"");
-    let (mut rest, began) = (Vec::new(), std::time::Instant::now());
+    let (mut rest, began) = (Vec::new(), clock::instant());
+    pause(std::time::Duration::from_secs(3));
     let _ = stream.read_to_end(&mut rest);
-    assert!(began.elapsed() < PATIENCE / 2, "the connection stands");
+    assert!(clock::since(began) < PATIENCE / 2, "the connection stands");
     assert!(
         !rest.windows(3).any(|part| part == b"ok\n"),
         "the window was not respected"

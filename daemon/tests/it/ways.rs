@@ -1,16 +1,13 @@
 //! Every way by which a client's message reaches a server, behind one interface.
 
-use crate::{
-    approver::Approver,
-    bridge::{Open, command, only},
-    harness::*,
-    piped::Piped,
-};
 use serde_json::{Value, json};
-use std::process::Command;
+use support::{
+    approver::Approver,
+    calls::{Open, command, only},
+    piped::Piped,
+    *,
+};
 use test_server::{Eras, Running};
-
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
 
 /// How a client reaches a gateway, or does without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +124,7 @@ impl World {
     fn agent(&self, policy: usize, index: usize) -> Agent {
         let (way, grant) = (WAYS[index], policy * WAYS.len() + index);
         let client = |endpoint: &str| self.gate.client(endpoint, &self.tokens[grant]);
-        let mut tollgate = Command::new(TOLLGATE);
+        let mut tollgate = program(tollgate_binary());
         let mut approver = Approver::at(&self.gate);
         let link = match way.entry {
             Entry::OwnPath => Link::Http(client(way.server)),
@@ -157,7 +154,7 @@ impl World {
                 tollgate.arg("--policy").arg(file);
                 match self.server(way) {
                     Some(server) => tollgate.args(["--upstream", &server.url()]),
-                    None => tollgate.args(["--", TOLLGATE, "demo", "server", "--stdio"]),
+                    None => tollgate.args(["--", tollgate_binary(), "demo", "server", "--stdio"]),
                 };
                 Link::Lines(Piped::start(&mut tollgate))
             }

@@ -1,15 +1,14 @@
 //! Telling people of approvals: webhooks, and `tollgate approvals`.
 
-use crate::{
-    commands::ask,
-    control_cluster::{four, told},
-    harness::*,
-    review::{Scripted, reply},
-};
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use support::{
+    nodes::four,
+    scripted::{Scripted, reply},
+    *,
+};
 
 const KEY: &[u8] = b"a test key of thirty-two bytes..";
 
@@ -29,7 +28,7 @@ impl Receiver {
             all.push((head.to_owned(), body.clone()));
             drop(all);
             match status {
-                "hangs" => std::thread::sleep(PATIENCE),
+                "hangs" => hang(),
                 status => reply(stream, status, "text/plain", "ok"),
             }
         });
@@ -77,6 +76,7 @@ fn header<'a>(head: &'a str, name: &str) -> &'a str {
 
 #[test]
 fn a_failing_webhook_is_sent_the_same_signed_message_again_and_holds_up_nobody() {
+    let _simulation = Simulation::start();
     let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
     let hanging = Receiver::start(&["hangs"]);
     let failing = Receiver::start(&["500 No", "307 Elsewhere", "204 Fine"]);
@@ -148,7 +148,7 @@ fn slack_gets_an_agents_words_as_text_and_a_new_leader_does_not_repeat_them() {
     // The second is sent once the delivery of the first is recorded.
     let second = held(nodes[3].gate(), &token, "second");
     slack.wait_for(2);
-    let leads = |node: &crate::control_cluster::Node| {
+    let leads = |node: &support::nodes::Node| {
         told(&ask(node.gate(), &["status", "--json"])).contains("\"leads\":true")
     };
     assert!(
@@ -189,7 +189,7 @@ fn a_webhook_that_others_could_read_or_forge_does_not_load() {
             json!({ "approvals": { "notify": [webhook] } }).to_string(),
         )
         .unwrap();
-        let output = crate::commands::tollgate(&["check", path.to_str().unwrap()]);
+        let output = tollgate(&["check", path.to_str().unwrap()]);
         assert!(
             !output.status.success() && told(&output).contains(why),
             "{}",
@@ -243,6 +243,7 @@ fn the_command_lists_shows_and_answers_and_says_why_it_cannot() {
 
 #[test]
 fn a_webhook_that_asks_for_a_pause_or_is_gone_gets_none_of_the_other_messages() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let busy = Receiver::start(&["429 Busy\r\nretry-after: 600"]);
     let gone = Receiver::start(&["410 Gone"]);

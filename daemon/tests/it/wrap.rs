@@ -1,65 +1,21 @@
 //! Without a daemon: `wrap`, `connect`, `tools` and `policy draft` (docs/src/wrap.md).
 
-use crate::{
-    harness::*,
-    peers,
-    piped::{Piped, denial},
-};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{
     fs,
     io::{BufRead, BufReader},
-    process::Command,
 };
-use tempfile::TempDir;
-
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
-const DEMO: [&str; 5] = ["--", TOLLGATE, "demo", "server", "--stdio"];
-
-/// A directory with `policy.json`, in which commands run and keep their state.
-struct Home(TempDir);
-
-impl Home {
-    fn with(tools: &Value) -> Self {
-        let home = Self(tempfile::tempdir().unwrap());
-        let policy = json!({ "version": "1", "default": "deny", "tools": tools });
-        fs::write(home.path("policy.json"), policy.to_string()).unwrap();
-        home
-    }
-
-    fn path(&self, name: &str) -> String {
-        self.0.path().join(name).display().to_string()
-    }
-
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(TOLLGATE);
-        command
-            .args(arguments)
-            .current_dir(&self.0)
-            .env("XDG_STATE_HOME", self.0.path());
-        command
-    }
-
-    fn output(&self, arguments: &[&str]) -> String {
-        let output = self.command(arguments).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    fn wrap(&self, server: &[&str]) -> Piped {
-        Piped::start(self.command(&["wrap", "-c", "policy.json"]).args(server))
-    }
-}
+use support::{
+    piped::{Piped, denial},
+    setups::wrap::{Home, STUCK, demo, limited, running_processes},
+    *,
+};
 
 fn text(reply: &Value) -> &str {
     reply["result"]["content"][0]["text"]
         .as_str()
         .unwrap_or_else(|| panic!("{reply}"))
-}
-
-fn limited(max: u32) -> Value {
-    json!({ "limits": [{ "counter": "calls", "window": "366d", "max": max }] })
 }
 
 #[test]
@@ -87,7 +43,7 @@ fn charges_are_taken_together_and_refunded_within_their_bound() {
     let mut echo = limited(3);
     echo["limits"].as_array_mut().unwrap().push(by_text);
     let home = Home::with(&json!({ "echo": echo, "reject": limited(1) }));
-    let mut wrap = home.wrap(&DEMO).initialized();
+    let mut wrap = home.wrap(&demo()).initialized();
     for (text, code) in [
         ("a", None),
         ("a", Some("limit")),
@@ -127,15 +83,13 @@ fn calls_that_cannot_be_counted_are_denied() {
 fn counters_of_format_1_go_on_counting_and_newer_ones_are_called_newer() {
     let (home, policy) = (Home::with(&json!({})), "/tmp/tollgate-wrap-fixture.yaml");
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/wrap-1/.");
-    let copied = Command::new("cp")
-        .args(["-r", fixture, &home.path("")])
-        .status();
+    let copied = program("cp").args(["-r", fixture, &home.path("")]).status();
     assert!(copied.unwrap().success());
     let text = fs::read(home.path("policy.yaml")).unwrap();
     if fs::read(policy).ok().as_ref() != Some(&text) {
         fs::write(policy, text).unwrap();
     }
-    let mut wrap = Piped::start(home.command(&["wrap", "-c", policy]).args(DEMO)).initialized();
+    let mut wrap = Piped::start(home.command(&["wrap", "-c", policy]).args(demo())).initialized();
     let mut call =
         |message| denial(&wrap.call("echo", &json!({ "message": message }))).map(str::to_owned);
     let denied = ["a", "b", "b", "c", "d"].map(|message| call(message).is_some());
@@ -278,7 +232,7 @@ fn each_process_is_one_session_in_both_eras_and_its_denials_are_on_standard_erro
     let once = json!({ "counter": "calls", "window": "366d", "max": 1, "scope": "session" });
     let home = Home::with(&json!({ "echo": { "limits": [once] } }));
     for _ in 0..2 {
-        let mut wrap = home.wrap(&DEMO);
+        let mut wrap = home.wrap(&demo());
         wrap.send(Client::modern_body("tools/call", json!({ "name": "echo" })));
         assert_eq!(denial(&wrap.receive()), None);
         let mut wrap = wrap.initialized();
@@ -313,16 +267,6 @@ fn a_server_does_not_inherit_the_package_that_npx_started_wrap_from() {
     assert_eq!(Piped::start(&mut wrap).line(), "none");
 }
 
-/// A server that ignores its input and SIGTERM, and so does its child. It prints the ids of both.
-const STUCK: &str = "trap '' TERM; sleep 60 & echo $$ $!; wait";
-
-fn running_processes(wrap: &Piped) -> Vec<u32> {
-    let line = wrap.line();
-    let pids: Vec<u32> = line.split(' ').map(|pid| pid.parse().unwrap()).collect();
-    assert!(pids.iter().all(|&pid| runs(pid)), "{line}");
-    pids
-}
-
 #[test]
 fn a_stuck_server_and_its_child_end_with_a_killed_wrap() {
     let home = Home::with(&json!({}));
@@ -331,23 +275,9 @@ fn a_stuck_server_and_its_child_end_with_a_killed_wrap() {
     // As the TypeScript SDK ends a server.
     drop(wrap.child.stdin.take());
     kill_process(Pid::from_child(&wrap.child), Signal::TERM).unwrap();
-    std::thread::sleep(std::time::Duration::from_millis(200));
+    pause(std::time::Duration::from_millis(200));
     assert!(pids.iter().all(|&pid| runs(pid)));
     wrap.child.kill().unwrap();
-    eventually("both have ended", || !pids.iter().any(|&pid| runs(pid)));
-}
-
-#[test]
-fn a_stuck_server_ends_when_only_the_launcher_of_wrap_is_killed() {
-    let home = Home::with(&json!({}));
-    let mut launcher = Command::new("sh");
-    launcher
-        .args(["-c", "\"$@\"; exit", "sh", TOLLGATE, "wrap", "--state", "."])
-        .args(["-c", "policy.json", "--", "sh", "-c", STUCK])
-        .current_dir(&home.0);
-    let launcher = Piped::start(&mut launcher);
-    let pids = running_processes(&launcher);
-    drop(launcher);
     eventually("both have ended", || !pids.iter().any(|&pid| runs(pid)));
 }
 
@@ -374,7 +304,7 @@ fn a_signal_reaches_the_child_of_a_launcher_that_does_not_pass_it_on() {
 #[test]
 fn a_misspelt_tool_is_reported_at_the_first_list() {
     let home = Home::with(&json!({ "ecco": {} }));
-    let mut wrap = home.wrap(&DEMO).initialized();
+    let mut wrap = home.wrap(&demo()).initialized();
     assert_eq!(
         wrap.request("tools/list", &json!({}))["result"]["tools"],
         json!([])
@@ -397,7 +327,7 @@ fn connect_waits_through_a_restart_and_executes_nothing_twice() {
     let connect = |token: &str| {
         let url = format!("http://{address}/mcp/s");
         Piped::start(
-            Command::new(TOLLGATE)
+            program(tollgate_binary())
                 .args(["connect", &url])
                 .env("TOLLGATE_TOKEN", token),
         )
@@ -429,52 +359,6 @@ fn connect_waits_through_a_restart_and_executes_nothing_twice() {
 }
 
 #[test]
-fn official_clients_of_both_eras_use_wrapped_commands_and_urls() {
-    let server = upstream();
-    let url = server.url();
-    for client in [peers::Client::TypeScript, peers::Client::TypeScriptModern] {
-        for target in [&DEMO[..], &["--upstream", &url]] {
-            let home = Home::with(&json!({ "progress": limited(1) }));
-            let (policy, state) = (home.path("policy.json"), home.path("state"));
-            let command = [
-                &[TOLLGATE, "wrap", "--policy", &policy, "--state", &state],
-                target,
-            ]
-            .concat();
-            let call = json!({ "call": "progress", "arguments": { "steps": 3, "ms": 300 }, "progress": true });
-            let steps = json!([{ "list": true }, call, call, { "call": "echo" }]);
-            let Some(replies) = client.run(&json!(command).to_string(), "", &steps) else {
-                return;
-            };
-            assert_eq!(
-                replies[0],
-                json!({ "tools": ["progress"] }),
-                "{client:?} {target:?}"
-            );
-            assert!(replies[1]["progress"][0].is_number(), "{}", replies[1]);
-            let denials: Vec<_> = replies[1..].iter().map(denial).collect();
-            assert_eq!(denials, [None, Some("limit"), Some("default")]);
-        }
-    }
-}
-
-#[test]
-fn tools_lists_the_official_filesystem_server() {
-    let Some(server) = peers::filesystem() else {
-        return;
-    };
-    let server: Vec<&str> = server.iter().map(String::as_str).collect();
-    let table = Home::with(&json!({})).output(&[&["tools", "--"], &server[..], &["."]].concat());
-    let table = table.split_whitespace().collect::<Vec<_>>().join(" ");
-    for row in [
-        "write_file write path*: string, content*: string",
-        "read_text_file read path*: string, tail: number",
-    ] {
-        assert!(table.contains(row), "{table}");
-    }
-}
-
-#[test]
 fn a_draft_can_be_used_as_it_is_in_every_dialect() {
     for (dialect, destructive) in [
         ("native", "hidden"),
@@ -485,7 +369,7 @@ fn a_draft_can_be_used_as_it_is_in_every_dialect() {
         let draft = home.output(
             &[
                 &["policy", "draft", "--dialect", dialect],
-                &DEMO[..],
+                &demo()[..],
                 &["--page-size", "4"],
             ]
             .concat(),
@@ -496,7 +380,7 @@ fn a_draft_can_be_used_as_it_is_in_every_dialect() {
             report.contains(dialect) && !report.contains("warning:"),
             "{report}"
         );
-        let mut wrap = home.wrap(&DEMO).initialized();
+        let mut wrap = home.wrap(&demo()).initialized();
         for (tool, code) in [
             ("list_customers", None),
             ("echo", None),

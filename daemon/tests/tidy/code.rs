@@ -83,6 +83,7 @@ fn is_word(c: char) -> bool {
 
 /// Lines on which the name stands as a whole word, with what follows it on the line.
 pub fn uses<'a>(code: &'a str, name: &'a str) -> impl Iterator<Item = (usize, &'a str, &'a str)> {
+    let code = if code.contains(name) { code } else { "" };
     code.lines().enumerate().flat_map(move |(line, text)| {
         text.match_indices(name)
             .map(move |(at, _)| (line + 1, &text[..at], &text[at + name.len()..]))
@@ -108,11 +109,21 @@ fn comments_and_quotes_are_not_names() {
     );
 }
 
+/// The names in a file, or nothing if it lacks this text, which is quicker to find out.
+fn code_with(path: &str, wanted: &str) -> String {
+    let text = read(path);
+    if text.contains(wanted) {
+        names_only(&text)
+    } else {
+        String::new()
+    }
+}
+
 /// Where a name stands in the code of files that are not allowed to have it.
 fn named_outside(name: &str, allowed: impl Fn(&str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for path in files_ending(".rs").iter().filter(|path| !allowed(path)) {
-        for (line, _, _) in uses(&names_only(&read(path)), name) {
+        for (line, _, _) in uses(&code_with(path, name), name) {
             problems.push(format!("{path}:{line}: names `{name}`"));
         }
     }
@@ -161,9 +172,9 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             || path.starts_with("cluster/")
             || path.starts_with("benches/")
             // The limiter over three real voters; in a process of its own, for their logs are open in it.
-            || path == "daemon/tests/it/units.rs"
+            || path == "daemon/tests/slow/units.rs"
             // A node that served ten days ago by its clock.
-            || path == "daemon/tests/it/outages.rs"
+            || path == "daemon/tests/slow/outages.rs"
             // The state in data directories and backups of earlier releases.
             || path == "daemon/tests/it/stored/ledger.rs"
             // The secret that limits are named with is in the node's data directory.
@@ -172,7 +183,7 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             || path == "daemon/src/cli/mod.rs"
     };
     for path in files_ending(".rs").iter().filter(|path| !may(path)) {
-        for (line, before, after) in uses(&names_only(&read(path)), "cluster") {
+        for (line, before, after) in uses(&code_with(path, "cluster::"), "cluster") {
             if names_crate(before, after) {
                 problems.push(format!("{path}:{line}: names the crate `cluster`"));
             }
@@ -187,7 +198,7 @@ fn proto_names_neither_the_daemon_nor_the_cluster() {
     let proto = files_ending(".rs").into_iter();
     for path in proto.filter(|path| path.starts_with("proto/src/")) {
         for name in ["daemon", "cluster", "loadtest"] {
-            for (line, before, after) in uses(&names_only(&read(&path)), name) {
+            for (line, before, after) in uses(&code_with(&path, name), name) {
                 if names_crate(before, after) {
                     problems.push(format!("{path}:{line}: names the crate `{name}`"));
                 }
@@ -204,7 +215,7 @@ fn an_admitted_call_is_made_only_in_the_decide_stage() {
         if path == "daemon/core/src/gateway/decide/mod.rs" || !path.starts_with("daemon/") {
             continue;
         }
-        for (line, before, after) in uses(&names_only(&read(&path)), "Admitted") {
+        for (line, before, after) in uses(&code_with(&path, "Admitted"), "Admitted") {
             let after = after.trim_start();
             let before = before.trim_end();
             let declares = ["struct", "impl", "for", "->", "enum", "let"]
@@ -246,6 +257,39 @@ fn nothing_is_left_to_do() {
         }
     }
     none(problems);
+}
+
+/// The libraries have `doctest = false`, because looking for examples compiles each of them again.
+#[test]
+fn no_example_in_a_comment_goes_untested() {
+    let mut problems = Vec::new();
+    for path in files_ending(".rs")
+        .iter()
+        .filter(|path| path.contains("/src/"))
+    {
+        let text = read(path);
+        let fences = text.lines().map(str::trim_start).filter_map(|line| {
+            line.strip_prefix("/// ```")
+                .or(line.strip_prefix("//! ```"))
+        });
+        if fences
+            .step_by(2)
+            .any(|language| matches!(language, "" | "rust"))
+        {
+            problems.push(format!(
+                "{path}: make a test of the example, or name its language"
+            ));
+        }
+    }
+    none(problems);
+}
+
+/// `pause` refuses a real second there, and skips it in a simulation.
+#[test]
+fn the_quick_tests_of_the_daemon_never_sleep_by_themselves() {
+    none(named_outside("sleep", |path| {
+        !path.starts_with("daemon/tests/it/")
+    }));
 }
 
 /// Lines of a file of tests, or lines before the tests at a file's foot; and how many there should be at most.

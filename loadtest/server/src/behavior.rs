@@ -1,8 +1,8 @@
 //! Random latencies and failures, drawn from a seed and the call's number.
 
-use crate::core::Notifier;
-use crate::{Rng, duration};
-use std::time::{Duration, Instant};
+use crate::{Rng, core::Notifier, duration};
+use platform::clock;
+use std::time::Duration;
 
 /// How long a call takes. Waits end with the runtime's timer, up to a millisecond late; the record's histogram has what
 /// they really took.
@@ -178,9 +178,9 @@ impl DrawnCall {
             if self.delay.is_zero() {
                 return None;
             }
-            let due = Instant::now() + self.delay;
+            let due = clock::instant() + self.delay;
             tokio::time::sleep_until(due.into()).await;
-            return Some(due.elapsed().saturating_sub(TIMER_STEP));
+            return Some(clock::since(due).saturating_sub(TIMER_STEP));
         }
         let pause = self.delay.div_f64(steps as f64);
         for step in 1..=steps {

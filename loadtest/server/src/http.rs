@@ -20,11 +20,13 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use platform::{clock, simulated};
 use serde_json::Value;
 use std::{convert::Infallible, future::Future, net::TcpListener, sync::Arc, time::Instant};
 use tokio::{
-    net::TcpStream,
+    io::{AsyncRead, AsyncWrite},
     sync::{mpsc, oneshot},
+    task::spawn_local,
 };
 
 /// Largest request body, bytes.
@@ -43,6 +45,17 @@ type Replied = Response<ReplyBody>;
 
 /// Serves until `stop` resolves.
 pub(crate) async fn serve(core: Arc<Core>, listener: TcpListener, mut stop: oneshot::Receiver<()>) {
+    if simulated::IS_POSSIBLE
+        && !core.options.reset_on_accept
+        && let Some(mut clients) = listener.local_addr().ok().and_then(simulated::listen)
+    {
+        let core = core.clone();
+        spawn_local(async move {
+            while let Some(stream) = clients.recv().await {
+                spawn_local(connection(core.clone(), stream));
+            }
+        });
+    }
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return eprintln!("upstream: {error}"),
@@ -62,11 +75,11 @@ pub(crate) async fn serve(core: Arc<Core>, listener: TcpListener, mut stop: ones
             continue;
         }
         let _ = stream.set_nodelay(true);
-        tokio::spawn(connection(core.clone(), stream));
+        spawn_local(connection(core.clone(), stream));
     }
 }
 
-async fn connection(core: Arc<Core>, stream: TcpStream) {
+async fn connection(core: Arc<Core>, stream: impl AsyncRead + AsyncWrite + Unpin + 'static) {
     let raw = RawSlot::default();
     let tap = Tap {
         stream,
@@ -110,7 +123,7 @@ async fn respond(core: Arc<Core>, raw: RawSlot, request: http::Request<Incoming>
         (_, "/record") => return reply(405, "", ""),
         _ => {}
     }
-    let arrived = Instant::now();
+    let arrived = clock::instant();
     let Ok(body) = Limited::new(body, BODY_MAX).collect().await else {
         return reply(413, "", "");
     };
@@ -118,7 +131,7 @@ async fn respond(core: Arc<Core>, raw: RawSlot, request: http::Request<Incoming>
     if head.method == Method::POST
         && let Some(response) = fast::answer(&core, &head.headers, &body)
     {
-        core.recorder.record_latency(arrived.elapsed());
+        core.recorder.record_latency(clock::since(arrived));
         return response;
     }
     // Copies that only a full record needs.
@@ -307,7 +320,7 @@ async fn request(
     }
     let response = finish(&core, &method, answer);
     if method == "tools/call" {
-        core.recorder.record_latency(arrived.elapsed());
+        core.recorder.record_latency(clock::since(arrived));
     }
     response
 }
@@ -373,7 +386,7 @@ fn stream(
             let _ = sender.send(body).await;
         }
         if call {
-            core.recorder.record_latency(arrived.elapsed());
+            core.recorder.record_latency(clock::since(arrived));
         }
     });
     session.track(&id, task.abort_handle());

@@ -42,11 +42,11 @@ pub use self::{
 };
 
 use self::core::Core;
+use platform::thread::Thread;
 use std::{
     io,
     net::{SocketAddr, TcpListener},
     sync::Arc,
-    thread::JoinHandle,
 };
 use tokio::sync::oneshot;
 
@@ -67,20 +67,13 @@ impl Upstream {
         let listener = TcpListener::bind(options.listen)?;
         listener.set_nonblocking(true)?;
         let addr = listener.local_addr()?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
-            .enable_time()
-            .build()?;
+
         let core = Arc::new(Core::new(options)?);
         let (stop, stopped) = oneshot::channel();
         let serving = core.clone();
-        let thread = std::thread::Builder::new()
-            .name("upstream".into())
-            .spawn(move || {
-                runtime.block_on(http::serve(serving, listener, stopped));
-                // Connections and calls in flight are cut, not awaited: a test must not hang on a hostile mode.
-                runtime.shutdown_background();
-            })?;
+        // Connections and calls in flight are cut, not awaited: a test must not hang on a hostile mode.
+        let thread =
+            platform::thread::spawn("upstream", || http::serve(serving, listener, stopped))?;
         Ok(Running {
             addr,
             core,
@@ -96,7 +89,7 @@ pub struct Running {
     addr: SocketAddr,
     core: Arc<Core>,
     stop: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<Thread>,
 }
 
 impl Running {
@@ -130,7 +123,7 @@ impl Running {
     /// Blocks until the server's thread ends (it does not, by itself).
     pub fn wait(mut self) {
         if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+            thread.join();
         }
     }
 }
@@ -139,7 +132,7 @@ impl Drop for Running {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+            thread.join();
         }
     }
 }

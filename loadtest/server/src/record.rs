@@ -1,8 +1,11 @@
 //! The exact record of what a server received and executed.
 
-use crate::histogram::{Histogram, recorder};
-use crate::{Detail, Options};
+use crate::{
+    Detail, Options,
+    histogram::{Histogram, recorder},
+};
 use hdrhistogram::Histogram as Hdr;
+use platform::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{
@@ -14,7 +17,7 @@ use std::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 /// Most calls kept; further ones are counted in `dropped`.
@@ -353,7 +356,7 @@ impl Drop for CallGuard {
 
 /// Milliseconds since 1970.
 pub fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    let since = clock::system_time().duration_since(UNIX_EPOCH);
     since.map_or(0, |d| d.as_millis() as u64)
 }
 

@@ -1,12 +1,16 @@
 //! Reply bodies: JSON, SSE, content codings, and raw bytes behind hyper's back.
 
-use crate::Encoding;
+use crate::{Encoding, record::lock};
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder, write::ZlibEncoder};
+use flate2::{
+    Compression,
+    write::{GzEncoder, ZlibEncoder},
+};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use hyper::body::{Body, Frame};
 use serde_json::Value;
 use std::{
+    any::Any,
     convert::Infallible,
     io::{self, Write as _},
     pin::Pin,
@@ -19,8 +23,6 @@ use tokio::{
     sync::mpsc,
     task::AbortHandle,
 };
-
-use crate::record::lock;
 
 pub(crate) enum ReplyBody {
     Full(Option<Bytes>),
@@ -187,13 +189,13 @@ pub(crate) struct Raw {
 pub(crate) type RawSlot = Arc<Mutex<Option<Raw>>>;
 
 /// A connection whose replies can be replaced by raw bytes.
-pub(crate) struct Tap {
-    pub(crate) stream: TcpStream,
+pub(crate) struct Tap<S> {
+    pub(crate) stream: S,
     pub(crate) raw: RawSlot,
     pub(crate) written: usize,
 }
 
-impl AsyncRead for Tap {
+impl<S: AsyncRead + Unpin> AsyncRead for Tap<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -203,7 +205,7 @@ impl AsyncRead for Tap {
     }
 }
 
-impl AsyncWrite for Tap {
+impl<S: AsyncWrite + Unpin + Any> AsyncWrite for Tap<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -227,8 +229,10 @@ impl AsyncWrite for Tap {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if lock(&self.raw).as_ref().is_some_and(|raw| raw.reset) {
-            let _ = self.stream.set_zero_linger();
+        if lock(&self.raw).as_ref().is_some_and(|raw| raw.reset)
+            && let Some(socket) = (&self.stream as &dyn Any).downcast_ref::<TcpStream>()
+        {
+            let _ = socket.set_zero_linger();
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.stream).poll_shutdown(cx)

@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    time::{Duration, Instant},
+    time::Duration,
 };
-use test_server::{Options, Running, Upstream};
+use test_server::Running;
 
 pub const ACCEPT: &str = "application/json, text/event-stream";
 
@@ -150,16 +150,4 @@ pub fn initialize(server: &Running) -> String {
     );
     assert_eq!(answer.json()["result"]["protocolVersion"], "2025-06-18");
     answer.header("mcp-session-id").unwrap().to_owned()
-}
-
-pub fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < Duration::from_secs(5), "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
-pub fn start(options: Options) -> Running {
-    Upstream::start(options).unwrap()
 }

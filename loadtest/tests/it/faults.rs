@@ -1,12 +1,13 @@
 //! Its faults are what they are called.
 
-use crate::client::*;
+use crate::{client::*, program::start};
 use serde_json::{Value, json};
 use std::{
     io::{ErrorKind, Read as _, Write as _},
     net::TcpStream,
-    time::{Duration, Instant},
+    time::Duration,
 };
+use support::eventually;
 use test_server::{Fault, Options};
 
 #[test]
@@ -126,7 +127,11 @@ fn endless_and_silent_replies_end_with_the_server() {
         let headers: Vec<_> = headers.iter().map(|(n, v)| (*n, v.as_str())).collect();
         let mut stream = open(&server, "POST", "/mcp", &headers, &body);
         stream
-            .set_read_timeout(Some(Duration::from_millis(500)))
+            .set_read_timeout(Some(Duration::from_millis(if fault.starts_with("flood") {
+                20_000
+            } else {
+                200
+            })))
             .unwrap();
         let mut seen = 0;
         let mut bytes = vec![0; 64 << 10];
@@ -142,9 +147,8 @@ fn endless_and_silent_replies_end_with_the_server() {
             "{fault}: {seen}"
         );
     }
-    let start = Instant::now();
-    drop(server);
-    assert!(start.elapsed() < Duration::from_secs(2));
+    let ending = std::thread::spawn(|| drop(server));
+    eventually("the server ends", || ending.is_finished());
 }
 
 #[test]

@@ -1,42 +1,12 @@
 //! `run`, against the recording server: what it says is what happened.
 
-use crate::client::start;
-use loadtest::result::{Class, Document, Round};
+use crate::program::{count, measured, run, start, words};
+use loadtest::result::{Class, Document};
 use std::{
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
-use test_server::{Eras, Options, Running};
-
-/// Runs the program and returns what it wrote to `--out -`.
-pub fn run(arguments: &[&str]) -> (Output, Option<Document>) {
-    let output = Command::new(env!("CARGO_BIN_EXE_tollgate-loadtest"))
-        .args(["run", "--out", "-"])
-        .args(arguments)
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let document = (!text.is_empty()).then(|| Document::from_json(&text).unwrap());
-    (output, document)
-}
-
-pub fn measured(server: &Running, arguments: &[&str]) -> Round {
-    let url = server.url();
-    let (output, document) = run(&[&[url.as_str(), "--warm-up", "0s"], arguments].concat());
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let document = document.unwrap_or_else(|| panic!("{stderr}"));
-    document.rounds.into_iter().next().unwrap()
-}
-
-/// Options as they are typed.
-pub fn words(options: &str) -> Vec<&str> {
-    options.split(' ').collect()
-}
-
-pub fn count(round: &Round, class: Class) -> u64 {
-    let of_class = round.classes.iter().filter(|c| c.class == class);
-    of_class.map(|c| c.count).sum()
-}
+use test_server::{Eras, Options};
 
 fn refused(arguments: &[&str]) -> String {
     let (output, document) = run(arguments);
@@ -118,43 +88,6 @@ fn every_request_is_counted_once_and_reached_the_upstream_once() {
             assert_eq!(round.connects, 500);
         }
     }
-}
-
-#[test]
-fn a_planted_stall_is_fully_visible_in_the_percentiles() {
-    let server = start(Options::default());
-    let stall = Duration::from_millis(200);
-    let round = std::thread::scope(|scope| {
-        let measuring = scope.spawn(|| {
-            measured(
-                &server,
-                &words("--rate 500 --duration 2s --connections 256 --threads 1"),
-            )
-        });
-        // In the midst of it.
-        while server.recorder().total() < 400 {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        server.stall(stall);
-        measuring.join().unwrap()
-    });
-    assert_eq!(count(&round, Class::Ok), 1000, "{:?}", round.samples);
-    // Whoever was due while it slept waited for what was left of the 200 ms: a tenth of all requests, spread evenly
-    // from 200 ms down. A loop that waits for its replies would have one such request.
-    let ms = |quantile: f64| round.latency.quantile(quantile) as f64 / 1e6;
-    let slow = |over_ms: u64| -> u64 {
-        let over = round
-            .latency
-            .buckets
-            .iter()
-            .filter(|b| b.0 > over_ms * 1_000_000);
-        over.map(|b| b.1).sum()
-    };
-    assert!(ms(1.0) >= 199.0, "longest {} ms", ms(1.0));
-    assert!(ms(0.99) >= 175.0, "p99 {} ms", ms(0.99));
-    assert!(ms(0.95) >= 95.0, "p95 {} ms", ms(0.95));
-    // 75 requests are due in the first 150 ms of the stall, and none of them can be answered in less than 50.
-    assert!(slow(50) >= 74, "{} over 50 ms", slow(50));
 }
 
 #[test]

@@ -2,11 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper is a failed test")]
 
-mod agreement;
 mod client;
 mod faults;
-mod limits;
 mod load;
+mod program;
 mod replies;
 mod report;
 mod stdio;

@@ -1,9 +1,6 @@
 //! `run` against a server that does everything wrong: every fault has its class, over every transport.
 
-use crate::{
-    client::start,
-    load::{count, measured, run, words},
-};
+use crate::program::{count, measured, run, start, words};
 use loadtest::result::{Class, Tls};
 use std::{
     io::{Read as _, Write as _},
@@ -44,7 +41,15 @@ fn every_fault_has_its_class() {
         (Fault::RetypedId, Class::WrongId),
     ] {
         server.fault("tools/call", Some(fault));
-        let round = measured(&server, &words("--count 3 --workers 1 --timeout 300ms"));
+        let timeout = if class == Class::Timeout {
+            "100ms"
+        } else {
+            "20s"
+        };
+        let round = measured(
+            &server,
+            &words(&format!("--count 3 --workers 1 --timeout {timeout}")),
+        );
         assert_eq!(count(&round, class), 3, "{fault:?}: {:?}", round.samples);
     }
     server.fault("tools/call", None);

@@ -256,3 +256,19 @@ fn a_result_of_the_last_release_is_reported_with_its_figures() {
         assert!(markdown.contains(expected), "{expected} in {markdown}");
     }
 }
+
+/// The file is as the load tester of that release wrote it.
+#[test]
+fn a_result_of_f283558_is_reported_with_its_figures() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.json");
+    fs::write(&path, include_str!("../data/result-f283558.json")).unwrap();
+    let markdown = made(vec![path], true, false);
+    for expected in [
+        "--count 20 --workers 1",
+        "| ok | 20 | 100 % | 672 µs | 5.27 ms | 62.9 ms |",
+        "Requests a second: 205",
+    ] {
+        assert!(markdown.contains(expected), "{expected} in {markdown}");
+    }
+}

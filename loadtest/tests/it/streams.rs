@@ -1,8 +1,9 @@
 //! Sessions, streams, cancellation and questions.
 
-use crate::client::*;
+use crate::{client::*, program::start};
 use serde_json::json;
 use std::io::Read as _;
+use support::eventually;
 use test_server::{Options, Outcome};
 
 #[test]
@@ -55,11 +56,11 @@ fn progress_streams_and_a_modern_client_that_leaves_cancels() {
         let headers: Vec<_> = headers.iter().map(|(n, v)| (*n, v.as_str())).collect();
         let stream = open(&server, "POST", "/mcp", &headers, &body);
         let last = || server.recorder().calls().pop().map(|c| (c.tool, c.outcome));
-        wait_for("it runs", || {
+        eventually("it runs", || {
             last() == Some((tool.into(), Outcome::Running))
         });
         drop(stream);
-        wait_for("it is cancelled", || {
+        eventually("it is cancelled", || {
             last() == Some((tool.into(), Outcome::Cancelled))
         });
     }
@@ -76,14 +77,14 @@ fn a_legacy_client_that_leaves_does_not_cancel_but_a_notification_does() {
     };
     let outcome = |n: usize| server.recorder().calls().get(n).map(|c| c.outcome);
     let stream = slow(1, 200);
-    wait_for("it runs", || outcome(0) == Some(Outcome::Running));
+    eventually("it runs", || outcome(0) == Some(Outcome::Running));
     drop(stream);
-    wait_for("it is done", || outcome(0) == Some(Outcome::Done));
+    eventually("it is done", || outcome(0) == Some(Outcome::Done));
     let _stream = slow(2, 60_000);
-    wait_for("it runs", || outcome(1) == Some(Outcome::Running));
+    eventually("it runs", || outcome(1) == Some(Outcome::Running));
     let cancel = r#"{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":2}}"#;
     assert_eq!(legacy(&server, Some(&session), cancel).status, 202);
-    wait_for("it is cancelled", || outcome(1) == Some(Outcome::Cancelled));
+    eventually("it is cancelled", || outcome(1) == Some(Outcome::Cancelled));
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn changes_reach_get_streams_and_listen_streams_that_asked() {
     let headers: Vec<_> = headers.iter().map(|(n, v)| (*n, v.as_str())).collect();
     let mut listen = open(&server, "POST", "/mcp", &headers, &body);
     let mut sent = 0;
-    wait_for("both are notified", || {
+    eventually("both are notified", || {
         sent = server.push_tools_changed();
         sent == 2
     });

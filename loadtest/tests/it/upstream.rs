@@ -1,6 +1,6 @@
 //! Its record is exact, and it answers as the specification says.
 
-use crate::client::*;
+use crate::{client::*, program::start};
 use serde_json::json;
 use std::io::Read as _;
 use test_server::{Encoding, Eras, Options, Outcome, Reply};

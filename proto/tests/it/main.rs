@@ -1,10 +1,10 @@
 //! The rules, tested through the crate's public face.
 
 mod approval_table;
+mod chance;
 mod layers;
 mod masks;
 mod mcp;
-mod pair;
 mod policy;
 mod reply;
 mod scan;

@@ -5,7 +5,7 @@
 mod draft;
 mod values;
 
-use crate::{pair::chance::Chance, policy::calls::compile};
+use crate::{chance::Chance, policy::calls::compile};
 use bytes::Bytes;
 use draft::Draft;
 use proto::{

@@ -11,7 +11,6 @@ pub mod calls;
 mod judging;
 mod mutated;
 mod report;
-mod review;
 mod revisions;
 mod saved;
 mod shipped;

@@ -186,12 +186,7 @@ impl Audit {
             commands: commands_taken,
             now_ms,
         };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build()?;
-        std::thread::Builder::new()
-            .name("audit".into())
-            .spawn(move || runtime.block_on(writer.run(recovered.unwrap_or_default())))
+        platform::thread::spawn("audit", || writer.run(recovered.unwrap_or_default()))
             .context("the audit writer's thread could not be started")?;
         Ok(Self {
             rejections,

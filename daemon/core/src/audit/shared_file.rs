@@ -8,7 +8,7 @@ use std::{
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// The file is rotated when it has reached this, bytes.
@@ -101,7 +101,7 @@ impl SharedFile {
         if self.path.metadata().is_ok_and(|found| !found.is_file()) {
             return Err(io::Error::other("it is not a regular file"));
         }
-        let (mut options, began) = (File::options(), Instant::now());
+        let (mut options, began) = (File::options(), clock::instant());
         options.append(true).read(true).create(true).mode(0o600);
         loop {
             let file = options.open(&self.path)?;
@@ -109,7 +109,7 @@ impl SharedFile {
             let is_free = !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
             let inode = file.metadata()?.ino();
             let is_locked = is_free && self.path.metadata().is_ok_and(|found| found.ino() == inode);
-            if is_locked || began.elapsed() >= LOCK_WAIT {
+            if is_locked || clock::since(began) >= LOCK_WAIT {
                 return Ok((file, is_locked));
             }
             std::thread::sleep(LOCK_POLL);

@@ -1,7 +1,10 @@
 //! The queue and the writer's timeouts, with a sink that fails or hangs on command.
 
 use super::{batch::Batch, sink::Out, *};
-use crate::base::settings::{AuditFile, AuditSink};
+use crate::base::{
+    clock,
+    settings::{AuditFile, AuditSink},
+};
 use proto::{
     audit::Record,
     id::{GrantId, RequestId, ServerName},
@@ -9,7 +12,6 @@ use proto::{
 use std::{
     io,
     sync::{Condvar, MutexGuard},
-    time::Instant,
 };
 
 const T0: u64 = 1_785_230_400_000;
@@ -126,9 +128,9 @@ fn record(n: u128) -> Record {
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) {
-    let start = Instant::now();
+    let start = clock::instant();
     while !holds() {
-        assert!(start.elapsed() < LONG, "never: {what}");
+        assert!(clock::since(start) < LONG, "never: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -139,13 +141,13 @@ async fn a_full_queue_refuses_after_the_wait_and_no_line_is_lost() {
     let audit = sink.start(4);
     let mut written = Vec::new();
     let refused = loop {
-        let start = Instant::now();
+        let start = clock::instant();
         match audit.slot(SHORT).await {
             Ok(slot) => {
                 written.push(written.len() as u128);
                 slot.write(&record(written.len() as u128 - 1));
             }
-            Err(AuditFull) => break start.elapsed(),
+            Err(AuditFull) => break clock::since(start),
         }
     };
     assert!(refused >= SHORT, "{refused:?}");
@@ -242,31 +244,33 @@ async fn closing_while_the_sink_fails_tries_on_and_succeeds_when_it_works_in_tim
     assert_eq!(sink.requests(), [0, 1, 2]);
 }
 
-#[tokio::test]
-async fn rejections_are_written_ten_a_second_and_reason_and_never_take_a_place_of_a_call() {
-    let sink = TestSink::new(Behaviour::Works);
-    let audit = sink.start(1);
-    let _the_only_permit = audit.slot(SHORT).await.unwrap();
-    let start = Instant::now();
-    for _ in 0..5_000 {
-        audit.rejected("wrong_token", [127, 0, 0, 1].into(), "/mcp/flux?x=1", 401);
-    }
-    assert!(start.elapsed() < Duration::from_secs(2));
-    assert_eq!(audit.queued(), 1);
-    drop(_the_only_permit);
-    audit.close().await;
-    let lines = sink.state().lines.clone();
-    let suppressed: u64 = lines
-        .iter()
-        .filter_map(|l| {
-            serde_json::from_str::<serde_json::Value>(l).unwrap()["suppressed"].as_u64()
-        })
-        .sum();
-    let own = lines.iter().filter(|l| l.contains("\"rejected\"")).count() as u64;
-    assert_eq!(own + suppressed, 5_000);
-    assert_eq!(suppressed, audit.suppressed());
-    // The loop may cross a second or two.
-    assert!((10..=30).contains(&own), "{own}");
+#[test]
+fn rejections_are_written_ten_a_second_and_reason_and_never_take_a_place_of_a_call() {
+    clock::simulate(async {
+        let sink = TestSink::new(Behaviour::Works);
+        let audit = sink.start(1);
+        let _the_only_permit = audit.slot(SHORT).await.unwrap();
+        let start = clock::instant();
+        for _ in 0..5_000 {
+            audit.rejected("wrong_token", [127, 0, 0, 1].into(), "/mcp/flux?x=1", 401);
+        }
+        assert!(clock::since(start) < Duration::from_secs(2));
+        assert_eq!(audit.queued(), 1);
+        drop(_the_only_permit);
+        audit.close().await;
+        let lines = sink.state().lines.clone();
+        let suppressed: u64 = lines
+            .iter()
+            .filter_map(|l| {
+                serde_json::from_str::<serde_json::Value>(l).unwrap()["suppressed"].as_u64()
+            })
+            .sum();
+        let own = lines.iter().filter(|l| l.contains("\"rejected\"")).count() as u64;
+        assert_eq!(own + suppressed, 5_000);
+        assert_eq!(suppressed, audit.suppressed());
+        // The loop may cross a second or two.
+        assert!((10..=30).contains(&own), "{own}");
+    });
 }
 
 #[tokio::test]
@@ -315,8 +319,8 @@ async fn what_an_operator_changes_is_written_and_refused_where_it_cannot_be() {
         .await
         .unwrap()
         .write(operation());
-    let until = Instant::now() + LONG;
-    while sink.state().lines.is_empty() && Instant::now() < until {
+    let until = clock::instant() + LONG;
+    while sink.state().lines.is_empty() && clock::instant() < until {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(sink.state().lines[0].contains(r#""action":"grant.put""#));
@@ -326,11 +330,11 @@ async fn what_an_operator_changes_is_written_and_refused_where_it_cannot_be() {
         .await
         .unwrap()
         .write(operation());
-    while audit.ready() && Instant::now() < until {
+    while audit.ready() && clock::instant() < until {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let until = Instant::now() + LONG;
-    while audit.operation_slot(SHORT).await.is_ok() && Instant::now() < until {
+    let until = clock::instant() + LONG;
+    while audit.operation_slot(SHORT).await.is_ok() && clock::instant() < until {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(audit.operation_slot(SHORT).await.is_err());

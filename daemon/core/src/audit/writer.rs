@@ -1,6 +1,7 @@
 //! The writer: one thread that writes lines, and keeps those that the sink does not accept.
 
 use super::{Shared, batch::Batch, journal::JournalSlot, sink::Out};
+use crate::base::clock;
 use proto::audit::{Operation, Rejection};
 use std::{
     io,
@@ -59,7 +60,7 @@ impl Writer {
             None => self.serve(&mut batch).await,
         };
         self.shared.set_ready(false);
-        let deadline = Instant::now() + CLOSE_WAIT;
+        let deadline = clock::tokio_instant() + CLOSE_WAIT;
         self.drain(&mut batch, deadline).await;
         let lines = batch.len() + self.shared.queue.in_use();
         if lines > 0 {
@@ -89,8 +90,8 @@ impl Writer {
     async fn serve(&mut self, batch: &mut Batch) -> End {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut gathering, mut ready_at) = (false, Instant::now());
-        let mut gathered = pin!(sleep_until(Instant::now()));
+        let (mut gathering, mut ready_at) = (false, clock::tokio_instant());
+        let mut gathered = pin!(sleep_until(clock::tokio_instant()));
         loop {
             // Rejections may come first: there are at most a few lines a second of them.
             tokio::select! {
@@ -118,7 +119,7 @@ impl Writer {
                 return End::Closed(done);
             }
             // Where lines come seldom, gathering would only wake this thread once more for each.
-            let now = Instant::now();
+            let now = clock::tokio_instant();
             (gathering, ready_at) = (now < ready_at + GATHER, now);
             if gathering {
                 ready_at += GATHER;
@@ -133,7 +134,10 @@ impl Writer {
         self.rejections.close();
         self.operations.close();
         self.write(batch, Some(deadline)).await;
-        while batch.is_empty() && self.shared.queue.in_use() > 0 && Instant::now() < deadline {
+        while batch.is_empty()
+            && self.shared.queue.in_use() > 0
+            && clock::tokio_instant() < deadline
+        {
             sleep(GATHER).await;
             self.shared.queue.take(batch);
             self.write(batch, Some(deadline)).await;
@@ -159,7 +163,7 @@ impl Writer {
             let Err(error) = self.out.write(batch, (self.now_ms)()) else {
                 break;
             };
-            let now = Instant::now();
+            let now = clock::tokio_instant();
             if deadline.is_some_and(|deadline| now >= deadline) {
                 return None;
             }

@@ -1,7 +1,10 @@
 //! Memory that is held for others: request bodies that are still coming, events that a client has not read yet. One bound
 //! for the process, and a share for each grant, so that no grant can take what the others need.
 
-use crate::base::bounds::{Bound, Bounds};
+use crate::base::{
+    bounds::{Bound, Bounds},
+    clock,
+};
 use bytes::Bytes;
 use dashmap::DashMap;
 use proto::id::GrantId;
@@ -180,7 +183,7 @@ impl HeldBytes {
             // Between two looks, each of the other messages has tried again.
             if was_stuck && is_stuck
                 || bytes > bounds.buffers_grant.min(bounds.buffers)
-                || Instant::now() >= until
+                || clock::instant() >= until
             {
                 return Err(exceeded);
             }
@@ -272,7 +275,7 @@ mod tests {
                 ..Bounds::default()
             };
             let share = ByteBudget::default().share(&GrantId::new("g"));
-            let until = Instant::now() + Duration::from_secs(60);
+            let until = clock::instant() + Duration::from_secs(60);
             let grow = async |mut held: HeldBytes| held.wait_for(500_000, &bounds, until).await;
             let mut all = [(); 3].map(|()| share.hold());
             all.iter_mut().for_each(|held| held.count(300_000));
@@ -285,7 +288,7 @@ mod tests {
                     .await
                     .is_err()
             );
-            assert!(Instant::now() < until);
+            assert!(clock::instant() < until);
         }
     }
 }

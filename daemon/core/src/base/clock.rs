@@ -1,15 +1,18 @@
-//! The one place that reads clocks and dice for the gateway.
+//! The gateway's time, in the forms that it needs, and its random numbers.
+
+pub use platform::clock::*;
 
 use crate::base::sys::{BOOT_CLOCK, COARSE_CLOCK};
+use platform::simulated;
 use proto::{id::RequestId, time::Now};
 use rustix::time::clock_gettime;
 use std::{
     cell::RefCell,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 pub fn now() -> Now {
-    let unix_ms = SystemTime::now()
+    let unix_ms = system_time()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |d| d.as_millis() as u64);
     let boot_ns = boot_ns();
@@ -18,8 +21,13 @@ pub fn now() -> Now {
 
 /// Reads the wall clock alone, nanoseconds since 1970.
 pub fn unix_ns() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    let since = system_time().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_nanos() as u64)
+}
+
+/// Reads the wall clock for calculations with dates.
+pub fn timestamp() -> jiff::Timestamp {
+    system_time().try_into().unwrap_or_default()
 }
 
 /// Calls `then` with the present time as HTTP writes it (RFC 9110 §5.6.7). It is formatted once a second.
@@ -27,7 +35,12 @@ pub fn with_http_date(then: impl FnOnce(&str)) {
     thread_local! {
         static DATE: RefCell<(Option<u32>, String)> = const { RefCell::new((None, String::new())) };
     }
-    let unix_s = clock_gettime(COARSE_CLOCK).tv_sec as u32;
+    #[expect(clippy::disallowed_methods, reason = "this is the clock")]
+    let unix_s = if simulated::IS_POSSIBLE {
+        timestamp().as_second() as u32
+    } else {
+        clock_gettime(COARSE_CLOCK).tv_sec as u32
+    };
     DATE.with_borrow_mut(|(second, date)| {
         if second.replace(unix_s) != Some(unix_s) {
             *date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(unix_s.into()));
@@ -45,6 +58,11 @@ pub fn random<const N: usize>() -> [u8; N] {
 
 /// Reads the boot clock alone, nanoseconds.
 pub fn boot_ns() -> u64 {
+    if simulated::current().is_some() {
+        // A simulated wall clock never jumps, and its readings are far from zero.
+        return unix_ns();
+    }
+    #[expect(clippy::disallowed_methods, reason = "this is the clock")]
     let boot = clock_gettime(BOOT_CLOCK);
     boot.tv_sec as u64 * 1_000_000_000 + boot.tv_nsec as u64
 }
@@ -88,4 +106,22 @@ pub fn message_id() -> u64 {
 /// Whether [`message_id`] could have returned this number.
 pub fn is_message_id(id: u64) -> bool {
     id >> 52 == 1
+}
+
+/// Runs a unit test on a simulated machine, whose clock skips whenever all tasks wait.
+#[cfg(test)]
+pub(crate) fn simulate<T>(test: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder
+        .enable_all()
+        .start_paused(true)
+        .build_local(Default::default())
+        .unwrap();
+    simulated::join(Some(simulated::Machine::new(
+        runtime.handle(),
+        system_time(),
+    )));
+    let result = runtime.block_on(test);
+    simulated::join(None);
+    result
 }

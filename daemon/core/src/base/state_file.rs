@@ -1,12 +1,14 @@
 //! The files in which `wrap` keeps its state. Several processes share each, so a change locks it, reads it and replaces it.
 
+use crate::base::clock;
+use platform::atomic_file;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    fs::{DirBuilder, File, OpenOptions, TryLockError},
     io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long a change waits for the lock. Its owner may have been suspended.
@@ -52,11 +54,11 @@ impl StateFile {
     pub fn lock(&self) -> io::Result<File> {
         make_private(self.directory())?;
         let lock = private().open(self.path.with_extension("lock"))?;
-        let began = Instant::now();
+        let began = clock::instant();
         loop {
             match lock.try_lock() {
                 Ok(()) => return Ok(lock),
-                Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_WAIT => {
+                Err(TryLockError::WouldBlock) if clock::since(began) < LOCK_WAIT => {
                     std::thread::sleep(LOCK_POLL)
                 }
                 Err(TryLockError::WouldBlock) => {
@@ -69,12 +71,7 @@ impl StateFile {
 
     /// The file is synced: an approval that is spent must not come back after a power cut, and a mark must not go.
     pub fn write(&self, content: &impl Serialize) -> io::Result<()> {
-        let beside = self.path.with_extension("new");
-        let mut file = private().truncate(true).open(&beside)?;
-        file.write_all(&serde_json::to_vec(content)?)?;
-        file.sync_all()?;
-        fs::rename(&beside, &self.path)?;
-        File::open(self.directory())?.sync_all()
+        atomic_file::write(&self.path, &serde_json::to_vec(content)?)
     }
 
     fn directory(&self) -> &Path {

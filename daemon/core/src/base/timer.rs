@@ -37,13 +37,14 @@ impl DeadlineTimer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::clock;
     use std::{future::poll_fn, time::Duration};
 
     #[tokio::test]
     async fn a_task_that_always_uses_up_its_budget_sees_its_deadline() {
-        let (mut timer, began) = (DeadlineTimer::default(), Instant::now());
+        let (mut timer, began) = (DeadlineTimer::default(), clock::tokio_instant());
         poll_fn(|cx| {
-            assert!(began.elapsed() < Duration::from_secs(30));
+            assert!(clock::since(began) < Duration::from_secs(30));
             while std::pin::pin!(tokio::task::coop::consume_budget())
                 .poll(cx)
                 .is_ready()
@@ -53,15 +54,15 @@ mod tests {
         .await;
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_alarm_that_was_set_for_a_later_or_an_earlier_deadline_goes_off_at_the_one_asked_for()
      {
         let ms = Duration::from_millis;
         let mut alarm = DeadlineTimer::default();
-        let begun = Instant::now();
+        let begun = clock::tokio_instant();
         for (first_ms, then_ms) in [(3_600_000, 20), (5, 40)] {
-            let mut once = Some(Instant::now() + ms(first_ms));
-            let then = Instant::now() + ms(then_ms);
+            let mut once = Some(clock::tokio_instant() + ms(first_ms));
+            let then = clock::tokio_instant() + ms(then_ms);
             poll_fn(|cx| {
                 // As a request does that ends before its deadline.
                 if let Some(first) = once.take() {
@@ -70,9 +71,12 @@ mod tests {
                 alarm.poll(cx, then)
             })
             .await;
-            let late = Instant::now().saturating_duration_since(then);
-            assert!(Instant::now() >= then && late < ms(2_000), "{late:?}");
+            let late = clock::tokio_instant().saturating_duration_since(then);
+            assert!(
+                clock::tokio_instant() >= then && late < ms(2_000),
+                "{late:?}"
+            );
         }
-        assert!(begun.elapsed() < Duration::from_secs(60));
+        assert!(clock::since(begun) < Duration::from_secs(60));
     }
 }

@@ -1,7 +1,7 @@
 //! Asks an outside decision server about a call, by the evaluation API of AuthZEN 1.0 (docs/src/deciders.md).
 
 use crate::{
-    base::{bounds::Bounds, hash::sha256, view::Decider},
+    base::{bounds::Bounds, clock, hash::sha256, view::Decider},
     net::{fetch::Request, http_client::HttpClient},
 };
 use bytes::Bytes;
@@ -78,7 +78,7 @@ impl AnswerCache {
         client: &HttpClient,
         bounds: &Bounds,
     ) -> Result<Answer, String> {
-        let now = Instant::now();
+        let now = clock::tokio_instant();
         let asked = || {
             format!(
                 "{} {:?} {:?}",
@@ -110,7 +110,7 @@ impl AnswerCache {
     }
 
     pub fn sweep(&self) {
-        let now = Instant::now();
+        let now = clock::tokio_instant();
         self.0.retain(|_, (_, until)| now < *until);
     }
 }

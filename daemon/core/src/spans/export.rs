@@ -2,7 +2,9 @@
 
 use super::{build::SpanBuilder, trace::Finished};
 use crate::{
-    base::{bounds::Bounds, metrics::Metrics, settings::TelemetrySettings, view::HttpTarget},
+    base::{
+        bounds::Bounds, clock, metrics::Metrics, settings::TelemetrySettings, view::HttpTarget,
+    },
     net::{
         fetch::{Request, retry_after},
         http_client::{HttpClient, HttpErrorKind},
@@ -13,7 +15,6 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse
 use prost::Message as _;
 use std::{sync::Arc, time::Duration};
 use tokio::{
-    runtime::{Builder, LocalOptions},
     sync::{mpsc, watch},
     time::{Instant, timeout},
 };
@@ -57,16 +58,9 @@ pub(super) fn start(
             closing,
             warned: None,
         };
-        let mut runtime = Builder::new_current_thread();
-        match runtime.enable_all().build_local(LocalOptions::default()) {
-            Ok(runtime) => runtime.block_on(exporter.run(builder, queue)),
-            Err(error) => {
-                tracing::error!(target: LOG, %error, "cannot start a runtime: no span is exported")
-            }
-        }
+        exporter.run(builder, queue)
     };
-    let thread = std::thread::Builder::new().name("spans".into());
-    thread.spawn(run)?;
+    platform::thread::spawn("spans", run)?;
     Ok(())
 }
 
@@ -172,8 +166,11 @@ impl Exporter {
     }
 
     fn warn(&mut self, why: &str) {
-        if self.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-            self.warned = Some(Instant::now());
+        if self
+            .warned
+            .is_none_or(|at| clock::since(at) >= WARNING_PAUSE)
+        {
+            self.warned = Some(clock::tokio_instant());
             let (collector, why) = (self.target.pool.authority(), proto::printable::line(why));
             tracing::warn!(target: LOG, %collector, "spans are not exported: {why}");
         }

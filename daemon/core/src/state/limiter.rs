@@ -33,7 +33,7 @@ pub use reservation::{Charged, Reservation};
 pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
 
 use crate::{
-    base::{heap::rarely, metrics::Ledger},
+    base::{clock, heap::rarely, metrics::Ledger},
     lock,
 };
 use cluster::handle::{Clock, Error, Handle};
@@ -258,7 +258,7 @@ impl Limiter {
             }
             return Ok(Some(units(ticket)));
         }
-        let since = *since.get_or_insert_with(Instant::now);
+        let since = *since.get_or_insert_with(clock::tokio_instant);
         // Boxed, so that it does not enlarge the future of a call that finds quota.
         let wait = rarely(|| waiting::wait_for_quota(shared, &counter, rate, charge, since));
         let short = match wait.await {

@@ -127,14 +127,14 @@ impl Peers {
 
     /// A stream to a node that is ready for a request. Waits through a short outage.
     pub async fn connect(&self, node: NodeId, preface: Preface) -> Result<RelayStream, Unreached> {
-        let until = Instant::now() + 2 * SILENCE;
+        let until = clock::tokio_instant() + 2 * SILENCE;
         loop {
-            let began = Instant::now();
+            let began = clock::tokio_instant();
             match self.try_connect(node, preface).await {
                 Err(Unreached::NoWay) if self.silence(node, began) < SILENCE => sleep(PAUSE).await,
                 Err(Unreached::NoWay) if !self.is_heard(node).await => return Err(Unreached::Gone),
                 // It may be starting or ending.
-                Err(Unreached::NoWay) if Instant::now() < until => sleep(PAUSE).await,
+                Err(Unreached::NoWay) if clock::tokio_instant() < until => sleep(PAUSE).await,
                 connected => return connected,
             }
         }
@@ -162,10 +162,11 @@ impl Peers {
 
     /// Notes a failed attempt, and returns for how long attempts have failed.
     fn silence(&self, node: NodeId, began: Instant) -> Duration {
-        self.silent.retain(|_, (_, last)| last.elapsed() < SILENCE);
+        self.silent
+            .retain(|_, (_, last)| clock::since(*last) < SILENCE);
         let mut silent = self.silent.entry(node).or_insert((began, began));
-        silent.1 = Instant::now();
-        silent.0.elapsed()
+        silent.1 = clock::tokio_instant();
+        clock::since(silent.0)
     }
 
     async fn is_heard(&self, node: NodeId) -> bool {

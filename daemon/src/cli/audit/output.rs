@@ -3,6 +3,7 @@
 use crate::{
     audit::read::{Entry, RULE_FIELDS, rule_fields, rule_summary, when},
     cli::table::{plain, table},
+    clock,
 };
 use jiff::{Timestamp, tz::TimeZone};
 use proto::{
@@ -174,7 +175,7 @@ impl Output {
             let mut heading = HEADING.map(str::to_owned);
             heading[0] = format!(
                 "TIME ({})",
-                plain(self.zone.to_offset_info(Timestamp::now()).abbreviation())
+                plain(self.zone.to_offset_info(clock::timestamp()).abbreviation())
             );
             rows.insert(0, heading);
         }

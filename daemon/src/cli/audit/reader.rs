@@ -20,7 +20,7 @@ use std::{
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long a file is read before what was found in it is printed.
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
                 for (id, source) in (0..).zip(sources) {
                     let part = source
                         .open()
-                        .part(question()?, id, Instant::now() + READ_TIME);
+                        .part(question()?, id, clock::instant() + READ_TIME);
                     parts.push((String::new(), part));
                 }
                 let merged = merge(&asked, parts, now_ms);
@@ -112,7 +112,9 @@ impl<'a> Reader<'a> {
                 for (id, source) in (0..).zip(sources) {
                     totals.add(
                         "",
-                        source.open().usage(&census, id, Instant::now() + READ_TIME),
+                        source
+                            .open()
+                            .usage(&census, id, clock::instant() + READ_TIME),
                     );
                 }
                 Ok(totals.finish(None))

@@ -1,7 +1,7 @@
 //! Writes all files of an import, or none.
 
-use crate::cli::new_file;
 use anyhow::{Context as _, ensure};
+use platform::atomic_file::AtomicFile;
 use std::{
     fs,
     io::{self, Write as _},
@@ -60,13 +60,16 @@ impl Changes {
     /// Writes each file beside its place, calls `ready`, and then moves them. After an error all is as it was.
     pub(super) fn commit(self, ready: impl FnOnce() -> io::Result<()>) -> anyhow::Result<()> {
         let (mut made, mut moved) = (Vec::new(), 0);
-        let outcome = self.stage(&mut made).and_then(|()| {
+        let outcome = self.stage(&mut made).and_then(|staged| {
             ready().context("standard output")?;
-            self.files.iter().try_for_each(|(path, ..)| {
-                replace(path).with_context(|| path.display().to_string())?;
-                moved += 1;
-                Ok(())
-            })
+            self.files
+                .iter()
+                .zip(staged)
+                .try_for_each(|((path, _), new)| {
+                    replace(path, new).with_context(|| path.display().to_string())?;
+                    moved += 1;
+                    Ok(())
+                })
         });
         for (index, (path, ..)) in self.files.iter().enumerate().rev() {
             let old = path.with_added_extension(OLD);
@@ -91,7 +94,8 @@ impl Changes {
         Ok(())
     }
 
-    fn stage(&self, made: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+    /// Returns the new content of each file, or `None` for a link.
+    fn stage(&self, made: &mut Vec<PathBuf>) -> anyhow::Result<Vec<Option<AtomicFile>>> {
         for (folder, mode) in &self.folders {
             let above = folder.ancestors();
             let missing = above.take_while(|path| !path.as_os_str().is_empty() && !path.is_dir());
@@ -106,22 +110,23 @@ impl Changes {
                 .and_then(|()| fs::set_permissions(folder, fs::Permissions::from_mode(0o750)));
             shared.with_context(|| folder.display().to_string())?;
         }
-        self.files.iter().try_for_each(|(path, content)| {
+        let staged = self.files.iter().map(|(path, content)| {
             let staged = match content {
-                Content::Bytes(bytes, access) => write_beside(path, bytes, *access),
+                Content::Bytes(bytes, access) => write_beside(path, bytes, *access).map(Some),
                 Content::LinkTo(target) => {
                     let new = path.with_added_extension(NEW);
                     let _ = fs::remove_file(&new);
-                    symlink(target, new)
+                    symlink(target, new).map(|()| None)
                 }
             };
             staged.with_context(|| path.display().to_string())
-        })
+        });
+        staged.collect()
     }
 }
 
 /// The new file has the owner of the one that it replaces.
-fn write_beside(path: &Path, content: &[u8], access: Access) -> io::Result<()> {
+fn write_beside(path: &Path, content: &[u8], access: Access) -> io::Result<AtomicFile> {
     let old = path.symlink_metadata().ok().filter(fs::Metadata::is_file);
     let mode = match access {
         Access::Private => 0o600,
@@ -129,27 +134,32 @@ fn write_beside(path: &Path, content: &[u8], access: Access) -> io::Result<()> {
         Access::Group(_) => 0o640,
         Access::AsBefore(new) => old.as_ref().map_or(new, fs::Metadata::mode),
     };
-    let mut file = new_file(&path.with_added_extension(NEW), 0o600)?;
+    let new = AtomicFile::create_as(path, path.with_added_extension(NEW))?;
+    let mut file = &new.file;
     if let Some(old) = old {
-        fchown(&file, Some(old.uid()), Some(old.gid()))?;
+        fchown(file, Some(old.uid()), Some(old.gid()))?;
     }
     if let Access::Group(group) = access {
-        fchown(&file, None, Some(group))?;
+        fchown(file, None, Some(group))?;
     }
     file.set_permissions(fs::Permissions::from_mode(mode))?;
     file.write_all(content)?;
-    file.sync_all()
+    file.sync_all()?;
+    Ok(new)
 }
 
 /// Puts the new file in its place in one step, because a gateway or a client may be reading.
-fn replace(path: &Path) -> io::Result<()> {
+fn replace(path: &Path, new: Option<AtomicFile>) -> io::Result<()> {
     let old = path.with_added_extension(OLD);
     let _ = fs::remove_file(&old);
     // Not every file system has hard links.
     if path.symlink_metadata().is_ok() && fs::hard_link(path, &old).is_err() {
         fs::copy(path, &old)?;
     }
-    fs::rename(path.with_added_extension(NEW), path)
+    match new {
+        Some(new) => new.commit_unsynced(),
+        None => fs::rename(path.with_added_extension(NEW), path),
+    }
 }
 
 /// In a project that somebody else prepared, a link could lead to any file of the user.

@@ -1,5 +1,6 @@
 //! The files and commands of systemd's user manager (systemd.service(5)) and of launchd (launchd.plist(5)).
 
+use crate::clock;
 use anyhow::{Context as _, ensure};
 use maud::{PreEscaped, html};
 use std::{
@@ -7,7 +8,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 const UNIT: &str = "tollgate.service";
@@ -137,10 +138,10 @@ impl ServiceManager {
     fn unload(self) -> anyhow::Result<()> {
         // It fails for a job that is not loaded, and may return before the job has ended.
         let _ = self.ask(&["bootout", &job()]);
-        let began = Instant::now();
+        let began = clock::instant();
         while self.ask(&["print", &job()]).is_ok() {
             ensure!(
-                began.elapsed() < UNLOAD_WAIT,
+                clock::since(began) < UNLOAD_WAIT,
                 "launchd has not ended the gateway"
             );
             std::thread::sleep(Duration::from_millis(200));

@@ -3,6 +3,7 @@
 use super::aside;
 use crate::{
     audit::read::when,
+    clock,
     console::{
         Failure, Visit,
         ui::{Icon, Tone, words},
@@ -13,7 +14,7 @@ use http::StatusCode;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::admin::editor::DraftPolicy;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the audit trail is read for one draft.
 const READ_WAIT: Duration = Duration::from_secs(20);
@@ -66,8 +67,11 @@ impl Draft {
         let refused = |why: String| Failure::new(StatusCode::UNPROCESSABLE_ENTITY, why);
         let mut recorded =
             RecordedUse::new(server, when::parse(span, &TimeZone::UTC).map_err(refused)?);
-        let began = Instant::now();
-        while let Some(question) = recorded.question().filter(|_| began.elapsed() < READ_WAIT) {
+        let began = clock::instant();
+        while let Some(question) = recorded
+            .question()
+            .filter(|_| clock::since(began) < READ_WAIT)
+        {
             recorded.add(visit.call(question).await?);
         }
         let draft = aside(move || recorded.draft()).await?.map_err(refused)?;

@@ -2,6 +2,7 @@
 
 use super::{super::builder::conflicts, ActivationError, ViewManager};
 use crate::{
+    clock,
     config::Loaded,
     settings::{Settings, needs_restart},
     tls::{self, ListenerTls},
@@ -10,7 +11,7 @@ use proto::{
     admin::control::{kind_command, kind_word},
     doc::Severity,
 };
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 impl ViewManager {
     pub(super) async fn adopt(&mut self, files: Arc<Loaded>) -> Result<(), ActivationError> {
@@ -25,7 +26,7 @@ impl ViewManager {
             if matches!(failed, ActivationError::Unreachable) {
                 self.activate_reduced(&view);
                 self.waiting = Some(files);
-                self.late = Some(Instant::now());
+                self.late = Some(clock::instant());
             }
             return Err(failed);
         }

@@ -1,7 +1,6 @@
 //! Files, without a gateway.
 
-use super::{audit, column, err, out, records};
-use crate::piped::Piped;
+use super::audit;
 use flate2::{Compression, write::GzEncoder};
 use proto::time::rfc3339;
 use serde_json::{Value, json};
@@ -11,6 +10,12 @@ use std::{
     ops::Range,
     path::Path,
     process::{Output, Stdio},
+};
+use support::{
+    operator::{err, out},
+    piped::Piped,
+    setups::audit::{column, records},
+    unix_ms,
 };
 
 /// 2025-03-03T00:00:00Z
@@ -215,7 +220,7 @@ fn the_lines_that_a_release_wrote_are_read_whole() {
 
 #[test]
 fn times_are_taken_as_people_write_them_in_their_zone() {
-    let now_ms = daemon::clock::now().unix_ms;
+    let now_ms = unix_ms();
     let ago = |tool: &str, minutes: u64| line(tool, now_ms - minutes * 60_000, 1, "complete");
     let dir = with(
         [

@@ -1,9 +1,15 @@
 //! The trail of `tollgate wrap`.
 
-use super::{TOLLGATE, audit, column, err, out, records};
-use crate::piped::{Piped, denial};
+use super::audit;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
+use support::{
+    operator::{err, out},
+    piped::{Piped, denial},
+    program,
+    setups::audit::{column, records},
+    tollgate_binary,
+};
 use tempfile::TempDir;
 
 fn home(tools: &Value) -> TempDir {
@@ -14,14 +20,14 @@ fn home(tools: &Value) -> TempDir {
 }
 
 fn command(home: &TempDir, more: &[&str]) -> Command {
-    let mut command = Command::new(TOLLGATE);
+    let mut command = program(tollgate_binary());
     command.args(["wrap", "-c", "files.json"]).args(more);
     command.current_dir(home).env("XDG_STATE_HOME", home.path());
     command
 }
 
 fn wrap(home: &TempDir, more: &[&str]) -> Piped {
-    Piped::start(command(home, more).args(["--", TOLLGATE, "demo", "server", "--stdio"]))
+    Piped::start(command(home, more).args(["--", tollgate_binary(), "demo", "server", "--stdio"]))
         .initialized()
 }
 

@@ -1,8 +1,14 @@
 //! What becomes of stored credentials when the configuration changes.
 
-use super::{Browser, VAULT_KEY, hosted::Hosted, office::Office};
-use crate::sign_in::web::field;
+use super::office::Office;
 use serde_json::json;
+use support::{
+    hosted::Hosted,
+    setups::{
+        credentials::{Browser, VAULT_KEY},
+        sign_in::field,
+    },
+};
 
 #[test]
 fn a_new_secret_never_goes_to_the_former_issuer_whether_that_was_named_or_not() {
@@ -145,7 +151,7 @@ fn revoking_a_person_or_deleting_a_stored_server_ends_its_connections_at_the_pro
             subject.as_str().unwrap()
         ))
         .unwrap();
-    crate::harness::eventually("the connection is revoked", || {
+    support::eventually("the connection is revoked", || {
         hosted.state().refresh.is_empty()
     });
     assert_eq!(

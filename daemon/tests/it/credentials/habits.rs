@@ -1,17 +1,16 @@
 //! The habits of hosted services, each through `login`, `server connect` and a person's link, and what stays refused.
 
-use super::{
-    Browser,
+use super::office::Office;
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::{Value, json};
+use support::{
     hosted::{
         Habit::{self, *},
         Hosted,
     },
-    office::Office,
-    user::User,
+    setups::credentials::{Browser, User},
 };
-use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use serde_json::{Value, json};
 
 const ENTRA: &[Habit] = &[HasTenants, ListsNoPkce, RefusesResource, RefusesConsent];
 
@@ -201,7 +200,7 @@ fn a_client_assertion_has_the_form_that_its_provider_wants() {
     let servers = cases.iter().enumerate().map(|(at, (case, _))| {
         (
             format!("s{at}"),
-            crate::sign_in::issuer::changed(case.hosted.entry("client", &case.keys), &client),
+            support::issuer::changed(case.hosted.entry("client", &case.keys), &client),
         )
     });
     let office = Office::start(&servers.collect());

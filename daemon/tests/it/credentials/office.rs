@@ -1,11 +1,14 @@
 //! A gateway before hosted servers, with a person who signs in at a scripted identity provider.
 
-use super::{Browser, VAULT_KEY, client_with, link_in, operate, people::csrf, text};
-use crate::{
-    harness::{Client, Gate, Reply, eventually},
-    sign_in::{issuer::Issuer, web::field},
-};
 use serde_json::{Value, json};
+use support::{
+    Client, Gate, Reply, eventually,
+    issuer::Issuer,
+    setups::{
+        credentials::{Browser, VAULT_KEY, client_with, csrf, link_in, operate, text},
+        sign_in::field,
+    },
+};
 
 pub struct Office {
     pub gate: Gate,

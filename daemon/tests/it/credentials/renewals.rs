@@ -1,18 +1,16 @@
 //! Credentials that die, and renewals that are interrupted.
 
-use super::{
-    Browser, VAULT_KEY,
-    hosted::{Habit, Hosted, error, plain},
-    office::Office,
-    user::User,
-};
-use crate::{
-    harness::{Client, eventually, open},
-    piped::Piped,
-};
+use super::office::Office;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::Write as _;
+use support::{
+    Client, Simulation, eventually,
+    hosted::{Habit, Hosted, error, plain},
+    open,
+    piped::Piped,
+    setups::credentials::{Browser, User, VAULT_KEY},
+};
 
 fn connected(hosted: &Hosted, keys: &Value) -> Office {
     let office = Office::start(&json!({ "s": hosted.entry("shared", keys) }));
@@ -76,6 +74,7 @@ fn an_outage_ends_no_sign_in() {
 
 #[test]
 fn a_token_endpoint_that_asks_for_a_pause_gets_it() {
+    let _simulation = Simulation::start();
     let hosted = Hosted::start(&[]);
     let office = connected(&hosted, &json!({}));
     hosted.state().refusal = Some((
@@ -149,6 +148,7 @@ fn a_forgotten_registration_heals_after_a_renewal_a_lost_browser_or_a_logout() {
 
 #[test]
 fn a_connection_without_a_refresh_token_says_so_from_the_start_and_when_it_has_ended() {
+    let _simulation = Simulation::start();
     let hosted = Hosted::start(&[Habit::NeedsAccessType]);
     let office = Office::start(&json!({ "s": hosted.entry("shared", &json!({})) }));
     for said in [
@@ -193,7 +193,7 @@ fn a_shutdown_waits_for_a_renewal_whose_call_has_ended() {
         .unwrap();
     eventually("the refresh token is spent", || hosted.renewals() == 1);
     drop(stream);
-    office.gate.signal(Signal::TERM);
+    office.gate.signal(Signal::INT);
     eventually("only the renewal is left", || {
         office.gate.log().contains("waiting for the renewal")
     });
@@ -220,27 +220,6 @@ fn tokens_that_arrive_after_a_disconnection_are_revoked() {
 }
 
 #[test]
-fn the_refresh_token_of_a_process_that_was_killed_is_not_sent_again() {
-    let hosted = Hosted::start(&[]);
-    let user = User::new();
-    let tools = format!("tools {}", hosted.url());
-    user.sign_in(&hosted.url());
-    hosted.expire();
-    hosted.state().holds_answers = true;
-    let mut renewing = user.command(&tools).spawn().unwrap();
-    eventually("the refresh token is spent", || hosted.renewals() == 1);
-    renewing.kill().unwrap();
-    renewing.wait().unwrap();
-    hosted.state().holds_answers = false;
-    user.let_claims_run_out();
-    let (_, said) = user.run(&tools);
-    assert_eq!(hosted.renewals(), 1);
-    assert!(said.contains("tollgate login"), "{said}");
-    user.sign_in(&hosted.url());
-    assert!(user.run(&tools).0);
-}
-
-#[test]
 fn a_disconnection_also_revokes_the_connections_that_were_replaced() {
     let hosted = Hosted::start(&[]);
     let office = connected(&hosted, &json!({}));
@@ -255,25 +234,4 @@ fn a_disconnection_also_revokes_the_connections_that_were_replaced() {
     });
     (0..10).for_each(|_| office.connect_shared("s"));
     assert_eq!(office.json("server disconnect s")["unrevoked"], 1);
-}
-
-#[test]
-fn a_process_that_was_frozen_beyond_its_wait_stores_the_answer_that_came_meanwhile() {
-    let hosted = Hosted::start(&[]);
-    let user = User::new();
-    let tools = format!("tools {}", hosted.url());
-    user.sign_in(&hosted.url());
-    hosted.expire();
-    hosted.state().holds_answers = true;
-    let mut renewing = user.command(&tools).spawn().unwrap();
-    let pid = rustix::process::Pid::from_child(&renewing);
-    eventually("the refresh token is spent", || hosted.renewals() == 1);
-    rustix::process::kill_process(pid, Signal::STOP).unwrap();
-    std::thread::sleep(std::time::Duration::from_secs(45));
-    hosted.state().holds_answers = false;
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    rustix::process::kill_process(pid, Signal::CONT).unwrap();
-    renewing.wait().unwrap();
-    assert!(user.run(&tools).0);
-    assert_eq!(hosted.renewals(), 1);
 }

@@ -225,7 +225,7 @@ fn the_first_sealed_format_opens_only_for_its_key_server_url_and_holder() {
         opened.map(|(json, _)| serde_json::from_slice::<Value>(&json).unwrap())
     };
     let right = [
-        super::VAULT_KEY,
+        support::setups::credentials::VAULT_KEY,
         "notes",
         "https://notes.example.com/mcp",
         "person/0123",

@@ -1,11 +1,13 @@
 //! Signing in with an account at the identity provider.
 
-use super::{Office, Tab, between, request};
-use crate::{
-    harness::{Gate, Reply, Token, eventually, upstream},
-    sign_in::{issuer::Issuer, web::field},
-};
+use super::Office;
 use serde_json::{Value, json};
+use support::{
+    dashboard::{Tab, between, request},
+    issuer::Issuer,
+    setups::sign_in::field,
+    *,
+};
 
 /// Leaves for the provider, which then vouches for these claims, and comes back.
 fn arrive(office: &Office, issuer: &Issuer, mut claims: Value) -> Reply {
@@ -117,7 +119,7 @@ fn a_revocation_by_any_claim_ends_a_session() {
     eventually("she is out", || alice.get("grants", &[]).status == 403);
     assert_eq!(arrive(&office, &issuer, claims.clone()).status, 403);
     office.gate.rewrite(&office.config);
-    crate::withdrawn::reload(&office.gate);
+    support::operator::reload(&office.gate);
     tab(&office, &arrive(&office, &issuer, claims)).page("grants");
     assert_eq!(alice.get("grants", &[]).status, 403);
 }
@@ -178,10 +180,7 @@ fn check_warns_of_an_entry_whose_removal_would_raise_a_role() {
     ] {
         let path = office.gate.path("other.yaml");
         std::fs::write(&path, config).unwrap();
-        let said = crate::control_cluster::told(&crate::commands::tollgate(&[
-            "check",
-            path.to_str().unwrap(),
-        ]));
+        let said = told(&support::tollgate(&["check", path.to_str().unwrap()]));
         assert_eq!(
             said.contains("gets the higher role of `leads` when the issuer takes it out of `lu`"),
             is_warned,
@@ -192,7 +191,6 @@ fn check_warns_of_an_entry_whose_removal_would_raise_a_role() {
 
 #[test]
 fn an_account_is_recorded_and_is_not_another_approver_for_each_rule() {
-    use crate::harness::{inline, new_token, sections};
     let (issuer, server, grant) = (Issuer::start(), upstream(), new_token());
     let rules = json!({ "echo": { "approve": [{ "by": ["ana"] }, { "by": ["sec"] }] } });
     let policy = inline(
@@ -213,7 +211,7 @@ fn an_account_is_recorded_and_is_not_another_approver_for_each_rule() {
     client.initialize("2025-11-25");
     let is_held = || client.legacy_call("echo", json!({})).denial().is_some();
     assert!(is_held());
-    let open = crate::commands::ask(&office.gate, &["approvals", "--json"]);
+    let open = ask(&office.gate, &["approvals", "--json"]);
     let open: Value = serde_json::from_slice(&open.stdout).unwrap();
     let approve = |sub: &str, entry: &str| {
         let mut tab = tab(
@@ -268,7 +266,7 @@ fn removing_an_entry_gives_its_accounts_no_later_role_until_that_is_renamed() {
         .config
         .replace(&format!("- {{ name: ana, role: viewer{lower}"), "");
     office.gate.rewrite(&without);
-    crate::withdrawn::reload(&office.gate);
+    support::operator::reload(&office.gate);
     assert_eq!(arrive(&office, &issuer, intern.clone()).status, 403);
     office
         .gate
@@ -287,6 +285,6 @@ fn removing_an_entry_gives_its_accounts_no_later_role_until_that_is_renamed() {
     office
         .gate
         .rewrite(&without.replace("name: staff", "name: all-staff"));
-    crate::withdrawn::reload(&office.gate);
+    support::operator::reload(&office.gate);
     assert!(is_admin(&office, &intern));
 }

@@ -1,8 +1,10 @@
 //! Every form works without the script.
 
-use super::{Tab, between};
-use crate::harness::{Gate, Token, eventually, inline, new_token, upstream};
 use serde_json::json;
+use support::{
+    dashboard::{Tab, between},
+    *,
+};
 
 /// The token that a page hands over.
 fn token_in(page: &str) -> Token {

@@ -1,10 +1,13 @@
 //! Who gets in, and who does not.
 
-use super::{Office, Tab, encoded, link, parts, request, try_token};
-use crate::harness::{Gate, eventually, inline, new_token, sections, upstream};
+use super::Office;
 use proto::admin::dashboard::NewLink;
 use serde_json::json;
 use std::{net::TcpStream, time::Duration};
+use support::{
+    dashboard::{Tab, encoded, link, parts, request, try_token},
+    *,
+};
 
 const STOP: [(&str, &str); 2] = [("what", "all"), ("reason", "a drill")];
 
@@ -51,6 +54,7 @@ fn a_link_signs_one_browser_in_under_a_path_of_its_own() {
 
 #[test]
 fn a_late_link_opens_nothing_and_an_unused_listener_closes() {
+    let _simulation = Simulation::start();
     let gate = Gate::start("");
     let socket = gate.path("admin/admin.sock");
     eventually("the admin socket", || socket.exists());
@@ -75,7 +79,7 @@ fn a_late_link_opens_nothing_and_an_unused_listener_closes() {
 
     let tab = Tab::open(&gate);
     let late = brief(1).unwrap().url;
-    std::thread::sleep(Duration::from_millis(1_200));
+    pause(Duration::from_millis(1_200));
     assert_eq!(
         request(tab.address, &format!("GET {}", parts(&late).1), &[], "").status,
         403
@@ -208,7 +212,7 @@ fn a_session_ends_with_signing_out_and_with_its_token() {
         stays.get("grants", &[]).status == 403
     });
     office.gate.rewrite(&office.config);
-    crate::withdrawn::reload(&office.gate);
+    support::operator::reload(&office.gate);
     Tab::sign_in(office.address, &office.token).page("grants");
     assert_eq!(stays.get("grants", &[]).status, 403);
 
@@ -218,7 +222,7 @@ fn a_session_ends_with_signing_out_and_with_its_token() {
         office.config.clone(),
     ] {
         office.gate.rewrite(&config);
-        crate::withdrawn::reload(&office.gate);
+        support::operator::reload(&office.gate);
         assert_eq!(renamed.get("grants", &[]).status, 403);
     }
 }
@@ -361,7 +365,7 @@ fn behind_a_proxy_that_ends_tls_forms_work_and_the_cookie_is_secure() {
     );
     let headers = [host, origin, ("Cookie", cookie)];
     let page = request(office.address, "GET /stop", &headers, "").text();
-    let token = super::between(&page, r#"name="form_token" value=""#, "\"");
+    let token = support::dashboard::between(&page, r#"name="form_token" value=""#, "\"");
     let form = encoded(&[("form_token", token), STOP[0], STOP[1]]);
     assert_eq!(
         request(office.address, "POST /stop", &headers, &form).status,

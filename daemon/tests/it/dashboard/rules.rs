@@ -1,16 +1,15 @@
 //! Changed definitions, overrides, marks and the effects of rules, as the dashboard shows them.
 
-use super::{Office, Tab};
-use crate::{
-    commands::ask,
-    control_cluster::told,
-    harness::*,
-    played::played,
-    policy_editor::Screen,
-    review::{Scripted, reply},
-};
+use super::Office;
+use crate::policy_editor::Screen;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use support::{
+    dashboard::Tab,
+    played::played,
+    scripted::{Scripted, reply},
+    *,
+};
 
 /// A gateway with the server `s`, a person of this role, and the grant `g` under a policy with these tools.
 fn office(role: &str, server: &Value, tools: &Value, more: &str) -> (Office, Client) {

@@ -1,8 +1,11 @@
 //! What a server, an agent or a label says stays text on every screen.
 
-use super::{Tab, between};
-use crate::harness::{Gate, eventually, new_token};
 use serde_json::json;
+use support::{
+    Gate,
+    dashboard::{Tab, between},
+    eventually, new_token,
+};
 use test_server::{Options, Upstream};
 
 const TOOL: &str = "<img/src=x/onerror=alert(1)>";

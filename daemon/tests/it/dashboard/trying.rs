@@ -1,8 +1,11 @@
 //! Trying a call as a grant, and watching it arrive.
 
-use super::{Office, Tab, between};
-use crate::harness::{eventually, inline, new_token, sections, upstream};
+use super::Office;
 use serde_json::json;
+use support::{
+    dashboard::{Tab, between},
+    *,
+};
 
 fn office(role: &str, server: &test_server::Running) -> (Office, Tab) {
     let require =
@@ -81,7 +84,7 @@ fn a_call_that_a_stop_cuts_may_have_run_and_one_without_a_session_has_not() {
             .config
             .replace(r#""default":"deny""#, r#""default":"allow""#),
     );
-    crate::withdrawn::reload(&office.gate);
+    support::operator::reload(&office.gate);
     let slow = |send: &str| {
         let call = [("name", "g"), ("server", "s"), ("tool", "slow")];
         tab.submit(
@@ -95,7 +98,7 @@ fn a_call_that_a_stop_cuts_may_have_run_and_one_without_a_session_has_not() {
         let page = scope.spawn(|| slow(send));
         eventually("it runs", || server.recorder().count("slow") == 1);
         let stop = ["stop", "server", "s", "--reason", "a test", "--cut"];
-        assert!(crate::commands::ask(&office.gate, &stop).status.success());
+        assert!(ask(&office.gate, &stop).status.success());
         assert!(
             page.join()
                 .unwrap()
@@ -112,7 +115,7 @@ fn a_held_call_ends_with_its_admins_role() {
     let (office, tab) = office("admin", &server);
     let held = office.config.replace("require", "approve");
     office.gate.rewrite(&held);
-    crate::withdrawn::reload(&office.gate);
+    support::operator::reload(&office.gate);
     let decided = attempt(&tab, "hello", "");
     std::thread::scope(|scope| {
         let page = scope.spawn(|| {

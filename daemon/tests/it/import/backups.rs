@@ -1,75 +1,8 @@
 //! A backup lies where no server works, and `--undo` finds it.
 
-use super::*;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
-
-const FILE: &str = "app/.mcp.json";
-const BACKUP: &str = "app/.mcp.json.before-tollgate";
-const IMPORT: &[&str] = &[FILE, "--write", "--out", "out"];
-
-fn serving(folder: &str) -> Project {
-    let entry = json!({ "command": "cat", "args": [folder], "env": { "API_TOKEN": "hunter2" } });
-    let project = Project::of(FILE, json!({ "s": entry }));
-    project.write("home/file", "");
-    project
-}
-
-impl Project {
-    /// Whether a file in this folder has the text. A link is no file.
-    fn holds(&self, folder: &str, text: &str) -> bool {
-        self.contents().into_iter().any(|(path, content)| {
-            path.starts_with(self.0.path().join(folder))
-                && !path.is_symlink()
-                && String::from_utf8_lossy(&content.unwrap_or_default()).contains(text)
-        })
-    }
-}
-
-#[test]
-fn a_backup_is_kept_outside_the_folders_that_servers_are_given() {
-    for (given, place) in [
-        (".", "home/.local/state/tollgate/import"),
-        ("~", "out/secrets"),
-        ("/srv,~", "out/secrets"),
-    ] {
-        let project = serving(given);
-        let original = project.read(FILE);
-        project.import(IMPORT).unwrap();
-        assert!(
-            !project.holds("app", "hunter2") && project.holds(place, &original),
-            "{given}"
-        );
-        assert_eq!(project.mode(BACKUP), 0o600);
-        project.import(&[FILE, "--undo"]).unwrap();
-        assert_eq!(project.read(FILE), original);
-        assert!(
-            !project.holds("app", "Bearer") && project.holds(place, "Bearer"),
-            "{given}"
-        );
-    }
-    assert_says(
-        &serving("..").import(IMPORT).unwrap(),
-        "no folder was found",
-    );
-}
-
-#[test]
-fn undo_brings_the_permissions_back_after_two_imports_and_a_move() {
-    let project = serving(".");
-    fs::set_permissions(project.path(FILE), fs::Permissions::from_mode(0o664)).unwrap();
-    project.import(IMPORT).unwrap();
-    let first = fs::read_link(project.path(BACKUP)).unwrap();
-    let mut client = project.json(FILE);
-    client["mcpServers"]["new"] = json!({ "command": "cat" });
-    project.write(FILE, &client.to_string());
-    project.import(IMPORT).unwrap();
-    assert_eq!(fs::read_link(project.path(BACKUP)).unwrap(), first);
-    assert_eq!(project.mode(FILE), 0o600);
-    fs::rename(project.path("app"), project.path("moved")).unwrap();
-    project.import(&["moved/.mcp.json", "--undo"]).unwrap();
-    assert_says(&project.read("moved/.mcp.json"), "hunter2");
-    assert_eq!(project.mode("moved/.mcp.json"), 0o664);
-}
+use serde_json::json;
+use std::os::unix::fs::symlink;
+use support::setups::import::{BACKUP, FILE, IMPORT, Project, assert_says, serving};
 
 #[test]
 fn both_stored_forms_of_a_backup_open_and_the_next_import_takes_them_out_of_the_project() {

@@ -1,17 +1,16 @@
 //! Each client is told by its file, gets entries that it reads, and keeps working where it has several files.
 
-use super::*;
+use serde_json::json;
+use std::fs;
+use support::{
+    setups::import::{Project, assert_says},
+    tollgate_binary,
+};
 
 const ENDPOINT: &str = "http://127.0.0.1:7420/mcp/s";
 const GOOSE: &str = "home/.config/goose/config.yaml";
 const CODEX_USER: &str = "home/.codex/config.toml";
 const CODEX_PROJECT: &str = "app/.codex/config.toml";
-
-impl Project {
-    fn server(&self, name: &str) -> Value {
-        self.json("tollgate.yaml")["servers"][name].clone()
-    }
-}
 
 #[test]
 fn each_client_gets_its_own_type_folder_timeout_and_roots() {
@@ -136,7 +135,7 @@ fn opencodes_entries_move_and_are_wrapped_in_its_own_shape() {
 
     project.import(&[file, "--write", "--wrap"]).unwrap();
     let command = json!([
-        TOLLGATE,
+        tollgate_binary(),
         "wrap",
         "--policy",
         project.path("policies/s.yaml"),
@@ -189,7 +188,10 @@ fn gooses_extensions_move_and_the_rest_of_its_file_stays() {
 
     let mut expected = project.json(GOOSE);
     project.import(&[GOOSE, "--write", "--wrap"]).unwrap();
-    assert_eq!(project.json(GOOSE)["extensions"]["s"]["cmd"], TOLLGATE);
+    assert_eq!(
+        project.json(GOOSE)["extensions"]["s"]["cmd"],
+        tollgate_binary()
+    );
     project.write(GOOSE, &project.read(GOOSE).replace("   auto", " chat"));
     project.import(&[GOOSE, "--undo"]).unwrap();
     expected["GOOSE_MODE"] = "chat".into();
@@ -346,7 +348,7 @@ fn a_program_in_the_cache_of_npx_is_not_written_into_an_entry_unsaid() {
     let cache = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = cache.path().join("_npx/tollgate");
     fs::create_dir(program.parent().unwrap()).unwrap();
-    fs::hard_link(TOLLGATE, &program).unwrap();
+    fs::hard_link(tollgate_binary(), &program).unwrap();
     for (file, is_said) in [("claude_desktop_config.json", true), (".mcp.json", false)] {
         let project = Project::of(file, json!({ "s": { "command": "cat" } }));
         let output = project

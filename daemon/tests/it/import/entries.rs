@@ -1,7 +1,12 @@
 //! An entry means to the gateway what it meant to its client, or it stays and is named.
 
-use super::*;
-use crate::{harness::*, smuggling::loadtest_binary};
+use serde_json::{Value, json};
+use std::fs;
+use support::{
+    Gate, eventually, loadtest_binary, new_token,
+    setups::import::{Project, assert_says},
+    tollgate_binary,
+};
 
 const DESKTOP: &str = "claude_desktop_config.json";
 const CURSOR: &str = ".cursor/mcp.json";
@@ -20,7 +25,7 @@ fn server_of(file: &str, entry: Value) -> (Project, Value, String) {
 /// Starts the imported command in another folder, and returns what it wrote to the file `seen`.
 fn seen_by_command(project: &Project, file: &str) -> String {
     let config = project.read("tollgate.yaml");
-    let mut tools = project.command(TOLLGATE);
+    let mut tools = project.command(tollgate_binary());
     tools.args(["tools", "s", "--config", &project.path("tollgate.yaml")]);
     tools.current_dir("/").output().unwrap();
     fs::read_to_string(project.path("seen")).unwrap_or_else(|_| panic!("{file}\n{config}"))
@@ -355,15 +360,4 @@ fn a_call_to_an_imported_command_has_its_secrets_masked_and_is_in_the_audit_file
     eventually("the call is recorded", || {
         fs::read_to_string(&audit).is_ok_and(|lines| lines.contains("\"echo\""))
     });
-}
-
-impl Project {
-    /// The token of an entry in `.mcp.json`.
-    pub(super) fn token(&self, server: &str) -> Token {
-        let header = &self.json(".mcp.json")["mcpServers"][server]["headers"]["Authorization"];
-        Token {
-            text: header.as_str().unwrap().replace("Bearer ", ""),
-            sha256: String::new(),
-        }
-    }
 }

@@ -1,59 +1,10 @@
 //! An import writes all of its files or none, and keeps secrets private and out of git.
 
-use super::*;
-use std::os::unix::fs::PermissionsExt as _;
-
-fn with_secret() -> Value {
-    json!({ "command": "cat", "env": { "API_TOKEN": "hunter2", "LOG": "info" } })
-}
-
-impl Project {
-    fn git(&self, arguments: &[&str]) -> String {
-        let output = self.command("git").args(arguments).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    pub(super) fn mode(&self, file: &str) -> u32 {
-        fs::metadata(self.path(file)).unwrap().permissions().mode() & 0o777
-    }
-}
-
-#[test]
-fn secrets_go_to_private_files_and_tokens_to_the_client_only() {
-    let project = Project::of(".mcp.json", json!({ "my images": with_secret() }));
-    let said = project.import(&["--write"]).unwrap();
-    let shown = said + &project.read("tollgate.yaml");
-    assert!(
-        !shown.contains("hunter") && !shown.contains("tg_"),
-        "{shown}"
-    );
-    assert!(!shown.contains("warning"), "{shown}");
-    assert_eq!(project.read("secrets/my-images.API_TOKEN"), "hunter2\n");
-    for file in [
-        "secrets/my-images.API_TOKEN",
-        "tollgate.yaml",
-        ".mcp.json",
-        ".mcp.json.before-tollgate",
-    ] {
-        assert_eq!(project.mode(file), 0o600, "{file}");
-    }
-    assert_eq!([project.mode("secrets"), project.mode("audit")], [0o700; 2]);
-    assert!(project.token("my images").text.starts_with("tg_"));
-    assert!(!project.read(".mcp.json").contains("hunter"));
-}
-
-#[test]
-fn a_file_of_secrets_is_replaced_only_with_force() {
-    let project = Project::of(".mcp.json", json!({ "a": with_secret() }));
-    project.write("secrets/a.API_TOKEN", "mine");
-    project.import(&[]).unwrap();
-    assert_eq!(project.read("secrets/a.API_TOKEN"), "mine");
-    assert_eq!(project.read("secrets/a.API_TOKEN-2"), "hunter2\n");
-    project.import(&["--force"]).unwrap();
-    assert_eq!(project.read("secrets/a.API_TOKEN"), "hunter2\n");
-    assert_eq!(project.mode("secrets/a.API_TOKEN"), 0o600);
-}
+use serde_json::{Value, json};
+use support::{
+    setups::import::{Project, assert_says, with_secret},
+    tollgate_binary,
+};
 
 #[test]
 fn a_failed_import_leaves_every_file_as_it_was() {
@@ -106,35 +57,12 @@ fn no_grant_is_added_whose_token_could_not_be_printed() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let output = project
-        .command(TOLLGATE)
+        .command(tollgate_binary())
         .arg("import")
         .stdout(writer)
         .output();
     assert_eq!(output.unwrap().status.code(), Some(1));
     assert_eq!(project.contents(), before);
-}
-
-#[test]
-fn git_sees_nothing_of_an_import_but_what_to_ignore() {
-    let project = Project::of(".mcp.json", json!({ "a": with_secret() }));
-    project.write(".gitignore", "/mine");
-    project.write("mine", "");
-    project.git(&["init", "--quiet"]);
-    let status = || project.git(&["status", "--porcelain", "--untracked-files=all"]);
-    let said = project.import(&["--write"]).unwrap();
-    project.write("audit/audit.jsonl", "");
-    assert_eq!(status(), "?? .gitignore\n");
-    assert!(!said.contains("git tracks"), "{said}");
-    project.import(&["--undo"]).unwrap();
-    assert_eq!(status(), "?? .gitignore\n?? .mcp.json\n");
-
-    project.git(&["add", ".mcp.json"]);
-    assert_says(
-        &project.import(&["--write"]).unwrap(),
-        "warning: git tracks",
-    );
-    assert_eq!(status(), "AM .mcp.json\n?? .gitignore\n");
-    assert_eq!(project.read(".gitignore").matches("/secrets/").count(), 1);
 }
 
 #[test]

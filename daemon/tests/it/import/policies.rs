@@ -1,7 +1,13 @@
 //! The way from `allow-all` to a policy, for a server that was imported before.
 
-use super::*;
-use crate::{commands::ask, harness::*};
+use super::STRICT;
+use serde_json::json;
+use std::fs;
+use support::{
+    Gate, ask, eventually,
+    setups::import::{Project, assert_says},
+    tollgate_binary, upstream,
+};
 
 /// The file of each grant's policy, or the policy's name.
 fn policies(project: &Project) -> Vec<String> {
@@ -47,7 +53,7 @@ fn the_printed_commands_attach_a_draft_at_a_running_gateway() {
         .split('`')
         .filter_map(|part| part.strip_prefix("tollgate "));
     let commands: Vec<_> = commands
-        .map(|rest| format!("'{TOLLGATE}' {rest}"))
+        .map(|rest| format!("'{}' {rest}", tollgate_binary()))
         .collect();
     assert_eq!(commands.len(), 2, "{advice}");
     let output = shell.args(["-c", &commands.join(" && ")]).output().unwrap();

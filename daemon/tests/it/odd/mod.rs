@@ -1,7 +1,6 @@
 //! Odd requests and odd replies, each between two ordinary calls on one connection: what the client gets, what reaches the
 //! server, and what is recorded. The cases and their outcomes are in the two text files.
 
-use crate::harness::*;
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -10,6 +9,7 @@ use std::{
     thread,
     time::Duration,
 };
+use support::*;
 
 const HEAD: &str = "POST /mcp/s HTTP/1.1|Host: localhost|Authorization: Bearer $TOKEN|Content-Type: application/json|\
     MCP-Protocol-Version: 2026-07-28|Mcp-Method: tools/call|Mcp-Name: echo|X: x|Content-Length: $LENGTH||$BODY";
@@ -84,7 +84,7 @@ fn serve(stream: TcpStream, script: &Mutex<Script>) -> Option<()> {
             if piece.ends_with("$CLOSE") {
                 return None;
             }
-            thread::sleep(PAUSE);
+            pause(PAUSE);
         }
     }
 }
@@ -117,7 +117,7 @@ fn outcome(request_edits: &[&str], reply_edits: &[&str]) -> String {
         // Within the first line, so that a body always comes with the end of its head.
         for piece in <[_; 2]>::from(request.split_at(9)) {
             let _ = reader.get_mut().write_all(piece.as_bytes());
-            thread::sleep(PAUSE);
+            pause(PAUSE);
         }
         let read = if request.starts_with("HEAD") {
             read_head

@@ -1,7 +1,11 @@
 //! Messages that the SDKs read and the scanner refuses, from commands and from URLs.
 
-use super::{Setup, Way, server::*};
 use serde_json::{Value, json};
+use std::io::{BufRead, Read};
+use support::{
+    legacy_server::{Server, empty, http, ordinary, response},
+    setups::remote::{Setup, Way},
+};
 use tempfile::TempDir;
 
 /// Answers each request whose id matches the pattern `$2` with the file for its method in the directory `$1`.
@@ -138,7 +142,7 @@ fn a_tool_that_clients_could_read_differently_is_left_out_alone_and_logged() {
                 "{text}"
             );
         }
-        crate::harness::eventually("it is logged", || {
+        support::eventually("it is logged", || {
             setup.gate.log().contains("tools are left out")
         });
     });
@@ -199,7 +203,7 @@ fn string_ids_stay_strings_and_wrap_passes_ids_that_look_like_its_own() {
         .client("s", &setup.token)
         .post(hello.to_string().as_bytes());
     assert!(reply.message()["result"].is_object(), "{reply:?}");
-    let super::Link::Lines(mut wrap) = setup.agent(Way::Wrap).link else {
+    let support::setups::remote::Link::Lines(mut wrap) = setup.agent(Way::Wrap).link else {
         unreachable!()
     };
     for (id, method) in [("a", "tools/list"), ("4503599627370497", "ping")] {

@@ -1,11 +1,5 @@
 //! Servers over HTTP+SSE as SDKs take them, and the key `transport`.
 
-use super::{Link, Setup, Way, server::response, tollgate};
-use crate::{
-    harness::*,
-    piped::Piped,
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -14,6 +8,13 @@ use std::{
         Arc, Barrier, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
+};
+use support::{
+    eventually,
+    legacy_server::response,
+    piped::Piped,
+    scripted::{Scripted, reply},
+    setups::remote::{Link, Setup, Way, tollgate_with},
 };
 
 /// What a server does with a POST to the URL of its stream.
@@ -138,7 +139,7 @@ fn a_named_transport_is_the_only_one_that_is_tried() {
 #[test]
 fn calls_go_side_by_side_and_an_answer_overtakes_the_call_that_waits_for_it() {
     let setup = Server::start(AtPost::Status("405 No")).setup("auto");
-    let mut connect = tollgate(&[("TOLLGATE_TOKEN".into(), setup.token.text.clone())]);
+    let mut connect = tollgate_with(&[("TOLLGATE_TOKEN".into(), setup.token.text.clone())]);
     let through_gateway =
         Piped::start(connect.args(["connect", &format!("http://{}/mcp/s", setup.gate.address)]));
     let Link::Lines(wrap) = setup.agent(Way::Wrap).link else {

@@ -1,22 +1,21 @@
 //! Streamable HTTP as SDKs take it: cookies, redirects, closed connections, timeouts and challenges.
 
-use super::{Setup, Way, server::*};
-use crate::{harness::*, ports::free_port};
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
 use std::{
+    io::{BufRead, Read},
     net::{SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
-    thread,
     time::Duration,
 };
-
-fn before(server: &Server) -> Setup {
-    Setup::new(json!({ "url": server.url() }))
-}
+use support::{
+    legacy_server::{Server, empty, http, ordinary, ordinary_with},
+    setups::remote::{Way, before},
+    *,
+};
 
 /// Each session is on a replica of its own, which its cookies name. `padding` lengthens them.
 fn replicas(padding: usize) -> Server {
@@ -171,67 +170,6 @@ fn a_connection_is_not_used_beyond_the_time_that_its_server_names() {
         Server::start(|request| ordinary_with(request, "\r\nkeep-alive: max=9, timeout=1"));
     before(&server).works_on_every_way();
     assert!(server.requests(|r| r.is_reused).is_empty());
-}
-
-#[test]
-fn a_server_that_ignores_discovery_or_hangs_up_on_it_is_served() {
-    for pause in [PATIENCE * 2, Duration::ZERO] {
-        let server = Server::start(move |request| match request.method() {
-            "server/discover" => {
-                thread::sleep(pause);
-                None
-            }
-            _ => ordinary(request),
-        });
-        before(&server).works_on_every_way();
-    }
-}
-
-#[test]
-fn a_timeout_cancels_the_call_at_the_server_however_far_its_reply_has_come() {
-    let server = Server::start(|request| match request.message["params"]["name"].as_str() {
-        Some("echo") => {
-            thread::sleep(PATIENCE);
-            None
-        }
-        Some("events") => {
-            Some(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n: open\n\n".into())
-        }
-        Some(_) => Some(b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\r\n{".into()),
-        None => ordinary(request),
-    });
-    let setup = Setup::new(json!({ "url": server.url(), "timeout": "1s" }));
-    let is_cancelled = || {
-        let call = server
-            .requests(|r| r.method() == "tools/call")
-            .pop()
-            .unwrap();
-        let notices = server.requests(|r| {
-            r.message["params"]["requestId"] == call.message["id"]
-                && r.header("mcp-session-id").is_some()
-        });
-        notices
-            .iter()
-            .any(|notice| notice.method() == "notifications/cancelled")
-    };
-    for way in [Way::Bridge, Way::Merged] {
-        assert!(setup.agent(way).greeted().call("echo")["error"].is_object());
-        eventually(&format!("{way:?} cancels"), is_cancelled);
-    }
-    let mut client = setup.gate.client("s", &setup.token);
-    client.initialize("2025-11-25");
-    for (id, name) in [(11, "echo"), (12, "events"), (13, "json")] {
-        let call = json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": { "name": name } });
-        let mut stream = open(client.address);
-        std::io::Write::write_all(
-            &mut stream,
-            &client.bytes("POST", &[], call.to_string().as_bytes()),
-        )
-        .unwrap();
-        eventually(name, || {
-            !server.requests(|r| r.message["id"] == id).is_empty() && is_cancelled()
-        });
-    }
 }
 
 const CHALLENGE: &str = "401 No\r\nwww-authenticate: Bearer resource_metadata=\"/.well-known/oauth-protected-resource\"";

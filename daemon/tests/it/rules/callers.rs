@@ -1,10 +1,13 @@
 //! `like`, conditions on claims, and `set` (docs/src/policies.md).
 
-use super::{code, on_every_way, policy};
-use crate::{
-    bridge::text, commands::tollgate, control_cluster::told, harness::*, sign_in::issuer::Issuer,
-};
+use super::on_every_way;
 use serde_json::{Value, json};
+use support::{
+    calls::text,
+    issuer::Issuer,
+    setups::rules::{code, policy},
+    *,
+};
 
 #[test]
 fn a_fixed_argument_replaces_every_spelling_and_leaves_the_schema_on_every_way_in() {

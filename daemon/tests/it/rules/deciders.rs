@@ -1,13 +1,13 @@
 //! Outside decisions (docs/src/deciders.md). `.ci/long rules` asks the real Cerbos.
 
-use super::{code, config};
-use crate::{
-    bridge::text,
-    harness::*,
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use support::{
+    calls::text,
+    scripted::{Scripted, reply},
+    setups::rules::{code, config},
+    *,
+};
 use test_server::Running;
 
 /// A gateway whose decider answers with the argument `message` of the call, and keeps the questions.
@@ -29,7 +29,7 @@ impl Asking {
                 .as_str()
                 .unwrap()
             {
-                "silence" => std::thread::sleep(PATIENCE),
+                "silence" => hang(),
                 "failure" => reply(
                     stream,
                     "500 Oops",
@@ -67,6 +67,7 @@ const YES: &str = r#"{"decision":true}"#;
 
 #[test]
 fn only_a_yes_lets_a_call_pass_and_a_denial_costs_no_quota() {
+    let _simulation = Simulation::start();
     let asking = Asking::start("0s");
     let no = asking.answered(r#"{"decision":false,"context":{"reason":"Frozen until Monday"}}"#);
     assert!(
@@ -100,6 +101,7 @@ fn only_a_yes_lets_a_call_pass_and_a_denial_costs_no_quota() {
 
 #[test]
 fn the_decider_is_not_asked_what_the_policy_or_the_cache_answers() {
+    let _simulation = Simulation::start();
     let asking = Asking::start("1h");
     assert!(
         asking

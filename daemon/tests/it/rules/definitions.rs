@@ -1,55 +1,15 @@
 //! Overrides and pins (docs/src/definitions.md).
 
-use super::{code, config, done};
-use crate::{
-    bridge::text,
-    commands::{ask, tollgate},
-    control_cluster::{four, told},
-    harness::*,
-    piped::Piped,
-    played::{Played, played},
-    review::{Scripted, reply},
-};
 use serde_json::{Value, json};
-use std::{
-    process::Command,
-    sync::{Arc, Mutex, mpsc},
+use std::sync::{Mutex, mpsc};
+use support::{
+    calls::text,
+    nodes::four,
+    played::played,
+    scripted::{Scripted, reply},
+    setups::rules::{Changing, code, config, digest, done},
+    *,
 };
-
-/// A server with the tools `fixed` and `weather`, whose description a test changes. A call returns the name that the server got.
-struct Changing {
-    server: Played,
-    description: Arc<Mutex<String>>,
-}
-
-impl Changing {
-    fn start(is_modern: bool) -> Self {
-        let description = Arc::new(Mutex::new("Tells the weather.".to_owned()));
-        let current = description.clone();
-        let server = played(is_modern, move |asked| match asked.method {
-            "tools/list" => {
-                let tool = |name, description: &str| json!({ "name": name, "description": description, "inputSchema": { "type": "object" } });
-                asked.result(json!({ "tools": [tool("fixed", "Stays."), tool("weather", &current.lock().unwrap())] }));
-            }
-            "tools/call" => asked.text(asked.params["name"].as_str().unwrap()),
-            _ => asked.raw("405 No", ""),
-        });
-        Self {
-            server,
-            description,
-        }
-    }
-
-    fn describe(&self, text: &str) {
-        text.clone_into(&mut self.description.lock().unwrap());
-    }
-
-    fn config(&self, pin: &str, grant: &Token) -> String {
-        let mut entry = self.server.entry();
-        entry["pin"] = pin.into();
-        config(&entry, json!({}), &[grant])
-    }
-}
 
 fn names(listed: &Value) -> Vec<&str> {
     let tools = listed["result"]["tools"]
@@ -63,18 +23,6 @@ fn names(listed: &Value) -> Vec<&str> {
 
 fn list(client: &Client) -> Value {
     client.modern("tools/list", json!({})).message()
-}
-
-/// The digest in the command that `server diff` suggests.
-fn digest(diff: &str) -> &str {
-    let after = diff
-        .split("--digest ")
-        .nth(1)
-        .unwrap_or_else(|| panic!("{diff}"));
-    after
-        .split(|c: char| !c.is_ascii_alphanumeric())
-        .next()
-        .unwrap()
 }
 
 fn wait_for_diff(gate: &Gate, wanted: &str) -> String {
@@ -136,6 +84,7 @@ fn a_rule_or_a_stop_under_the_shown_name_is_not_taken_for_a_guard() {
 
 #[test]
 fn a_watched_change_passes_and_is_reported_once() {
+    let _simulation = Simulation::start();
     let (server, grant, (sender, hooks)) = (Changing::start(true), new_token(), mpsc::channel());
     let receiver = Scripted::start(move |_, body, stream| {
         sender.send(body.clone()).unwrap();
@@ -222,63 +171,6 @@ fn an_enforced_change_is_denied_at_every_node_until_exactly_it_is_accepted() {
         });
         assert_eq!(call(at, "weather"), None);
     }
-}
-
-#[test]
-fn wrap_keeps_its_pins_from_one_start_to_the_next() {
-    let (server, directory) = (Changing::start(false), tempfile::tempdir().unwrap());
-    let (file, state) = (
-        directory.path().join("policy.json"),
-        directory.path().join("state"),
-    );
-    std::fs::write(&file, super::policy(json!({})).to_string()).unwrap();
-    let weather = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
-        command.env("XDG_STATE_HOME", directory.path());
-        command.args([
-            "wrap",
-            "--pin",
-            "enforce",
-            "--upstream",
-            server.server.entry()["url"].as_str().unwrap(),
-        ]);
-        let mut wrap = Piped::start(
-            command
-                .arg("--policy")
-                .arg(&file)
-                .arg("--state")
-                .arg(&state),
-        )
-        .initialized();
-        let reply = wrap.call("weather", &json!({}));
-        drop(wrap.child.stdin.take());
-        wrap.finish();
-        code(&reply).map(str::to_owned)
-    };
-    assert_eq!(weather(), None);
-    server.describe("Second.");
-    assert_eq!(weather().as_deref(), Some("changed"));
-    let state = state.to_str().unwrap();
-    let diff = told(&tollgate(&["server", "diff", "--state", state]));
-    let accept = [
-        "server",
-        "accept",
-        "--state",
-        state,
-        "--digest",
-        digest(&diff),
-    ];
-    assert!(
-        told(&tollgate(&accept)).contains("in a terminal"),
-        "an agent's shell has none"
-    );
-    let line = format!("{} {}", env!("CARGO_BIN_EXE_tollgate"), accept.join(" "));
-    let accepted = Command::new("script")
-        .args(["-qec", &line, "/dev/null"])
-        .output()
-        .unwrap();
-    assert!(accepted.status.success(), "{}", told(&accepted));
-    assert_eq!(weather(), None);
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Rules for resources and prompts (docs/src/resources.md).
 
-use super::{card, code, config};
-use crate::{
-    harness::*,
-    played::{Played, played},
-};
 use serde_json::{Value, json};
+use support::{
+    Gate, Simulation, new_token,
+    played::{Played, played},
+    setups::rules::{card, code, config},
+};
 
 fn library(is_modern: bool) -> Played {
     played(is_modern, |asked| {
@@ -58,6 +58,7 @@ fn in_both_eras(test: impl Fn(&dyn Fn(&str, Value) -> Value)) {
 
 #[test]
 fn what_is_denied_leaves_the_lists_and_cannot_be_read_completed_or_subscribed_to() {
+    let _simulation = Simulation::start();
     in_both_eras(|request| {
         for (method, key) in [
             ("resources/list", "resources"),
@@ -104,6 +105,7 @@ fn what_is_denied_leaves_the_lists_and_cannot_be_read_completed_or_subscribed_to
 
 #[test]
 fn what_is_allowed_is_masked_and_counted() {
+    let _simulation = Simulation::start();
     in_both_eras(|request| {
         let read = || request("resources/read", json!({ "uri": "file:///srv/docs/a" }));
         let prompt = request(

@@ -1,8 +1,15 @@
 //! Masks and `result_max` (docs/src/masks.md).
 
-use super::{card, code, config, on_every_way, token};
-use crate::{bridge::text, harness::*, played::played};
+use super::{on_every_way, token};
 use serde_json::{Value, json};
+use support::{
+    Gate, ask,
+    calls::text,
+    new_token,
+    played::played,
+    setups::rules::{card, code, config},
+    told, upstream,
+};
 
 fn secrets_everywhere() -> Value {
     json!({ "all_tools": { "mask": [{ "find": ["secrets", "card"], "fields": ["password"] }] } })
@@ -270,10 +277,10 @@ fn the_result_of_a_task_has_the_rules_of_its_own_tool() {
 
 #[test]
 fn a_key_that_a_server_quotes_in_an_error_reaches_no_list_and_no_log() {
-    let server = crate::review::Scripted::start(|head, message, stream| {
+    let server = support::scripted::Scripted::start(|head, message, stream| {
         let quoted = head.lines().find(|line| line.contains("sesame"));
         let error = json!({ "jsonrpc": "2.0", "id": message["id"], "error": { "code": -32000, "message": quoted } });
-        crate::review::reply(stream, "200 OK", "application/json", error.to_string());
+        support::scripted::reply(stream, "200 OK", "application/json", error.to_string());
     });
     let entry = json!({ "url": format!("http://{}/mcp?key=opensesame", server.address) });
     let grant = new_token();
@@ -282,7 +289,7 @@ fn a_key_that_a_server_quotes_in_an_error_reaches_no_list_and_no_log() {
         .client("", &grant)
         .modern("tools/list", json!({}))
         .text();
-    let said = listed + &super::told(&super::ask(&gate, &["server", "test", "s"])) + &gate.log();
+    let said = listed + &told(&ask(&gate, &["server", "test", "s"])) + &gate.log();
     assert!(
         said.contains("key=***") && !said.contains("sesame"),
         "{said}"

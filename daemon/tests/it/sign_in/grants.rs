@@ -1,14 +1,16 @@
 //! From claims to a grant: order, limits, sessions, streams and revocation.
 
-use super::{
+use super::explain;
+use serde_json::json;
+use support::{
+    calls::{Open, askable, command, text},
     issuer::{Issuer, changed, now_s},
+    nodes::{at, four},
+    operator::done,
+    setups::sign_in::{client, config, echo, has_keys, origin, staff, start},
     *,
 };
-use crate::{
-    bridge::{Open, askable, command, text},
-    control_cluster::{four, told},
-    nodes::at,
-};
+use test_server::Running;
 
 fn allowed(client: &Client, tool: &str, calls: usize) -> usize {
     let replies = (0..calls).map(|_| client.call(tool, json!({})));
@@ -387,6 +389,7 @@ fn grants_for_people_are_made_in_the_cluster_and_mistakes_are_explained() {
 
 #[test]
 fn people_whose_grant_cannot_be_used_do_not_pass_on_to_a_later_one() {
+    let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
     let without_set = config(&server, &issuer.auth(), &json!([]));
     let gate = start(&format!(
@@ -421,6 +424,7 @@ fn people_whose_grant_cannot_be_used_do_not_pass_on_to_a_later_one() {
 
 #[test]
 fn a_token_that_expires_ends_its_endless_streams_and_not_a_call_that_was_admitted() {
+    let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
     let text_of = |more: &str| {
         with_commands(&server, &config(&server, &issuer.auth(), &staff("open"))) + more

@@ -1,9 +1,12 @@
 //! Identity providers that depart from the specifications.
 
-use super::{
+use super::explain;
+use serde_json::json;
+use support::{
+    Simulation, eventually,
     issuer::{Issuer, changed},
-    web::{field, get},
-    *,
+    setups::sign_in::{config, echo, field, get, origin, staff, start},
+    upstream,
 };
 
 #[test]
@@ -34,6 +37,7 @@ fn the_lent_client_asks_for_a_refresh_token_in_its_providers_way() {
 
 #[test]
 fn access_tokens_with_at_hash_pass_after_the_key_that_the_explanation_names() {
+    let _simulation = Simulation::start();
     let server = upstream();
     let issuer = Issuer::start();
     let token = issuer.token(json!({ "at_hash": "abc" }));

@@ -1,11 +1,13 @@
 //! The issuer's keys: rotation, outages, and answers that are no key set.
 
-use super::{
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use support::{
     issuer::{Fault, Issuer, Key, changed},
+    operator::done,
+    setups::sign_in::{config, echo, staff, start},
     *,
 };
-use rustix::process::Signal;
-use std::time::Instant;
 
 fn with_token(grants: Value, token: &Token) -> Value {
     let own = json!({ "id": "own", "token_sha256": token.sha256, "servers": { "s": "open" } });
@@ -54,55 +56,6 @@ fn a_new_key_is_fetched_for_its_first_token_and_a_withdrawn_one_ends_its_tokens(
     assert!(
         done(&gate, &["status"]).contains(&format!("issuer    {}: 1 keys, fetched ", issuer.url))
     );
-}
-
-#[test]
-fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_hangs() {
-    let (server, issuer) = (upstream(), Issuer::start());
-    let text = config(&server, &issuer.auth(), &staff("open"));
-    let view = daemon::config::load_text(&text, "/".as_ref(), 1)
-        .unwrap()
-        .view;
-    let identities = daemon::identity::Identities::default();
-    let verify = async |token: &str| {
-        identities
-            .verify(&view.auth, token, daemon::clock::now().unix_ms)
-            .await
-    };
-    let rest = issuer.token(json!({}));
-    let rest = rest.split_once('.').unwrap().1;
-    let unknown = |n: usize| {
-        format!(
-            "{}.{rest}",
-            issuer::encoded(format!(r#"{{"alg":"ES256","kid":"{n}"}}"#))
-        )
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
-    runtime.block_on(async {
-        identities.sweep(&view, 0);
-        while verify(&issuer.token(json!({}))).await.is_err() {
-            tokio::task::yield_now().await;
-        }
-        issuer.change(|state| (state.fault, state.asked) = (Fault::Hangs, Vec::new()));
-        let (began, tokens) = (Instant::now(), Vec::from_iter((0..10_000).map(unknown)));
-        let mut flood = std::pin::pin!(futures_util::future::join_all(
-            tokens.iter().map(|token| verify(token))
-        ));
-        assert!(futures_util::FutureExt::now_or_never(flood.as_mut()).is_none());
-        let good = futures_util::FutureExt::now_or_never(verify(&issuer.token(json!({}))));
-        assert!(
-            good.is_some_and(|good| good.is_ok()),
-            "a token of a known key waits for nothing"
-        );
-        let is_unavailable =
-            |one: &Result<_, _>| matches!(one, Err(daemon::identity::TokenError::Unavailable(_)));
-        assert!(flood.await.iter().all(is_unavailable));
-        assert!(is_unavailable(&verify(&unknown(0)).await));
-        assert!((1..=1 + began.elapsed().as_secs() as usize / 30).contains(&issuer.asked("/")));
-    });
 }
 
 #[test]
@@ -243,6 +196,7 @@ fn metadata_of_another_issuer_or_with_a_url_without_tls_is_not_used() {
 
 #[test]
 fn an_issuer_that_is_no_oauth_server_has_its_keys_at_a_url_or_in_a_file() {
+    let _simulation = Simulation::start();
     let (server, issuer, dir) = (upstream(), Issuer::start(), tempfile::tempdir().unwrap());
     let write = |key: &Key| {
         std::fs::write(
@@ -273,6 +227,7 @@ fn an_issuer_that_is_no_oauth_server_has_its_keys_at_a_url_or_in_a_file() {
 
 #[test]
 fn an_opaque_token_is_asked_about_once_and_a_silent_provider_means_503() {
+    let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
     let auth = changed(
         issuer.auth(),
@@ -327,6 +282,7 @@ fn an_opaque_token_is_asked_about_once_and_a_silent_provider_means_503() {
 
 #[test]
 fn an_address_that_sends_junk_gets_429_and_few_questions_while_good_tokens_pass() {
+    let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
     let auth = changed(
         issuer.auth(),
@@ -340,7 +296,7 @@ fn an_address_that_sends_junk_gets_429_and_few_questions_while_good_tokens_pass(
     assert_eq!(echo(&gate, "known").status, 200);
 
     issuer.change(|state| (state.answer, state.asked) = (json!({ "active": false }), Vec::new()));
-    let began = Instant::now();
+    let began = clock::instant();
     let statuses: Vec<_> = (0..100)
         .map(|n| echo(&gate, &format!("junk-{n}")).status)
         .collect();
@@ -349,7 +305,7 @@ fn an_address_that_sends_junk_gets_429_and_few_questions_while_good_tokens_pass(
         statuses[0] == 401 && throttled >= 94,
         "a minute may have ended, and no more: {statuses:?}"
     );
-    let most = 2 * 3 + 4 * (1 + began.elapsed().as_millis() as usize / 500);
+    let most = 2 * 3 + 4 * (1 + clock::since(began).as_millis() as usize / 500);
     assert!(issuer.asked("/introspect") <= most);
 
     issuer.change(|state| state.answer = active);

@@ -1,13 +1,12 @@
 //! A revocation of people takes effect, or says that it does not (docs/src/identity.md#revoking-a-person).
 
-use super::{config, done, echo, issuer::Issuer, staff, start};
-use crate::{
-    commands::{ask, tollgate},
-    control_cluster::told,
-    harness::*,
-    withdrawn::reload,
-};
 use serde_json::json;
+use support::{
+    issuer::Issuer,
+    operator::{done, reload},
+    setups::sign_in::{config, echo, staff, start},
+    *,
+};
 
 #[test]
 fn a_revocation_with_a_slip_revokes_or_does_not_load() {
@@ -123,16 +122,18 @@ fn an_address_that_is_not_verified_identifies_nobody() {
 
 #[test]
 fn a_stream_ends_when_the_issuer_calls_its_opaque_token_inactive() {
+    let _simulation = Simulation::start();
     let (server, issuer) = (upstream(), Issuer::start());
-    let auth = super::issuer::changed(
+    let auth = support::issuer::changed(
         issuer.auth(),
         &json!({ "introspect": true, "client_id": "gate", "client_secret": "s" }),
     );
     let gate = start(&config(&server, &auth, &staff("open")));
     issuer.change(|state| state.answer = issuer.claims(&json!({ "active": true })));
     let streams = ["/mcp/s", "/mcp"].map(|path| {
-        let client = crate::bridge::askable(super::client(&gate, path, "opaque"));
-        let mut stream = open(gate.address);
+        let client =
+            support::calls::askable(support::setups::sign_in::client(&gate, path, "opaque"));
+        let mut stream = Connection::to(gate.address);
         std::io::Write::write_all(&mut stream, &client.bytes("GET", &[], b"")).unwrap();
         let mut stream = std::io::BufReader::new(stream);
         assert_eq!(read_head(&mut stream).unwrap().status, 200);
@@ -221,7 +222,7 @@ fn a_revocation_closes_an_approval_from_before_a_restart() {
     );
     let gate = start(&format!("{files}approvals: {{ hold: 0s }}\n"));
     echo(&gate, &issuer.token(json!({ "sub": "ann" })));
-    let gate = gate.restart(rustix::process::Signal::TERM);
+    let gate = gate.restart(rustix::process::Signal::INT);
     let waits = || told(&ask(&gate, &["approvals", "list", "*/ec*"])).contains("echo");
     eventually("the call still waits", waits);
     assert!(

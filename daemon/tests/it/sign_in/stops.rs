@@ -1,6 +1,12 @@
 //! Stops of grants that are for people.
 
-use super::{issuer::Issuer, *};
+use serde_json::json;
+use support::{
+    issuer::Issuer,
+    operator::done,
+    setups::sign_in::{client, config, start},
+    upstream,
+};
 
 #[test]
 fn a_stopped_grant_covers_all_its_people_and_leaves_them_their_other_grants() {

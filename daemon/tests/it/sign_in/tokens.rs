@@ -1,11 +1,15 @@
 //! Which tokens are accepted, and what the others are told.
 
-use super::{
+use super::explain;
+use proto::identity::{Claims, Fit, Who};
+use serde_json::{Value, json};
+use std::io::Write;
+use support::{
     issuer::{Issuer, Key, changed, now_s},
-    web::{get, json_of, request},
+    operator::done,
+    setups::sign_in::{self, client, config, echo, get, json_of, origin, request, staff, start},
     *,
 };
-use proto::identity::{Claims, Fit, Who};
 
 fn cases(yaml: &str) -> Vec<Value> {
     proto::doc::from_node(&proto::doc::parse(yaml).unwrap()).unwrap()
@@ -166,6 +170,7 @@ fn recipe(case: &Value) -> Value {
 
 #[test]
 fn each_recipe_of_the_book_accepts_a_token_in_its_providers_shape_and_refuses_another() {
+    let _simulation = Simulation::start();
     let server = upstream();
     for case in cases(include_str!("providers.yaml")) {
         let recipe = recipe(&case);
@@ -197,7 +202,7 @@ fn each_recipe_of_the_book_accepts_a_token_in_its_providers_shape_and_refuses_an
                 "client_id={client}&response_type=code&code_challenge=x&code_challenge_method=S256"
             );
             let reply = get(&format!("{}/authorize?{query}", origin(&gate)));
-            let scope = web::field(reply.header("location").unwrap(), "scope");
+            let scope = sign_in::field(reply.header("location").unwrap(), "scope");
             assert_eq!(scope.as_deref(), case["asks"].as_str(), "{name}");
         }
         for (key, named) in case["without"].as_object().unwrap() {
@@ -215,6 +220,7 @@ fn each_recipe_of_the_book_accepts_a_token_in_its_providers_shape_and_refuses_an
 
 #[test]
 fn a_client_without_a_token_is_led_to_the_issuer() {
+    let _simulation = Simulation::beside_processes();
     let (server, issuer) = (upstream(), Issuer::start());
     let auth = changed(issuer.auth(), &json!({ "scopes": "mcp" }));
     let more = "origins: [https://app.example.com]\nbounds: { failed_tokens_minute: 1 }\n";
@@ -275,71 +281,6 @@ fn a_client_without_a_token_is_led_to_the_issuer() {
     let foreign =
         "GET /.well-known/oauth-protected-resource HTTP/1.1\r\nHost: evil.example.com\r\n\r\n";
     assert_eq!(send(gate.address, foreign).status, 403);
-}
-
-#[test]
-fn pages_and_tokens_are_served_over_http2_too() {
-    let (server, issuer) = (upstream(), Issuer::start());
-    let (dir, made) = (
-        tempfile::tempdir().unwrap(),
-        rcgen::generate_simple_self_signed(["localhost".into()]).unwrap(),
-    );
-    std::fs::write(dir.path().join("cert.pem"), made.cert.pem()).unwrap();
-    std::fs::write(dir.path().join("key.pem"), made.signing_key.serialize_pem()).unwrap();
-    let listeners =
-        "listeners: [{ address: '127.0.0.1:0', tls: { cert: cert.pem, key: key.pem } }]\n";
-    let auth = json!({ "issuer": issuer.url, "lend": "lent" });
-    let gate = Gate::start_in(dir, &(config(&server, &auth, &staff("open")) + listeners));
-    has_keys(&gate);
-    let origin = format!("https://localhost:{}", gate.address.port());
-    let curl = |path: &str, more: &[&str]| {
-        let output = Command::new("curl")
-            .args([
-                "-sS",
-                "--http2",
-                "--noproxy",
-                "*",
-                "-w",
-                " HTTP/%{http_version} %{http_code}",
-                "--cacert",
-            ])
-            .arg(gate.path("cert.pem"))
-            .arg(format!("{origin}{path}"))
-            .args(more)
-            .output();
-        Some(crate::control_cluster::told(&output.ok()?))
-    };
-    let Some(metadata) = curl("/.well-known/oauth-protected-resource/mcp/s", &[]) else {
-        return crate::peers::skipped("curl is missing");
-    };
-    assert!(
-        metadata.contains(&format!(r#""resource":"{origin}/mcp/s""#))
-            && metadata.ends_with("HTTP/2 200"),
-        "{metadata}"
-    );
-    let registered = curl("/register", &["-d", r#"{"client_name":"x"}"#]).unwrap();
-    assert!(
-        registered.contains(r#""client_id":"lent""#) && registered.ends_with("HTTP/2 201"),
-        "{registered}"
-    );
-    let bearer = format!(
-        "Authorization: Bearer {}",
-        issuer.token(json!({ "aud": origin }))
-    );
-    let ping = r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#;
-    let pinged = curl(
-        "/mcp/s",
-        &[
-            "-H",
-            &bearer,
-            "-H",
-            "Content-Type: application/json",
-            "-d",
-            ping,
-        ],
-    )
-    .unwrap();
-    assert!(pinged.ends_with("HTTP/2 200"), "{pinged}");
 }
 
 #[test]
@@ -444,10 +385,10 @@ fn one_issuer_cannot_speak_for_another_with_the_same_kid() {
 fn a_token_counts_only_in_one_authorization_header_and_reaches_neither_log_nor_server() {
     let seen = std::sync::Arc::new(std::sync::Mutex::new(String::new()));
     let heads = seen.clone();
-    let server = crate::review::Scripted::start(move |head, message, stream| {
+    let server = support::scripted::Scripted::start(move |head, message, stream| {
         heads.lock().unwrap().push_str(head);
         let answer = json!({ "jsonrpc": "2.0", "id": message["id"], "result": { "content": [] } });
-        crate::review::reply(stream, "200 OK", "application/json", answer.to_string());
+        support::scripted::reply(stream, "200 OK", "application/json", answer.to_string());
     });
     let (issuer, unused) = (Issuer::start(), upstream());
     let config = config(&unused, &issuer.auth(), &staff("open"));

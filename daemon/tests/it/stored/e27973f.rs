@@ -1,18 +1,18 @@
 //! The credentials and the state of `wrap` that e27973f stored, each used as its owner would use it.
 
-use super::*;
-use crate::{
-    harness::{Gate, eventually},
-    piped::{Piped, denial},
-};
 use serde_json::{Value, json};
 use std::{
+    fs,
     io::{BufRead, BufReader, Write},
     net::TcpListener,
     sync::mpsc::{Receiver, channel},
 };
+use support::{
+    piped::{Piped, denial},
+    setups::stored::{Fixture, OPENED_MS, copy_of},
+    *,
+};
 
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
 /// Credentials are bound to their server's URL, so its port is a fixed one.
 const SERVER: &str = "127.0.0.1:17439";
 
@@ -36,14 +36,11 @@ fn bearer_tokens() -> Receiver<String> {
 
 #[test]
 fn sealed_credentials_and_the_tokens_of_login_reach_their_server() {
-    if gateway::skipped() {
-        return;
-    }
     let dir = copy_of("credentials-e27973f");
     let fixture = Fixture(dir.path().to_owned());
     let sent = bearer_tokens();
 
-    let mut tools = command_at(TOLLGATE, OPENED_MS);
+    let mut tools = program_at(tollgate_binary(), OPENED_MS);
     tools.args(["tools", &format!("http://{SERVER}/mcp")]);
     tools.env("XDG_STATE_HOME", dir.path().join("home"));
     tools.output().unwrap();
@@ -58,13 +55,13 @@ fn sealed_credentials_and_the_tokens_of_login_reach_their_server() {
     };
     let restored = dir.path().join("restored.yaml");
     fs::write(&restored, in_folder("restored")).unwrap();
-    let mut restore = command_at(TOLLGATE, OPENED_MS);
+    let mut restore = program_at(tollgate_binary(), OPENED_MS);
     restore.args(["cluster", "restore"]).arg(fixture.backup());
     let output = restore.arg("-c").arg(restored).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 
     for folder in ["data", "restored"] {
-        let gate = Gate::start_by(command_at(TOLLGATE, OPENED_MS), &in_folder(folder));
+        let gate = Gate::start_by(program_at(tollgate_binary(), OPENED_MS), &in_folder(folder));
         for server in ["shared", "keyed"] {
             eventually(
                 &format!("{server} gets its credential from {folder}"),
@@ -80,6 +77,7 @@ fn sealed_credentials_and_the_tokens_of_login_reach_their_server() {
 
 /// An approval covers one policy file and one command with its environment and directory, so all of those are fixed.
 /// The fixture was written with a clock in the year 2200, so nothing in it has expired.
+#[cfg(target_os = "linux")]
 #[test]
 fn wrap_honours_the_stored_answers_and_goes_on_counting() {
     let dir = copy_of("wrap-e27973f");
@@ -90,7 +88,7 @@ fn wrap_honours_the_stored_answers_and_goes_on_counting() {
         fs::write(policy, text).unwrap();
     }
     let tollgate = |arguments: &[&str]| {
-        let mut command = Command::new(TOLLGATE);
+        let mut command = program(tollgate_binary());
         command
             .env_clear()
             .env("PATH", "/usr/bin:/bin")

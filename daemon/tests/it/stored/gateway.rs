@@ -1,14 +1,12 @@
 //! The gateway on each fixture, with libfaketime setting its clock into the fixture's windows.
 
-use super::*;
-use crate::{
-    commands::ask,
-    harness::{Gate, eventually, upstream},
-};
 use serde_json::{Value, json};
-use std::mem::discriminant;
+use std::{fs, mem::discriminant};
+use support::{
+    setups::stored::{FIXTURES, Fixture, OPENED_MS, config},
+    *,
+};
 
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
 /// Fields of an audit line that differ between two equal calls.
 const VARYING: &[&str] = &[
     "time",
@@ -19,17 +17,9 @@ const VARYING: &[&str] = &[
     "bytes_out",
 ];
 
-pub fn skipped() -> bool {
-    let is_missing = libfaketime().is_none();
-    if is_missing {
-        crate::peers::skipped("libfaketime is missing (Debian: libfaketime)");
-    }
-    is_missing
-}
-
 /// Starts a gateway, and checks what a data directory and a restored backup have in common.
 fn start(fixture: &Fixture, config: &str) -> Gate {
-    let gate = Gate::start_by(command_at(TOLLGATE, OPENED_MS), config);
+    let gate = Gate::start_by(program_at(tollgate_binary(), OPENED_MS), config);
     let shown = |arguments: &[&str]| -> Value {
         serde_json::from_slice(&ask(&gate, arguments).stdout).unwrap()
     };
@@ -57,9 +47,6 @@ fn start(fixture: &Fixture, config: &str) -> Gate {
 
 #[test]
 fn a_gateway_admits_exactly_what_each_data_directory_has_left() {
-    if skipped() {
-        return;
-    }
     Fixture::each(|fixture| {
         let (upstream, dir) = (upstream(), fixture.data_dir());
         let gate = start(fixture, &config(dir.path(), &upstream.url()));
@@ -87,15 +74,12 @@ fn a_gateway_admits_exactly_what_each_data_directory_has_left() {
 
 #[test]
 fn each_backup_is_restored_with_its_running_windows_used_up() {
-    if skipped() {
-        return;
-    }
     Fixture::each(|fixture| {
         let (upstream, dir) = (upstream(), tempfile::tempdir().unwrap());
         let config = config(&dir.path().join("data"), &upstream.url());
         let path = dir.path().join("tollgate.yaml");
         fs::write(&path, &config).unwrap();
-        let mut restore = command_at(TOLLGATE, OPENED_MS);
+        let mut restore = program_at(tollgate_binary(), OPENED_MS);
         restore.args(["cluster", "restore"]).arg(fixture.backup());
         let restored = restore.arg("-c").arg(path).output().unwrap();
         assert!(restored.status.success(), "{restored:?}");
@@ -116,9 +100,6 @@ fn each_backup_is_restored_with_its_running_windows_used_up() {
 
 #[test]
 fn a_stored_session_goes_on_and_the_same_calls_are_recorded_as_before() {
-    if skipped() {
-        return;
-    }
     Fixture::each(|fixture| {
         let Some(id) = fixture.text("session-id") else {
             return;
@@ -162,7 +143,7 @@ fn a_stored_session_goes_on_and_the_same_calls_are_recorded_as_before() {
 #[test]
 fn the_approvals_of_wrap_are_read_with_their_answers() {
     let state = format!("{FIXTURES}/approvals-1");
-    let output = crate::commands::tollgate(&["approvals", "--closed", "--json", "--state", &state]);
+    let output = tollgate(&["approvals", "--closed", "--json", "--state", &state]);
     let listed: Value = serde_json::from_slice(&output.stdout).unwrap();
     let row = |one: &Value| json!([one["state"], one["arguments"], one["answers"][0]["note"]]);
     let rows: Vec<_> = listed["approvals"]

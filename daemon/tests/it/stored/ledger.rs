@@ -1,7 +1,5 @@
 //! The state in each fixture, read by a node whose clock the test sets.
 
-use super::*;
-use crate::harness::PATIENCE;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use cluster::{codec, handle::Settings, identity, node, snapshot_file, wire::Counters};
 use daemon::{
@@ -9,12 +7,17 @@ use daemon::{
     sessions::{Holder, Session},
 };
 use proto::{
+    command::RULES_VERSION,
     control::{Control, Kind},
     limit::{HashKey, ledger::Bounds},
     time::Now,
 };
 use serde_json::Value;
-use std::sync::Arc;
+use std::{fs, sync::Arc};
+use support::{
+    PATIENCE,
+    setups::stored::{BUDGET, CALLS, FIXTURES, Fixture, OPENED_MS, WRITTEN_MS},
+};
 
 fn has_every_document(control: &Control, fixture: &Fixture) {
     let kinds = [Kind::Server, Kind::Policy, Kind::Grant];

@@ -1,19 +1,18 @@
 //! The first format of pins, marks and the key of placeholders, in a cluster and in the files of `wrap`.
 
-use super::*;
-use crate::{commands::ask, control_cluster::told, harness::Gate, piped::Piped};
 use serde_json::json;
-
-const TOLLGATE: &str = env!("CARGO_BIN_EXE_tollgate");
+use std::fs;
+use support::{
+    piped::Piped,
+    setups::stored::{OPENED_MS, config, copy_of},
+    *,
+};
 
 #[test]
 fn pins_marks_and_the_key_of_placeholders_open_whole() {
-    if gateway::skipped() {
-        return;
-    }
     let dir = copy_of("pins-and-marks-1");
     let tollgate = |line: &str| {
-        let mut command = command_at(TOLLGATE, OPENED_MS);
+        let mut command = program_at(tollgate_binary(), OPENED_MS);
         command
             .current_dir(&dir)
             .env("XDG_STATE_HOME", dir.path().join("home"))
@@ -24,7 +23,7 @@ fn pins_marks_and_the_key_of_placeholders_open_whole() {
     let config = config(&dir.path().join("data"), "http://127.0.0.1:1/mcp");
     fs::write(dir.path().join("node.yaml"), &config).unwrap();
     let restored = run("cluster restore backup.state -c node.yaml");
-    let gate = Gate::start_by(command_at(TOLLGATE, OPENED_MS), &config);
+    let gate = Gate::start_by(program_at(tollgate_binary(), OPENED_MS), &config);
 
     for marks in [told(&ask(&gate, &["marks"])), run("marks --wrap")] {
         assert!(
@@ -42,7 +41,8 @@ fn pins_marks_and_the_key_of_placeholders_open_whole() {
         );
     }
     let mut wrap = tollgate("wrap --policy policy.yaml --");
-    let mut wrap = Piped::start(wrap.args([TOLLGATE, "demo", "server", "--stdio"])).initialized();
+    let mut wrap =
+        Piped::start(wrap.args([tollgate_binary(), "demo", "server", "--stdio"])).initialized();
     let echo = wrap
         .call("echo", &json!({ "text": "ana@example.com" }))
         .to_string();

@@ -3,7 +3,7 @@
 //! A [`Draft`] yields both the bytes that the server sends and the judgement of what the client receives. The judgement uses
 //! nothing of the masker: each planted value must have become a placeholder, and every other byte must be as it was sent.
 
-use crate::pair::chance::Chance;
+use crate::chance::Chance;
 use std::fmt::Write;
 
 #[derive(Clone, Debug, Default)]

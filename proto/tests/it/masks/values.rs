@@ -1,6 +1,6 @@
 //! Generates values that masks must find, from the descriptions of their formats.
 
-use crate::pair::chance::Chance;
+use crate::chance::Chance;
 use proto::mask::TokenFormat;
 use regex_syntax::{
     ParserBuilder,

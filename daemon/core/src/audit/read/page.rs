@@ -5,6 +5,7 @@ use super::{
     filter::Judged,
     segment::{Line, Segment},
 };
+use crate::base::clock;
 use proto::{
     admin::trail::{AuditPart, AuditStep, GetAudit, LINES_DEFAULT, LINES_MAX},
     time::rfc3339,
@@ -132,7 +133,7 @@ impl Trail {
                     let mut flow = visit(segment, &line);
                     if line.place.end - checked >= WINDOW_BYTES {
                         checked = line.place.end;
-                        if Instant::now() >= deadline {
+                        if clock::instant() >= deadline {
                             flow = ControlFlow::Break(());
                         }
                     }
@@ -273,7 +274,7 @@ impl Steps {
             read?;
             // A full page must not wait for the search for one more line.
             let is_full = self.records >= question.limit && start > range.start;
-            if is_full || Instant::now() >= deadline {
+            if is_full || clock::instant() >= deadline {
                 return Ok(Some(start));
             }
             end = start;

@@ -1,6 +1,6 @@
 //! Times as people write them.
 
-use crate::base::file;
+use crate::base::{clock, file};
 use jiff::{
     Timestamp,
     civil::{DateTime, Time},
@@ -24,7 +24,7 @@ pub fn zone() -> TimeZone {
 
 /// Milliseconds since 1970.
 pub fn parse(text: &str, zone: &TimeZone) -> Result<u64, String> {
-    let at = moment(text.trim(), Timestamp::now(), zone).ok_or(
+    let at = moment(text.trim(), clock::timestamp(), zone).ok_or(
         "write how long ago (90s, 15m, 1h, 7d, 2w), now, today, yesterday, a time of today (09:30), a date (2031-03-01), \
          both (\"2031-03-01 09:30\"), or RFC 3339 (2031-03-01T09:30:00Z)",
     )?;

@@ -35,7 +35,10 @@ pub use shared_sign_in::SharedSignIn;
 pub use store::{SHARED, open_stored};
 
 use crate::{
-    base::view::{ActiveView, Hidden, HttpTarget, Issuer, OAuthMode, ServerAuth},
+    base::{
+        clock,
+        view::{ActiveView, Hidden, HttpTarget, Issuer, OAuthMode, ServerAuth},
+    },
     lock,
     net::fetch::in_background,
     state::peers::Peers,
@@ -129,7 +132,7 @@ struct State {
 }
 
 fn is_recent(at: Option<Instant>, span: Duration) -> bool {
-    at.is_some_and(|at| at.elapsed() < span)
+    at.is_some_and(|at| clock::since(at) < span)
 }
 
 pub struct Credentials {
@@ -160,7 +163,7 @@ impl Credentials {
         Arc::new(Self {
             store,
             entries: DashMap::new(),
-            swept: Instant::now().into(),
+            swept: clock::instant().into(),
             listener: OnceLock::new(),
         })
     }
@@ -206,8 +209,8 @@ impl Credentials {
 
     fn sweep(&self) {
         let (mut swept, is_full) = (lock(&self.swept), self.entries.len() >= ENTRIES_MAX);
-        if is_full || swept.elapsed() > ENTRY_IDLE {
-            *swept = Instant::now();
+        if is_full || clock::since(*swept) > ENTRY_IDLE {
+            *swept = clock::instant();
             let idle = if is_full { Duration::ZERO } else { ENTRY_IDLE };
             self.entries.retain(|_, entry| {
                 Arc::strong_count(entry) > 1 || is_recent(lock(&entry.state).used, idle)
@@ -245,7 +248,7 @@ impl Credentials {
         {
             let entry = self.entry(target);
             let mut state = lock(&entry.state);
-            (state.subject, state.used) = (Some(subject.clone()), Some(Instant::now()));
+            (state.subject, state.used) = (Some(subject.clone()), Some(clock::instant()));
         }
     }
 
@@ -305,7 +308,7 @@ impl Credentials {
         refused: Option<&Hidden>,
     ) -> Result<Arc<Presented>, Problem> {
         let fetched = self.obtain(target, entry, refused).await.map(Arc::new);
-        let (mut state, now) = (lock(&entry.state), Instant::now());
+        let (mut state, now) = (lock(&entry.state), clock::instant());
         state.used = Some(now);
         match &fetched {
             Ok(presented) => {
@@ -439,11 +442,11 @@ impl Entry {
     /// What holds without asking anybody. During an outage, calls do not wait behind another that `is_asking`.
     fn known(&self, is_asking: bool, now_ms: u64) -> Option<Result<Arc<Presented>, Problem>> {
         let (mut state, auth) = (lock(&self.state), self.auth.as_ref()?);
-        state.used = Some(Instant::now());
+        state.used = Some(clock::instant());
         let failure = state
             .failure
             .as_ref()
-            .filter(|(_, at)| at.elapsed() < PAUSE);
+            .filter(|(_, at)| clock::since(*at) < PAUSE);
         let Some((known, fetched)) = &state.current else {
             return failure.map(|(problem, _)| Err(problem.clone()));
         };
@@ -455,7 +458,7 @@ impl Entry {
         };
         let tokens = known.tokens.as_ref();
         let is_fresh =
-            fetched.elapsed() < life && !tokens.is_some_and(|tokens| tokens.is_due(now_ms));
+            clock::since(*fetched) < life && !tokens.is_some_and(|tokens| tokens.is_due(now_ms));
         let is_out = failure.is_some() || is_asking && state.failure.is_some();
         let may_serve = is_out && !tokens.is_some_and(|tokens| tokens.has_expired(now_ms));
         (is_fresh || may_serve).then(|| Ok(known.clone()))

@@ -7,12 +7,15 @@ use super::{
     record::Record,
 };
 use crate::{
-    base::view::{HttpTarget, OAuth, OAuthMode},
+    base::{
+        clock,
+        view::{HttpTarget, OAuth, OAuthMode},
+    },
     lock,
     net::fetch::Fetcher,
 };
 use http::StatusCode;
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 /// A server's 401 or 403.
 pub struct Rejection {
@@ -97,7 +100,7 @@ impl Credentials {
         is_repeat: bool,
     ) -> Result<Option<Arc<Presented>>, Problem> {
         if is_repeat {
-            lock(&entry.state).futile = Some(Instant::now());
+            lock(&entry.state).futile = Some(clock::instant());
         }
         let is_futile = is_recent(lock(&entry.state).futile, PAUSE);
         let next = match entry.known(false, self.store.now_ms()) {
@@ -154,7 +157,7 @@ impl Credentials {
             let wider = self.obtain(target, entry, used.token()).await.map(Arc::new);
             let mut state = lock(&entry.state);
             match &wider {
-                Ok(wider) => state.current = Some((wider.clone(), Instant::now())),
+                Ok(wider) => state.current = Some((wider.clone(), clock::instant())),
                 Err(_) => state.wanted = before,
             }
             return wider.map(Some);

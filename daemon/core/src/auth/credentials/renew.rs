@@ -16,16 +16,14 @@ use super::{
 use crate::{
     auth::oauth::Parameters,
     base::{
+        clock,
         permit::Permits,
         tasks::spawn_local,
         view::{Hidden, OAuth},
     },
     net::fetch::Fetcher,
 };
-use std::{
-    sync::LazyLock,
-    time::{Duration, Instant},
-};
+use std::{sync::LazyLock, time::Duration};
 use tokio::time::{sleep, timeout};
 
 const LOG: &str = "daemon::credentials::renew";
@@ -55,7 +53,7 @@ static RUNNING: LazyLock<Permits> = LazyLock::new(Permits::default);
 
 /// Blocks until the renewals of this process have stored their tokens, for a minute at most.
 pub fn wait_for_renewals() {
-    let began = Instant::now();
+    let began = clock::instant();
     if RUNNING.in_use() > 0 {
         tracing::info!(
             target: LOG,
@@ -63,7 +61,7 @@ pub fn wait_for_renewals() {
         );
     }
     while RUNNING.in_use() > 0 {
-        if began.elapsed() > RENEWAL_WAIT {
+        if clock::since(began) > RENEWAL_WAIT {
             return tracing::warn!(
                 target: LOG,
                 "a renewed token was not stored: its server may have to be connected again"
@@ -80,7 +78,7 @@ pub(super) async fn current(
     oauth: &OAuth,
     refused: Option<&Hidden>,
 ) -> Result<(Record, Option<Problem>), Problem> {
-    let began = Instant::now();
+    let began = clock::instant();
     let mut claims = ClaimWatch::new(match place.store {
         Store::Vault(..) => CLUSTER_CLAIM,
         Store::Directory(_) => FILE_CLAIM,
@@ -117,7 +115,7 @@ pub(super) async fn current(
             return ended(record, why);
         }
         let is_usable = is_accepted && connection.refusal.is_none();
-        let is_claimed = claims.holds(connection.claimed_ms, now_ms, began.elapsed());
+        let is_claimed = claims.holds(connection.claimed_ms, now_ms, clock::since(began));
         if is_usable && (is_claimed || !connection.tokens.is_due(now_ms)) {
             return Ok((record, None));
         }
@@ -150,12 +148,12 @@ pub(super) async fn current(
                 Err(problem) => return Err(problem),
             }
         }
-        if began.elapsed() > RENEWAL_WAIT {
+        if clock::since(began) > RENEWAL_WAIT {
             return Err("another process has not finished renewing its token"
                 .to_owned()
                 .into());
         }
-        sleep((began.elapsed() / 10).clamp(CLAIM_POLL, STORE_PAUSE)).await;
+        sleep((clock::since(began) / 10).clamp(CLAIM_POLL, STORE_PAUSE)).await;
     }
 }
 
@@ -314,10 +312,10 @@ impl Renewal<'_> {
 
     /// Changes the record, however long its store is away.
     async fn store(&self, change: impl Fn(&mut Record)) -> Result<Record, Problem> {
-        let began = Instant::now();
+        let began = clock::instant();
         loop {
             match self.place.update(&change).await {
-                Err(_) if began.elapsed() < STORE_WAIT => sleep(STORE_PAUSE).await,
+                Err(_) if clock::since(began) < STORE_WAIT => sleep(STORE_PAUSE).await,
                 stored => return stored,
             }
         }

@@ -8,7 +8,10 @@ use super::{
 };
 use crate::{
     auth::oauth::Parameters,
-    base::view::{HttpTarget, OAuth},
+    base::{
+        clock,
+        view::{HttpTarget, OAuth},
+    },
     net::fetch::Fetcher,
 };
 use futures_util::future::join_all;
@@ -128,7 +131,7 @@ impl Credentials {
             let mut done = Disconnection::default();
             let mut is_silent = false;
             for batch in deleted.chunks(BATCH_MAX) {
-                let began = std::time::Instant::now();
+                let began = clock::instant();
                 let holders = batch.iter().filter(|stored| split_key(stored).1 != CLIENT);
                 let left = join_all(holders.map(async |stored| {
                     match this
@@ -142,7 +145,7 @@ impl Credentials {
                 .await;
                 done.count += left.len() as u64;
                 done.unrevoked += left.iter().filter(|stays| **stays).count() as u64;
-                is_silent |= began.elapsed() >= SILENCE && !left.contains(&false);
+                is_silent |= clock::since(began) >= SILENCE && !left.contains(&false);
             }
             outcome.map(|()| done)
         })

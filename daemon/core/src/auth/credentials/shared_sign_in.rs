@@ -9,7 +9,7 @@ use super::{
     user::{Browser, UserSignIn},
 };
 use crate::{
-    base::{logs::tell_user, tasks::spawn_local, view::HttpTarget},
+    base::{clock, logs::tell_user, tasks::spawn_local, view::HttpTarget},
     lock,
 };
 use std::{
@@ -89,8 +89,8 @@ impl SharedSignIn {
         target: &HttpTarget,
     ) -> Result<StartedSignIn, Problem> {
         let wait_until = match self.browser.stays_closed {
-            true => Instant::now(),
-            false => Instant::now() + BROWSER_WAIT,
+            true => clock::tokio_instant(),
+            false => clock::tokio_instant() + BROWSER_WAIT,
         };
         let sign_in = UserSignIn::begin(credentials, target, self.browser).await?;
         let link = sign_in.link.clone();

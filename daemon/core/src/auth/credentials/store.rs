@@ -8,12 +8,13 @@ use super::{
 };
 use crate::{
     base::{
-        file,
+        clock, file,
         hash::{fingerprint, sha256},
         view::{ActiveView, Hidden, HttpTarget, NO_VAULT_KEY},
     },
     state::peers::Peers,
 };
+use platform::atomic_file;
 use proto::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
 use serde_json::Value;
 use std::{
@@ -22,7 +23,7 @@ use std::{
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::time::sleep;
 
@@ -282,11 +283,13 @@ pub(super) fn directory_of(path: &Path) -> io::Result<File> {
 }
 
 async fn write_file(path: &Path, version: u64, json: Option<Value>) -> io::Result<Option<u64>> {
-    let (directory, began) = (directory_of(path)?, Instant::now());
+    let (directory, began) = (directory_of(path)?, clock::instant());
     loop {
         match directory.try_lock() {
             Ok(()) => break,
-            Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_WAIT => sleep(LOCK_POLL).await,
+            Err(TryLockError::WouldBlock) if clock::since(began) < LOCK_WAIT => {
+                sleep(LOCK_POLL).await
+            }
             Err(TryLockError::WouldBlock) => {
                 return Err(io::Error::other("another process keeps it locked"));
             }
@@ -300,14 +303,8 @@ async fn write_file(path: &Path, version: u64, json: Option<Value>) -> io::Resul
         return fs::remove_file(path).map(|()| Some(0));
     };
     json["version"] = VERSION.into();
-    let (bytes, beside) = (json.to_string(), path.with_extension("new"));
-    // A file that is left over must not decide who can read the new one.
-    let _ = fs::remove_file(&beside);
-    let mut file = (File::options().write(true).create_new(true).mode(0o600)).open(&beside)?;
-    file.write_all(bytes.as_bytes())?;
+    let bytes = json.to_string();
     // The old refresh token is spent, so the new one must outlast a power cut.
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
-    directory.sync_all()?;
+    atomic_file::write(path, bytes.as_bytes())?;
     Ok(Some(version_of(bytes.as_bytes())))
 }

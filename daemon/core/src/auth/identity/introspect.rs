@@ -4,6 +4,7 @@ use super::{TokenError, provider::Provider};
 use crate::{
     auth::oauth::Parameters,
     base::{
+        clock,
         hash::hash_token,
         permit::Permits,
         tasks::spawn,
@@ -63,7 +64,7 @@ impl Questions {
     ) -> Answer {
         let hash = hash_token(token.as_bytes());
         if let Some((at, refusal)) = lock(&self.refused).get(&hash)
-            && at.elapsed() < REMEMBERED
+            && clock::since(*at) < REMEMBERED
         {
             return Err(refusal.clone().into());
         }
@@ -112,7 +113,7 @@ impl Questions {
                 if refused.len() >= REFUSED_MAX {
                     refused.clear();
                 }
-                refused.insert(hash, (Instant::now(), refusal.clone()));
+                refused.insert(hash, (clock::instant(), refusal.clone()));
             }
             let is_active = answer.is_ok();
             if is_active {

@@ -232,13 +232,13 @@ impl Provider {
     }
 
     pub(super) fn renew_if_due(self: &Arc<Self>) {
-        let now = Instant::now();
+        let now = clock::instant();
         self.begin_fetch(|state| state.due.is_none_or(|due| due <= now));
     }
 
     /// Joins the fetch that runs, or begins one unless it is too soon. Returns whether one succeeded in time.
     async fn fetch_now(self: &Arc<Self>) -> bool {
-        let (now, mut states) = (Instant::now(), self.state.subscribe());
+        let (now, mut states) = (clock::instant(), self.state.subscribe());
         let is_fetching = self.begin_fetch(|state| {
             let may = state.quiet_until.is_none_or(|until| until <= now);
             if may {
@@ -291,7 +291,7 @@ impl Provider {
             }
             state.published = Some(Arc::new(published));
             (state.is_fetching, state.failures) = (false, 0);
-            state.due = Some(Instant::now() + lasts);
+            state.due = Some(clock::instant() + lasts);
         });
         if let Some(path) = self.file.clone() {
             tokio::task::spawn_blocking(move || {
@@ -314,7 +314,7 @@ impl Provider {
                 Some(_) => QUIET,
                 None => QUIET.min(Duration::from_secs(1 << state.failures.min(5))),
             };
-            let now = Instant::now();
+            let now = clock::instant();
             (state.due, state.quiet_until) = (Some(now + pause), Some(now + QUIET));
             (state.is_fetching, state.problem) = (false, Some(problem));
             state.failures = state.failures.saturating_add(1);

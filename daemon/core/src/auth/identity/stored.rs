@@ -6,6 +6,7 @@ use crate::base::{
     hash::fingerprint,
     view::{Issuer, KeySource},
 };
+use platform::atomic_file;
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
@@ -80,9 +81,6 @@ impl Stored {
         if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
             fs::create_dir(directory)?;
         }
-        let unfinished = path.with_extension("new");
-        fs::write(&unfinished, serde_json::to_vec(self)?)?;
-        fs::File::open(&unfinished)?.sync_all()?;
-        fs::rename(unfinished, path)
+        atomic_file::write(path, &serde_json::to_vec(self)?)
     }
 }

@@ -1,6 +1,9 @@
 //! What an authorization server says about itself (RFC 8414), and the search for such documents.
 
-use crate::net::fetch::{self, Fetcher};
+use crate::{
+    base::clock,
+    net::fetch::{self, Fetcher},
+};
 use proto::identity::quoted;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -111,14 +114,14 @@ pub async fn search(
         if places[..at].contains(place) {
             continue;
         }
-        let began = std::time::Instant::now();
+        let began = clock::instant();
         let reply = match fetcher.get(place).await {
             Ok(reply) => reply,
             Err(why) => {
                 failure.get_or_insert(why);
                 // A host that is silent at one path is silent at the next.
                 let origin = |place: &String| url::Url::parse(place).map(|url| url.origin());
-                match began.elapsed() >= fetcher.wait
+                match clock::since(began) >= fetcher.wait
                     && places[at..]
                         .iter()
                         .all(|next| origin(next) == origin(place))

@@ -1,11 +1,11 @@
 //! `{ sealed: … }`: a secret inside a stored server's document, which the Raft log and backups must not have in clear.
 
 use super::vault;
-use crate::base::{clock, state_file, view::Hidden};
+use crate::base::{clock, view::Hidden};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use platform::atomic_file;
 use std::{
-    fs,
-    io::{self, Write as _},
+    io::{self},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -42,14 +42,7 @@ impl SecretKeys {
     /// The file appears whole and is synced, because a document that needs it is stored next.
     fn make_own(&self) -> io::Result<Hidden> {
         let key = URL_SAFE_NO_PAD.encode(clock::random::<32>());
-        let beside = self.own_path.with_extension("new");
-        let mut file = state_file::private().truncate(true).open(&beside)?;
-        writeln!(file, "{key}")?;
-        file.sync_all()?;
-        fs::rename(&beside, &self.own_path)?;
-        self.own_path
-            .parent()
-            .map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all())?;
+        atomic_file::write(&self.own_path, format!("{key}\n").as_bytes())?;
         Ok(Hidden(key))
     }
 
@@ -87,7 +80,7 @@ mod tests {
             &[Hidden("the vault key of this fixture".into())].into(),
             &stored,
         );
-        let sealed = fs::read_to_string(stored.join("sealed.txt")).unwrap();
+        let sealed = std::fs::read_to_string(stored.join("sealed.txt")).unwrap();
         assert_eq!(keys.open(sealed.trim()), Some(("a sample".into(), true)));
         assert_eq!(
             SecretKeys::new(&Arc::default(), &stored).open(sealed.trim()),

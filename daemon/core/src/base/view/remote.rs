@@ -2,7 +2,7 @@
 
 use super::{Account, Hidden, ProxyVariables, ServerAuth, Zone};
 pub use crate::base::settings::Proxy;
-use crate::lock;
+use crate::{base::clock, lock};
 use http::{HeaderName, HeaderValue, Uri};
 use proto::id::ServerName;
 use serde::{Deserialize, Serialize};
@@ -188,12 +188,12 @@ impl HttpTarget {
         if !accounts.contains_key(scope) {
             if accounts.len() >= ACCOUNTS_MANY && accounts.len().is_multiple_of(ACCOUNTS_MANY / 16)
             {
-                accounts.retain(|_, (used, _)| used.elapsed() < PRESENTED_LIFE);
+                accounts.retain(|_, (used, _)| clock::since(*used) < PRESENTED_LIFE);
             }
-            accounts.insert(scope.to_owned(), (Instant::now(), Vec::new()));
+            accounts.insert(scope.to_owned(), (clock::instant(), Vec::new()));
         }
         if let Some((used, secrets)) = accounts.get_mut(scope) {
-            *used = Instant::now();
+            *used = clock::instant();
             if !secret.is_empty() && !secrets.iter().any(|known| known.0 == secret) {
                 secrets.truncate(PRESENTED_MAX - 1);
                 secrets.insert(0, Hidden(secret.to_owned()));

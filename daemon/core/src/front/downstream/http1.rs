@@ -167,7 +167,7 @@ impl Client {
                 ),
                 false => (&mut idle_until, self.idle_timeout, End::Idle),
             };
-            let until = *until.get_or_insert_with(|| Instant::now() + patience);
+            let until = *until.get_or_insert_with(|| clock::tokio_instant() + patience);
             self.timer.poll(cx, until).map(|()| Err(end))
         })
     }
@@ -212,7 +212,7 @@ impl Client {
 
     /// Ends in order. Reads and drops up to `bytes_max` that the client still sends, until it has read the reply and closes.
     async fn close(&mut self, mut bytes_max: usize) {
-        let (until, io) = (Instant::now() + LINGER, &mut self.io);
+        let (until, io) = (clock::tokio_instant() + LINGER, &mut self.io);
         let mut closed = pin!(async {
             poll_fn(|cx| io.poll_shutdown(cx)).await?;
             while bytes_max > 0 {
@@ -316,7 +316,7 @@ impl Client {
         reply.stalled.take_if(|(before, _)| *before < written);
         let (_, until) = *reply
             .stalled
-            .get_or_insert_with(|| (written, Instant::now() + self.idle_timeout));
+            .get_or_insert_with(|| (written, clock::tokio_instant() + self.idle_timeout));
         match reply.deadline.filter(|deadline| *deadline < until) {
             Some(deadline) => self.timer.poll(cx, deadline).map(|()| End::Broken),
             None => self

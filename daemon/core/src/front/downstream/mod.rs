@@ -28,11 +28,12 @@ use crate::{
 };
 use http::ClientConnection;
 use ipnet::IpNet;
+use platform::simulated;
 use std::{
     net::{IpAddr, SocketAddr},
     rc::Rc,
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -130,6 +131,16 @@ pub fn start(
     spawn_local(crate::gateway::wake_for_cuts(worker.shared.clone()));
     spawn_local(accept_peers(worker.clone(), connections.clone()));
     for (socket, listening) in sockets {
+        if simulated::IS_POSSIBLE
+            && let Ok(address) = socket.local_addr()
+        {
+            accept_in_memory(
+                worker.clone(),
+                address,
+                listening.clone(),
+                connections.clone(),
+            );
+        }
         match TcpListener::from_std(socket) {
             Ok(listener) => {
                 spawn_local(accept(
@@ -159,7 +170,7 @@ pub async fn accept(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok(accepted) => serve(&worker, accepted, &listening, &connections),
+            Ok(accepted) => serve(&worker, with_ends(accepted), &listening, &connections),
             Err(error) => {
                 tracing::warn!(target: LOG, %error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -171,24 +182,58 @@ pub async fn accept(
     if let Err(error) = sockets::ignore_new_clients((&listener).into()) {
         tracing::warn!(target: LOG, %error, "connections that arrive at this moment may be reset");
     }
-    let began = Instant::now();
-    let patience = || HANDSHAKE.min(LAST_HANDSHAKES.saturating_sub(began.elapsed()));
+    let began = clock::instant();
+    let patience = || HANDSHAKE.min(LAST_HANDSHAKES.saturating_sub(clock::since(began)));
     while let Ok(Ok(accepted)) = tokio::time::timeout(patience(), listener.accept()).await {
         // It fails only where there is nothing to undo, or no client any more.
         let _ = sockets::hear_client((&accepted.0).into());
-        serve(&worker, accepted, &listening, &connections);
+        serve(&worker, with_ends(accepted), &listening, &connections);
     }
+}
+
+/// Serves the clients that a test connects through memory, if this thread's machine is simulated.
+fn accept_in_memory(
+    worker: Rc<Worker>,
+    address: SocketAddr,
+    listening: Listening,
+    connections: Arc<Connections>,
+) {
+    let Some(mut clients) = simulated::listen(address) else {
+        return;
+    };
+    let mut phase = worker.shared.drain.subscribe();
+    spawn_local(async move {
+        while let Some(stream) = tokio::select! {
+            biased;
+            stream = clients.recv() => stream,
+            () = Drain::reached(&mut phase, Phase::Stopping) => None,
+        } {
+            serve(
+                &worker,
+                (stream, address, address),
+                &listening,
+                &connections,
+            );
+        }
+    });
+}
+
+/// Prepares an accepted socket, and returns it with its remote and its local address.
+fn with_ends((tcp, peer): (TcpStream, SocketAddr)) -> (TcpStream, SocketAddr, SocketAddr) {
+    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+    let local = tcp.local_addr().unwrap_or(peer);
+    let _ = tcp.set_nodelay(true);
+    (tcp, peer, local)
 }
 
 /// Serves a connection in a task of its own, if there is room for it.
 fn serve(
     worker: &Rc<Worker>,
-    (mut tcp, peer): (TcpStream, SocketAddr),
+    (mut tcp, peer, local): (impl ByteStream + 'static, SocketAddr, SocketAddr),
     listening: &Listening,
     connections: &Arc<Connections>,
 ) {
     let shared = &worker.shared;
-    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     let max = shared.bounds().connections.min(connections.max);
     let permit = connections.all.try_take(max).or_else(|| {
         reject(
@@ -210,10 +255,9 @@ fn serve(
         connections: connections.clone(),
         shared: shared.clone(),
     };
-    let _ = tcp.set_nodelay(true);
     let info = ConnectionInfo {
         peer,
-        local: tcp.local_addr().unwrap_or(peer),
+        local,
         is_tls: listening.tls.is_some(),
         via: None,
     };
@@ -268,7 +312,7 @@ const UNREAD_REPLY: &str = "nobody reads the reply";
 /// The connection's ends. Behind a load balancer with the PROXY protocol, the peer is the client that it names.
 async fn identify(
     shared: &SharedState,
-    tcp: &mut TcpStream,
+    tcp: &mut impl ByteStream,
     mut info: ConnectionInfo,
     listening: &Listening,
 ) -> Result<ConnectionInfo, Failure> {
@@ -286,7 +330,7 @@ async fn identify(
 
 async fn connection(
     worker: Rc<Worker>,
-    tcp: TcpStream,
+    tcp: impl ByteStream + 'static,
     info: ConnectionInfo,
     listening: Listening,
     caller: CallerCache,
@@ -311,7 +355,7 @@ async fn connection(
 /// The stream within TLS, and whether the client has chosen HTTP/2.
 async fn handshake(
     tls: &ListenerTls,
-    tcp: TcpStream,
+    tcp: impl ByteStream + 'static,
     patience: Duration,
 ) -> Result<(Box<dyn ByteStream>, bool), Failure> {
     // Cloned, because a reload waits for the lock and a handshake may be slow.

@@ -1,7 +1,7 @@
 //! The pace of an HTTP/2 connection: its first request must come in time, an idle connection ends, a reply must be read.
 
 use super::{SLOW_HEAD, UNREAD_REPLY};
-use crate::base::timer::DeadlineTimer;
+use crate::base::{clock, timer::DeadlineTimer};
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,
@@ -38,7 +38,7 @@ impl Default for ConnectionActivity {
     fn default() -> Self {
         Self {
             open: Cell::new(0),
-            idle_since: Cell::new(Instant::now()),
+            idle_since: Cell::new(clock::tokio_instant()),
             has_served: Cell::new(false),
             unread: RefCell::default(),
             replies: Cell::new(0),
@@ -68,7 +68,7 @@ impl ReplyReader {
     /// The client has to read before more is sent.
     pub fn waits(&self) {
         let mut unread = self.activity.unread.borrow_mut();
-        unread.insert(self.number, Instant::now());
+        unread.insert(self.number, clock::tokio_instant());
     }
     pub fn reads(&self) {
         self.activity.unread.borrow_mut().remove(&self.number);
@@ -108,7 +108,7 @@ impl Drop for ActiveRequest {
         self.0.open.set(open);
         if open == 0 {
             // The alarm of a busy connection goes on: when it goes off, this is what it finds.
-            self.0.idle_since.set(Instant::now());
+            self.0.idle_since.set(clock::tokio_instant());
         }
     }
 }
@@ -146,11 +146,13 @@ impl<T> TimeoutIo<T> {
             // requests that follow as well.
             let idle = self.idle;
             loop {
-                let look = *self.look.get_or_insert_with(|| Instant::now() + idle);
+                let look = *self
+                    .look
+                    .get_or_insert_with(|| clock::tokio_instant() + idle);
                 ready!(self.reading.poll(cx, look));
                 self.look = None;
                 let unread = self.busy.unread.borrow();
-                if unread.values().any(|since| since.elapsed() >= idle) {
+                if unread.values().any(|since| clock::since(*since) >= idle) {
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, UNREAD_REPLY)));
                 }
             }

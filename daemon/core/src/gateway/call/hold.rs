@@ -195,7 +195,7 @@ impl HeldRequest {
         mut held: Option<Box<HeldCall>>,
     ) -> Step {
         let worker = self.worker.clone();
-        let until = Instant::now() + context.view.approvals.hold;
+        let until = clock::tokio_instant() + context.view.approvals.hold;
         let mut cleared: Option<(Box<HeldCall>, Option<SpentApprovals>)> = None;
         for _ in 0..JUDGEMENTS_MAX {
             if let Some(call) = held.take() {

@@ -2,7 +2,7 @@
 
 use super::one_stream::{self, ReplyPart, ReplyReader, in_session};
 use crate::{
-    base::{tasks::spawn_local, view::Credential},
+    base::{clock, tasks::spawn_local, view::Credential},
     gateway::{
         call::Request,
         caller::identify,
@@ -23,7 +23,7 @@ use http::Method;
 use proto::{grant::TokenHash, http1::FieldName, id::RequestId, mcp};
 use serde_json::{Value, json};
 use std::{rc::Rc, sync::Arc, time::Duration};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
 /// The dashboard waits a minute for a page.
 const RESPONSE_WAIT: Duration = Duration::from_secs(50);
@@ -58,7 +58,7 @@ async fn call_in_own_session(
         credentials: shared.credentials.clone(),
     };
     let worker = Rc::new(Worker { upstreams, shared });
-    let deadline = Instant::now() + RESPONSE_WAIT;
+    let deadline = clock::tokio_instant() + RESPONSE_WAIT;
     let mut session = None;
     let exchange = async {
         let greeting = json!({ "protocolVersion": mcp::LEGACY[0], "capabilities": {}, "clientInfo": mcp::own_info() });

@@ -6,6 +6,7 @@
 //! the session's own stream open. Their requests pass all stages, in the caller's name.
 
 use crate::{
+    base::clock,
     gateway::{
         call::Request,
         merge,
@@ -153,8 +154,8 @@ impl<'a> ReplyReader<'a> {
     /// Requests the events after `last_id`. A server may be polled in this way for as long as a call may last.
     async fn resume(&mut self, last_id: String) -> Result<(), String> {
         let failed = |why: &str| format!("The server's stream ended before its response: {why}");
-        let resumed_at = *self.resumed_at.get_or_insert_with(Instant::now);
-        if resumed_at.elapsed() > self.context.view.bounds.call_life {
+        let resumed_at = *self.resumed_at.get_or_insert_with(clock::instant);
+        if clock::since(resumed_at) > self.context.view.bounds.call_life {
             return Err(failed("it was polled for too long (bounds.call_life)"));
         }
         let retry = self.messages.resumption.retry.unwrap_or(RETRY_DEFAULT);

@@ -3,6 +3,7 @@
 use super::{AfterClient, Exchange, Terms};
 use crate::{
     base::{
+        clock,
         drain::{Drain, Phase},
         tasks::spawn_local,
     },
@@ -123,7 +124,7 @@ impl Exchange {
             self.recorder.take_permits(),
             self.terms.in_session.take(),
         );
-        self.keep(permits, Instant::now() + CANCEL_GRACE);
+        self.keep(permits, clock::instant() + CANCEL_GRACE);
     }
     /// The stream is over but the call is not: its client may fetch the reply from any node, or never. Limits on calls in flight
     /// count it for as long as it may last.

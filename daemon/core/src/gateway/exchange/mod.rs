@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     base::{
+        clock,
         drain::Phase,
         heap::boxed,
         permit::Permit,
@@ -249,7 +250,7 @@ impl Terms {
             true => view.bounds.session_life,
             false => binding.server.timeout,
         };
-        let now = Instant::now();
+        let now = clock::instant();
         boxed(|| Self {
             shared: shared.clone(),
             caller: caller.clone(),
@@ -355,7 +356,7 @@ impl Terms {
     }
     /// The server reports progress: it has its whole timeout again.
     pub fn renew_deadline(&mut self) {
-        let renewed = (Instant::now() + self.patience).min(self.latest);
+        let renewed = (clock::instant() + self.patience).min(self.latest);
         self.deadline = self.deadline.max(renewed);
     }
     /// What a client that leaves means for the server (docs/src/protocol.md#cancellation).
@@ -401,7 +402,7 @@ impl QuestionClock {
     pub async fn extended(self, shared: &SharedState, caller: &Caller) -> Option<Instant> {
         let claims = shared.sessions.claims(&caller.grant.id, &caller.server);
         let since = claims.since_last_question(self.session).await?;
-        let now = Instant::now();
+        let now = clock::instant();
         let deadline = (now + self.patience.checked_sub(since)?).min(self.latest);
         (deadline > now).then_some(deadline)
     }

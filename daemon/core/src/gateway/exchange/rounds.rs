@@ -22,10 +22,7 @@ use proto::{
     },
     scan::{Object, loose},
 };
-use std::{
-    rc::Rc,
-    time::{Duration, Instant},
-};
+use std::{rc::Rc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
 /// Most requests to a Modern server for one of a Legacy client.
@@ -190,7 +187,7 @@ impl Round {
         let call = Call {
             body: request.into(),
             // `relay` keeps the deadline.
-            deadline: Some(self.call.latest.max(Instant::now())),
+            deadline: Some(self.call.latest.max(clock::instant())),
             ..self.call.clone()
         };
         let reply = match &self.link {

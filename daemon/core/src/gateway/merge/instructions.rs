@@ -6,7 +6,10 @@
 
 use super::members::{ClientInfo, Members};
 use crate::{
-    base::view::{Binding, PinMode, Server},
+    base::{
+        clock,
+        view::{Binding, PinMode, Server},
+    },
     gateway::request::{account, state::SharedState},
     servers::catalog::{Instructions, LIST_WAIT, ListKey, ListKind},
 };
@@ -17,7 +20,6 @@ use proto::{
     scan::{Envelope, Object},
 };
 use serde_json::json;
-use tokio::time::Instant;
 
 const DISCOVER: &str = "server/discover";
 /// Most bytes of one server's instructions.
@@ -68,7 +70,7 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
         && !(members.client.is_modern && members.lacks_session(binding) == Some(true))
         && !(members.searches() && server.http().is_none());
     let hangs_from = shared.listings.hangs_from(server, DISCOVER);
-    let hangs = hangs_from.is_some_and(|from| from <= Instant::now());
+    let hangs = hangs_from.is_some_and(|from| from <= clock::tokio_instant());
     if !is_listed || hangs || !Members::may(binding, DISCOVER) {
         return shared.catalog.last::<Instructions>(&key)?.0.clone();
     }

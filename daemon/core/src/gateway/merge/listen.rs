@@ -11,7 +11,7 @@ use super::{
     session,
 };
 use crate::{
-    base::view::Binding,
+    base::{clock, view::Binding},
     gateway::{
         call::{Request, own_stream},
         caller::identify,
@@ -57,7 +57,7 @@ use std::{
 };
 use tokio::{
     sync::{RwLock, RwLockReadGuard, SetOnce, oneshot},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 /// The first and the longest pause before a server is asked again.
@@ -329,7 +329,7 @@ impl Subscription {
         let mut connections = sessions.connections(session);
         let mut pause = PAUSES[0];
         while let Some(mut context) = members.context_at(server) {
-            let began = Instant::now();
+            let began = clock::tokio_instant();
             context.headers.remove(FieldName::LastEventId);
             if let Some(event) = self.cursor.borrow().last(server) {
                 context.headers.insert(FieldName::LastEventId, event);
@@ -353,7 +353,7 @@ impl Subscription {
                 StatusCode::BAD_REQUEST => self.cursor.borrow_mut().set(server, None),
                 _ => {}
             }
-            if began.elapsed() > PAUSES[0] {
+            if clock::since(began) > PAUSES[0] {
                 pause = PAUSES[0];
             }
             let wait = retry.map_or(pause, |retry| retry.clamp(RETRY_MIN, PAUSES[1]));
@@ -406,7 +406,7 @@ impl Subscription {
         let reader = format!("{} listens", members.context.caller.grant.id);
         let (mut pause, mut has_gap) = (PAUSES[0], false);
         while Members::may(binding, LISTEN) {
-            let (began, params) = (Instant::now(), self.params(Some(server)));
+            let (began, params) = (clock::tokio_instant(), self.params(Some(server)));
             let turn = listings.turn(&reader).await;
             let mut messages = members.request(server, false, LISTEN, &params).await;
             drop(turn);
@@ -423,7 +423,7 @@ impl Subscription {
                 }
             }
             has_gap = true;
-            if began.elapsed() > PAUSES[1] {
+            if clock::since(began) > PAUSES[1] {
                 pause = PAUSES[0];
             }
             sleep(pause).await;
@@ -447,7 +447,7 @@ impl Subscription {
                 .shared
                 .listings
                 .asked(&members.key(binding, ListKind::Tools));
-            if asked.is_none_or(|asked| asked.elapsed() > RELIST_PAUSE) {
+            if asked.is_none_or(|asked| clock::since(asked) > RELIST_PAUSE) {
                 self.announce_if_late(members, binding).await;
             }
         } else if method == "notifications/resources/updated"
@@ -461,7 +461,7 @@ impl Subscription {
 
     /// A server that is late is missing from the client's list, whichever node has made that.
     async fn announce_if_late(&self, members: Members<'_>, binding: &Binding) {
-        let (began, mut pause) = (Instant::now(), PAUSES[0]);
+        let (began, mut pause) = (clock::tokio_instant(), PAUSES[0]);
         let (listings, key) = (
             &members.worker.shared.listings,
             members.key(binding, ListKind::Tools),
@@ -476,7 +476,7 @@ impl Subscription {
             pause = PAUSES[1].min(pause * 2);
         }
         let asked = listings.asked(&key).map_or(began, |asked| asked.min(began));
-        if was_missed || asked.elapsed() >= PAUSES[0] {
+        if was_missed || clock::since(asked) >= PAUSES[0] {
             self.all_changed().await;
         }
     }

@@ -3,6 +3,7 @@
 use super::{instructions, session};
 use crate::{
     base::{
+        clock,
         drain::{Drain, Phase},
         hash::fingerprint,
         permit::Permits,
@@ -38,7 +39,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 use std::{rc::Rc, sync::Arc};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// A list ends after so many pages in a row without a new entry: its server makes up cursors.
 const IDLE_PAGES_MAX: usize = 64;
@@ -327,7 +328,7 @@ impl<'a> Members<'a> {
         let fetch = self.in_background(async move |members| {
             if is_own && members.own(&asked).is_none() {
                 // A server that hangs at its start is never asked for the list.
-                let due = Instant::now() + members.context.view.bounds.list_wait;
+                let due = clock::tokio_instant() + members.context.view.bounds.list_wait;
                 members
                     .worker
                     .shared
@@ -389,7 +390,7 @@ impl<'a> Members<'a> {
         let listings = &self.worker.shared.listings;
         let server = &binding.server;
         let list_wait = self.context.view.bounds.list_wait;
-        let began = Instant::now();
+        let began = clock::tokio_instant();
         // A session's own process may only be busy with that session's call, which says nothing to other callers.
         let may_be_busy = is_own && self.own(binding).is_some();
         if !may_be_busy {
@@ -401,7 +402,7 @@ impl<'a> Members<'a> {
             None => Err("the grant no longer has it".into()),
         };
         let response = response.map(Option::unwrap_or_default);
-        let took = began.elapsed();
+        let took = clock::since(began);
         let read = || Object::read(response.as_deref().unwrap_or_default()).unwrap_or_default();
         let has_timed_out = took >= list_wait.min(server.timeout) && read().get("result").is_none();
         let is_unreachable = took > LIST_WAIT
@@ -409,7 +410,7 @@ impl<'a> Members<'a> {
         if !has_timed_out && !is_unreachable {
             listings.note_answer(server, method);
         } else if !may_be_busy {
-            listings.expect_answer(server, method, Instant::now());
+            listings.expect_answer(server, method, clock::tokio_instant());
         }
         response.map(|response| repair::text(&response).unwrap_or(response))
     }

@@ -95,7 +95,7 @@ impl ReadAside {
         });
         Self {
             read,
-            began: Instant::now(),
+            began: clock::instant(),
         }
     }
 
@@ -112,7 +112,7 @@ impl ReadAside {
             Err(_) => reading.refusal = Some("an internal error while it was masked".into()),
         }
         // The server's timeout does not count the gateway's own time.
-        exchange.terms.deadline += self.began.elapsed();
+        exchange.terms.deadline += clock::since(self.began);
         act_on(&mut reading, reader, exchange);
         Poll::Ready(reading)
     }

@@ -7,6 +7,7 @@ use super::inspect::{self, ReadAside};
 use crate::{
     base::{
         budget::{HeldBytes, UNCOUNTED_BYTES},
+        clock,
         drain::{Drain, Phase},
         heap::rarely,
         turns,
@@ -166,7 +167,7 @@ impl Interrupts {
             // It has changed since the request was decided about.
             views.mark_changed();
         }
-        let mut keep_alive = interval_at(Instant::now() + KEEP_ALIVE, KEEP_ALIVE);
+        let mut keep_alive = interval_at(clock::tokio_instant() + KEEP_ALIVE, KEEP_ALIVE);
         keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             out: Some(out.clone()),
@@ -470,7 +471,7 @@ impl Relay {
             Err(TrySendError::Full(bytes)) => bytes,
         };
         let deadline = Instant::from_std(terms.deadline);
-        let until = (Instant::now() + terms.patience).min(deadline);
+        let until = (clock::tokio_instant() + terms.patience).min(deadline);
         // What there is room for goes out even at the deadline.
         match timeout_at(until, self.out.send(bytes)).await {
             Ok(Ok(())) => {
@@ -504,7 +505,7 @@ fn follow_view(terms: &mut Terms) -> Result<Option<Bytes>, End> {
 /// Counts bytes in the budget; waits while others hold too much, for as long as a client may leave its stream unread.
 async fn hold(terms: &Terms, held: &mut HeldBytes, bytes: usize) -> Result<(), End> {
     let bounds = terms.shared.bounds();
-    let until = (std::time::Instant::now() + terms.patience).min(terms.deadline);
+    let until = (clock::instant() + terms.patience).min(terms.deadline);
     held.wait_for(bytes, &bounds, until)
         .await
         .map_err(|exceeded| {
@@ -518,7 +519,7 @@ async fn hold(terms: &Terms, held: &mut HeldBytes, bytes: usize) -> Result<(), E
 
 /// Whether the deadline has passed for good. Progress may have moved it, and so may a question to the user.
 async fn is_late(terms: &mut Terms) -> bool {
-    if std::time::Instant::now() < terms.deadline {
+    if clock::instant() < terms.deadline {
         return false;
     }
     let Some(clock) = terms.question_clock() else {

@@ -26,7 +26,7 @@ use proto::{
 };
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{sync::mpsc, time::sleep};
 
@@ -157,11 +157,11 @@ pub async fn answer(
     let (Some((target, account)), Some(id)) = (personal(caller), message.request_id()) else {
         return Ok(());
     };
-    let (answered, began) = (stand_in::answer(message), Instant::now());
+    let (answered, began) = (stand_in::answer(message), clock::instant());
     let mut since = since_ms(shared, target).await;
     // A client says yes as soon as it has opened the link.
     let refused = since.filter(|_| account.must_connect.load(Relaxed));
-    while answered == Some(true) && since == refused && began.elapsed() < LINK_WAIT {
+    while answered == Some(true) && since == refused && clock::since(began) < LINK_WAIT {
         sleep(POLL).await;
         since = since_ms(shared, target).await;
     }
@@ -264,10 +264,10 @@ pub fn changes(
             }
             let (refused, began) = (
                 since_ms(&shared, &target).await.filter(|_| is_refused),
-                Instant::now(),
+                clock::instant(),
             );
             loop {
-                sleep((began.elapsed() / 60).clamp(POLL, POLL_MAX)).await;
+                sleep((clock::since(began) / 60).clamp(POLL, POLL_MAX)).await;
                 let since = since_ms(&shared, &target).await;
                 if since.is_some_and(|since| since > refused.unwrap_or(0)) {
                     break;

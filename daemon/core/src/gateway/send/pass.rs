@@ -2,6 +2,7 @@
 
 use crate::{
     base::{
+        clock,
         drain::{Drain, Phase},
         permit::Permit,
     },
@@ -31,7 +32,7 @@ use proto::{
     mcp,
 };
 use std::{future::poll_fn, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// How often a request is passed on at most. The second time is for a first node whose knowledge was old.
 const HOPS_MAX: u8 = 2;
@@ -131,7 +132,7 @@ pub async fn to_node(
     let sent = send_over(
         stream,
         passed.request(context),
-        Instant::now() + bounds.call_life,
+        clock::tokio_instant() + bounds.call_life,
         &bounds,
     )
     .await;
@@ -215,7 +216,7 @@ pub async fn to_all_nodes(shared: &SharedState, context: &RequestContext, body: 
         is_endless: false,
         continues_call: true,
     };
-    let deadline = Instant::now() + ALL_NODES_WAIT;
+    let deadline = clock::tokio_instant() + ALL_NODES_WAIT;
     let send = async |node| {
         let stream = shared
             .peers

@@ -3,10 +3,7 @@
 use crate::base::tasks::spawn_local;
 use futures_util::future::LocalBoxFuture;
 use std::sync::LazyLock;
-use tokio::{
-    runtime::{Builder, LocalOptions},
-    sync::{mpsc, oneshot},
-};
+use tokio::sync::{mpsc, oneshot};
 
 type Job = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
@@ -20,19 +17,11 @@ where
     // The thread takes each job at once, and the calls in flight bound their number.
     static JOBS: LazyLock<mpsc::UnboundedSender<Job>> = LazyLock::new(|| {
         let (sender, mut jobs) = mpsc::unbounded_channel::<Job>();
-        let run = move || {
-            let runtime = Builder::new_current_thread()
-                .enable_all()
-                .build_local(LocalOptions::default());
-            runtime.map(|runtime| {
-                runtime.block_on(async {
-                    while let Some(job) = jobs.recv().await {
-                        spawn_local(job());
-                    }
-                })
-            })
-        };
-        let _ = std::thread::Builder::new().name("oauth".into()).spawn(run);
+        let _ = platform::thread::spawn("oauth", async move || {
+            while let Some(job) = jobs.recv().await {
+                spawn_local(job());
+            }
+        });
         sender
     });
     let (sender, done) = oneshot::channel();
@@ -41,6 +30,11 @@ where
             let _ = sender.send(work().await);
         })
     });
-    JOBS.send(job).ok()?;
+    // That thread belongs to the process, and would not follow the clock of one test.
+    if platform::simulated::current().is_some() {
+        spawn_local(job());
+    } else {
+        JOBS.send(job).ok()?;
+    }
     done.await.ok()
 }

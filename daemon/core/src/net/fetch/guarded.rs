@@ -5,6 +5,7 @@ use super::{Pauses, Request, in_background, retry_after};
 use crate::{
     base::{
         bounds::Bounds,
+        clock,
         view::{ClientTls, HttpTarget, Issuer, KeySource, PoolKey, Zone},
     },
     net::{
@@ -158,9 +159,9 @@ impl Fetcher {
         body: Bytes,
     ) -> Result<Response<Bytes>, String> {
         let mut url = self.check(url)?;
-        let began = std::time::Instant::now();
+        let began = clock::instant();
         for _ in 0..=REDIRECTS_MAX {
-            let wait = self.wait.saturating_sub(began.elapsed());
+            let wait = self.wait.saturating_sub(clock::since(began));
             let mut request = Request::post(&self.target(&url)?, content_type, body.clone(), wait);
             if let Some(value) = authorization {
                 request.head.headers.insert(FieldName::Authorization, value);

@@ -16,6 +16,7 @@ pub use pauses::{Pauses, retry_after};
 use crate::{
     base::{
         bounds::Bounds,
+        clock,
         view::{HttpTarget, PoolKey},
     },
     net::{
@@ -88,7 +89,7 @@ impl Request {
 
     /// Sends the request from this thread. It follows no redirect.
     pub async fn send(&mut self, client: &HttpClient, bounds: &Bounds) -> Result<Reply, HttpError> {
-        let deadline = Instant::now() + self.wait;
+        let deadline = clock::tokio_instant() + self.wait;
         if !self.outlasts_freeze {
             return self.send_until(client, deadline, bounds).await;
         }

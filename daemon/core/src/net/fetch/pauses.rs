@@ -1,8 +1,9 @@
 //! `Retry-After` (RFC 9110 §10.2.3), and the receivers that are left alone because of it.
 
+use crate::base::clock;
 use dashmap::DashMap;
 use proto::http1::{FieldName, Fields};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// Most receivers that are paused at once.
 const PAUSED_MAX: usize = 4_096;
@@ -17,7 +18,7 @@ pub fn retry_after(headers: &Fields) -> Option<Duration> {
     let now = headers
         .named("date")
         .and_then(date)
-        .unwrap_or_else(SystemTime::now);
+        .unwrap_or_else(clock::system_time);
     Some(date(text)?.duration_since(now).unwrap_or_default())
 }
 
@@ -27,15 +28,19 @@ pub struct Pauses(DashMap<String, Instant>);
 
 impl Pauses {
     pub fn begin(&self, receiver: String, pause: Duration) {
-        let now = Instant::now();
-        self.0.retain(|_, until| *until > now);
+        let now = clock::instant();
+        if self.0.len() >= PAUSED_MAX {
+            self.0.retain(|_, until| *until > now);
+        }
         if self.0.len() < PAUSED_MAX {
             self.0.insert(receiver, now + pause);
         }
     }
 
     pub fn remaining(&self, receiver: &str) -> Option<Duration> {
-        self.0.get(receiver)?.checked_duration_since(Instant::now())
+        self.0
+            .get(receiver)?
+            .checked_duration_since(clock::instant())
     }
 }
 

@@ -4,11 +4,13 @@ use super::{HttpError, HttpErrorKind, proxy};
 use crate::{
     base::{
         bounds::Bounds,
+        clock,
         view::{ClientTls, PoolKey, Zone},
     },
     net::{http_io::ByteStream, tls},
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use platform::simulated;
 use rustix::io::Errno;
 use rustls::{ClientConfig, pki_types::ServerName};
 use std::{
@@ -127,12 +129,12 @@ impl Connector {
 
     fn tls_config(&self, files: &ClientTls) -> anyhow::Result<Arc<ClientConfig>> {
         let mut configs = self.0.borrow_mut();
-        configs.retain(|_, (read, _)| read.elapsed() < FILES_LIFE);
+        configs.retain(|_, (read, _)| clock::since(*read) < FILES_LIFE);
         if let Some((_, config)) = configs.get(files) {
             return Ok(config.clone());
         }
         let config = tls::client::config(files)?;
-        configs.insert(files.clone(), (Instant::now(), config.clone()));
+        configs.insert(files.clone(), (clock::tokio_instant(), config.clone()));
         Ok(config)
     }
 }
@@ -169,7 +171,11 @@ async fn tcp(host: &str, port: u16, zone: Option<Zone>) -> Result<Stream, HttpEr
     let found = lookup_host((host, port))
         .await
         .map_err(|error| failed(&error))?;
-    let tcp = first_to_answer(admitted(found.collect(), zone)?)
+    let addresses = admitted(found.collect(), zone)?;
+    if let Some(stream) = addresses.iter().find_map(simulated::connect) {
+        return Ok(Box::new(stream));
+    }
+    let tcp = first_to_answer(addresses)
         .await
         .map_err(|error| failed(&error))?;
     let _ = tcp.set_nodelay(true);

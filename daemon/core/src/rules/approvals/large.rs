@@ -2,7 +2,7 @@
 //! state directory of `wrap`. A call that is repeated brings them back.
 
 use crate::{
-    base::{file, hash::hash_token},
+    base::{clock, file, hash::hash_token},
     lock,
 };
 use proto::{grant::TokenHash, held::arguments::SHOWN_BYTES_MAX};
@@ -35,7 +35,7 @@ impl LargeArguments {
         let kept = Kept {
             grant: grant.to_owned(),
             text,
-            until: Instant::now() + life,
+            until: clock::instant() + life,
         };
         all.insert(sha256, kept);
         while all.values().map(|kept| kept.text.len()).sum::<usize>() > BYTES_MAX {
@@ -56,7 +56,7 @@ impl LargeArguments {
     }
 
     pub(super) fn sweep(&self) {
-        lock(&self.0).retain(|_, kept| Instant::now() < kept.until);
+        lock(&self.0).retain(|_, kept| clock::instant() < kept.until);
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn save(directory: &Path, sha256: TokenHash, text: &str) -> io::Resul
     crate::base::state_file::make_private(folder)?;
     for entry in fs::read_dir(folder)?.flatten() {
         let written = entry.metadata().and_then(|found| found.modified());
-        if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > FILE_LIFE)) {
+        if written.is_ok_and(|at| at + FILE_LIFE < clock::system_time()) {
             let _ = fs::remove_file(entry.path());
         }
     }

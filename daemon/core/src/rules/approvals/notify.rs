@@ -112,7 +112,7 @@ impl Sender<'_> {
                 }
                 let pause = match known.get(&id) {
                     None => Duration::from_secs(1),
-                    Some(Delivery::Failed { pause, due }) if *due <= Instant::now() => {
+                    Some(Delivery::Failed { pause, due }) if *due <= clock::tokio_instant() => {
                         (2 * *pause).min(RETRY_PAUSE_MAX)
                     }
                     Some(_) => continue,
@@ -124,7 +124,7 @@ impl Sender<'_> {
                             let host = &self.webhook.target.host;
                             tracing::warn!(target: LOG, %id, host, why, "a webhook was not told of an approval; it is tried again while that is open");
                         }
-                        let due = Instant::now() + pause;
+                        let due = clock::tokio_instant() + pause;
                         Delivery::Failed { pause, due }
                     }
                 };

@@ -6,17 +6,20 @@ use super::{
 };
 use crate::{base::clock, lock};
 use cluster::handle::{Error, Handle};
-use proto::{approval::Approver, command::Role, grant::TokenHash, held::Inquiry, id::NodeId};
 use proto::{
-    approval::{Answer, Approval, ApprovalId, Change, Fingerprint, Page, Query, Refusal},
-    command::MemberRefusal,
-    id::RequestId,
+    approval::{Answer, Approval, ApprovalId, Approver, Change, Fingerprint, Page, Query, Refusal},
+    command::{MemberRefusal, Role},
+    grant::TokenHash,
+    held::Inquiry,
+    id::{NodeId, RequestId},
 };
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{
     io,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -285,13 +288,13 @@ impl ApprovalStore {
 
     /// Returns once an approval that was open is no longer. It does not return while the approvals cannot be read.
     pub async fn wait_for_answer(&self, id: ApprovalId) {
-        let mut after = Instant::now();
+        let mut after = clock::tokio_instant();
         loop {
             sleep(LOOK_PAUSE).await;
             let _turn = self.looking.lock().await;
             let is_recent = lock(&self.open).as_ref().is_some_and(|(at, _)| *at > after);
             if !is_recent {
-                let began = Instant::now();
+                let began = clock::tokio_instant();
                 let Ok(page) = self.read(Self::OPEN_IDS).await else {
                     continue;
                 };

@@ -68,7 +68,8 @@ impl Catalog {
             .as_ref()
             .and_then(|last| Some(last.failure.clone()?.why));
         let usual_age = failure.as_ref().map_or(FRESH, |_| FAILURE_FRESH);
-        let is_fresh = last.is_some_and(|last| last.at.elapsed() < age_max.unwrap_or(usual_age));
+        let is_fresh =
+            last.is_some_and(|last| clock::since(last.at) < age_max.unwrap_or(usual_age));
         let pending =
             (!is_fresh).then(|| self.request(&key, ask(server.clone(), context, metrics)));
         match (self.last(&key), pending, failure) {

@@ -8,7 +8,7 @@ use super::{
     names::NameOwners,
     store::{Catalog, List, ListFailure, ListKey},
 };
-use crate::base::{hash::fingerprint, view::Server};
+use crate::base::{clock, hash::fingerprint, view::Server};
 use dashmap::DashMap;
 use proto::{id::ServerName, printable};
 use std::{hash::Hash, sync::Arc, time::Duration};
@@ -128,7 +128,7 @@ impl Listings {
             match timeout_at(deadline(), pending.reply()).await {
                 Ok(Ok(listing)) => return FetchedList::current(listing),
                 Ok(Err(why)) => break Some(why),
-                Err(_) if Instant::now() < deadline() => {}
+                Err(_) if clock::tokio_instant() < deadline() => {}
                 Err(_) => break before.and_then(|before| Some(before.failure?.why)),
             }
         };
@@ -181,7 +181,7 @@ impl Listings {
                     "a list is incomplete: {}",
                     printable::line(why)
                 );
-                Instant::now()
+                clock::tokio_instant()
             });
         }
     }
@@ -189,7 +189,8 @@ impl Listings {
     pub fn sweep(&self, has_server: impl Fn(&ServerName) -> bool) {
         self.unanswered.retain(|(server, _), _| has_server(server));
         self.turns.retain(|_, turns| Arc::strong_count(turns) > 1);
-        self.warned.retain(|_, at| at.elapsed() < WARNING_PAUSE);
+        self.warned
+            .retain(|_, at| clock::since(*at) < WARNING_PAUSE);
         self.names.sweep();
     }
 }

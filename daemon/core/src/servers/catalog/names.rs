@@ -1,6 +1,7 @@
 //! Which server had a name first, where names have no prefix. The ledger has the names that were called; this node also
 //! remembers those that it has only listed.
 
+use crate::base::clock;
 use dashmap::DashMap;
 use proto::id::ServerName;
 use std::time::{Duration, Instant};
@@ -28,12 +29,12 @@ impl NameOwners {
         let owner = self.0.get(key)?;
         let is_confirmed = owner
             .confirmed
-            .is_some_and(|at| at.elapsed() < CONFIRMED_FOR);
+            .is_some_and(|at| clock::since(at) < CONFIRMED_FOR);
         Some((owner.server.clone(), is_confirmed))
     }
 
     pub fn set(&self, key: String, server: &ServerName, is_confirmed: bool) {
-        let now = Instant::now();
+        let now = clock::instant();
         let before = self
             .0
             .remove(&key)
@@ -51,6 +52,7 @@ impl NameOwners {
     }
 
     pub(super) fn sweep(&self) {
-        self.0.retain(|_, owner| owner.listed.elapsed() < NAME_LIFE);
+        self.0
+            .retain(|_, owner| clock::since(owner.listed) < NAME_LIFE);
     }
 }

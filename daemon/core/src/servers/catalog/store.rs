@@ -4,7 +4,7 @@
 //! [`List`], and the state of the request for a newer one. Slots with equal lists share one copy. Finding and filling a slot
 //! take the same time however many readers a server has.
 
-use crate::base::{tasks::spawn_local, view::Server};
+use crate::base::{clock, tasks::spawn_local, view::Server};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use proto::id::ServerName;
@@ -135,7 +135,7 @@ impl Catalog {
             return pending;
         }
         let (sender, outcome) = watch::channel(None);
-        let began = Instant::now();
+        let began = clock::tokio_instant();
         slot.used = began;
         slot.request = Some(outcome.clone());
         slot.is_of_session = key.is_of_session;
@@ -184,7 +184,7 @@ impl Catalog {
         for reader in readers {
             let slot = self.slot(&mut lists.declared, reader);
             slot.list = Some(list.clone());
-            slot.used = Instant::now();
+            slot.used = clock::tokio_instant();
         }
         drop(lists);
         self.trim_if_full();
@@ -218,7 +218,7 @@ impl Catalog {
             self.bytes.fetch_add(SLOT_BYTES + reader.len(), Relaxed);
             Slot {
                 list: None,
-                used: Instant::now(),
+                used: clock::tokio_instant(),
                 last: None,
                 request: None,
                 is_of_session: false,
@@ -233,7 +233,7 @@ impl Catalog {
         has_reader: impl Fn(&str, &ServerName) -> bool,
     ) {
         let is_needed =
-            |slot: &Slot| !slot.is_of_session || slot.used.elapsed() < SESSION_LIST_LIFE;
+            |slot: &Slot| !slot.is_of_session || clock::since(slot.used) < SESSION_LIST_LIFE;
         self.servers.retain(|server, lists| {
             lists
                 .declared
@@ -313,8 +313,8 @@ impl Slot {
         self.list = outcome.clone().ok().or(self.list.take());
         self.request = None;
         self.last = Some(FinishedRequest {
-            at: Instant::now(),
-            took: self.used.elapsed(),
+            at: clock::tokio_instant(),
+            took: clock::since(self.used),
             failure: outcome.clone().err(),
         });
     }

@@ -103,7 +103,7 @@ impl Sessions {
 
     fn usable(&self, slot: &Arc<Slot>, access: &Access<'_>) -> Option<Whereabouts> {
         let mut state = slot.state();
-        state.used = std::time::Instant::now();
+        state.used = clock::instant();
         if matches!(state.presence, Presence::LeftAt(_)) {
             state.presence = Presence::Unknown;
         }

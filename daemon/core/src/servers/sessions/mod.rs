@@ -23,6 +23,7 @@ use crate::{
     base::{
         bounds::{Bound, Bounds},
         budget::ByteShare,
+        clock,
         hash::sha256,
         view::{Server, State, Transport, View},
     },
@@ -350,7 +351,7 @@ impl Sessions {
 
     /// Closes what is idle, has ended, or belongs to a server or grant that has changed; forgets what is no longer used.
     pub fn sweep(&self, view: &View, has_access: impl Fn(&GrantId, &ServerName) -> bool) {
-        let now = Instant::now();
+        let now = clock::instant();
         let mut dormant = HashMap::<u64, Vec<(Instant, u64)>, RandomState>::default();
         self.slots.retain(|id, slot| {
             let mut state = slot.state();
@@ -427,7 +428,7 @@ impl Sessions {
                 grant: slot.grant.as_ref().map(ToString::to_string),
                 session: slot.name.to_string(),
                 in_flight: slot.in_flight(),
-                idle_s: state.used.elapsed().as_secs(),
+                idle_s: clock::since(state.used).as_secs(),
             })
         });
         let mut rows: Vec<_> = rows.collect();
@@ -475,7 +476,7 @@ mod tests {
             };
             sessions.slots.insert(id, slot.into());
         };
-        let (many, now) = (2 * DORMANT_GRANT_MAX as u64, Instant::now());
+        let (many, now) = (2 * DORMANT_GRANT_MAX as u64, clock::instant());
         let before = |id: u64| now - Duration::from_millis(5_000 - id);
         add(0, 0, before(0));
         (1..=many).for_each(|id| add(1, id, before(id)));

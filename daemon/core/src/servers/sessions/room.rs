@@ -152,7 +152,7 @@ impl Access<'_> {
             .began_ns
             .map_or(0, |began_ns| clock::boot_ns().saturating_sub(began_ns));
         let waited = Duration::from_nanos(waited_ns);
-        Instant::now() + self.bounds.session_wait.saturating_sub(waited)
+        clock::instant() + self.bounds.session_wait.saturating_sub(waited)
     }
 }
 
@@ -245,7 +245,7 @@ impl Sessions {
                 done @ (Ok(_) | Err(Unavailable::Server(_) | Unavailable::Rate(_))) => return done,
                 Err(full) => full,
             };
-            let is_late = Instant::now() >= deadline;
+            let is_late = clock::instant() >= deadline;
             let may_go = |slot: &Slot, state: &SlotState, held: &HeldConnection| {
                 let is_own = (&slot.grant, &slot.server) == (&account.0, &account.1);
                 let frees_room = match full {
@@ -383,7 +383,7 @@ fn is_spare(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {
 /// Whether its next request is likely on the way. A grant's shared connection that has only listed awaits none.
 fn is_between_requests(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {
     let has_only_listed = slot.is_shared && slot.grant.is_some() && state.usage() != Usage::Used;
-    !has_only_listed && state.used.elapsed() < IDLE_MIN && !held.link.has_ended()
+    !has_only_listed && clock::since(state.used) < IDLE_MIN && !held.link.has_ended()
 }
 
 fn is_resting_spare(slot: &Slot, state: &SlotState, held: &HeldConnection) -> bool {

@@ -3,6 +3,7 @@
 use super::id::{Located, Location, SessionName, Usage};
 use crate::{
     base::{
+        clock,
         permit::{Permit, Permits},
         tasks::spawn,
         view::Server,
@@ -124,12 +125,12 @@ impl SlotState {
     /// With the location that the client's id names.
     pub(super) fn new(location: Option<Location>) -> Self {
         Self {
-            confirm_at: location.as_ref().map(|_| Instant::now() + CONFIRM_EVERY),
+            confirm_at: location.as_ref().map(|_| clock::instant() + CONFIRM_EVERY),
             located: location.map(|location| Located::new(location, Usage::Used)),
             is_lost: false,
             held: None,
             recorded: None,
-            used: Instant::now(),
+            used: clock::instant(),
             presence: Presence::Unknown,
             for_stream: Vec::new(),
             log_level: None,
@@ -166,7 +167,7 @@ impl SlotState {
             self.set(located);
         }
         self.recorded = Some(recorded);
-        self.confirm_at = Some(Instant::now() + CONFIRM_EVERY);
+        self.confirm_at = Some(clock::instant() + CONFIRM_EVERY);
     }
 }
 
@@ -199,7 +200,7 @@ impl Slot {
     /// Since when its client is gone, as far as that can be told.
     pub(super) fn left_at(&self, state: &mut SlotState) -> Option<Instant> {
         if state.presence == Presence::Listens && self.in_flight() == 0 {
-            state.presence = Presence::LeftAt(Instant::now());
+            state.presence = Presence::LeftAt(clock::instant());
         }
         match state.presence {
             Presence::LeftAt(at) if !self.is_shared => Some(at),
@@ -227,7 +228,7 @@ impl Slot {
         let recorded = peers.locate(locate).await;
         let is_first = recorded.is_none() || recorded == Some(new) || recorded == expected;
         let mut state = self.state();
-        state.confirm_at = Some(Instant::now() + CONFIRM_EVERY);
+        state.confirm_at = Some(clock::instant() + CONFIRM_EVERY);
         if let Some(recorded) = recorded {
             state.adopt(recorded);
         }

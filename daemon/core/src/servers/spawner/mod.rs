@@ -74,7 +74,7 @@ pub struct StartRequest {
 
 /// The connection to the process that starts commands. The default has none: there every start fails.
 #[derive(Clone, Debug, Default)]
-pub struct Spawner(Option<Arc<StdUnixStream>>);
+pub struct Spawner(Option<(Arc<StdUnixStream>, u32)>);
 
 impl Spawner {
     /// Starts the spawner, which has all privileges of this process. `program` is the `tollgate` binary.
@@ -83,14 +83,19 @@ impl Spawner {
     /// The process cannot be started.
     pub fn start(program: &Path) -> io::Result<Self> {
         let (ours, theirs) = StdUnixStream::pair()?;
-        Command::new(program)
+        let process = Command::new(program)
             .arg0(PROGRAM_NAME)
             .arg("spawner")
             .env_clear()
             .stdin(OwnedFd::from(theirs))
             .stdout(Stdio::null())
             .spawn()?;
-        Ok(Self(Some(Arc::new(ours))))
+        Ok(Self(Some((Arc::new(ours), process.id()))))
+    }
+
+    /// Returns the id of the process, which is the parent of all commands.
+    pub fn pid(&self) -> Option<u32> {
+        self.0.as_ref().map(|(_, pid)| *pid)
     }
 
     /// Starts a command with these files as standard input, output and error.
@@ -102,7 +107,7 @@ impl Spawner {
         request: &StartRequest,
         pipes: [OwnedFd; 3],
     ) -> io::Result<ProcessGroup> {
-        let spawner = self.0.as_ref().ok_or_else(spawner_gone)?;
+        let (spawner, _) = self.0.as_ref().ok_or_else(spawner_gone)?;
         let body = serde_json::to_vec(request)?;
         if body.len() > REQUEST_BYTES_MAX {
             let reason = "its arguments and environment have more than 2 MiB";

@@ -14,6 +14,7 @@ use crate::{
     base::{
         bounds::Bounds,
         budget::UNCOUNTED_BYTES,
+        clock,
         heap::{apart, rarely},
         view::HttpTarget,
     },
@@ -154,7 +155,7 @@ impl<'a> Sending<'a> {
             target,
             request,
             deadline: deadline.map_or_else(
-                || Instant::now() + bounds.upstream_timeout,
+                || clock::tokio_instant() + bounds.upstream_timeout,
                 Instant::from_std,
             ),
             bounds,

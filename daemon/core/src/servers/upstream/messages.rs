@@ -3,7 +3,7 @@
 
 use super::{Call, Error, ErrorKind, ExpectedReply, Reply, decode::Decoder};
 use crate::{
-    base::{bounds::Bounds, budget::HeldBytes},
+    base::{bounds::Bounds, budget::HeldBytes, clock},
     net::http_io::READ_BYTES_MAX,
 };
 use bytes::Bytes;
@@ -20,11 +20,7 @@ use proto::{
         sse::{Event, EventSplitter},
     },
 };
-use std::{
-    collections::VecDeque,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 pub use proto::scan::sse::event;
 
@@ -52,7 +48,7 @@ pub fn call(message: &Envelope<'_>, negotiated: Option<&str>, timeout: Duration)
             headers.insert(FieldName::McpName, &mcp::encode_header(&name));
         }
     }
-    let latest = Instant::now() + timeout;
+    let latest = clock::instant() + timeout;
     Call {
         body: Bytes::copy_from_slice(message.raw),
         expects: message.request_id().map(|id| ExpectedReply {
@@ -263,7 +259,7 @@ impl Messages {
             // One piece may have been decoded to far more than can be left uncounted during a wait.
             Some(_) => held.set(bytes, bounds),
             None => {
-                held.wait_for(bytes, bounds, Instant::now() + bounds.body_timeout)
+                held.wait_for(bytes, bounds, clock::instant() + bounds.body_timeout)
                     .await
             }
         };

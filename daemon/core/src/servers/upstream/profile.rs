@@ -4,7 +4,10 @@ use super::{
     Connection, Context,
     client::{Client, Greeted},
 };
-use crate::{base::view::Server, lock};
+use crate::{
+    base::{clock, view::Server},
+    lock,
+};
 use http::StatusCode;
 use proto::mcp::{Capabilities, Description, Era};
 use std::{
@@ -63,7 +66,7 @@ impl Profile {
     /// Lets the next Legacy client try `initialize` again after a while: the server may have declined it only for a fault.
     pub fn sweep(&self) {
         if lock(&self.declined)
-            .take_if(|at| at.elapsed() > DECLINED_LIFE)
+            .take_if(|at| clock::since(*at) > DECLINED_LIFE)
             .is_some()
         {
             self.is_modern_only.store(false, Relaxed);
@@ -100,7 +103,7 @@ impl Profile {
         if greeted.rejects_legacy || era == Era::Legacy {
             self.is_modern_only.store(greeted.rejects_legacy, Relaxed);
             let may_recover = greeted.rejects_legacy && !greeted.client.connection.is_held();
-            *lock(&self.declined) = may_recover.then(Instant::now);
+            *lock(&self.declined) = may_recover.then(clock::instant);
         }
         let mut description = greeted.description.clone();
         // All callers read the profile, and a server may write its instructions for one account.
@@ -131,7 +134,7 @@ impl Profile {
     /// Asks the server, on a connection that is closed afterwards.
     pub async fn probe(&self, server: &Server, context: &Context) {
         let mut probed = self.probed.lock().await;
-        if probed.is_some_and(|at| at.elapsed() < PROBE_PAUSE) {
+        if probed.is_some_and(|at| clock::since(at) < PROBE_PAUSE) {
             return;
         }
         match Client::open(server, None, Capabilities::default(), context).await {
@@ -143,6 +146,6 @@ impl Profile {
                 tracing::debug!(target: LOG, server = %server.name, detail = error.detail, "a server did not say what it speaks")
             }
         }
-        *probed = Some(Instant::now());
+        *probed = Some(clock::instant());
     }
 }

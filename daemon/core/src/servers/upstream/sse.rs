@@ -10,15 +10,12 @@ use super::{
     http::{self, Endpoint, SessionId, credentials, redirect},
     messages::{self, Messages},
 };
-use crate::base::{tasks::spawn_local, view::HttpTarget};
+use crate::base::{clock, tasks::spawn_local, view::HttpTarget};
 use ::http::StatusCode;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use proto::scan::Object;
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
     task::AbortHandle,
@@ -167,7 +164,7 @@ impl Writer<'_> {
                     }
                     handshake.take_if(|_| notices.is_empty());
                 }
-                () = sleep_until(handshake.unwrap_or_else(tokio::time::Instant::now)), if handshake.is_some() => handshake = None,
+                () = sleep_until(handshake.unwrap_or_else(clock::tokio_instant)), if handshake.is_some() => handshake = None,
                 line = lines.recv(), if has_room => {
                     let Some(line) = line else {
                         return Ok(());
@@ -177,7 +174,7 @@ impl Writer<'_> {
                     };
                     let (id, method) = heading(&body);
                     if method.as_deref() == Some("notifications/initialized") {
-                        handshake = Some((Instant::now() + HANDSHAKE_WAIT).into());
+                        handshake = Some((clock::instant() + HANDSHAKE_WAIT).into());
                     }
                     match id.filter(|_| method.is_some()) {
                         Some(id) => requests.push(self.request(line, body, id)),
@@ -221,7 +218,7 @@ impl Writer<'_> {
         request: Option<&RequestKey>,
     ) -> Result<(), Error> {
         let (client, bounds) = (&self.context.upstreams, &self.context.bounds);
-        let deadline = request.map(|_| Instant::now() + bounds.call_life);
+        let deadline = request.map(|_| clock::instant() + bounds.call_life);
         let why =
             match http::post(client, self.target, &self.endpoint, body, deadline, bounds).await {
                 Ok(reply) if reply.status.is_success() => return Ok(()),

@@ -2,7 +2,8 @@
 //! hold over any number of processes, whenever they are killed.
 
 use super::ReserveError;
-use crate::base::{file, sys::files};
+use crate::base::{clock, file, sys::files};
+use platform::atomic_file::AtomicFile;
 use proto::{
     limit::{Charge, CounterKey, Kind, Limit, Outcome, Settled},
     policy::{Code, Usage},
@@ -11,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     fs::{self, File, TryLockError},
-    io,
+    io::{self, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// The format of `counters.json`. Its version is in a file of its own, so that wraps of a release that knows no versions can
@@ -176,11 +177,11 @@ impl CounterFile {
             files::create_private_directory(directory)?;
             File::open(directory)
         })?;
-        let began = Instant::now();
+        let began = clock::instant();
         loop {
             match lock.try_lock() {
                 Ok(()) => break,
-                Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_WAIT => {
+                Err(TryLockError::WouldBlock) if clock::since(began) < LOCK_WAIT => {
                     std::thread::sleep(LOCK_POLL)
                 }
                 Err(TryLockError::WouldBlock) => {
@@ -220,9 +221,9 @@ impl CounterFile {
             text.resize(self.bytes, b' ');
             return files::overwrite_start(&file, &text);
         }
-        let beside = self.path.with_extension("new");
-        fs::write(&beside, text)?;
-        fs::rename(&beside, &self.path)
+        let mut new = AtomicFile::create(&self.path)?;
+        new.file.write_all(&text)?;
+        new.commit_unsynced()
     }
 }
 

@@ -5,6 +5,7 @@ mod shown;
 mod threads;
 
 use super::*;
+use crate::base::clock::{self, simulate as run};
 use cluster::memory::{InMemoryLedger, LedgerMode};
 use proto::limit::{Identity, Outcome, RefundOn, Scale, Scope, Settled, Window, ledger::Bounds};
 use std::{ops::Deref, sync::Mutex};
@@ -22,15 +23,6 @@ fn later(ms: u64) -> Now {
         unix_ms: START.unix_ms + ms,
         boot_ns: START.boot_ns + ms * 1_000_000,
     }
-}
-
-/// A runtime like the daemon's.
-fn run<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build()
-        .unwrap()
-        .block_on(future)
 }
 
 /// A limiter, the ledger behind it, and the clock of both, which runs only as far as the test sets it.
@@ -749,22 +741,22 @@ fn a_call_waits_for_the_ledger_a_bounded_time_and_leaves_nothing_behind() {
         admit(&limiter, charge(&first, 1), START).await.unwrap();
         admit(&limiter, charge(&slow, 1), START).await.unwrap();
         limiter.memory().set_mode(LedgerMode::Silent);
-        let began = Instant::now();
+        let began = clock::instant();
         // The first has enough in its bucket. The other needs the ledger, which does not respond.
         let calls = [charge(&first, 1), charge(&slow, 20)];
         let no = limiter.reserve(&calls, START).await.unwrap_err();
         assert_eq!((no.index, no.code), (1, Code::Unreachable));
-        assert!(began.elapsed() >= WAIT && began.elapsed() < 20 * WAIT);
+        assert!(clock::since(began) >= WAIT && clock::since(began) < 20 * WAIT);
         // A caller that goes away while it waits leaves no trace.
         let gone = timeout(WAIT / 10, limiter.reserve(&calls, START)).await;
         assert!(gone.is_err());
         assert_eq!(charged(&limiter, &first, START), 1);
         // Calls do not wait for a ledger that has been silent for long.
         limiter.at(later(1_000));
-        let began = Instant::now();
+        let began = clock::instant();
         let no = limiter.reserve(&calls, later(1_000)).await.unwrap_err();
         assert_eq!((no.index, no.code), (1, Code::Unreachable));
-        assert!(began.elapsed() < WAIT);
+        assert!(clock::since(began) < WAIT);
         limiter.memory().set_mode(LedgerMode::Answers);
         limiter.settled().await;
         let now = later(2_000);

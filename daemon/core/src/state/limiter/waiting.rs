@@ -5,6 +5,7 @@ use super::{
     rate::{self, Rate, WaitResult},
     state::LimiterState,
 };
+use crate::base::clock;
 use proto::{
     limit::{
         Charge, Kind,
@@ -38,7 +39,7 @@ pub(super) async fn wait_for_quota(
         Err(NotAdmitted::Denied(denial)) => return Err(denied(shared, charge, denial)),
         Err(NotAdmitted::Waits(waiting)) => waiting,
     };
-    let begun = Instant::now();
+    let begun = clock::tokio_instant();
     let result = loop {
         let until = since + shared.patience();
         let result = timeout_at(until, &mut waiting.reply).await;
@@ -47,7 +48,7 @@ pub(super) async fn wait_for_quota(
             break result;
         }
     };
-    shared.metrics.waited(begun.elapsed());
+    shared.metrics.waited(clock::since(begun));
     match result {
         Ok(Ok(Ok(ticket))) => Ok(ticket),
         Ok(Ok(Err(denial))) => Err(denied(shared, charge, denial)),
@@ -71,7 +72,7 @@ fn begin(
     charge: &Charge<'_>,
     (until, now): (Instant, Now),
 ) -> Result<Ticket, NotAdmitted> {
-    let left = until.saturating_duration_since(Instant::now());
+    let left = until.saturating_duration_since(clock::tokio_instant());
     let until_ns = now.boot_ns.saturating_add(left.as_nanos() as u64);
     let round_trip = shared.handle.round_trip();
     let mut inner = rate.lock();

@@ -24,7 +24,7 @@ use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
 use std::{
     hash::{BuildHasher, RandomState},
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::time::{sleep, timeout};
 
@@ -139,7 +139,7 @@ impl Pins {
     pub fn is_confirmed(&self, server: &ServerName) -> bool {
         lock(&self.of(server).0)
             .confirmed
-            .is_some_and(|at| at.elapsed() < CONFIRMED_FOR)
+            .is_some_and(|at| clock::since(at) < CONFIRMED_FOR)
     }
 
     /// Brings the node's copy up to date. If that fails, the copy stays as it is.
@@ -160,7 +160,7 @@ impl Pins {
             false => confirming.await,
         };
         // After a failure too, so that not every request waits for a leader that is gone.
-        let at = pins.is_read().then(Instant::now);
+        let at = pins.is_read().then(clock::instant);
         lock(&pins.0).confirmed = at;
         confirmed
     }

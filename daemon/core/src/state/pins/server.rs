@@ -100,9 +100,9 @@ impl KnownPins {
         let earlier = self
             .lists
             .remove(&key)
-            .filter(|list| !list.is_whole && list.listed.elapsed() < LIST_LIFE);
+            .filter(|list| !list.is_whole && clock::since(list.listed) < LIST_LIFE);
         let (mut digests, listed) = earlier.map_or_else(
-            || (HashMap::new(), Instant::now()),
+            || (HashMap::new(), clock::instant()),
             |list| (list.digests, list.listed),
         );
         sighting
@@ -140,15 +140,15 @@ impl KnownPins {
 
     /// Whether another report fits into this hour.
     pub(super) fn may_report(&mut self) -> bool {
-        self.reports.retain(|at| at.elapsed() < HOUR);
+        self.reports.retain(|at| clock::since(*at) < HOUR);
         let has_room = self.reports.len() < REPORTS_MAX;
-        self.reports.extend(has_room.then(Instant::now));
+        self.reports.extend(has_room.then(clock::instant));
         has_room
     }
 
     pub(super) fn sweep(&mut self) {
         self.lists
-            .retain(|_, list| list.listed.elapsed() < LIST_LIFE);
+            .retain(|_, list| clock::since(list.listed) < LIST_LIFE);
     }
 }
 
@@ -166,7 +166,7 @@ impl ServerPins {
         else {
             return PinStanding::Unknown;
         };
-        let is_recent = list.listed.elapsed() < LIST_LIFE
+        let is_recent = clock::since(list.listed) < LIST_LIFE
             && list.changes_seen == document.changes_seen
             && known.outdated < Some(list.listed);
         let is_accepted =
@@ -175,7 +175,7 @@ impl ServerPins {
             _ if !is_recent && !has_listed => PinStanding::Unknown,
             Some(digests) if digests.iter().all(is_accepted) => PinStanding::Accepted,
             // The server may have taken the change back.
-            Some(_) | None if !has_listed && list.listed.elapsed() > Duration::from_secs(1) => {
+            Some(_) | None if !has_listed && clock::since(list.listed) > Duration::from_secs(1) => {
                 PinStanding::Unknown
             }
             Some(_) => PinStanding::Changed,
@@ -186,7 +186,7 @@ impl ServerPins {
 
     /// Makes the next call of each reader list first.
     pub fn outdate_lists(&self) {
-        lock(&self.0).outdated = Some(Instant::now());
+        lock(&self.0).outdated = Some(clock::instant());
     }
 
     /// Changes whenever definitions may have left the lists or come back.

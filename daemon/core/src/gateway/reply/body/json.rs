@@ -5,6 +5,7 @@ use super::ResponseBody;
 use crate::{
     base::{
         budget::{BudgetExceeded, HeldBytes, UNCOUNTED_BYTES},
+        clock,
         drain::{Drain, Phase},
         tasks::spawn_local,
         timer::DeadlineTimer,
@@ -109,7 +110,7 @@ impl Drop for JsonBody {
             return;
         }
         // The connection may have been closed at the deadline.
-        if Instant::now() >= self.deadline {
+        if clock::instant() >= self.deadline {
             return state.time_out();
         }
         let State::Passing(mut passing) = std::mem::replace(&mut *state, State::Over) else {
@@ -329,7 +330,7 @@ impl Passing {
                 if self.decoder.is_none()
                     && terms.rules.as_ref().is_some_and(|rules| rules.screens()) =>
             {
-                let until = (Instant::now() + terms.patience).min(terms.deadline);
+                let until = (clock::instant() + terms.patience).min(terms.deadline);
                 let room = async move { held.wait_for(bytes, &bounds, until).await.map(|()| held) };
                 self.pause = Some(Pause::Room(room.boxed_local()).into());
             }

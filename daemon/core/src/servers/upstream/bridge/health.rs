@@ -2,6 +2,7 @@
 
 use super::Bridge;
 use crate::{
+    base::clock,
     lock,
     servers::upstream::{Context, Error, ErrorKind},
 };
@@ -23,7 +24,7 @@ pub(super) struct Health(Mutex<Option<Instant>>);
 
 impl Default for Health {
     fn default() -> Self {
-        Self(Some(Instant::now()).into())
+        Self(Some(clock::instant()).into())
     }
 }
 
@@ -47,10 +48,10 @@ impl Bridge {
         }
         {
             let mut tested = lock(&self.health.0);
-            if tested.is_some_and(|at| at.elapsed() < TEST_PAUSE) {
+            if tested.is_some_and(|at| clock::since(at) < TEST_PAUSE) {
                 return Ok(());
             }
-            *tested = Some(Instant::now());
+            *tested = Some(clock::instant());
         }
         if timeout(TEST_WAIT, self.client.is_broken(context)).await != Ok(true) {
             return Ok(());

@@ -16,7 +16,7 @@ use proto::{
     scan::{Object, Value},
 };
 use serde_json::json;
-use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use std::{collections::BTreeSet, sync::Arc};
 
 struct Listener {
     bridge: Arc<Bridge>,
@@ -209,7 +209,7 @@ impl Listener {
     async fn follow(&mut self, request: &[u8]) -> Result<Option<(StatusCode, Vec<u8>)>, Error> {
         let (bridge, context) = (self.bridge.clone(), self.context.clone());
         let mut call = bridge.client.call(request, &context)?;
-        call.latest = Instant::now() + context.bounds.session_life;
+        call.latest = clock::instant() + context.bounds.session_life;
         call.deadline = Some(call.latest);
         let Some(mut replies) = self
             .wait(Replies::to(call, &bridge, &context))

@@ -24,7 +24,10 @@ use super::{
     client::{Client, Greeted, may_be_mismatch},
     messages::{self, Messages},
 };
-use crate::{base::tasks::spawn_local, lock};
+use crate::{
+    base::{clock, tasks::spawn_local},
+    lock,
+};
 use bytes::Bytes;
 use proto::{
     mcp::{
@@ -45,7 +48,7 @@ use std::{
 };
 use tokio::{
     sync::{OnceCell, broadcast, mpsc, oneshot, watch},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 /// Notifications that a listener may be behind, and the most bytes of each.
@@ -264,14 +267,14 @@ async fn read_stream(
                 let budget = context.budget().filter(|_| !client.connection.is_held());
                 let (mut messages, began) = (
                     Messages::of(reply, context.bounds.reply_bytes, budget),
-                    Instant::now(),
+                    clock::tokio_instant(),
                 );
                 while let Ok(Some(message)) = messages.next().await
                     && let Some(bridge) = bridge.upgrade()
                 {
                     bridge.dispatch(context.counted(message), &context).await;
                 }
-                if began.elapsed() > STREAM_WAIT {
+                if clock::since(began) > STREAM_WAIT {
                     pause = STREAM_PAUSES[0];
                 }
             }

@@ -1,6 +1,9 @@
 //! The reply to one request of a client: JSON if the response comes first and soon, otherwise an event stream.
 
-use crate::servers::upstream::{Body, Call, Context, Error, Reply, duplex, messages::event};
+use crate::{
+    base::clock,
+    servers::upstream::{Body, Call, Context, Error, Reply, duplex, messages::event},
+};
 use bytes::Bytes;
 use http::StatusCode;
 use proto::{http1::FieldName, mcp::bridge, scan::Object};
@@ -42,7 +45,7 @@ impl Responder {
             retry_after: None,
             head: Some((head, Body::Channel(body))),
             events,
-            stream_at: Instant::now() + call.timeout.min(STREAM_AFTER),
+            stream_at: clock::tokio_instant() + call.timeout.min(STREAM_AFTER),
             share: context.share.clone(),
         };
         let ended = |_| Err(Error::broken("the call ended without a reply"));

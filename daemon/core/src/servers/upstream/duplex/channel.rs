@@ -5,16 +5,13 @@ use super::{
     message::{self, RequestKey},
 };
 use crate::{
-    base::bounds::Bounds,
+    base::{bounds::Bounds, clock},
     servers::upstream::{Body, Call, Error, ErrorKind, Reply},
 };
 use bytes::Bytes;
 use http::StatusCode;
 use proto::scan;
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
@@ -96,7 +93,7 @@ impl Channel {
     pub async fn post(&self, request: Call) -> CallResult {
         let deadline = request
             .deadline
-            .unwrap_or_else(|| Instant::now() + self.reply_timeout);
+            .unwrap_or_else(|| clock::instant() + self.reply_timeout);
         let place = match tokio::time::timeout_at(deadline.into(), self.lines.reserve()).await {
             Ok(Ok(place)) => place,
             Ok(Err(_)) => return Err(self.gone()),
@@ -173,7 +170,7 @@ impl Channel {
     /// A notification or response of the client. A cancellation names the request by the id that the server knows.
     fn notification(&self, body: &Bytes) -> Bytes {
         let cancelled = message::cancelled(body, &self.scan);
-        let until = Instant::now() + CANCEL_GRACE;
+        let until = clock::instant() + CANCEL_GRACE;
         let Some(private) = cancelled.and_then(|id| self.router.cancelled(&id, until)) else {
             return body.clone();
         };
@@ -216,7 +213,7 @@ impl Channel {
 
 async fn keep_time(router: Arc<Router>, lines: mpsc::WeakSender<Arc<Outgoing>>) {
     loop {
-        let (notices, next) = router.expire(Instant::now());
+        let (notices, next) = router.expire(clock::instant());
         for notice in notices {
             if let Some(lines) = lines.upgrade() {
                 // A full queue means a server that reads nothing, this neither.

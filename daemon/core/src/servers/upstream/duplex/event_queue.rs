@@ -7,7 +7,10 @@
 //! ```
 
 use super::{KEEP_ALIVE, STALL, STREAM_BYTES, lock, memory::SessionMemory};
-use crate::servers::upstream::{Body, Error, ErrorKind, Reply, messages::event};
+use crate::{
+    base::clock,
+    servers::upstream::{Body, Error, ErrorKind, Reply, messages::event},
+};
 use bytes::Bytes;
 use proto::http1::FieldName;
 use std::{
@@ -110,7 +113,7 @@ impl EventQueue {
 
     /// Queues a message, waiting for room for at most [`STALL`]; a client that read nothing for so long is cut.
     pub async fn send(&self, message: &Bytes) -> Result<(), Closed> {
-        let stalled = tokio::time::Instant::now() + STALL;
+        let stalled = clock::tokio_instant() + STALL;
         loop {
             match self.push(message) {
                 Push::Taken => return Ok(()),

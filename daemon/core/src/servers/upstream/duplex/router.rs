@@ -10,7 +10,10 @@ use super::{
     pending::{CallLife, CallResult, PendingCall, PendingReply, Rejected, gone, whole},
     state::State,
 };
-use crate::servers::upstream::{Error, ErrorKind, ExpectedReply, Reply};
+use crate::{
+    base::clock,
+    servers::upstream::{Error, ErrorKind, ExpectedReply, Reply},
+};
 use bytes::Bytes;
 use proto::scan;
 use std::{
@@ -239,7 +242,7 @@ impl Router {
                 match state.calls.get_mut(token) {
                     None => self.anywhere(state, kind, message),
                     Some(call) => {
-                        call.life.renew(Instant::now());
+                        call.life.renew(clock::instant());
                         let client_token = call.expects.progress_token.as_deref();
                         let client_token = client_token.unwrap_or_default();
                         let message =

@@ -1,16 +1,16 @@
 //! What a server wants that rejects the gateway's credentials, and what its operator can do.
 
 use crate::{
-    base::view::{HttpTarget, OAuthMode, Server, Transport},
+    base::{
+        clock,
+        view::{HttpTarget, OAuthMode, Server, Transport},
+    },
     lock,
     servers::upstream::{Error, ErrorKind},
 };
 use http::{StatusCode, header::AUTHORIZATION};
 use proto::http1::{FieldName, Fields};
-use std::{
-    sync::atomic::Ordering::Relaxed,
-    time::{Duration, Instant},
-};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 const LOG: &str = "daemon::upstream::http::credentials";
 
@@ -45,8 +45,8 @@ pub(super) fn note(target: &HttpTarget, request: &Fields, status: StatusCode, he
 /// Tells the operator why a server cannot be used.
 pub(super) fn warn(target: &HttpTarget, why: &str) {
     let mut warned = lock(&target.observed.warned);
-    if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-        *warned = Some(Instant::now());
+    if warned.is_none_or(|at| clock::since(at) >= WARNING_PAUSE) {
+        *warned = Some(clock::instant());
         tracing::warn!(target: LOG, server = %target.server, "{why}");
     }
 }

@@ -2,14 +2,14 @@
 
 use super::{Attempt, Sending};
 use crate::{
-    base::logs::tell_user,
+    base::{clock, logs::tell_user},
     net::http_client::{HttpError, HttpErrorKind},
 };
 use bytes::Bytes;
 use http::Method;
 use proto::http1::FieldName;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
@@ -43,8 +43,8 @@ pub(super) async fn outlast(
         error.detail,
         wait.as_secs()
     ));
-    let until = (Instant::now() + wait).min(*deadline);
-    while attempt.as_ref().is_err_and(may_pass) && Instant::now() < until {
+    let until = (clock::tokio_instant() + wait).min(*deadline);
+    while attempt.as_ref().is_err_and(may_pass) && clock::tokio_instant() < until {
         sleep(RECONNECT_PAUSE).await;
         attempt = client
             .send(&target.pool, request, body.clone(), *deadline, bounds, sent)

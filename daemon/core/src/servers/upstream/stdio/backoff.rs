@@ -66,13 +66,14 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::clock;
 
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
     fn pauses_double_from_half_a_second_to_thirty() {
         let mut backoff = Backoff::default();
-        let mut now = Instant::now();
+        let mut now = clock::instant();
         let mut pauses = Vec::new();
         for _ in 0..9 {
             assert_eq!(backoff.pause(now), None);
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn many_that_die_together_are_one_failure() {
         let mut backoff = Backoff::default();
-        let start = Instant::now();
+        let start = clock::instant();
         for n in 0..8 {
             backoff.note(Run::Failed, start, start + (100 + n) * MS);
         }
@@ -100,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_long_run_or_an_answer_forgives() {
-        let start = Instant::now();
+        let start = clock::instant();
         for (run, lived_ms, failures) in [
             (Run::Failed, 6_000, 0),
             (Run::Ended { answered: true }, 10, 0),

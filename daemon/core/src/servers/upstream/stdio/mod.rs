@@ -20,6 +20,7 @@ pub use startup_output::StartupOutput;
 use crate::{
     base::{
         bounds::{Bound, Bounds},
+        clock,
         metrics::Metrics,
         permit::{Permit, Permits},
         view::StdioTarget,
@@ -115,7 +116,7 @@ impl Pool {
         bounds: &Bounds,
     ) -> Result<Arc<Process>, Error> {
         let _turn = self.0.starts.acquire().await;
-        let slot = self.reserve(server, target, bounds, Instant::now())?;
+        let slot = self.reserve(server, target, bounds, clock::instant())?;
         // Boxed, because it is rare and would enlarge the future of every request.
         Box::pin(Process::start(&self.0.spawner, target, bounds, slot)).await
     }

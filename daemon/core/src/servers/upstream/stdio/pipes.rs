@@ -2,7 +2,7 @@
 
 use super::Counters;
 use crate::{
-    base::metrics::Metrics,
+    base::{clock, metrics::Metrics},
     servers::upstream::duplex::{Outgoing, Router, message},
 };
 use bytes::Bytes;
@@ -152,7 +152,7 @@ pub async fn read(
     let mut skip = |reason: &str, line: &[u8]| {
         source.counters.skipped.fetch_add(1, Ordering::Relaxed);
         source.metrics.stdio_skipped(&source.server, 1);
-        if let Some(unsaid) = rate.allow(SKIPPED_LOGGED_SECOND, Instant::now()) {
+        if let Some(unsaid) = rate.allow(SKIPPED_LOGGED_SECOND, clock::instant()) {
             let line = source.excerpt(line, EXCERPT_BYTES);
             tracing::warn!(
                 target: LOG,
@@ -210,7 +210,7 @@ pub async fn log(mut pipe: impl AsyncRead + Unpin, router: Arc<Router>, source: 
         if !router.answered.load(Ordering::Relaxed) {
             startup_output.push(source.pid, &line);
         }
-        last_unsaid = match rate.allow(STDERR_LOGGED_SECOND, Instant::now()) {
+        last_unsaid = match rate.allow(STDERR_LOGGED_SECOND, clock::instant()) {
             Some(unsaid) => {
                 log_line(&source, &line, unsaid);
                 None
@@ -328,7 +328,7 @@ mod tests {
     #[test]
     fn a_rate_says_how_much_it_left_unsaid() {
         let mut rate = Rate::default();
-        let now = Instant::now();
+        let now = clock::instant();
         let said: Vec<_> = (0..4).map(|_| rate.allow(2, now)).collect();
         assert_eq!(said, [Some(0), Some(0), None, None]);
         assert_eq!(rate.allow(2, now + Duration::from_secs(1)), Some(2));

@@ -6,17 +6,14 @@ use super::{
     supervise::{Phase, Supervised, supervise},
 };
 use crate::{
-    base::{bounds::Bounds, tasks::spawn, view::StdioTarget},
+    base::{bounds::Bounds, clock, tasks::spawn, view::StdioTarget},
     servers::{
         spawner::Spawner,
         upstream::{Error, duplex::Channel},
     },
 };
 use bytes::Bytes;
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Instant,
-};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::sync::watch;
 
 const LOG: &str = "daemon::upstream::stdio::process";
@@ -49,7 +46,7 @@ impl Process {
             Err(error) => {
                 permit.counters().not_started.fetch_add(1, Relaxed);
                 permit.counters().startup_output.clear();
-                permit.settle(Run::Failed, Instant::now());
+                permit.settle(Run::Failed, clock::instant());
                 return Err(error);
             }
         };
@@ -93,7 +90,7 @@ impl Process {
             reader,
             writer,
             keeper,
-            started: Instant::now(),
+            started: clock::instant(),
         }));
         Ok(process)
     }

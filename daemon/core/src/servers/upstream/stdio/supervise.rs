@@ -4,9 +4,12 @@ use super::{
     END_GRACE, ProcessPermit, Run,
     pipes::{Source, WriteError},
 };
-use crate::servers::{
-    spawner::ProcessGroup,
-    upstream::{ErrorKind, duplex::Router},
+use crate::{
+    base::clock,
+    servers::{
+        spawner::ProcessGroup,
+        upstream::{ErrorKind, duplex::Router},
+    },
 };
 use rustix::process::Signal;
 use std::{
@@ -135,7 +138,7 @@ pub async fn supervise(mut s: Supervised) {
     s.router.close(&reason);
     let status = s.group.reap().await;
     let status = status.map_or_else(|| "unknown".to_owned(), |status| status.to_string());
-    let lived = s.started.elapsed();
+    let lived = clock::since(s.started);
     let (server, pid) = (&s.source.server, s.source.pid);
     let answered = s.router.answered.load(Relaxed);
     let run = if cause.is_ours() {
@@ -150,6 +153,6 @@ pub async fn supervise(mut s: Supervised) {
             false => Run::Failed,
         }
     };
-    s.permit.settle(run, Instant::now());
+    s.permit.settle(run, clock::instant());
     s.phase.send_replace(Phase::Gone);
 }

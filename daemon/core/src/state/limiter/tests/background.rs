@@ -1,6 +1,7 @@
 //! Background work: returns, idle counters, pushes, sessions, and the end.
 
 use super::*;
+use crate::base::clock;
 use cluster::wire::Push;
 use proto::limit::{
     Scope,
@@ -197,9 +198,9 @@ fn a_goodbye_that_nobody_answers_is_bounded() {
         let node = node(&[&limit]).await;
         admit(&node, charge(&limit, 1), START).await.unwrap();
         node.memory().set_mode(LedgerMode::Silent);
-        let began = Instant::now();
+        let began = clock::instant();
         node.close_within(WAIT, START).await;
-        assert!(began.elapsed() < 20 * WAIT);
+        assert!(clock::since(began) < 20 * WAIT);
     });
 }
 

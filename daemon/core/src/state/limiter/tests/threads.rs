@@ -3,6 +3,15 @@
 use super::*;
 use std::sync::atomic::AtomicU64;
 
+/// A runtime like the daemon's.
+fn run<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap()
+        .block_on(future)
+}
+
 #[test]
 fn eight_threads_are_admitted_exactly_max_calls_in_every_window() {
     const MAX: u64 = 5_000;

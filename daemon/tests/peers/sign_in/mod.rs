@@ -1,0 +1,5 @@
+//! People who sign in at an identity provider (docs/src/identity.md).
+
+mod browsers;
+mod real;
+pub mod web;

@@ -1,0 +1,4 @@
+//! `tollgate audit` and its admin calls (docs/src/audit.md).
+
+mod gateways;
+mod whole;

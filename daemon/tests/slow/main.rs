@@ -1,0 +1,41 @@
+//! The tests that wait or compute for real seconds, such as those with elections among processes.
+
+#![allow(
+    clippy::unwrap_used,
+    reason = "a test stops where its world is not as it must be"
+)]
+
+mod admin_model;
+mod approvals_as_shown;
+mod audit;
+mod cluster;
+mod command_eras;
+mod control_cluster;
+mod credentials;
+mod damaged_log;
+mod differential;
+mod figures;
+mod files;
+mod held_calls;
+mod hostile;
+mod hostile_lists;
+mod idle;
+mod join_secrets;
+mod lease_clients;
+mod link;
+mod merged_sessions;
+mod nodes;
+mod outages;
+mod policy_form;
+mod policy_switches;
+mod remote;
+mod renewed_sessions;
+mod room;
+mod rules;
+mod shutdown;
+mod sign_in;
+mod stops;
+mod stored;
+mod strays;
+mod units;
+mod wrap;

@@ -1,0 +1,3 @@
+//! Servers as they are found in the wild and in companies' networks, on every way to them (docs/src/remote-servers.md).
+
+mod streamable;

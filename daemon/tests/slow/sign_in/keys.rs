@@ -1,0 +1,54 @@
+//! The issuer's keys: rotation, outages, and answers that are no key set.
+
+use serde_json::json;
+use support::{
+    clock,
+    issuer::{self, Fault, Issuer},
+    setups::sign_in::{config, staff},
+    unix_ms, upstream,
+};
+
+#[test]
+fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_hangs() {
+    let (server, issuer) = (upstream(), Issuer::start());
+    let text = config(&server, &issuer.auth(), &staff("open"));
+    let view = daemon::config::load_text(&text, "/".as_ref(), 1)
+        .unwrap()
+        .view;
+    let identities = daemon::identity::Identities::default();
+    let verify = async |token: &str| identities.verify(&view.auth, token, unix_ms()).await;
+    let rest = issuer.token(json!({}));
+    let rest = rest.split_once('.').unwrap().1;
+    let unknown = |n: usize| {
+        format!(
+            "{}.{rest}",
+            issuer::encoded(format!(r#"{{"alg":"ES256","kid":"{n}"}}"#))
+        )
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        identities.sweep(&view, 0);
+        while verify(&issuer.token(json!({}))).await.is_err() {
+            tokio::task::yield_now().await;
+        }
+        issuer.change(|state| (state.fault, state.asked) = (Fault::Hangs, Vec::new()));
+        let (began, tokens) = (clock::instant(), Vec::from_iter((0..10_000).map(unknown)));
+        let mut flood = std::pin::pin!(futures_util::future::join_all(
+            tokens.iter().map(|token| verify(token))
+        ));
+        assert!(futures_util::FutureExt::now_or_never(flood.as_mut()).is_none());
+        let good = futures_util::FutureExt::now_or_never(verify(&issuer.token(json!({}))));
+        assert!(
+            good.is_some_and(|good| good.is_ok()),
+            "a token of a known key waits for nothing"
+        );
+        let is_unavailable =
+            |one: &Result<_, _>| matches!(one, Err(daemon::identity::TokenError::Unavailable(_)));
+        assert!(flood.await.iter().all(is_unavailable));
+        assert!(is_unavailable(&verify(&unknown(0)).await));
+        assert!((1..=1 + clock::since(began).as_secs() as usize / 30).contains(&issuer.asked("/")));
+    });
+}

@@ -1,0 +1,133 @@
+//! The nodes of a cluster, each a process of its own.
+
+use crate::{Client, Gate, Reply, Token, ask, eventually, free_port, tollgate_binary};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use tempfile::TempDir;
+
+pub struct Node {
+    pub gate: Option<Gate>,
+    pub config: String,
+    /// The release that it runs.
+    pub program: PathBuf,
+    /// Not the gateway's own: it outlives it.
+    pub state: TempDir,
+}
+
+impl Node {
+    /// A node that is configured and not started.
+    pub fn new(name: &str, role: &str, listen: Option<u16>, peers: &[u16], files: &str) -> Self {
+        let state = TempDir::new().unwrap();
+        let dir = state.path().display();
+        let mut config = format!(
+            "{files}cluster:\n  data_dir: {dir}/data\n  name: {name}\n  role: {role}\n  freshness_max: 1s\n"
+        );
+        if let Some(port) = listen {
+            config += &format!("  listen: 127.0.0.1:{port}\n");
+        }
+        if !peers.is_empty() {
+            let peers: Vec<_> = peers.iter().map(|p| format!("127.0.0.1:{p}")).collect();
+            config += &format!(
+                "  join: {{ peers: [{}], token: {{ file: {dir}/token }} }}\n",
+                peers
+                    .iter()
+                    .map(|p| format!("\"{p}\""))
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            );
+        }
+        Self {
+            gate: None,
+            config,
+            program: tollgate_binary().into(),
+            state,
+        }
+    }
+
+    pub fn init(&self) {
+        self.offline(&["cluster", "init"]);
+    }
+
+    /// Runs a command on its configuration while it does not run.
+    pub fn offline(&self, arguments: &[&str]) {
+        let file = self.state.path().join("init.yaml");
+        std::fs::write(&file, &self.config).unwrap();
+        let output = crate::program(&self.program)
+            .args(arguments)
+            .arg("-c")
+            .arg(file)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    /// Lets it in through a node that runs, and starts it.
+    pub fn join(&mut self, through: &Node, role: &str) {
+        let token = self.state.path().join("token");
+        let token = token.to_str().unwrap();
+        let arguments = ["cluster", "token", "--role", role, "--out", token];
+        eventually("a token is made", || {
+            ask(through.gate(), &arguments).status.success()
+        });
+        self.start();
+    }
+
+    pub fn start(&mut self) {
+        self.gate = Some(Gate::start_by(crate::program(&self.program), &self.config));
+    }
+
+    pub fn kill(&mut self) {
+        let mut gate = self.gate.take().unwrap();
+        gate.signal(rustix::process::Signal::KILL);
+        gate.wait();
+    }
+
+    pub fn gate(&self) -> &Gate {
+        self.gate.as_ref().unwrap()
+    }
+
+    pub fn call(&self, server: &str, token: &Token) -> Reply {
+        self.gate().client(server, token).call("echo", json!({}))
+    }
+}
+
+/// Three voters and a lease client.
+pub fn four(files: &str) -> Vec<Node> {
+    four_of(tollgate_binary().as_ref(), files)
+}
+
+pub fn four_of(program: &Path, files: &str) -> Vec<Node> {
+    let ports = [free_port(), free_port(), free_port()];
+    let mut nodes = vec![
+        Node::new("a", "voter", Some(ports[0]), &[ports[1], ports[2]], files),
+        Node::new("b", "voter", Some(ports[1]), &[ports[0], ports[2]], files),
+        Node::new("c", "voter", Some(ports[2]), &[ports[0], ports[1]], files),
+        Node::new("d", "client", None, &ports, files),
+    ];
+    nodes
+        .iter_mut()
+        .for_each(|node| node.program = program.into());
+    nodes[0].init();
+    nodes[0].start();
+    for (at, role) in [(1, "voter"), (2, "voter"), (3, "client")] {
+        let (ready, rest) = nodes.split_at_mut(at);
+        rest[0].join(&ready[0], role);
+    }
+    eventually("three vote", || {
+        let status = ask(nodes[0].gate(), &["cluster", "status", "--json"]);
+        let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
+        let members = status["led"]["members"].as_array().cloned();
+        let voting = |member: &Value| member["role"] == "voter" && member["learner"] == false;
+        members.is_some_and(|members| members.iter().filter(|m| voting(m)).count() == 3)
+    });
+    nodes
+}
+
+pub const RESTARTED: &str = "[SESSION RESTARTED]";
+
+pub fn at(node: &Node, client: &Client) -> Client {
+    Client {
+        address: node.gate().address,
+        ..client.clone()
+    }
+}

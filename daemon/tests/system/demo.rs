@@ -1,0 +1,36 @@
+//! The lines that the demo prints work with curl.
+
+use serde_json::Value;
+use support::{program, setups::demo::Demo};
+
+#[test]
+fn the_curl_line_works_as_pasted_and_so_does_the_one_that_shows_a_rule() {
+    program("curl")
+        .arg("--version")
+        .output()
+        .expect("curl is installed");
+    let demo = Demo::start();
+    let paste = |block: &str| -> Value {
+        let output = program("sh").arg("-c").arg(block).output().unwrap();
+        serde_json::from_slice(&output.stdout)
+            .unwrap_or_else(|e| panic!("{e}: {block}\n{output:?}"))
+    };
+    let made = paste(demo.block("Call a tool"));
+    assert!(
+        made["result"]["content"][0]["text"]
+            .as_str()
+            .unwrap()
+            .contains("https://images.example/"),
+        "{made}"
+    );
+    let read = paste(demo.block("See a mask"));
+    assert!(
+        read.to_string().contains("Your card [masked card "),
+        "{read}"
+    );
+    let refused = paste(demo.block("See a rule"));
+    assert_eq!(
+        refused["result"]["_meta"]["dev.tollgate/denial"]["code"], "rule",
+        "{refused}"
+    );
+}

@@ -1,0 +1,93 @@
+//! What was charged stays charged, however the process ended.
+
+use serde_json::json;
+use std::{
+    fs::{self, File},
+    io::Write,
+    path::{Path, PathBuf},
+};
+use support::{
+    setups::durable::{call, policy},
+    *,
+};
+
+/// Files under this directory that a process has open.
+fn open_under(pid: &str, dir: &Path) -> Vec<PathBuf> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten();
+    descriptors
+        .filter_map(|descriptor| fs::read_link(descriptor.ok()?.path()).ok())
+        .filter(|file| file.starts_with(dir))
+        .collect()
+}
+
+#[test]
+fn a_server_on_stdio_inherits_nothing_of_the_ledger() {
+    let token = new_token();
+    let server = format!(
+        "servers:\n  s:\n    command: {}\n    args: [upstream, --stdio]\n    same_user: true\n",
+        loadtest_binary().display()
+    );
+    let grants = sections(&inline("p", &policy()), &[("g", &token, "p")]);
+    let gate = Gate::start(&format!("{server}{grants}"));
+    let mut client = gate.client("s", &token);
+    assert_eq!(client.initialize("2025-11-25").status, 200);
+    assert_eq!(client.legacy_call("echo", json!({})).denial(), None);
+    let state = fs::canonicalize(gate.state()).unwrap();
+    let own = open_under(&gate.pid().to_string(), &state);
+    assert!(own.len() >= 2, "the ledger's log is open: {own:?}");
+    let commands = gate.commands();
+    assert!(!commands.is_empty());
+    for process in [commands, vec![gate.spawner()]].concat() {
+        assert_eq!(
+            open_under(&process.to_string(), &state),
+            Vec::<PathBuf>::new()
+        );
+    }
+}
+
+/// Leaves no byte of the gateway's disk free.
+fn fill(gate: &Gate) {
+    let mut file = File::create(gate.state().join("fill")).unwrap();
+    let mut size = 1 << 20;
+    while size > 0 {
+        if file.write_all(&vec![1; size]).is_err() {
+            size /= 2;
+        }
+    }
+}
+
+/// Puts a policy that is mostly a long remark into the log.
+fn put_long_policy(gate: &Gate, name: &str) -> bool {
+    let path = gate.path(&format!("{name}.yaml"));
+    let remark = format!("# {}\n", "x".repeat(98)).repeat(10_000);
+    let policy = "version: '1'\ndefault: allow\ntools: {}\n";
+    std::fs::write(&path, format!("{remark}{policy}")).unwrap();
+    let put = program(tollgate_binary())
+        .args(["policy", "put", name])
+        .arg(&path)
+        .arg("--socket")
+        .arg(gate.path("admin/admin.sock"))
+        .output()
+        .unwrap();
+    put.status.success()
+}
+
+#[test]
+fn a_gateway_whose_disk_is_full_acknowledges_nothing_and_ends_with_74() {
+    let (upstream, token) = (upstream(), new_token());
+    let servers = format!("servers:\n  s:\n    url: {}\n", upstream.url());
+    let policies = sections(&inline("p", &policy()), &[("g", &token, "p")]);
+    let mut gate = Gate::start_on_small_disk(&format!("{servers}{policies}"), 16);
+    call(&gate, &token, 1);
+    assert!(put_long_policy(&gate, "fits"));
+    fill(&gate);
+    // Room that the log's file has already takes a few.
+    let taken = (0..8).take_while(|n| put_long_policy(&gate, &format!("p{n}")));
+    assert!(taken.count() < 8, "a full disk took all of them");
+    assert_eq!(gate.wait(), Some(74), "{}", gate.log());
+    assert!(gate.log().contains("the log cannot be"), "{}", gate.log());
+    // What was in flight or had quota was charged and written down.
+    assert_eq!(gate.audit(1, |line| line["tool"] == "echo").len(), 1);
+}

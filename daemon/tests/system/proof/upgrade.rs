@@ -1,0 +1,54 @@
+//! Clusters of two versions: nodes are replaced one after the other while calls go on, by the new version and back.
+
+use super::{
+    fleet::Fleet,
+    storms::{pause, weather_with},
+};
+use std::path::Path;
+use support::tollgate_binary;
+
+/// The last release, as `daemon/tests/previous` builds it.
+const PREVIOUS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../target/previous/e27973f/tollgate"
+);
+
+fn replace(fleet: &mut Fleet, node: usize, program: &str) {
+    fleet.nodes[node].terminate();
+    fleet.nodes[node].program = program.into();
+    fleet.nodes[node].start();
+    pause(2_000);
+}
+
+/// As the book tells it: one node after the other, and back as long as one voter has the previous version.
+#[test]
+#[ignore = "run by .ci/long upgrade"]
+fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
+    assert!(
+        Path::new(PREVIOUS).exists(),
+        "{PREVIOUS} is missing: run `daemon/tests/previous e27973f` first"
+    );
+    weather_with(
+        PREVIOUS.as_ref(),
+        "upgraded",
+        1,
+        |_| {},
+        |_, fleet| {
+            // A lease client and a voter with the new version, then the leader, whichever that is.
+            replace(fleet, 3, tollgate_binary());
+            let first = (fleet.leader() + 1) % 3;
+            replace(fleet, first, tollgate_binary());
+            let leader = fleet.leader();
+            replace(fleet, leader, tollgate_binary());
+            // Back again, and then all of them.
+            for (program, nodes) in [
+                (PREVIOUS, vec![leader, first, 3]),
+                (tollgate_binary(), vec![0, 1, 2, 3]),
+            ] {
+                for node in nodes {
+                    replace(fleet, node, program);
+                }
+            }
+        },
+    );
+}

@@ -1,0 +1,140 @@
+//! Certificates as people make them, of servers and for the gateway.
+
+use daemon::settings::TlsFiles;
+use serde_json::{Value, json};
+use std::{io::BufRead, path::PathBuf};
+use support::{
+    legacy_server::{Server, ordinary},
+    program,
+    setups::remote::{Setup, tollgate_with},
+};
+use tempfile::TempDir;
+
+/// A certificate and its key.
+pub struct Pair {
+    pub cert: PathBuf,
+    key: PathBuf,
+    _dir: TempDir,
+}
+
+impl Pair {
+    fn empty() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Self {
+            cert: dir.path().join("cert.pem"),
+            key: dir.path().join("key.pem"),
+            _dir: dir,
+        }
+    }
+
+    /// The output of `openssl req -x509`, which is marked as an authority unless an extension says otherwise.
+    pub fn self_signed(name: &str, extensions: &[&str]) -> Self {
+        let pair = Self::empty();
+        let mut openssl = program("openssl");
+        openssl
+            .args("req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj".split(' '));
+        openssl
+            .arg(format!("/O=Tests/CN={name}"))
+            .arg("-out")
+            .arg(&pair.cert)
+            .arg("-keyout")
+            .arg(&pair.key);
+        openssl.args(
+            extensions
+                .iter()
+                .flat_map(|extension| ["-addext", extension]),
+        );
+        let output = openssl.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        pair
+    }
+
+    fn tls(&self, client: Option<&Pair>) -> std::sync::Arc<rustls::ServerConfig> {
+        let files = TlsFiles {
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+            client_ca: client.map(|client| client.cert.clone()),
+            client_required: true,
+        };
+        daemon::tls::server_config(&files, &[]).unwrap()
+    }
+
+    /// The keys for a server with this certificate, which wants that of `client`.
+    pub fn serve(&self, client: Option<&Pair>) -> Value {
+        let config = self.tls(client);
+        let layer = move |tcp| {
+            rustls::StreamOwned::new(rustls::ServerConnection::new(config.clone()).unwrap(), tcp)
+        };
+        let port = Server::start_on(layer, ordinary).address.port();
+        json!({ "url": format!("https://localhost:{port}/mcp"), "ca_file": self.cert })
+    }
+}
+
+const LOCALHOST: &str = "subjectAltName=DNS:localhost";
+const NO_AUTHORITY: &str = "basicConstraints=critical,CA:FALSE";
+
+#[test]
+fn a_self_signed_certificate_serves_as_ca_file() {
+    for (name, extensions) in [
+        ("any", &[LOCALHOST][..]),
+        ("localhost", &[]),
+        ("localhost", &[NO_AUTHORITY]),
+    ] {
+        let pair = Pair::self_signed(name, extensions);
+        Setup::new(pair.serve(None)).works_on_every_way();
+    }
+}
+
+#[test]
+fn it_is_trusted_only_itself_for_its_name_and_until_it_expires() {
+    let (shown, twin) = (
+        Pair::self_signed("localhost", &[LOCALHOST]),
+        Pair::self_signed("localhost", &[LOCALHOST]),
+    );
+    let mut server = shown.serve(None);
+    server["ca_file"] = json!(twin.cert);
+    Setup::new(server).fails_with("its certificate is not trusted: name that certificate");
+
+    for (name, extensions) in [
+        ("localhost", &["subjectAltName=DNS:other.test"][..]),
+        ("localhost.test", &[]),
+    ] {
+        let misnamed = Pair::self_signed(name, extensions);
+        Setup::new(misnamed.serve(None)).fails_with("its certificate is for another name");
+    }
+
+    let (expired, key) = (Pair::empty(), rcgen::KeyPair::generate().unwrap());
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    std::fs::write(&expired.cert, params.self_signed(&key).unwrap().pem()).unwrap();
+    std::fs::write(&expired.key, key.serialize_pem()).unwrap();
+    Setup::new(expired.serve(None)).fails_with("its certificate has expired");
+}
+
+#[test]
+fn a_server_that_wants_a_client_certificate_gets_it_or_says_so() {
+    let own = Pair::self_signed("localhost", &[LOCALHOST]);
+    let [client, stranger] =
+        ["gateway", "stranger"].map(|name| Pair::self_signed(name, &[NO_AUTHORITY]));
+    let mut server = own.serve(Some(&client));
+    Setup::new(server.clone()).fails_with("it wants a client certificate");
+    (server["cert_file"], server["key_file"]) = (json!(stranger.cert), json!(stranger.key));
+    Setup::new(server.clone()).fails_with("it does not accept the client certificate");
+    (server["cert_file"], server["key_file"]) = (json!(client.cert), json!(client.key));
+    Setup::new(server).works_on_every_way();
+
+    for (key, sentence) in [
+        (&stranger.key, "is not that of the first certificate"),
+        (&client.cert, "there is no private key"),
+    ] {
+        let mut tools = tollgate_with(&[]);
+        tools
+            .args(["tools", "https://localhost:1/mcp", "--cert-file"])
+            .arg(&client.cert)
+            .arg("--key-file")
+            .arg(key);
+        let said = String::from_utf8(tools.output().unwrap().stderr).unwrap();
+        assert!(said.contains(sentence), "{said}");
+    }
+}

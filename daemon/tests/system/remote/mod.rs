@@ -1,0 +1,4 @@
+//! Servers as they are found in the wild and in companies' networks, on every way to them (docs/src/remote-servers.md).
+
+mod certificates;
+mod proxies;

@@ -1,0 +1,3 @@
+//! People who sign in at an identity provider (docs/src/identity.md).
+
+mod tokens;

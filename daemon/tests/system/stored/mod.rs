@@ -1,0 +1,3 @@
+//! Writes the fixtures of `daemon/tests/stored`.
+
+mod write;
