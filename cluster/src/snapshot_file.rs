@@ -99,7 +99,8 @@ pub fn write(dir: &Path, image: &Image) -> io::Result<PathBuf> {
 
 /// Writes a state to this path.
 pub fn write_to(path: &Path, image: &Image, info: &SnapshotInfo) -> io::Result<()> {
-    let new = AtomicFile::create(path)?;
+    // A backup lies among a user's files, one of which may end in `.new`.
+    let new = AtomicFile::create_as(path, path.with_added_extension("tollgate.new"))?;
     let mut out = Hashed {
         to: BufWriter::with_capacity(BUFFER_BYTES, &new.file),
         hash: Context::new(&SHA256),

@@ -54,3 +54,25 @@ fn a_gateway_that_is_stopped_loses_nothing() {
     gate = gate.restart(Signal::INT);
     assert_eq!(drain(&gate, &token), 0);
 }
+
+#[test]
+fn a_backup_leaves_the_files_beside_it_alone() {
+    let gate = Gate::start("");
+    let others = ["backup.new", "backup.state.new"].map(|name| gate.path(name));
+    for other in &others {
+        std::fs::write(other, "mine").unwrap();
+    }
+    let output = support::ask(
+        &gate,
+        &[
+            "cluster",
+            "snapshot",
+            gate.path("backup.state").to_str().unwrap(),
+        ],
+    );
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(
+        others.map(|other| std::fs::read_to_string(other).unwrap()),
+        ["mine"; 2]
+    );
+}
