@@ -4,7 +4,7 @@ use crate::error::OpenError;
 use platform::atomic_file::sync_parent;
 use std::{
     fs::{DirBuilder, File, OpenOptions},
-    io::{self, Write},
+    io,
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
 };

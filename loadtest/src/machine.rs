@@ -141,6 +141,7 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, String> {
 mod tests {
     use super::*;
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn a_threads_processor_time_is_seen() {
         let before = ThreadUse::now();

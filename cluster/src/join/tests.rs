@@ -107,65 +107,69 @@ async fn join_through(node: &Node, token: &Token) -> Option<Joined> {
     joined.ok().and_then(Result::ok)
 }
 
-#[tokio::test]
-async fn a_voter_in_the_middle_learns_no_token_and_cannot_relay_it() {
-    let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
-    let token = Token::new(authority.cert());
-    let voter = start_voter(&authority, &token);
-    let middle = start(&authority, 2, Role::Voter);
-    let seen = relay(&middle, &voter, token.ca_sha256);
-    let joined = join_through(&middle, &token).await;
-    let seen = seen.lock().unwrap().clone();
-    assert!(!seen.is_empty(), "the request went through the middle");
-    for secret in [&token.secret[..], &token.hash()[..]] {
-        assert!(!seen.windows(secret.len()).any(|bytes| bytes == secret));
-    }
-    assert!(joined.is_none());
-    assert!(join_through(&voter, &token).await.is_some());
+#[test]
+fn a_voter_in_the_middle_learns_no_token_and_cannot_relay_it() {
+    support::simulation::block_on(async {
+        let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
+        let token = Token::new(authority.cert());
+        let voter = start_voter(&authority, &token);
+        let middle = start(&authority, 2, Role::Voter);
+        let seen = relay(&middle, &voter, token.ca_sha256);
+        let joined = join_through(&middle, &token).await;
+        let seen = seen.lock().unwrap().clone();
+        assert!(!seen.is_empty(), "the request went through the middle");
+        for secret in [&token.secret[..], &token.hash()[..]] {
+            assert!(!seen.windows(secret.len()).any(|bytes| bytes == secret));
+        }
+        assert!(joined.is_none());
+        assert!(join_through(&voter, &token).await.is_some());
+    });
 }
 
-#[tokio::test]
-async fn a_voter_that_does_not_know_the_token_cannot_admit() {
-    let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
-    let (token, other) = (Token::new(authority.cert()), Token::new(authority.cert()));
-    for (known, joins) in [(token.hash(), true), (other.hash(), false)] {
-        let voter = start(&authority, 2, Role::Voter);
-        let authority = authority.clone();
-        voter.transport.set_join_server(Arc::new(move |connection| {
+#[test]
+fn a_voter_that_does_not_know_the_token_cannot_admit() {
+    support::simulation::block_on(async {
+        let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
+        let (token, other) = (Token::new(authority.cert()), Token::new(authority.cert()));
+        for (known, joins) in [(token.hash(), true), (other.hash(), false)] {
+            let voter = start(&authority, 2, Role::Voter);
             let authority = authority.clone();
-            Box::pin(async move {
-                let binding = ChannelBinding::new(&connection).unwrap();
-                let (mut send, mut receive) = connection.accept_bi().await.unwrap();
-                read_class(&mut receive, &[Class::Join]).await.unwrap();
-                let mut reader = Reader::new(receive, Class::Join, None);
-                let (frame, _) = reader.next().await.unwrap().unwrap();
-                let message = JoinMessage::parse(&frame).unwrap();
-                let new_node: NewNode = codec::decode(&message.new_node).unwrap();
-                let who = PeerIdentity {
-                    cluster: 7,
-                    node: NodeId(3),
-                    role: Role::Voter,
-                };
-                let key = PublicKey::new(&new_node.key).unwrap();
-                let admission = Admission {
-                    cert: authority.certify(who, &key, MADE_MS).unwrap().to_vec(),
-                    secret: [9; 16],
-                    voters: Vec::new(),
-                    authority: NodeId(2),
-                };
-                let admission = codec::encode(&admission, usize::MAX).unwrap();
-                let reply = JoinReply::Joined {
-                    proof: binding.sign_reply(&known, &admission),
-                    admission,
-                };
-                let mut buffer = BytesMut::new();
-                codec::put(&mut buffer, Class::Join, &reply).unwrap();
-                send.write_all(&buffer).await.unwrap();
-                connection.closed().await;
-            })
-        }));
-        assert_eq!(join_through(&voter, &token).await.is_some(), joins);
-    }
+            voter.transport.set_join_server(Arc::new(move |connection| {
+                let authority = authority.clone();
+                Box::pin(async move {
+                    let binding = ChannelBinding::new(&connection).unwrap();
+                    let (mut send, mut receive) = connection.accept_bi().await.unwrap();
+                    read_class(&mut receive, &[Class::Join]).await.unwrap();
+                    let mut reader = Reader::new(receive, Class::Join, None);
+                    let (frame, _) = reader.next().await.unwrap().unwrap();
+                    let message = JoinMessage::parse(&frame).unwrap();
+                    let new_node: NewNode = codec::decode(&message.new_node).unwrap();
+                    let who = PeerIdentity {
+                        cluster: 7,
+                        node: NodeId(3),
+                        role: Role::Voter,
+                    };
+                    let key = PublicKey::new(&new_node.key).unwrap();
+                    let admission = Admission {
+                        cert: authority.certify(who, &key, MADE_MS).unwrap().to_vec(),
+                        secret: [9; 16],
+                        voters: Vec::new(),
+                        authority: NodeId(2),
+                    };
+                    let admission = codec::encode(&admission, usize::MAX).unwrap();
+                    let reply = JoinReply::Joined {
+                        proof: binding.sign_reply(&known, &admission),
+                        admission,
+                    };
+                    let mut buffer = BytesMut::new();
+                    codec::put(&mut buffer, Class::Join, &reply).unwrap();
+                    send.write_all(&buffer).await.unwrap();
+                    connection.closed().await;
+                })
+            }));
+            assert_eq!(join_through(&voter, &token).await.is_some(), joins);
+        }
+    });
 }
 
 #[test]
@@ -202,47 +206,51 @@ fn earlier_versions_read_a_redirect_as_an_address() {
     assert_eq!(address, "n1:7421");
 }
 
-#[tokio::test]
-async fn a_lease_client_cannot_pose_as_a_voter() {
-    let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
-    let token = Token::new(authority.cert());
-    let client = start(&authority, 2, Role::Client);
-    let voter = start_voter(&authority, &token);
-    let seen = relay(&client, &voter, token.ca_sha256);
-    assert!(join_through(&client, &token).await.is_none());
-    assert!(seen.lock().unwrap().is_empty(), "it received a request");
+#[test]
+fn a_lease_client_cannot_pose_as_a_voter() {
+    support::simulation::block_on(async {
+        let authority = Arc::new(Authority::new(7, MADE_MS).unwrap());
+        let token = Token::new(authority.cert());
+        let client = start(&authority, 2, Role::Client);
+        let voter = start_voter(&authority, &token);
+        let seen = relay(&client, &voter, token.ca_sha256);
+        assert!(join_through(&client, &token).await.is_none());
+        assert!(seen.lock().unwrap().is_empty(), "it received a request");
+    });
 }
 
-#[tokio::test]
-async fn a_voter_of_another_release_is_named_as_such() {
-    let authority = Authority::new(7, MADE_MS).unwrap();
-    let own = authority.issue(NodeId(1), Role::Voter, MADE_MS).unwrap();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let mut tls = rustls::ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![own.cert, own.ca], own.key.into())
-        .unwrap();
-    tls.alpn_protocols = vec![b"tollgate/1".to_vec(), b"tollgate-join/1".to_vec()];
-    let tls = quinn::crypto::rustls::QuicServerConfig::try_from(tls).unwrap();
-    let config = quinn::ServerConfig::with_crypto(Arc::new(tls));
-    let voter = quinn::Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
-    let addresses = [voter.local_addr().unwrap().to_string()];
-    tokio::spawn(async move {
-        while let Some(incoming) = voter.accept().await {
-            assert!(incoming.await.is_err());
-        }
+#[test]
+fn a_voter_of_another_release_is_named_as_such() {
+    support::simulation::block_on(async {
+        let authority = Authority::new(7, MADE_MS).unwrap();
+        let own = authority.issue(NodeId(1), Role::Voter, MADE_MS).unwrap();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let mut tls = rustls::ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![own.cert, own.ca], own.key.into())
+            .unwrap();
+        tls.alpn_protocols = vec![b"tollgate/1".to_vec(), b"tollgate-join/1".to_vec()];
+        let tls = quinn::crypto::rustls::QuicServerConfig::try_from(tls).unwrap();
+        let config = quinn::ServerConfig::with_crypto(Arc::new(tls));
+        let voter = quinn::Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
+        let addresses = [voter.local_addr().unwrap().to_string()];
+        tokio::spawn(async move {
+            while let Some(incoming) = voter.accept().await {
+                assert!(incoming.await.is_err());
+            }
+        });
+        let wanted = JoinRequest {
+            name: "new".to_owned(),
+            address: String::new(),
+            role: Role::Client,
+        };
+        let attempt = client::Attempt::new(&Token::new(authority.cert()), &wanted).unwrap();
+        let error = attempt.send_to_each(&addresses).await.unwrap_err();
+        assert!(
+            error.to_string().contains("another version of Tollgate"),
+            "{error}"
+        );
     });
-    let wanted = JoinRequest {
-        name: "new".to_owned(),
-        address: String::new(),
-        role: Role::Client,
-    };
-    let attempt = client::Attempt::new(&Token::new(authority.cert()), &wanted).unwrap();
-    let error = attempt.send_to_each(&addresses).await.unwrap_err();
-    assert!(
-        error.to_string().contains("another version of Tollgate"),
-        "{error}"
-    );
 }

@@ -267,6 +267,12 @@ async fn a_voter_that_died_and_is_back_resets_what_stood_before() {
     let connecting = endpoint.connect_with(client_config(&other).unwrap(), address, &name);
     let connection = connecting.unwrap().await.unwrap();
     // Until both sides know that the handshake is complete. Before that there is nothing to reset.
+    let confirmed = async {
+        while connection.stats().frame_rx.handshake_done == 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(PATIENCE, confirmed).await.unwrap();
     tokio::time::sleep(Duration::from_millis(300)).await;
     die.send(()).unwrap();
     thread.join().unwrap();

@@ -15,8 +15,7 @@ use platform::atomic_file;
 use proto::control::{Control, Kind, Resource};
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self},
-    io::{self},
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,

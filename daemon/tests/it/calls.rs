@@ -310,6 +310,7 @@ fn rules_hide_require_deny_and_spend() {
 
 #[test]
 fn max_in_flight_frees_its_place_when_the_reply_ends() {
+    let _simulation = Simulation::start();
     let (upstream, token) = (upstream(), new_token());
     let gate = Gate::before(
         &upstream,
@@ -318,21 +319,19 @@ fn max_in_flight_frees_its_place_when_the_reply_ends() {
         "",
     );
     let client = gate.client("s", &token);
-    std::thread::scope(|scope| {
-        let first = scope.spawn(|| client.call("slow", json!({ "ms": 600 })));
-        eventually("the slow call is on its way", || {
-            !upstream.recorder().requests().is_empty()
-        });
-        let second = client.call("slow", json!({ "ms": 1 }));
-        assert_eq!(
-            second.denial().as_deref(),
-            Some("limit"),
-            "{}",
-            second.text()
-        );
-        assert_eq!(second.header("retry-after"), None);
-        assert_eq!(first.join().unwrap().denial(), None);
+    let first = client.begin_call("slow", json!({ "ms": 15_000 }));
+    eventually("the slow call is on its way", || {
+        !upstream.recorder().requests().is_empty()
     });
+    let second = client.call("slow", json!({ "ms": 1 }));
+    assert_eq!(
+        second.denial().as_deref(),
+        Some("limit"),
+        "{}",
+        second.text()
+    );
+    assert_eq!(second.header("retry-after"), None);
+    assert_eq!(first.reply().denial(), None);
     assert_eq!(client.call("slow", json!({ "ms": 1 })).denial(), None);
 }
 

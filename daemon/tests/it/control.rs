@@ -136,7 +136,7 @@ fn a_revoked_grant_is_refused_at_once_and_its_stream_ends() {
     // Acknowledged means committed and active on the node that received the command.
     assert_eq!(client.legacy_call("echo", json!({})).status, 401);
     let began = clock::instant();
-    while read_chunk(&mut reader).is_some() {}
+    read_until_end(&mut reader);
     assert!(clock::since(began) < Duration::from_secs(5));
     assert_eq!(rows(&gate, "grant")[0]["state"], "revoked");
     assert!(refused(&gate, &["grant", "rotate", "g"]).contains("revoked"));
@@ -169,6 +169,7 @@ fn a_rotated_token_ends_at_once_or_after_the_overlap() {
 
 #[test]
 fn a_grant_is_changed_without_another_token_and_found_by_its_label_and_end() {
+    let _simulation = Simulation::start();
     let upstream = upstream();
     let gate = Gate::start("");
     let granted = put_all(&gate, &upstream.url());
@@ -194,7 +195,7 @@ fn a_grant_is_changed_without_another_token_and_found_by_its_label_and_end() {
     assert_eq!(found(["--expiring", "7d"]), ["g"]);
     assert_eq!(found(["--expiring", "1d"]), [""; 0]);
 
-    let soon = ["grant", "set", "g", "--expires", "1s"];
+    let soon = ["grant", "set", "g", "--expires", "10s"];
     done(&gate, &soon);
     eventually("the grant has expired", || !may("t"));
     let dead = refused(&gate, &["grant", "rotate", "g"]);

@@ -1,9 +1,7 @@
 //! `tollgate demo` does what it prints.
 
 use serde_json::json;
-use std::{
-    ffi::OsStr, io::BufRead as _, os::unix::fs::PermissionsExt as _, path::Path, time::Duration,
-};
+use std::{ffi::OsStr, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 use support::{
     dashboard::{Tab, between},
     eventually, pause,

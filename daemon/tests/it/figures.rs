@@ -1,4 +1,4 @@
-//! The figures of all nodes, for charts (docs/src/metrics.md#figures).
+//! The figures of one gateway, for charts.
 
 use daemon::metrics::latency_quantile_us;
 use proto::admin::figures::GetFigures;

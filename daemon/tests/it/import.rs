@@ -210,6 +210,7 @@ fn a_wrapped_entry_starts_its_command_from_any_directory() {
         .filter_map(Value::as_str);
     let output = support::program(wrapped["command"].as_str().unwrap())
         .args(arguments)
+        .env("XDG_STATE_HOME", project.path("state"))
         .output()
         .unwrap();
     assert_eq!(output.stdout, b"-- started\n", "{output:?}");

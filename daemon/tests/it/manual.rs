@@ -1,4 +1,4 @@
-//! What the program says about itself: its version, completions and man pages.
+//! What the program says about itself: its version and man pages.
 
 use std::{fs, path::Path, process::Command};
 use support::{program, tollgate_binary};
@@ -14,7 +14,7 @@ fn printed(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn the_version_names_a_commit_of_this_repository() {
+fn only_a_release_names_its_commit() {
     let said = printed(&["--version"]);
     let version = concat!("tollgate ", env!("CARGO_PKG_VERSION"));
     let rest = said.trim().strip_prefix(version).unwrap();

@@ -124,13 +124,12 @@ fn sighup_reloads_and_a_revoked_grant_ends_its_session_and_stream() {
     assert_eq!(read_head(&mut reader).unwrap().status, 200);
     gate.rewrite(&text.replace("- id: g", "- id: g\n    revoked: true"));
     gate.signal(rustix::process::Signal::HUP);
-    while let Some(chunk) = read_chunk(&mut reader) {
-        assert!(
-            chunk.starts_with(b":"),
-            "{}",
-            String::from_utf8_lossy(&chunk)
-        );
-    }
+    let rest = String::from_utf8(read_until_end(&mut reader)).unwrap();
+    assert!(
+        rest.lines()
+            .all(|line| line.is_empty() || line.starts_with(':')),
+        "{rest}"
+    );
     eventually("the grant is refused", || {
         client.legacy_call("echo", json!({})).status == 401
     });

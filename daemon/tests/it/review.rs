@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use std::{
-    io::{BufReader, Read, Write},
+    io::{BufReader, Write},
     sync::{Arc, Mutex},
     time::Duration,
 };

@@ -10,34 +10,6 @@ use support::{
 };
 
 #[test]
-fn what_has_only_listed_makes_room_for_anybody_and_its_listener_takes_nothing_back() {
-    let (servers, _dir) = commands(1);
-    together(
-        ["sessions: 1", "processes: 1", "processes_server: 1"],
-        |bound| {
-            let (gate, tokens) = gate(&servers, 4, &format!("{bound}, session_wait: 2s"));
-            let _streams = [&tokens[0], &tokens[1]].map(|token| {
-                let client = session(&gate, "", token);
-                let stream = listening(&client);
-                assert!(list(&client).contains("s0_who"), "{bound}");
-                stream
-            });
-            assert!(
-                list(&session(&gate, "s0", &tokens[2])).contains("who"),
-                "{bound}"
-            );
-            let caller = session(&gate, "", &tokens[3]);
-            let pid = process(&caller, "s0_who", json!({}));
-            let is_turned_away =
-                |line: &Value| line["method"] == "subscriptions/listen" && line["status"] == 429;
-            let before = gate.audit(0, is_turned_away).len();
-            gate.audit(before + 1, is_turned_away);
-            assert_eq!(process(&caller, "s0_who", json!({})), pid, "{bound}");
-        },
-    );
-}
-
-#[test]
 fn a_grants_listener_takes_no_process_from_its_own_session() {
     let _simulation = Simulation::beside_processes();
     let (servers, _dir) = commands(1);
@@ -174,7 +146,7 @@ fn a_sessions_own_process_makes_room_while_it_has_only_listed_and_listened() {
     let (mut servers, _dir) = commands(1);
     servers["s0"]["roots"] = "client".into();
     together([("", "s0_who"), ("s0", "who")], |(endpoint, tool)| {
-        let (gate, tokens) = gate(&servers, 2, "processes_server: 1, session_wait: 3s");
+        let (gate, tokens) = gate(&servers, 2, "processes_server: 1");
         let idler = session_with_roots(&gate, endpoint, &tokens[0]);
         let _stream = listening(&idler);
         assert!(list(&idler).contains(tool));

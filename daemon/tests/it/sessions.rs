@@ -155,7 +155,7 @@ fn progress_streams_as_it_comes() {
     both(&new_token(), |gate, mut client, _| {
         client.initialize("2025-11-25");
         let body = json!({ "jsonrpc": "2.0", "id": "p-1", "method": "tools/call", "params": {
-            "name": "progress", "arguments": { "steps": 3, "delay_ms": 200, "ms": 200 }, "_meta": { "progressToken": "tok" } } });
+            "name": "progress", "arguments": { "steps": 3, "ms": 1 }, "_meta": { "progressToken": "tok" } } });
         let mut stream = open(gate.address);
         stream
             .write_all(&client.bytes("POST", &[], body.to_string().as_bytes()))
@@ -175,9 +175,14 @@ fn progress_streams_as_it_comes() {
         }
         let text = seen.concat();
         assert_eq!(text.matches("notifications/progress").count(), 3, "{text}");
-        // Events that come together leave together.
-        assert!(!seen[0].contains("p-1"), "buffered: {seen:?}");
+
         assert!(text.contains(r#""id":"p-1""#), "{text}");
+        // This call outlasts the test, so its first event arrives only if nothing waits for its end.
+        let mut endless = body;
+        endless["id"] = json!("p-2");
+        endless["params"]["arguments"] = json!({ "steps": 600, "ms": 100 });
+        let first = support::calls::Open::new(&client, "POST", &[], &endless.to_string()).next();
+        assert_eq!(first["method"], "notifications/progress");
     });
 }
 

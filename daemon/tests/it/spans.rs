@@ -6,11 +6,7 @@ use opentelemetry_proto::tonic::{
 };
 use proto::trace::{TraceParent, TraceParentText};
 use serde_json::{Value, json};
-use std::{
-    io::{BufRead as _, Read as _},
-    net::TcpListener,
-    time::UNIX_EPOCH,
-};
+use std::{net::TcpListener, time::UNIX_EPOCH};
 use support::{
     calls::{command, config, only},
     setups::spans::{Collector, PARENT, TRACE, allow_all, call, hex, mirror, traceparent},

@@ -206,7 +206,7 @@ fn a_cut_ends_calls_to_a_command_and_streams_without_an_end() {
     stop(&gate, &["server", "s", "--cut"]);
     assert!(call.next().to_string().contains("may have been executed"));
     for mut stream in streams {
-        while read_chunk(&mut stream).is_some() {}
+        read_until_end(&mut stream);
     }
     gate.audit(2, |line| line["verb"] == "GET" && line["end"] == "complete");
 }

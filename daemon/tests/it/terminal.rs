@@ -129,9 +129,9 @@ fn check_import_and_wrap_warn_of_a_served_folder_that_holds_the_policy() {
         (&whole, true),
         ("notes", false),
     ] {
-        let server = json!({ "command": "/bin/true", "args": [folder], "same_user": true });
+        let server = json!({ "command": "/usr/bin/true", "args": [folder], "same_user": true });
         write("config.json", json!({ "servers": { "files": server } }));
-        let entry = json!({ "command": "/bin/true", "args": [folder] });
+        let entry = json!({ "command": "/usr/bin/true", "args": [folder] });
         write(".mcp.json", json!({ "mcpServers": { "files": entry } }));
         for arguments in [
             &["check", "config.json"][..],

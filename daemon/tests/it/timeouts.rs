@@ -56,7 +56,7 @@ fn a_stream_ends_after_session_life_and_its_session_goes_on() {
     stream.write_all(&get).unwrap();
     let mut reader = BufReader::new(stream);
     assert_eq!(read_head(&mut reader).unwrap().status, 200);
-    while read_chunk(&mut reader).is_some() {}
+    read_until_end(&mut reader);
     assert!(
         clock::since(began) >= Duration::from_secs(2),
         "{:?}",

@@ -79,6 +79,7 @@ fn calls_that_cannot_be_counted_are_denied() {
 
 /// 597c760 wrote the fixture with a clock in the year 2200, so that its windows have not ended: two calls with the message
 /// `a` and one with `b`. The counters are found by the policy's path, which is why that is a fixed one.
+#[cfg(target_os = "linux")]
 #[test]
 fn counters_of_format_1_go_on_counting_and_newer_ones_are_called_newer() {
     let (home, policy) = (Home::with(&json!({})), "/tmp/tollgate-wrap-fixture.yaml");
@@ -86,9 +87,7 @@ fn counters_of_format_1_go_on_counting_and_newer_ones_are_called_newer() {
     let copied = program("cp").args(["-r", fixture, &home.path("")]).status();
     assert!(copied.unwrap().success());
     let text = fs::read(home.path("policy.yaml")).unwrap();
-    if fs::read(policy).ok().as_ref() != Some(&text) {
-        fs::write(policy, text).unwrap();
-    }
+    support::setups::stored::place_policy(policy, &text);
     let mut wrap = Piped::start(home.command(&["wrap", "-c", policy]).args(demo())).initialized();
     let mut call =
         |message| denial(&wrap.call("echo", &json!({ "message": message }))).map(str::to_owned);

@@ -1,4 +1,4 @@
-//! A reply belongs to one request: ids that are used twice, and servers that answer once too often.
+//! Two requests with one id get their own replies.
 
 use crate::installed::EverythingHttp;
 use serde_json::{Value, json};

@@ -2,7 +2,6 @@
 
 use crate::installed;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use prost::Message as _;
 use serde_json::Value;
 use std::{net::TcpStream, process::Stdio};
 use support::{

@@ -1,4 +1,4 @@
-//! An approval means what its approver saw, and lasts no longer than what it was given for (docs/src/approvals.md).
+//! An approver on another node can read all of a large argument.
 
 use serde_json::json;
 use support::{

@@ -1,4 +1,4 @@
-//! Files as people save them, and files that are too large, through the commands and a running gateway.
+//! A gateway with little memory serves and revokes despite large patterns and renamed tools.
 
 use serde_json::{Value, json};
 use std::fs;

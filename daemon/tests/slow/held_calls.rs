@@ -1,4 +1,4 @@
-//! What a yes covers, and what becomes of a call while it waits (docs/src/approvals.md).
+//! One approval is one execution on three nodes, also when the leader is lost.
 
 use serde_json::{Value, json};
 use std::thread::scope;

@@ -1,4 +1,4 @@
-//! What a client has from a session that its server has lost does not reach the next one (docs/src/protocol.md#sessions).
+//! A call that outlasts the input of `connect` gets an error.
 
 use serde_json::json;
 use support::{piped::Piped, program, setups::renewed_sessions::server, tollgate_binary};

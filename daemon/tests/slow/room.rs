@@ -152,3 +152,31 @@ fn a_command_that_hangs_at_its_start_holds_up_only_the_first_session_with_roots(
         list(&session_with_roots(&gate, "", &tokens[0])).contains("s0_who")
     });
 }
+
+#[test]
+fn what_has_only_listed_makes_room_for_anybody_and_its_listener_takes_nothing_back() {
+    let (servers, _dir) = commands(1);
+    together(
+        ["sessions: 1", "processes: 1", "processes_server: 1"],
+        |bound| {
+            let (gate, tokens) = gate(&servers, 4, &format!("{bound}, session_wait: 2s"));
+            let _streams = [&tokens[0], &tokens[1]].map(|token| {
+                let client = session(&gate, "", token);
+                let stream = listening(&client);
+                assert!(list(&client).contains("s0_who"), "{bound}");
+                stream
+            });
+            assert!(
+                list(&session(&gate, "s0", &tokens[2])).contains("who"),
+                "{bound}"
+            );
+            let caller = session(&gate, "", &tokens[3]);
+            let pid = process(&caller, "s0_who", json!({}));
+            let is_turned_away =
+                |line: &Value| line["method"] == "subscriptions/listen" && line["status"] == 429;
+            let before = gate.audit(0, is_turned_away).len();
+            gate.audit(before + 1, is_turned_away);
+            assert_eq!(process(&caller, "s0_who", json!({})), pid, "{bound}");
+        },
+    );
+}

@@ -1,4 +1,4 @@
-//! SIGTERM: says so, finishes what is in flight, writes everything down, ends its children, exits 0.
+//! What a drain does with new and idle connections.
 
 use rustix::process::Signal;
 use serde_json::json;

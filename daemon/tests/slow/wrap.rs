@@ -1,4 +1,4 @@
-//! Without a daemon: `wrap`, `connect`, `tools` and `policy draft` (docs/src/wrap.md).
+//! A stuck server ends when only the launcher of `wrap` is killed.
 
 use serde_json::json;
 use support::{

@@ -1,4 +1,4 @@
-//! What was charged stays charged, however the process ended.
+//! A command inherits nothing of the ledger, and a full disk ends the gateway.
 
 use serde_json::json;
 use std::{

@@ -1,7 +1,7 @@
 //! The reference pages of the commands and of the admin API, made from their definitions. After a change, write them anew:
 //!
 //! ```sh
-//! UPDATE=1 cargo test -p tollgate-daemon --test tidy interfaces
+//! UPDATE=1 cargo test --workspace --test tidy interfaces
 //! ```
 
 use super::{
@@ -83,7 +83,7 @@ fn assert_current(page: &str, rendered: &str) {
     }
     assert!(
         read(page) == rendered,
-        "{page} is not what the code says: run UPDATE=1 cargo test -p tollgate-daemon --test tidy interfaces"
+        "{page} is not what the code says: run UPDATE=1 cargo test --workspace --test tidy interfaces"
     );
 }
 

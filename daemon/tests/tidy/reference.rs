@@ -1,7 +1,7 @@
 //! The reference page of the configuration, made from the types that read it. After a key has changed, write it anew:
 //!
 //! ```sh
-//! UPDATE=1 cargo test -p tollgate-daemon --test tidy reference
+//! UPDATE=1 cargo test --workspace --test tidy reference
 //! ```
 
 use super::{read, root};
@@ -169,6 +169,6 @@ fn the_reference_page_has_every_key() {
     }
     assert!(
         read(PAGE) == rendered,
-        "{PAGE} is not what the types say: run UPDATE=1 cargo test -p tollgate-daemon --test tidy reference"
+        "{PAGE} is not what the types say: run UPDATE=1 cargo test --workspace --test tidy reference"
     );
 }

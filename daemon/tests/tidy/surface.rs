@@ -2,7 +2,7 @@
 //! and none of them may leave the code. This adds new names to the list, and never removes one:
 //!
 //! ```sh
-//! UPDATE=1 cargo test -p tollgate-daemon --test tidy surface
+//! UPDATE=1 cargo test --workspace --test tidy surface
 //! ```
 
 use super::{code::names_only, files, none, read, root};
@@ -357,7 +357,7 @@ fn nothing_leaves_the_public_surface_and_what_is_new_is_listed() {
     });
     let new = present.difference(&listed).map(|item| {
         format!(
-            "`{item}` is not in {LIST}: run UPDATE=1 cargo test -p tollgate-daemon --test tidy surface"
+            "`{item}` is not in {LIST}: run UPDATE=1 cargo test --workspace --test tidy surface"
         )
     });
     none(gone.chain(new).collect());

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    time::Duration,
 };
 use test_server::Running;
 
@@ -45,9 +44,7 @@ pub fn open(
     body: &str,
 ) -> TcpStream {
     let mut stream = TcpStream::connect(server.addr()).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(5)))
-        .unwrap();
+    stream.set_read_timeout(Some(support::PATIENCE)).unwrap();
     let headers: String = headers
         .iter()
         .map(|(n, v)| format!("{n}: {v}\r\n"))

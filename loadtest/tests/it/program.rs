@@ -37,3 +37,10 @@ pub fn count(round: &Round, class: Class) -> u64 {
     let of_class = round.classes.iter().filter(|c| c.class == class);
     of_class.map(|c| c.count).sum()
 }
+
+pub fn refused(arguments: &[&str]) -> String {
+    let (output, document) = run(arguments);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(document.is_none());
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}

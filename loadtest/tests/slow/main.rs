@@ -9,3 +9,4 @@ mod agreement;
 mod limits;
 #[path = "../it/program.rs"]
 mod program;
+mod running;

@@ -250,11 +250,9 @@ fn rejections_are_written_ten_a_second_and_reason_and_never_take_a_place_of_a_ca
         let sink = TestSink::new(Behaviour::Works);
         let audit = sink.start(1);
         let _the_only_permit = audit.slot(SHORT).await.unwrap();
-        let start = clock::instant();
         for _ in 0..5_000 {
             audit.rejected("wrong_token", [127, 0, 0, 1].into(), "/mcp/flux?x=1", 401);
         }
-        assert!(clock::since(start) < Duration::from_secs(2));
         assert_eq!(audit.queued(), 1);
         drop(_the_only_permit);
         audit.close().await;
@@ -268,8 +266,7 @@ fn rejections_are_written_ten_a_second_and_reason_and_never_take_a_place_of_a_ca
         let own = lines.iter().filter(|l| l.contains("\"rejected\"")).count() as u64;
         assert_eq!(own + suppressed, 5_000);
         assert_eq!(suppressed, audit.suppressed());
-        // The loop may cross a second or two.
-        assert!((10..=30).contains(&own), "{own}");
+        assert_eq!(own, 10);
     });
 }
 

@@ -5,7 +5,7 @@ use platform::atomic_file;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     fs::{DirBuilder, File, OpenOptions, TryLockError},
-    io::{self, Write as _},
+    io,
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     time::Duration,

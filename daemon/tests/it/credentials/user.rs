@@ -1,4 +1,4 @@
-//! `wrap`, `connect` and `tools` as the user who runs them.
+//! A server without OAuth needs no state directory.
 
 use support::setups::credentials::User;
 

@@ -1,7 +1,6 @@
 //! Messages that the SDKs read and the scanner refuses, from commands and from URLs.
 
 use serde_json::{Value, json};
-use std::io::{BufRead, Read};
 use support::{
     legacy_server::{Server, empty, http, ordinary, response},
     setups::remote::{Setup, Way},

@@ -1,4 +1,4 @@
-//! Outbound proxies, with tinyproxy on loopback.
+//! How the proxy variables are read, and how a wrong proxy is reported.
 
 use serde_json::json;
 use support::setups::remote::{PASSWORD, tollgate_with};

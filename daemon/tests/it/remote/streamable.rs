@@ -3,7 +3,6 @@
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
 use std::{
-    io::{BufRead, Read},
     net::{SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc,

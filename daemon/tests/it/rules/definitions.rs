@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use std::sync::{Mutex, mpsc};
 use support::{
     calls::text,
-    nodes::four,
+    nodes::four_patient,
     played::played,
     scripted::{Scripted, reply},
     setups::rules::{Changing, code, config, digest, done},
@@ -130,7 +130,7 @@ fn a_watched_change_passes_and_is_reported_once() {
 #[test]
 fn an_enforced_change_is_denied_at_every_node_until_exactly_it_is_accepted() {
     let (server, grant) = (Changing::start(false), new_token());
-    let nodes = four(&server.config("enforce", &grant));
+    let nodes = four_patient(&server.config("enforce", &grant));
     let client = |at: usize| nodes[at].gate().client("s", &grant);
     let call = |at: usize, tool: &str| client(at).call(tool, json!({})).denial();
     assert_eq!(call(0, "weather"), None, "the gateway lists first");

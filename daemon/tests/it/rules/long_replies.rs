@@ -1,4 +1,4 @@
-//! Replies that are so long that they wait for their turn, for memory or for another thread.
+//! `wrap` prints a long reply with which its command has ended.
 
 use serde_json::json;
 use support::{

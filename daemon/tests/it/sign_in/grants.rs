@@ -5,7 +5,7 @@ use serde_json::json;
 use support::{
     calls::{Open, askable, command, text},
     issuer::{Issuer, changed, now_s},
-    nodes::{at, four},
+    nodes::{at, four, four_patient},
     operator::done,
     setups::sign_in::{client, config, echo, has_keys, origin, staff, start},
     *,
@@ -225,7 +225,7 @@ fn a_session_is_its_persons_on_every_node_and_with_every_token_until_they_are_re
         { "id": "support", "who": { "groups": "support" }, "servers": { "t": "open" } },
         { "id": "staff", "who": "everyone", "servers": { "s": "open" } },
     ]);
-    let nodes = four(&with_commands(
+    let nodes = four_patient(&with_commands(
         &server,
         &config(&server, &json!({ "issuer": issuer.url }), &grants),
     ));

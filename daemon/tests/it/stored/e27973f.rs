@@ -84,9 +84,7 @@ fn wrap_honours_the_stored_answers_and_goes_on_counting() {
     let state = dir.path().join("state");
     let policy = "/tmp/tollgate-wrap-e27973f.yaml";
     let text = fs::read(dir.path().join("policy.yaml")).unwrap();
-    if fs::read(policy).ok().as_ref() != Some(&text) {
-        fs::write(policy, text).unwrap();
-    }
+    support::setups::stored::place_policy(policy, &text);
     let tollgate = |arguments: &[&str]| {
         let mut command = program(tollgate_binary());
         command

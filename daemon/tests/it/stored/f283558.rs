@@ -222,11 +222,7 @@ fn wrap_keeps_its_pins_marks_and_placeholders_and_records_the_call_in_its_journa
 fn wrap_honours_the_stored_answers_and_goes_on_counting() {
     let home = Home::of("wrap-f283558");
     let policy = "/tmp/tollgate-wrap-f283558.yaml";
-    if fs::read_to_string(policy).ok() != Some(home.text("policy.yaml")) {
-        fs::write(policy, home.text("policy.yaml")).unwrap();
-        // Other users who run this test cannot replace the file, so they must be able to read it.
-        fs::set_permissions(policy, PermissionsExt::from_mode(0o644)).unwrap();
-    }
+    support::setups::stored::place_policy(policy, home.text("policy.yaml").as_bytes());
     let mut command = program(tollgate_binary());
     command
         .env_clear()

@@ -1,4 +1,4 @@
-//! Running gateways.
+//! A voter merges the audit trails of all nodes.
 
 use proto::admin::trail::{AuditPage, GetAudit};
 use serde_json::json;

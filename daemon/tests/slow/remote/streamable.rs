@@ -1,7 +1,6 @@
-//! Streamable HTTP as SDKs take it: cookies, redirects, closed connections, timeouts and challenges.
+//! Servers that ignore discovery, and timeouts that cancel a call at the server.
 
 use serde_json::json;
-use std::io::Read;
 use support::{
     eventually, hang,
     legacy_server::{Server, ordinary},

@@ -1,4 +1,4 @@
-//! The issuer's keys: rotation, outages, and answers that are no key set.
+//! A flood of unknown keys causes one fetch of the issuer's keys.
 
 use serde_json::json;
 use support::{

@@ -6,7 +6,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,
-    io::{BufReader, Read, Write},
+    io::{BufReader, Write},
     net::TcpStream,
 };
 use test_server::{Eras, Options, Running, Upstream};

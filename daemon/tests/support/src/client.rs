@@ -1,6 +1,6 @@
 //! A client that sends exactly the bytes that a test wants.
 
-use crate::Connection;
+use crate::{Connection, PATIENCE, clock};
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader, Write},
@@ -128,6 +128,21 @@ pub fn read_chunk(reader: &mut impl BufRead) -> Option<Vec<u8>> {
     reader.read_exact(&mut chunk).ok()?;
     chunk.truncate(length);
     (length > 0).then_some(chunk)
+}
+
+/// Returns the rest of a chunked body, which must end within [`PATIENCE`].
+#[track_caller]
+pub fn read_until_end(reader: &mut impl BufRead) -> Vec<u8> {
+    let began = clock::instant();
+    let mut body = Vec::new();
+    loop {
+        let chunk = read_chunk(reader);
+        assert!(clock::since(began) < PATIENCE, "the stream does not end");
+        match chunk {
+            Some(chunk) => body.extend(chunk),
+            None => return body,
+        }
+    }
 }
 
 /// A client of one endpoint.

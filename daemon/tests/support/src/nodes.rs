@@ -17,7 +17,7 @@ pub struct Node {
 impl Node {
     /// A node that is configured and not started.
     pub fn new(name: &str, role: &str, listen: Option<u16>, peers: &[u16], files: &str) -> Self {
-        let state = TempDir::new().unwrap();
+        let state = crate::state_dir();
         let dir = state.path().display();
         let mut config = format!(
             "{files}cluster:\n  data_dir: {dir}/data\n  name: {name}\n  role: {role}\n  freshness_max: 1s\n"
@@ -97,6 +97,19 @@ pub fn four(files: &str) -> Vec<Node> {
 }
 
 pub fn four_of(program: &Path, files: &str) -> Vec<Node> {
+    four_with(files, |node| node.program = program.into())
+}
+
+/// Starts them so that they go on serving the cluster's grants and people while a busy machine stalls.
+pub fn four_patient(files: &str) -> Vec<Node> {
+    four_with(files, |node| {
+        node.config = node
+            .config
+            .replace("freshness_max: 1s", "freshness_max: 60s")
+    })
+}
+
+fn four_with(files: &str, prepare: impl FnMut(&mut Node)) -> Vec<Node> {
     let ports = [free_port(), free_port(), free_port()];
     let mut nodes = vec![
         Node::new("a", "voter", Some(ports[0]), &[ports[1], ports[2]], files),
@@ -104,9 +117,7 @@ pub fn four_of(program: &Path, files: &str) -> Vec<Node> {
         Node::new("c", "voter", Some(ports[2]), &[ports[0], ports[1]], files),
         Node::new("d", "client", None, &ports, files),
     ];
-    nodes
-        .iter_mut()
-        .for_each(|node| node.program = program.into());
+    nodes.iter_mut().for_each(prepare);
     nodes[0].init();
     nodes[0].start();
     for (at, role) in [(1, "voter"), (2, "voter"), (3, "client")] {

@@ -1,6 +1,6 @@
 //! A client on standard input and output.
 
-use crate::PATIENCE;
+use crate::{PATIENCE, REAL_PATIENCE, poll};
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader, Write},
@@ -70,11 +70,12 @@ impl Piped {
 
     /// Closes its input; returns its exit code and its standard error.
     pub fn finish(mut self) -> (Option<i32>, String) {
-        let code = self.child.wait().unwrap().code();
-        (
-            code,
-            std::io::read_to_string(self.child.stderr.take().unwrap()).unwrap(),
-        )
+        drop(self.child.stdin.take());
+        let stderr = self.child.stderr.take().unwrap();
+        let reading = std::thread::spawn(|| std::io::read_to_string(stderr).unwrap());
+        let status =
+            poll(REAL_PATIENCE, || self.child.try_wait().unwrap()).expect("the process ends");
+        (status.code(), reading.join().unwrap())
     }
 }
 

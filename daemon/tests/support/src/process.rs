@@ -32,16 +32,28 @@ pub fn loadtest_binary() -> PathBuf {
     path
 }
 
+/// Keeps a program away from the files of the person who runs the tests.
+fn away_from_home(path: impl AsRef<OsStr>) -> Command {
+    let home = build_dir().with_file_name("tmp/home");
+    fs::create_dir_all(&home).unwrap();
+    let mut command = Command::new(path);
+    command
+        .env("HOME", home)
+        .env_remove("XDG_CONFIG_HOME")
+        .env_remove("XDG_STATE_HOME");
+    command
+}
+
 /// Prepares a program. Any Tollgate that it starts has the tests' wall clock.
 pub fn program(path: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new(path);
+    let mut command = away_from_home(path);
     command.env(SHIFT_VARIABLE, shift_ms().to_string());
     command
 }
 
 /// Prepares a Tollgate whose wall clock begins at this time.
 pub fn program_at(path: impl AsRef<OsStr>, unix_ms: u64) -> Command {
-    let mut command = Command::new(path);
+    let mut command = away_from_home(path);
     command.env(
         SHIFT_VARIABLE,
         (unix_ms as i64 - real_unix_ms() as i64).to_string(),

@@ -73,7 +73,7 @@ impl Drop for Simulation {
         WAITS_SKIP.set(false);
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
-            assert!(thread.join().is_ok() || thread::panicking());
+            assert!(thread::panicking() || thread.join().is_ok());
         }
     }
 }

@@ -1,7 +1,6 @@
-//! An import writes all of its files or none, and keeps secrets private and out of git.
+//! An import keeps secrets private and out of git.
 
 use serde_json::json;
-use std::os::unix::fs::PermissionsExt as _;
 use support::setups::import::{Project, assert_says, with_secret};
 
 #[test]

@@ -1,6 +1,6 @@
 //! A leader that is stopped hands leadership over, so that new quota is hardly missed.
 //!
-//! `TOLLGATE_HANDOVERS=200 cargo test -p tollgate-daemon --test it handover -- --nocapture` measures more of them.
+//! `TOLLGATE_HANDOVERS=200 cargo test --workspace --test system handover -- --nocapture` measures more of them.
 
 use super::{
     drive::{Plan, Tally, while_calling},

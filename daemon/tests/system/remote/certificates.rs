@@ -2,7 +2,7 @@
 
 use daemon::settings::TlsFiles;
 use serde_json::{Value, json};
-use std::{io::BufRead, path::PathBuf};
+use std::path::PathBuf;
 use support::{
     legacy_server::{Server, ordinary},
     program,

@@ -1,4 +1,4 @@
-//! Overrides and pins (docs/src/definitions.md).
+//! `wrap` keeps its pins from one start to the next.
 
 use serde_json::json;
 use support::{

@@ -1,4 +1,4 @@
-//! How children are started, bounded and ended.
+//! A command runs as the user that its configuration names.
 
 use daemon::{bounds::Bounds, view::RunAs};
 use serde_json::json;

@@ -19,8 +19,8 @@ use proto::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
 use serde_json::Value;
 use std::{
     fs::{self, DirBuilder, File, TryLockError},
-    io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    io,
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,

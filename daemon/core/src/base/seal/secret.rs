@@ -5,7 +5,7 @@ use crate::base::{clock, view::Hidden};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use platform::atomic_file;
 use std::{
-    io::{self},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };

@@ -84,6 +84,9 @@ impl InProcess {
     /// Drops all tasks of the gateway.
     pub fn abort(&self) {
         self.abort.notify_one();
-        self.thread.clone().join();
+        // After a failure the machine may be stuck, and waiting would keep the failure from being shown.
+        if !std::thread::panicking() {
+            self.thread.clone().join();
+        }
     }
 }

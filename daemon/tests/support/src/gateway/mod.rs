@@ -59,7 +59,9 @@ impl Gate {
         std::fs::set_permissions(&config, PermissionsExt::from_mode(0o640)).unwrap();
         // A process that another test is just starting may share the last gateway's lock.
         if let Ok(lock) = std::fs::File::open(state.path().join("log/LOCK")) {
-            lock.lock().unwrap();
+            within(REAL_PATIENCE, "the ledger is closed", || {
+                lock.try_lock().is_ok()
+            });
             lock.unlock().unwrap();
         }
         let gateway = InProcess::start(config);
@@ -148,7 +150,10 @@ impl Gate {
         let (dir, state) = (fresh(&mut self.dir), fresh(&mut self.state));
         match self.runner {
             Runner::Process(_) => Self::spawn(gateway_program(), dir, state, Stdio::null()),
-            Runner::InProcess(_) => Self::simulate(dir, state),
+            Runner::InProcess(_) => {
+                self.log.lock().unwrap().clear();
+                Self::simulate(dir, state)
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::{
     collections::BTreeMap,
     fs,
-    io::{BufRead, Write as _},
+    io::Write as _,
     net::SocketAddr,
     path::PathBuf,
     process::{Command, Stdio},

@@ -5,7 +5,7 @@ use crate::{
     program, tollgate_binary,
 };
 use serde_json::{Value, json};
-use std::{io::BufRead, process::Command};
+use std::process::Command;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {

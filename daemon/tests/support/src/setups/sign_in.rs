@@ -7,7 +7,7 @@ use daemon::{
 };
 use proto::limit::HashKey;
 use serde_json::{Value, json};
-use std::{io::BufRead, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 use test_server::Running;
 use url::{Position, Url};
 

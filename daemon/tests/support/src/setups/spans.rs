@@ -4,7 +4,6 @@ use crate::{
     Client, Gate,
     scripted::{Scripted, reply},
 };
-use base64::Engine as _;
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest, trace::v1::Span,
 };

@@ -4,7 +4,6 @@ use crate::{Gate, Token, program_at, told, tollgate_binary};
 use proto::command::RULES_VERSION;
 use std::{
     fs,
-    io::Write,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
@@ -106,6 +105,10 @@ impl Fixture {
             all.len() >= RULES_VERSION as usize,
             "each version of the rules needs a fixture: see {FIXTURES}/README.md"
         );
+        assert!(
+            all.iter()
+                .any(|fixture| fixture.text("session-id").is_some())
+        );
         all
     }
 
@@ -174,4 +177,16 @@ pub fn copy(from: &Path, to: &Path) {
 pub fn config(data_dir: &Path, url: &str) -> String {
     let data_dir = data_dir.display();
     format!("cluster: {{name: first, data_dir: '{data_dir}'}}\nservers: {{s: {{url: '{url}'}}}}\n")
+}
+
+/// Puts a policy at the fixed path by which a fixture's counters know it. Other users who run the
+/// tests cannot replace the file, so they must be able to read it.
+pub fn place_policy(path: &str, text: &[u8]) {
+    if fs::read(path).is_ok_and(|found| found == text) {
+        return;
+    }
+    let new = tempfile::NamedTempFile::new_in(Path::new(path).parent().unwrap()).unwrap();
+    fs::write(&new, text).unwrap();
+    fs::set_permissions(&new, PermissionsExt::from_mode(0o644)).unwrap();
+    new.persist(path).unwrap();
 }

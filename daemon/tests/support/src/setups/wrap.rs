@@ -2,7 +2,7 @@
 
 use crate::{piped::Piped, program, runs, tollgate_binary};
 use serde_json::{Value, json};
-use std::{fs, io::BufRead, process::Command};
+use std::{fs, process::Command};
 use tempfile::TempDir;
 
 pub fn demo() -> [&'static str; 5] {

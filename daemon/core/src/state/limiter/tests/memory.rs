@@ -1,4 +1,4 @@
-//! Measures the memory of counters: `cargo test --release -p tollgate-daemon --lib -- --ignored --nocapture million`
+//! Measures the memory of counters: `cargo test --release -p tollgate-core --lib -- --ignored --nocapture million`
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn resident() -> u64 {
 #[test]
 #[ignore = "takes a minute; the figure is in docs/src/performance.md"]
 fn a_million_counters_fit_into_120_mb() {
-    run(async {
+    super::threads::run(async {
         println!(
             "counter {} + bucket and holder {} bytes",
             size_of::<counter::Counter>(),

@@ -4,7 +4,7 @@ use super::*;
 use std::sync::atomic::AtomicU64;
 
 /// A runtime like the daemon's.
-fn run<T>(future: impl Future<Output = T>) -> T {
+pub(super) fn run<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()
