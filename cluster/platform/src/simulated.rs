@@ -108,20 +108,23 @@ pub fn connect(address: &SocketAddr) -> Option<DuplexStream> {
 }
 
 /// Stops a simulated clock while a real thread works, which the clock would otherwise outrun.
+/// In a release the array is empty, so there is nothing to move or to drop.
 #[derive(Default)]
-pub struct ClockBrake(Option<oneshot::Sender<()>>);
+pub struct ClockBrake([Option<oneshot::Sender<()>>; IS_POSSIBLE as usize]);
 
 impl ClockBrake {
     #[inline(always)]
     pub fn set(&mut self, is_working: bool) {
-        let Some(machine) = current() else { return };
+        let (Some(machine), Some(brake)) = (current(), self.0.first_mut()) else {
+            return;
+        };
         if !is_working {
-            self.0 = None;
-        } else if self.0.is_none() {
+            *brake = None;
+        } else if brake.is_none() {
             // Tokio does not advance a paused clock while a blocking task runs.
             let (held, released) = oneshot::channel();
             machine.runtime.spawn_blocking(|| released.blocking_recv());
-            self.0 = Some(held);
+            *brake = Some(held);
         }
     }
 }
