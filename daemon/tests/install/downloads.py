@@ -63,6 +63,9 @@ def source(trial):
     for fingerprint in built.glob("*/.fingerprint/tollgate-*"):
         shutil.rmtree(fingerprint)
     env = {"CARGO_INSTALL_ROOT": str(trial.folder), "CARGO_TARGET_DIR": str(built)}
+    if trial.debug:
+        # A debug build does not ask git for its commit.
+        env["TOLLGATE_COMMIT"] = run("git", "rev-parse", "--short=10", "HEAD").strip()
     command = line.strip().replace("$PWD", str(ROOT)) + (" --debug" if trial.debug else "")
     run("sh", "-ec", command, env=env, cwd=trial.folder)
     trial.use([trial.folder / "bin/tollgate"])
