@@ -7,11 +7,8 @@ use super::{
 use std::path::Path;
 use support::tollgate_binary;
 
-/// The last release, as `daemon/tests/previous` builds it.
-const PREVIOUS: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../target/previous/e27973f/tollgate"
-);
+/// Where `daemon/tests/previous` builds the releases.
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/previous");
 
 fn replace(fleet: &mut Fleet, node: usize, program: &str) {
     fleet.nodes[node].terminate();
@@ -20,16 +17,22 @@ fn replace(fleet: &mut Fleet, node: usize, program: &str) {
     pause(2_000);
 }
 
-/// As the book tells it: one node after the other, and back as long as one voter has the previous version.
 #[test]
 #[ignore = "run by .ci/long upgrade"]
 fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
+    upgrade_from("e27973f");
+    upgrade_from("f283558");
+}
+
+/// As the book tells it: one node after the other, and back as long as one voter has the previous version.
+fn upgrade_from(release: &str) {
+    let previous = format!("{RELEASES}/{release}/tollgate");
     assert!(
-        Path::new(PREVIOUS).exists(),
-        "{PREVIOUS} is missing: run `daemon/tests/previous e27973f` first"
+        Path::new(&previous).exists(),
+        "{previous} is missing: run `daemon/tests/previous {release}` first"
     );
     weather_with(
-        PREVIOUS.as_ref(),
+        previous.as_ref(),
         "upgraded",
         1,
         |_| {},
@@ -42,7 +45,7 @@ fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
             replace(fleet, leader, tollgate_binary());
             // Back again, and then all of them.
             for (program, nodes) in [
-                (PREVIOUS, vec![leader, first, 3]),
+                (previous.as_str(), vec![leader, first, 3]),
                 (tollgate_binary(), vec![0, 1, 2, 3]),
             ] {
                 for node in nodes {
