@@ -286,7 +286,8 @@ mod tests {
             ("127.0.0.1:8080", "write http://"),
             ("ftp://127.0.0.1/", "is no http"),
             ("http://u:p@127.0.0.1/", "--grants"),
-            ("http://no-such-host.invalid/", "cannot be found"),
+            // A name with an empty label fails without a query to a name server.
+            ("http://no-such..host.invalid/", "cannot be found"),
         ] {
             let error = Endpoint::parse(url).unwrap_err();
             assert!(error.contains(part), "{url}: {error}");

@@ -140,6 +140,7 @@ fn grants_follow_a_set_of_the_cluster_and_the_servers_that_it_matches() {
 
 #[test]
 fn apply_opens_no_server_on_its_way_and_sees_a_new_order_of_patterns() {
+    let _simulation = Simulation::beside_processes();
     let upstream = upstream();
     let gate = Gate::start(&(servers(&upstream.url(), &["docs-a"]) + POLICIES));
     let apply = |files: &[(&str, &str)]| {
@@ -148,7 +149,7 @@ fn apply_opens_no_server_on_its_way_and_sees_a_new_order_of_patterns() {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        ask(&gate, &["apply", gate.path("folder").to_str().unwrap()])
+        ask_skipping(&gate, &["apply", gate.path("folder").to_str().unwrap()])
     };
     done(apply(&[(
         "access/staff.yaml",

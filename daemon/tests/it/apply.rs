@@ -49,7 +49,7 @@ impl World {
 
     fn run(&self, flags: &[&str]) -> Output {
         let dir = self.dir.path().to_str().unwrap();
-        ask(&self.gate, &[&["apply", dir], flags].concat())
+        ask_skipping(&self.gate, &[&["apply", dir], flags].concat())
     }
 
     /// The changes, each as "action kind name".
@@ -99,6 +99,7 @@ impl World {
 
 #[test]
 fn the_cluster_becomes_equal_to_the_folder_and_a_dry_run_only_says_how() {
+    let _simulation = Simulation::start();
     let world = World::new();
     let all = [
         "create server s",
@@ -150,6 +151,7 @@ fn the_cluster_becomes_equal_to_the_folder_and_a_dry_run_only_says_how() {
 
 #[test]
 fn no_folder_brings_back_a_token_that_was_revoked_rotated_or_deleted() {
+    let _simulation = Simulation::start();
     let world = World::new();
     world.apply(&[]);
     let (a, leaked, b) = (world.rotate("a"), world.rotate("b"), world.rotate("b"));
@@ -178,6 +180,7 @@ fn no_folder_brings_back_a_token_that_was_revoked_rotated_or_deleted() {
 
 #[test]
 fn a_dry_run_names_a_grant_that_gets_another_policy() {
+    let _simulation = Simulation::start();
     let world = World::new();
     world.apply(&[]);
     world.write("policies/open.yaml", "version: \"1\"\ndefault: allow\n");
@@ -193,6 +196,7 @@ fn a_dry_run_names_a_grant_that_gets_another_policy() {
 
 #[test]
 fn a_rotation_ends_all_earlier_tokens_with_its_overlap() {
+    let _simulation = Simulation::start();
     let world = World::new();
     world.apply(&[]);
     let first = world.rotate("a");
@@ -208,6 +212,7 @@ fn a_rotation_ends_all_earlier_tokens_with_its_overlap() {
 
 #[test]
 fn one_bad_file_stops_everything_and_is_named() {
+    let _simulation = Simulation::start();
     let (world, token) = (World::new(), new_token());
     let literal = "{url: 'http://127.0.0.1:1/', headers: {X-Api-Key: sk-1}}";
     let (hashed, clear) = (
@@ -248,6 +253,7 @@ fn one_bad_file_stops_everything_and_is_named() {
 
 #[test]
 fn pruning_needs_a_folder_with_every_kind_and_keeps_what_is_in_use() {
+    let _simulation = Simulation::start();
     let world = World::new();
     world.apply(&[]);
     world.remove("policies/p.yml");

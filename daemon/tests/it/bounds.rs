@@ -5,7 +5,7 @@ use std::{
     io::{BufReader, Read, Write},
     time::Duration,
 };
-use support::{calls::allow, *};
+use support::{calls::allow, setups::room::rest, *};
 
 #[test]
 fn a_body_at_the_bound_passes_and_one_byte_more_is_413() {
@@ -129,12 +129,14 @@ fn a_client_finds_room_unless_all_sessions_of_its_grant_are_in_use() {
     );
     // Clients that exit without a word.
     let mut clients: Vec<Client> = (0..4).map(|_| gate.client("s", &token)).collect();
-    clients
-        .iter_mut()
-        .for_each(|client| assert_eq!(client.initialize("2025-11-25").status, 200));
-    let statuses = clients
-        .iter()
-        .map(|c| c.legacy_call("echo", json!({})).status);
+    for client in &mut clients {
+        assert_eq!(client.initialize("2025-11-25").status, 200);
+        rest();
+    }
+    let statuses = clients.iter().map(|c| {
+        rest();
+        c.legacy_call("echo", json!({})).status
+    });
     assert_eq!(statuses.collect::<Vec<_>>(), [200; 4]);
     let streams: Vec<_> = clients[2..]
         .iter()

@@ -147,7 +147,9 @@ fn a_revoked_grant_is_refused_at_once_and_its_stream_ends() {
         "its name is taken"
     );
     done(&gate, &["grant", "delete", "g"]);
-    token(&done(&gate, &create));
+    let created = ask_skipping(&gate, &create);
+    assert!(created.status.success(), "{created:?}");
+    token(&created);
     assert_eq!(client.legacy_call("echo", json!({})).status, 401);
 }
 

@@ -1,8 +1,8 @@
 //! One table of cases for every way in: policy, message and reply lead to the same verdict, charge and text.
 
-use crate::ways::{Agent, World};
 use serde_json::{Value, json};
 use support::piped::denial;
+use support::ways::{Agent, World};
 use test_server::{Fault, Running};
 
 /// What must become of a message.

@@ -1,6 +1,5 @@
 //! A call waits for a person in the same way on every way in (docs/src/approvals.md).
 
-use crate::ways::{Agent, Entry, World};
 use serde_json::{Value, json};
 use std::thread::scope;
 use support::{
@@ -10,46 +9,14 @@ use support::{
     new_token,
     piped::Piped,
     program,
-    setups::held_calls::state,
+    setups::{
+        held_calls::state,
+        held_ways::{on_every_way, params, policy, received},
+    },
     tollgate_binary,
+    ways::{Agent, Entry},
 };
 use test_server::Eras;
-
-const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
-
-fn policy(tools: &Value) -> Value {
-    json!({ "version": "1", "default": "allow", "tools": tools })
-}
-
-/// Runs `test` on each way side by side, with a text that only its calls contain.
-fn on_every_way(tools: &Value, hold: &str, test: impl Fn(&World, Agent, &str) + Sync) {
-    let world = World::holding(vec![policy(tools)], hold);
-    scope(|scope| {
-        for (at, agent) in world.agents(0).enumerate() {
-            let (world, test) = (&world, &test);
-            let named = std::thread::Builder::new().name(format!("{:?}", agent.way));
-            let run = move || test(world, agent, &format!("way-{at}-"));
-            named.spawn_scoped(scope, run).unwrap();
-        }
-    });
-}
-
-/// A call by a client that can be asked, or the same again after this response, with `action` for each question in it.
-fn params(tool: &str, mark: &str, earlier: Option<&Value>, action: &str) -> Value {
-    let mut params = json!({ "name": tool, "arguments": { "message": mark }, "_meta": { CAPABILITIES: { "elicitation": {} } } });
-    let result = earlier.map_or(&Value::Null, |earlier| &earlier["result"]);
-    if result["requestState"].is_string() {
-        params["requestState"] = result["requestState"].clone();
-    }
-    for key in result["inputRequests"]
-        .as_object()
-        .into_iter()
-        .flat_map(|all| all.keys())
-    {
-        params["inputResponses"][key] = json!({ "action": action });
-    }
-    params
-}
 
 fn echo(agent: &mut Agent, mark: &str, earlier: Option<&Value>) -> Value {
     let mut params = params("echo", mark, earlier, "accept");
@@ -57,13 +24,6 @@ fn echo(agent: &mut Agent, mark: &str, earlier: Option<&Value>) -> Value {
         params.as_object_mut().unwrap().remove("_meta");
     }
     agent.request("tools/call", params)
-}
-
-/// What a server at a URL has received of this way's calls.
-fn received(world: &World, agent: &Agent, mark: &str) -> Option<Vec<String>> {
-    let requests = world.server(agent.way)?.recorder().requests().into_iter();
-    let bodies = requests.map(|request| request.body);
-    Some(bodies.filter(|body| body.contains(mark)).collect())
 }
 
 #[test]
@@ -119,37 +79,6 @@ fn a_held_call_wakes_at_its_answer_on_every_way_in() {
             );
         }
         assert_eq!(state(&echo(&mut agent, mark, None)), "refused");
-    });
-}
-
-#[test]
-fn the_servers_own_question_is_answered_once_without_a_second_yes() {
-    let tools = json!({ "ask": { "approve": [{}] } });
-    on_every_way(&tools, "1m", |world, mut agent, mark| {
-        if !agent.way.is_modern {
-            return;
-        }
-        let approver = agent.approver.clone();
-        let mut call = |earlier: Option<&Value>| {
-            let mut params = params("ask", mark, earlier, "accept");
-            // The server's state contains it.
-            params["arguments"]["question"] = "long ".repeat(300).into();
-            agent.request("tools/call", params)
-        };
-        let question = scope(|scope| {
-            scope.spawn(|| approver.approve(mark));
-            call(None)
-        });
-        let done = call(Some(&question));
-        assert!(text(&done).starts_with("answered"), "{question}\n{done}");
-        let again = call(Some(&question));
-        assert_eq!(again["error"]["code"], -32602, "{again}");
-        if agent.way.server == "both" {
-            let bodies = received(world, &agent, mark).unwrap();
-            assert!(
-                matches!(&bodies[..], [_, answer] if answer.contains(r#""requestState":"state of long "#))
-            );
-        }
     });
 }
 

@@ -20,7 +20,7 @@ fn a_new_grant_with_a_deleted_ones_id_has_neither_its_counters_nor_its_marks() {
     ));
     let renew = || {
         ask(&gate, &["grant", "delete", "s"]);
-        let created = ask(&gate, &["grant", "create", "--id", "s", "--server", "s=p"]);
+        let created = ask_skipping(&gate, &["grant", "create", "--id", "s", "--server", "s=p"]);
         assert!(created.status.success(), "{created:?}");
         let text = String::from_utf8(created.stdout).unwrap().trim().to_owned();
         let client = gate.client(

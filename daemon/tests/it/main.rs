@@ -82,7 +82,6 @@ mod stored;
 mod terminal;
 mod timeouts;
 mod tls;
-mod ways;
 mod webhooks;
 mod withdrawn;
 mod wrap;

@@ -1,35 +1,13 @@
 //! One endpoint for several servers (docs/src/endpoints.md).
 
 use serde_json::{Value, json};
-use std::{
-    net::TcpListener,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::sync::Arc;
 use support::{
-    calls::{Open, askable, command, config, names, only, text},
-    scripted::{Scripted, reply},
+    calls::{Open, askable, config, names, only, text},
+    setups::merged::with_tools,
     *,
 };
 use test_server::Eras;
-
-/// A Modern server with these tools, which return their names.
-fn with_tools(tools: Vec<String>, is_up: Arc<AtomicBool>) -> Scripted {
-    Scripted::start(move |_, message, stream| {
-        let result = match message["method"].as_str().unwrap_or_default() {
-            _ if !is_up.load(Relaxed) => return,
-            "server/discover" => json!({ "supportedVersions": ["2026-07-28"] }),
-            "tools/list" => {
-                json!({ "tools": Value::from_iter(tools.iter().map(|name| json!({ "name": name, "inputSchema": { "type": "object" } }))) })
-            }
-            _ => json!({ "content": [{ "text": message["params"]["name"] }] }),
-        };
-        let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
-        reply(stream, "200 OK", "application/json", response.to_string());
-    })
-}
 
 #[test]
 fn a_tool_has_one_policy_and_one_counter_whichever_way_it_is_reached() {
@@ -109,46 +87,8 @@ fn a_tool_has_one_policy_and_one_counter_whichever_way_it_is_reached() {
 }
 
 #[test]
-fn a_server_that_hangs_or_fails_changes_nothing_for_the_others() {
-    let _simulation = Simulation::beside_processes();
-    let (silent, token) = (TcpListener::bind("127.0.0.1:0").unwrap(), new_token());
-    let is_up = Arc::new(AtomicBool::new(false));
-    let shaky = with_tools(vec!["echo".into()], is_up.clone());
-    let url = |address| json!({ "url": format!("http://{address}/mcp") });
-    let servers =
-        json!({ "c": command(), "b": url(silent.local_addr().unwrap()), "a": url(shaky.address) });
-    let gate =
-        Gate::start(&(config(&servers, &json!({}), &[&token]) + "bounds: { list_wait: 3s }\n"));
-    let client = askable(gate.client("", &token));
-    assert_eq!(
-        text(&client.legacy_call("c_echo", json!({})).message()),
-        "{}"
-    );
-    let mut changes = Open::new(&client, "GET", &[], "");
-    let list = || client.legacy("tools/list", json!({}));
-    let first = names(&list());
-    assert!(
-        first.len() > 10
-            && first
-                .iter()
-                .all(|name| name.starts_with("c_") && name != "c_delete_account"),
-        "{first:?}"
-    );
-    is_up.store(true, Relaxed);
-    assert_eq!(
-        skipping(|| changes.next())["method"],
-        "notifications/tools/list_changed"
-    );
-    let whole = list();
-    assert_eq!(names(&whole), [vec!["a_echo".to_owned()], first].concat());
-    for round in 0..100 {
-        is_up.store(round % 2 == 1, Relaxed);
-        assert_eq!(list().text(), whole.text());
-    }
-}
-
-#[test]
 fn long_lists_have_pages_odd_names_are_changed_and_the_operator_is_warned() {
+    let _simulation = Simulation::start();
     let odd = ["files.read".to_owned(), "x".repeat(60)];
     let tools = odd
         .iter()
@@ -164,7 +104,7 @@ fn long_lists_have_pages_odd_names_are_changed_and_the_operator_is_warned() {
         "",
     );
     let first = gate.client("", &token).modern("tools/list", json!({}));
-    gate = gate.restart(rustix::process::Signal::KILL);
+    gate = gate.restart(rustix::process::Signal::INT);
     let client = gate.client("", &token);
     for (shown, own) in names(&first).iter().zip(odd) {
         assert!(shown.len() <= 48 && !shown.contains('.'), "{shown}");

@@ -12,6 +12,7 @@ use support::{
     calls::{command, config, text},
     nodes::RESTARTED,
     scripted::{Scripted, reply},
+    setups::room::rest,
     *,
 };
 
@@ -49,6 +50,7 @@ fn an_id_opens_only_unchanged_and_at_its_own_endpoint() {
 
 #[test]
 fn clients_that_vanish_lock_nobody_out_and_an_operator_sees_and_ends_their_processes() {
+    let _simulation = Simulation::beside_processes();
     let token = new_token();
     let config = config(&json!({ "s": command() }), &json!({}), &[&token]);
     let gate = Gate::start(&format!("{config}bounds: {{ sessions_grant: 8 }}\n"));
@@ -58,6 +60,7 @@ fn clients_that_vanish_lock_nobody_out_and_an_operator_sees_and_ends_their_proce
         client.initialize("2025-11-25");
         assert_eq!(echo(client), "{}");
         assert!(gate.commands().len() <= 8);
+        rest();
     }
     assert!(echo(&clients[0]).starts_with(RESTARTED));
     assert_eq!(echo(&clients[0]), "{}");

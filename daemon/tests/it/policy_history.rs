@@ -182,6 +182,7 @@ fn an_unknown_approver_is_named_once_whether_or_not_a_grant_has_the_policy() {
 
 #[test]
 fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
+    let _simulation = Simulation::beside_processes();
     let policy = json!({ "version": "1", "default": "deny", "tools": { "echo": { "approve": [{ "by": ["legal"] }] } } });
     let gate = Gate::start(&format!("policies:\n{}", inline("in-file", &policy)));
     let folder = tempfile::TempDir::new().unwrap();
@@ -193,8 +194,11 @@ fn apply_and_check_name_an_unknown_approver_in_a_policy_that_no_grant_has() {
     .unwrap();
     let (folder, config) = (folder.path().to_str().unwrap(), gate.path("tollgate.yaml"));
     for (name, output) in [
-        ("applied", ask(&gate, &["apply", folder, "--dry-run"])),
-        ("applied", ask(&gate, &["apply", folder])),
+        (
+            "applied",
+            ask_skipping(&gate, &["apply", folder, "--dry-run"]),
+        ),
+        ("applied", ask_skipping(&gate, &["apply", folder])),
         ("in-file", tollgate(&["check", config.to_str().unwrap()])),
     ] {
         let said = told(&output);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use support::{
     calls::{config, listening, process},
     setups::room::{
-        bounds_reached, commands, gate, list, session, session_with_roots, status, together,
+        bounds_reached, commands, gate, list, rest, session, session_with_roots, status, together,
     },
     *,
 };
@@ -16,7 +16,7 @@ fn a_grants_listener_takes_no_process_from_its_own_session() {
     let (gate, tokens) = gate(&servers, 1, "sessions_grant: 1");
     let caller = session(&gate, "s0", &tokens[0]);
     let pid = process(&caller, "who", json!({}));
-    let _stream = listening(&session(&gate, "", &tokens[0]));
+    let _stream = skipping(|| listening(&session(&gate, "", &tokens[0])));
     pause(daemon::bounds::Bounds::default().session_wait);
     gate.audit(1, |line| {
         line["method"] == "subscriptions/listen" && line["status"] == 429
@@ -128,6 +128,7 @@ fn check_looks_for_a_command_in_the_path_that_it_will_get_and_warns_of_names_tha
 
 #[test]
 fn a_call_does_not_wait_behind_a_list_for_which_nothing_makes_room() {
+    let _simulation = Simulation::beside_processes();
     let (servers, _dir) = commands(1);
     let (gate, tokens) = gate(
         &servers,
@@ -138,6 +139,7 @@ fn a_call_does_not_wait_behind_a_list_for_which_nothing_makes_room() {
     let second = session(&gate, "", &tokens[0]);
     // The request for the list goes on waiting after this reply.
     assert!(!list(&second).contains("s0_who"));
+    rest();
     assert_ne!(process(&second, "s0_who", json!({})), first);
 }
 
@@ -146,10 +148,12 @@ fn a_sessions_own_process_makes_room_while_it_has_only_listed_and_listened() {
     let (mut servers, _dir) = commands(1);
     servers["s0"]["roots"] = "client".into();
     together([("", "s0_who"), ("s0", "who")], |(endpoint, tool)| {
+        let _simulation = Simulation::beside_processes();
         let (gate, tokens) = gate(&servers, 2, "processes_server: 1");
         let idler = session_with_roots(&gate, endpoint, &tokens[0]);
         let _stream = listening(&idler);
         assert!(list(&idler).contains(tool));
+        rest();
         let caller = session_with_roots(&gate, endpoint, &tokens[1]);
         let pid = process(&caller, tool, json!({}));
         let _next_stream = listening(&idler);

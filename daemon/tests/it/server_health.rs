@@ -289,6 +289,7 @@ fn tools_drafts_and_the_live_check_see_a_server_of_the_cluster() {
 
 #[test]
 fn thousands_of_tools_are_listed_once_and_then_searched_and_paged_from_memory() {
+    let _simulation = Simulation::start();
     let lists = Arc::new(AtomicUsize::new(0));
     let counted = lists.clone();
     let server = Scripted::start(move |_, message, stream| {
@@ -341,6 +342,7 @@ fn thousands_of_tools_are_listed_once_and_then_searched_and_paged_from_memory() 
 
 #[test]
 fn the_tools_of_a_server_that_has_died_stay_known_unless_they_must_be_fresh() {
+    let _simulation = Simulation::start();
     let server = upstream();
     let gate = Gate::start(&one_server(&server.url(), &new_token()));
     let count = |refresh| {

@@ -264,6 +264,7 @@ fn a_stop_holds_with_broken_files_after_pruning_and_after_a_restart() {
     let (server, token) = (upstream(), new_token());
     let gate = Gate::start(&files(&server, &[&token]));
     gate.rewrite("servers: [");
+    gate.signal(Signal::HUP);
     eventually("it is rejected", || gate.log().contains("reload rejected"));
     stop(&gate, &["grant", "g0"]);
     assert_eq!(echo(&gate, &token).as_deref(), Some("stopped"));

@@ -2,72 +2,13 @@
 
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
+use serde_json::json;
 use support::{
-    nodes::four,
-    scripted::{Scripted, reply},
+    setups::webhooks::{Receiver, config, held},
     *,
 };
 
 const KEY: &[u8] = b"a test key of thirty-two bytes..";
-
-/// A receiver that answers its requests with these statuses, and later ones with the last.
-struct Receiver {
-    url: String,
-    got: Arc<Mutex<Vec<(String, Value)>>>,
-}
-
-impl Receiver {
-    fn start(statuses: &'static [&str]) -> Self {
-        let got = Arc::new(Mutex::new(Vec::new()));
-        let all = got.clone();
-        let server = Scripted::start(move |head, body, stream| {
-            let mut all = all.lock().unwrap();
-            let status = statuses[all.len().min(statuses.len() - 1)];
-            all.push((head.to_owned(), body.clone()));
-            drop(all);
-            match status {
-                "hangs" => hang(),
-                status => reply(stream, status, "text/plain", "ok"),
-            }
-        });
-        let url = format!("http://{}/hook/s3cr3t-of-the-path", server.address);
-        Self { url, got }
-    }
-
-    fn wait_for(&self, count: usize) -> Vec<(String, Value)> {
-        eventually("the webhook is called", || {
-            self.got.lock().unwrap().len() >= count
-        });
-        self.got.lock().unwrap().clone()
-    }
-}
-
-fn config(url: &str, token: &Token, notify: &Value) -> String {
-    let policy = json!({ "version": "1", "default": "allow", "tools": { "echo": { "approve": [
-        { "conditions": [{ "path": "args.text", "op": "exists", "value": true }], "message": "Says <b>", "hide": ["args.card"] },
-    ] } } });
-    let approvals =
-        json!({ "hold": "0s", "dashboard": "https://gate.example.com/", "notify": notify });
-    let sections = sections(&inline("p", &policy), &[("g", token, "p")]);
-    format!("servers: {{ s: {{ url: '{url}' }} }}\n{sections}approvals: {approvals}\n")
-}
-
-/// Calls in a session, and returns the approval that the agent is told of.
-fn held(gate: &Gate, token: &Token, text: &str) -> String {
-    let mut client = gate.client("s", token);
-    client.initialize("2025-11-25");
-    let mut id = None;
-    eventually("an approval is opened", || {
-        let reply = client.legacy_call("echo", json!({ "text": text, "card": "4111 1111" }));
-        let message = reply.message();
-        let found = message["result"]["_meta"]["dev.tollgate/denial"]["approval"].as_str();
-        id = found.map(str::to_owned);
-        id.is_some()
-    });
-    id.unwrap()
-}
 
 fn header<'a>(head: &'a str, name: &str) -> &'a str {
     let value = |line: &'a str| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim());
@@ -121,48 +62,6 @@ fn a_failing_webhook_is_sent_the_same_signed_message_again_and_holds_up_nobody()
         log.contains("it answered 500") && !log.contains("s3cr3t"),
         "{log}"
     );
-}
-
-#[test]
-fn slack_gets_an_agents_words_as_text_and_a_new_leader_does_not_repeat_them() {
-    let (upstream, token, slack) = (upstream(), new_token(), Receiver::start(&["200 OK"]));
-    let notify = json!([{ "url": slack.url, "format": "slack", "arguments": true }]);
-    let mut nodes = four(&config(&upstream.url(), &token, &notify));
-    held(
-        nodes[3].gate(),
-        &token,
-        &format!("<!channel> {}", "&".repeat(2_000)),
-    );
-    let message = &slack.wait_for(1)[0].1;
-    let text = message.to_string();
-    assert!(
-        text.contains("&lt;!channel&gt;") && text.contains("Says &lt;b&gt;"),
-        "{text}"
-    );
-    assert_eq!(text.matches('<').count(), 1, "only the link: {text}");
-    assert!(!text.contains("4111 1111"), "{text}");
-    let arguments = &message["blocks"][1]["text"];
-    assert_eq!(arguments["type"], "plain_text");
-    assert!(arguments["text"].as_str().unwrap().chars().count() <= 3_000);
-
-    // The second is sent once the delivery of the first is recorded.
-    let second = held(nodes[3].gate(), &token, "second");
-    slack.wait_for(2);
-    let leads = |node: &support::nodes::Node| {
-        told(&ask(node.gate(), &["status", "--json"])).contains("\"leads\":true")
-    };
-    assert!(
-        ask(nodes[0].gate(), &["approvals", "refuse", &second])
-            .status
-            .success()
-    );
-    nodes.iter_mut().find(|node| leads(node)).unwrap().kill();
-    held(nodes[3].gate(), &token, "third");
-    let third = |(_, body): &(String, Value)| body.to_string().contains("third");
-    eventually("the new leader tells of it", || {
-        slack.wait_for(3).iter().any(third)
-    });
-    assert_eq!(slack.wait_for(3).len(), 3);
 }
 
 #[test]

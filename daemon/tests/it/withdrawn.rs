@@ -102,6 +102,7 @@ pub fn plain(
 
 #[test]
 fn a_session_of_the_dashboard_never_changes_its_person_and_hears_what_a_reload_could_not_do() {
+    let _simulation = Simulation::start();
     let token = new_token();
     let person = |name| json!([{ "name": name, "role": "admin", "token_sha256": token.sha256 }]);
     let (gate, address, config) = plain(&person("ana"));
@@ -173,6 +174,7 @@ fn a_person_who_was_absent_from_one_start_does_not_get_their_session_back() {
 
 #[test]
 fn the_trail_has_a_role_that_a_file_has_raised_and_no_token_that_was_typed_as_a_name() {
+    let _simulation = Simulation::start();
     let token = new_token();
     let people = |role| json!([{ "name": "ana", "role": role, "token_sha256": token.sha256 }]);
     let (gate, _, config) = plain(&people("viewer"));

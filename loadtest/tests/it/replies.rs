@@ -6,9 +6,8 @@ use std::{
     io::{Read as _, Write as _},
     net::{TcpListener, TcpStream},
     sync::Arc,
-    time::Duration,
 };
-use test_server::{Behavior, Delay, Fault, Options};
+use test_server::{Behavior, Fault, Options};
 use tokio_rustls::rustls::{
     self, ServerConfig, ServerConnection, StreamOwned,
     pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
@@ -83,26 +82,6 @@ fn what_the_upstream_leaves_to_chance_is_counted_as_it_was_drawn() {
         assert_eq!(count(&round, class), drawn, "{class:?}");
         assert!(drawn.abs_diff(about) < 60, "{class:?} {drawn}");
     }
-}
-
-#[test]
-fn http2_carries_many_requests_on_few_connections() {
-    let server = start(Options {
-        http2: true,
-        behavior: Behavior {
-            delay: Delay::Fixed(Duration::from_millis(500)),
-            ..Behavior::default()
-        },
-        ..Options::default()
-    });
-    let round = measured(
-        &server,
-        &words("--http2 --count 96 --workers 32 --connections 2 --threads 1"),
-    );
-    assert_eq!(count(&round, Class::Ok), 96, "{:?}", round.samples);
-    assert_eq!(round.connects, 2);
-    // One at a time on each connection, they could not take less.
-    assert!(round.seconds < 24.0, "{}", round.seconds);
 }
 
 /// A TLS server that passes plain bytes on; the certificate is for `localhost`.

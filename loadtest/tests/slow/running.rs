@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 use support::eventually;
-use test_server::{Eras, Options};
+use test_server::{Behavior, Delay, Eras, Options};
 
 #[test]
 fn a_watched_process_is_in_the_result_and_in_the_report() {
@@ -89,4 +89,24 @@ fn a_session_that_the_server_forgot_is_replaced() {
     let (ok, lost) = (count(&round, Class::Ok), count(&round, Class::Rejected));
     // Only what was in flight is lost.
     assert!((1..=4).contains(&lost) && ok + lost == 1000, "{ok} {lost}");
+}
+
+#[test]
+fn http2_carries_many_requests_on_few_connections() {
+    let server = start(Options {
+        http2: true,
+        behavior: Behavior {
+            delay: Delay::Fixed(Duration::from_millis(500)),
+            ..Behavior::default()
+        },
+        ..Options::default()
+    });
+    let round = measured(
+        &server,
+        &words("--http2 --count 96 --workers 32 --connections 2 --threads 1"),
+    );
+    assert_eq!(count(&round, Class::Ok), 96, "{:?}", round.samples);
+    assert_eq!(round.connects, 2);
+    // One at a time on each connection, they could not take less.
+    assert!(round.seconds < 24.0, "{}", round.seconds);
 }

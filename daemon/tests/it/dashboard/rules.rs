@@ -91,6 +91,7 @@ fn an_admin_accepts_exactly_the_definitions_that_the_page_has_shown() {
 
 #[test]
 fn a_mark_is_shown_with_its_call_until_it_is_cleared() {
+    let _simulation = Simulation::start();
     let server = upstream();
     let tools = json!({ "list_customers": { "marks": ["untrusted"] }, "echo": { "approve": [{ "after": ["untrusted"] }] } });
     let (office, client) = office(

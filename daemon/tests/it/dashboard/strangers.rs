@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use support::{
-    Gate,
+    Gate, Simulation,
     dashboard::{Tab, between},
     eventually, new_token,
 };
@@ -13,6 +13,7 @@ const ESCAPED: &str = "&lt;img/src=x/onerror=alert(1)&gt;";
 
 #[test]
 fn markup_in_a_tool_a_label_an_argument_and_a_reason_is_shown_as_text() {
+    let _simulation = Simulation::start();
     let tools = vec![TOOL.to_owned()];
     let (server, token) = (
         Upstream::start(Options {

@@ -33,7 +33,7 @@ fn the_printed_commands_attach_a_draft_at_a_running_gateway() {
         .unwrap();
     let (token, client) = (project.token("my images"), project.read(".mcp.json"));
     let (config, mut shell) = (project.read("tollgate.yaml"), project.command("sh"));
-    let gate = Gate::start_in(project.0, &config);
+    let gate = Gate::start_in(project.0, &(config + "reload_interval: 100ms\n"));
     let images = gate.client("my-images", &token);
     let denial = || images.call("delete_account", json!({})).denial();
     assert_eq!(denial(), None);

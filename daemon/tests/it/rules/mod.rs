@@ -8,9 +8,9 @@ mod long_replies;
 mod marks;
 mod masks;
 
-use crate::ways::{Agent, World};
 use serde_json::Value;
 use support::setups::rules::policy;
+use support::ways::{Agent, World};
 
 /// Runs `test` on each way side by side.
 fn on_every_way(keys: Value, test: impl Fn(&World, Agent) + Sync) {

@@ -5,19 +5,12 @@ use serde_json::json;
 use support::{
     calls::{Open, askable, command, text},
     issuer::{Issuer, changed, now_s},
-    nodes::{at, four, four_patient},
+    nodes::{at, four_patient},
     operator::done,
-    setups::sign_in::{client, config, echo, has_keys, origin, staff, start},
+    setups::sign_in::{allowed, client, config, echo, has_keys, origin, staff, start},
     *,
 };
 use test_server::Running;
-
-fn allowed(client: &Client, tool: &str, calls: usize) -> usize {
-    let replies = (0..calls).map(|_| client.call(tool, json!({})));
-    replies
-        .filter(|reply| reply.status == 200 && reply.denial().is_none())
-        .count()
-}
 
 /// The servers `s` and `t` are commands, which live on one node.
 fn with_commands(server: &Running, config: &str) -> String {
@@ -292,22 +285,6 @@ fn a_session_is_its_persons_on_every_node_and_with_every_token_until_they_are_re
     for node in 0..4 {
         eventually("alice is back", || status(node, "alice") == 200);
     }
-}
-
-#[test]
-fn a_node_that_cannot_hear_of_revocations_serves_no_person() {
-    let (server, issuer, own) = (upstream(), Issuer::start(), new_token());
-    let mut grants = staff("open");
-    let of_file = json!({ "id": "own", "token_sha256": own.sha256, "servers": { "s": "open" } });
-    grants.as_array_mut().unwrap().push(of_file);
-    let mut nodes = four(&config(&server, &issuer.auth(), &grants));
-    let token = issuer.token(json!({}));
-    let is_served =
-        |gate: &Gate, token: &str| allowed(&client(gate, "/mcp/s", token), "echo", 1) == 1;
-    eventually("alice is served", || is_served(nodes[3].gate(), &token));
-    nodes[..3].iter_mut().for_each(|node| node.kill());
-    eventually("alice is not", || !is_served(nodes[3].gate(), &token));
-    assert!(is_served(nodes[3].gate(), &own.text));
 }
 
 #[test]

@@ -9,17 +9,6 @@ use support::{
     *,
 };
 
-fn with_token(grants: Value, token: &Token) -> Value {
-    let own = json!({ "id": "own", "token_sha256": token.sha256, "servers": { "s": "open" } });
-    grants
-        .as_array()
-        .unwrap()
-        .iter()
-        .cloned()
-        .chain([own])
-        .collect()
-}
-
 #[test]
 fn a_new_key_is_fetched_for_its_first_token_and_a_withdrawn_one_ends_its_tokens() {
     let (server, issuer, next) = (upstream(), Issuer::start(), Key::new("EdDSA", "k2"));
@@ -102,45 +91,6 @@ fn an_answer_that_is_no_key_set_loses_no_key() {
         );
         eventually(why, || done(&gate, &["status"]).contains(why));
     }
-}
-
-#[test]
-fn start_reload_and_restart_need_no_provider() {
-    let (server, issuer, own) = (upstream(), Issuer::start(), new_token());
-    issuer.change(|state| state.fault = Fault::Down);
-    let grants = with_token(staff("open"), &own);
-    let gate = Gate::start(&config(&server, &issuer.auth(), &grants));
-    assert_eq!(echo(&gate, &own.text).status, 200);
-    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 503);
-    assert!(done(&gate, &["status"]).contains("NO KEYS"));
-
-    issuer.change(|state| state.fault = Fault::None);
-    eventually("the keys come", || {
-        echo(&gate, &issuer.token(json!({}))).status == 200
-    });
-    let stored = format!("issuers/{}.json", daemon::hash::fingerprint(&issuer.url));
-    eventually("they are stored", || gate.state().join(&stored).exists());
-
-    issuer.change(|state| state.fault = Fault::Hangs);
-    let auth = changed(issuer.auth(), &json!({ "audience": "renamed" }));
-    gate.rewrite(&config(&server, &auth, &grants));
-    let renamed = || issuer.token(json!({ "aud": "renamed" }));
-    eventually("the reload is active", || {
-        echo(&gate, &renamed()).status == 200
-    });
-    let gate = gate.restart(Signal::KILL);
-    eventually("the node is up", || echo(&gate, &renamed()).status == 200);
-    assert_eq!(echo(&gate, &own.text).status, 200);
-
-    std::fs::write(gate.state().join(&stored), "{\"version\":1,\"iss").unwrap();
-    let gate = gate.restart(Signal::KILL);
-    assert_eq!(
-        [
-            echo(&gate, &own.text).status,
-            echo(&gate, &renamed()).status
-        ],
-        [200, 503]
-    );
 }
 
 #[test]

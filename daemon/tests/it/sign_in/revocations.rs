@@ -152,6 +152,7 @@ fn a_stream_ends_when_the_issuer_calls_its_opaque_token_inactive() {
 
 #[test]
 fn a_revocation_in_a_folder_gains_people_and_loses_none() {
+    let _simulation = Simulation::beside_processes();
     let (server, issuer) = (upstream(), Issuer::start());
     let gate = start(&config(&server, &issuer.auth(), &staff("open")));
     let tokens = ["a", "b", "c"].map(|sub| issuer.token(json!({ "sub": sub })));
@@ -165,7 +166,7 @@ fn a_revocation_in_a_folder_gains_people_and_loses_none() {
     ] {
         let document = format!("{{ who: {{ sub: [{subjects}] }}, revoked: true }}");
         std::fs::write(folder.path().join("grants/leavers.yaml"), document).unwrap();
-        let output = ask(&gate, &["apply", folder.path().to_str().unwrap()]);
+        let output = ask_skipping(&gate, &["apply", folder.path().to_str().unwrap()]);
         assert!(
             output.status.success() == succeeds && told(&output).contains(said),
             "{}",
@@ -180,6 +181,7 @@ fn a_revocation_in_a_folder_gains_people_and_loses_none() {
 
 #[test]
 fn a_revocation_with_a_mistyped_issuer_is_refused_and_apply_says_whom_one_matches() {
+    let _simulation = Simulation::beside_processes();
     let (server, issuer) = (upstream(), Issuer::start());
     let base = config(&server, &issuer.auth(), &staff("open"));
     let gate = start(&base);
@@ -196,7 +198,7 @@ fn a_revocation_with_a_mistyped_issuer_is_refused_and_apply_says_whom_one_matche
     ] {
         let mut revocation = json!({ "who": { "sub": "ann", "iss": iss }, "revoked": true });
         std::fs::write(folder.path().join("grants/r.json"), revocation.to_string()).unwrap();
-        let output = ask(&gate, &["apply", folder.path().to_str().unwrap()]);
+        let output = ask_skipping(&gate, &["apply", folder.path().to_str().unwrap()]);
         assert!(
             output.status.success() == is_fine && told(&output).contains(said),
             "{}",

@@ -100,10 +100,7 @@ fn each_backup_is_restored_with_its_running_windows_used_up() {
 
 #[test]
 fn a_stored_session_goes_on_and_the_same_calls_are_recorded_as_before() {
-    Fixture::each(|fixture| {
-        let Some(id) = fixture.text("session-id") else {
-            return;
-        };
+    Fixture::each_session(|fixture, id| {
         let (upstream, dir) = (upstream(), fixture.data_dir());
         let gate = start(fixture, &config(dir.path(), &upstream.url()));
         let mut caller = gate.client("s", &fixture.token("caller"));

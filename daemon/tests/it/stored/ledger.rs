@@ -126,10 +126,7 @@ fn every_data_directory_and_backup_has_its_documents_and_counters() {
 
 #[test]
 fn every_session_id_opens_as_the_session_that_the_audit_lines_name() {
-    Fixture::each(|fixture| {
-        let Some(id) = fixture.text("session-id") else {
-            return;
-        };
+    Fixture::each_session(|fixture, id| {
         let identity = identity::peek(fixture.data_dir().path()).unwrap().unwrap();
         let holder = Holder {
             sealer: &Sealer::new(&identity.secret()),

@@ -1,11 +1,13 @@
-//! A flood of unknown keys causes one fetch of the issuer's keys.
+//! How the gateway gets an issuer's keys while that issuer hangs.
 
-use serde_json::json;
+use rustix::process::Signal;
+use serde_json::{Value, json};
 use support::{
     clock,
-    issuer::{self, Fault, Issuer},
-    setups::sign_in::{config, staff},
-    unix_ms, upstream,
+    issuer::{self, Fault, Issuer, changed},
+    operator::done,
+    setups::sign_in::{config, echo, staff},
+    unix_ms, upstream, *,
 };
 
 #[test]
@@ -51,4 +53,54 @@ fn ten_thousand_unknown_keys_cause_one_fetch_and_known_tokens_go_on_while_it_han
         assert!(is_unavailable(&verify(&unknown(0)).await));
         assert!((1..=1 + clock::since(began).as_secs() as usize / 30).contains(&issuer.asked("/")));
     });
+}
+
+fn with_token(grants: Value, token: &Token) -> Value {
+    let own = json!({ "id": "own", "token_sha256": token.sha256, "servers": { "s": "open" } });
+    grants
+        .as_array()
+        .unwrap()
+        .iter()
+        .cloned()
+        .chain([own])
+        .collect()
+}
+
+#[test]
+fn start_reload_and_restart_need_no_provider() {
+    let (server, issuer, own) = (upstream(), Issuer::start(), new_token());
+    issuer.change(|state| state.fault = Fault::Down);
+    let grants = with_token(staff("open"), &own);
+    let gate = Gate::start(&config(&server, &issuer.auth(), &grants));
+    assert_eq!(echo(&gate, &own.text).status, 200);
+    assert_eq!(echo(&gate, &issuer.token(json!({}))).status, 503);
+    assert!(done(&gate, &["status"]).contains("NO KEYS"));
+
+    issuer.change(|state| state.fault = Fault::None);
+    eventually("the keys come", || {
+        echo(&gate, &issuer.token(json!({}))).status == 200
+    });
+    let stored = format!("issuers/{}.json", daemon::hash::fingerprint(&issuer.url));
+    eventually("they are stored", || gate.state().join(&stored).exists());
+
+    issuer.change(|state| state.fault = Fault::Hangs);
+    let auth = changed(issuer.auth(), &json!({ "audience": "renamed" }));
+    gate.rewrite(&config(&server, &auth, &grants));
+    let renamed = || issuer.token(json!({ "aud": "renamed" }));
+    eventually("the reload is active", || {
+        echo(&gate, &renamed()).status == 200
+    });
+    let gate = gate.restart(Signal::KILL);
+    eventually("the node is up", || echo(&gate, &renamed()).status == 200);
+    assert_eq!(echo(&gate, &own.text).status, 200);
+
+    std::fs::write(gate.state().join(&stored), "{\"version\":1,\"iss").unwrap();
+    let gate = gate.restart(Signal::KILL);
+    assert_eq!(
+        [
+            echo(&gate, &own.text).status,
+            echo(&gate, &renamed()).status
+        ],
+        [200, 503]
+    );
 }

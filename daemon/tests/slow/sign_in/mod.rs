@@ -1,3 +1,4 @@
 //! People who sign in at an identity provider (docs/src/identity.md).
 
+mod grants;
 mod keys;

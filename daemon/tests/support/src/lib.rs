@@ -47,6 +47,8 @@ pub mod played;
 pub mod scripted;
 #[cfg(feature = "gateway")]
 pub mod setups;
+#[cfg(feature = "gateway")]
+pub mod ways;
 
 pub use client::*;
 #[cfg(feature = "gateway")]

@@ -9,7 +9,7 @@ use proto::admin::{
 use serde_json::{Value, json};
 use std::{
     path::PathBuf,
-    process::{Command, Output, Stdio},
+    process::{Output, Stdio},
 };
 
 pub fn out(output: &Output) -> String {
@@ -48,7 +48,7 @@ impl Operator {
     /// The exit code, standard output and standard error of a command line.
     pub fn run(&self, line: &str) -> (i32, String, String) {
         eventually("the socket is there", || self.socket.exists());
-        let mut command = Command::new(&self.program);
+        let mut command = crate::program(&self.program);
         command
             .args(line.split(' '))
             .arg("--socket")

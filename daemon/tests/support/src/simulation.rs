@@ -88,10 +88,7 @@ pub fn skipping<T>(work: impl FnOnce() -> T) -> T {
 
 /// Runs an asynchronous test on a simulated machine, whose clock skips whenever all tasks wait.
 pub fn block_on<T>(test: impl Future<Output = T>) -> T {
-    drive(async {
-        let _waiting = current().map(|shared| shared.count(|pace| &mut pace.waiting));
-        test.await
-    })
+    drive(async { current().unwrap().skip_until(test).await })
 }
 
 /// What the threads of one simulation share.
@@ -128,6 +125,12 @@ impl Shared {
     fn count(&self, which: fn(&mut Pace) -> &mut usize) -> Counted {
         self.pace.send_modify(|pace| *which(pace) += 1);
         Counted(self.pace.clone(), which)
+    }
+
+    /// Lets the clock skip while a task of the simulated machine waits for an event.
+    pub(crate) async fn skip_until<T>(&self, event: impl Future<Output = T>) -> T {
+        let _waiting = self.count(|pace| &mut pace.waiting);
+        event.await
     }
 
     /// Blocks this thread until the future has completed on the simulated machine. `None` means

@@ -1,8 +1,10 @@
 //! A real gateway: a process of `tollgate serve`, or the same server inside a simulation.
 
+mod admin_relay;
 mod config;
 mod in_process;
 
+pub use admin_relay::ask_skipping;
 pub use config::{Token, inline, new_token, sections};
 
 use crate::*;

@@ -48,7 +48,11 @@ impl Project {
             .env_clear()
             .env("PATH", std::env::var_os("PATH").unwrap())
             .env("HOME", self.path("home"))
-            .env("KEY", "k");
+            .env("KEY", "k")
+            .env(
+                platform::simulated::SHIFT_VARIABLE,
+                crate::wait::shift_ms().to_string(),
+            );
         command
     }
 

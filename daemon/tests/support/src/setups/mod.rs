@@ -2,16 +2,20 @@
 
 pub mod admin_tls;
 pub mod audit;
+pub mod counted_once;
 pub mod credentials;
 pub mod demo;
 pub mod durable;
 pub mod files;
 pub mod held_calls;
+pub mod held_ways;
 pub mod idle;
 pub mod import;
+pub mod merged;
 pub mod merged_lists;
 pub mod own_reply;
 pub mod policy_form;
+pub mod quota;
 pub mod remote;
 pub mod renewed_sessions;
 pub mod room;
@@ -22,4 +26,5 @@ pub mod spans;
 pub mod stdio;
 pub mod stops;
 pub mod stored;
+pub mod webhooks;
 pub mod wrap;

@@ -80,6 +80,11 @@ pub fn together<I: Send, T: Send>(
     })
 }
 
+/// Pauses until the sessions count as idle, and so make room at once.
+pub fn rest() {
+    crate::pause(std::time::Duration::from_secs(1));
+}
+
 /// A session that has declared roots, for which a server with `roots: client` starts a process at the first list.
 pub fn session_with_roots(gate: &Gate, endpoint: &str, token: &Token) -> Client {
     let mut client = gate.client(endpoint, token);

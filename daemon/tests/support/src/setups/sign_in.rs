@@ -146,3 +146,11 @@ pub fn field(url: &str, name: &str) -> Option<String> {
     let found = url.query_pairs().find(|(own, _)| own == name);
     found.map(|(_, value)| value.into_owned())
 }
+
+/// Makes so many calls, and returns how many of them were allowed.
+pub fn allowed(client: &Client, tool: &str, calls: usize) -> usize {
+    let replies = (0..calls).map(|_| client.call(tool, json!({})));
+    replies
+        .filter(|reply| reply.status == 200 && reply.denial().is_none())
+        .count()
+}

@@ -114,9 +114,21 @@ impl Fixture {
 
     /// Runs a check on every fixture, side by side. A failure names the fixture as its thread.
     pub fn each(check: impl Fn(&Self) + Sync) {
-        let (all, check) = (Self::all(), &check);
+        Self::each_of(&Self::all(), &check);
+    }
+
+    /// Checks each fixture that has a session, with that session's id.
+    pub fn each_session(check: impl Fn(&Self, String) + Sync) {
+        let id = |fixture: &Self| fixture.text("session-id");
+        let mut all = Self::all();
+        all.retain(|fixture| id(fixture).is_some());
+        Self::each_of(&all, &|fixture| check(fixture, id(fixture).unwrap()));
+    }
+
+    fn each_of(all: &[Self], check: &(impl Fn(&Self) + Sync)) {
+        assert!(!all.is_empty(), "there is no such fixture");
         std::thread::scope(|scope| {
-            for fixture in &all {
+            for fixture in all {
                 let name = fixture.0.file_name().unwrap().to_string_lossy();
                 let thread = std::thread::Builder::new().name(format!("fixture {name}"));
                 thread.spawn_scoped(scope, move || check(fixture)).unwrap();

@@ -1,12 +1,12 @@
 //! Every way by which a client's message reaches a server, behind one interface.
 
-use serde_json::{Value, json};
-use support::{
+use crate::{
     approver::Approver,
     calls::{Open, command, only},
     piped::Piped,
     *,
 };
+use serde_json::{Value, json};
 use test_server::{Eras, Running};
 
 /// How a client reaches a gateway, or does without one.
