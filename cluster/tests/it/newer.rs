@@ -77,7 +77,7 @@ fn a_newer_snapshot_is_kept_by_a_node_and_refused_as_a_backup() {
         fs::write(empty.path().join("first.state"), &newer).unwrap();
         is_called_newer(open(empty.path()).err().unwrap());
     }
-    run(open(dir.path()).unwrap().shutdown());
+    run(async { open(dir.path()).unwrap().shutdown().await });
 }
 
 #[test]
