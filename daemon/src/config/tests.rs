@@ -694,7 +694,8 @@ fn the_nodes_of_the_shipped_cluster_load_and_do_not_get_in_each_others_way() {
 fn the_full_example_loads_and_its_values_are_the_defaults() {
     let path = shipped().join("full.yaml");
     let loaded = super::load(&path, 1).unwrap_or_else(|p| panic!("{p:#?}"));
-    let plain = load("").unwrap();
+    // Both see the real environment, on which an ordinary user's data directory depends.
+    let plain = load_text("", Path::new("/"), 1).unwrap();
     assert_eq!(loaded.view.bounds, plain.view.bounds);
     let changed = needs_restart(&plain.settings, &loaded.settings);
     assert!(changed.is_empty(), "{changed:?}");

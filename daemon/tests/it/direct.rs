@@ -179,7 +179,7 @@ fn a_call_that_its_client_cancels_at_a_command_ends_without_an_error() {
     let token = new_token();
     let command = loadtest_binary();
     let gate = Gate::start(&format!(
-        "servers:\n  s: {{ command: {}, args: [upstream, --stdio] }}\n{}",
+        "servers:\n  s: {{ command: {}, args: [upstream, --stdio], same_user: true }}\n{}",
         command.display(),
         sections(&allow(), &[("g", &token, "p")])
     ));

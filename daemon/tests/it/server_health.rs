@@ -181,8 +181,7 @@ fn a_command_is_tested_only_where_the_cluster_may_have_commands() {
 #[test]
 fn an_admin_reads_why_a_command_does_not_start_but_none_of_its_secrets() {
     let script = r"printf 'no account for %s\033[2J\nset REGION' $(printenv KEY) >&2; exit 3";
-    let server =
-        json!({ "command": "sh", "args": ["-c", script], "env": { "KEY": new_token().text } });
+    let server = json!({ "command": "sh", "args": ["-c", script], "env": { "KEY": new_token().text }, "same_user": true });
     let office = Office::start(&format!("servers: {{ s: {server} }}\n"));
     let written = "It wrote to standard error: no account for ***\u{fffd}[2J set REGION";
     // The second test comes while the command has to pause, and starts it all the same.

@@ -286,7 +286,7 @@ mod tests {
     fn placeholders_are_filled_in_from_the_environment() {
         let loaded = read(
             "servers:\n  web: {url: '${TICKETS:-https://a.example}/mcp', headers: {Authorization: 'Bearer ${UPSTREAM_TOKEN}'}}\n  \
-             cat: {command: cat, args: ['${env:UPSTREAM_TOKEN}x', 'a$${b}${EMPTY:-}'], env: {KEY: '${UPSTREAM_TOKEN}'}}\n",
+             cat: {command: cat, same_user: true, args: ['${env:UPSTREAM_TOKEN}x', 'a$${b}${EMPTY:-}'], env: {KEY: '${UPSTREAM_TOKEN}'}}\n",
         )
         .unwrap();
         // `KEY` and `Authorization` are not in clear.

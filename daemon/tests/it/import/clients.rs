@@ -348,7 +348,15 @@ fn a_program_in_the_cache_of_npx_is_not_written_into_an_entry_unsaid() {
     let cache = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let program = cache.path().join("_npx/tollgate");
     fs::create_dir(program.parent().unwrap()).unwrap();
-    fs::hard_link(tollgate_binary(), &program).unwrap();
+    // Linux refuses a link to another user's file. A copy by this process could not be started
+    // while a child of another test still has its descriptor.
+    if fs::hard_link(tollgate_binary(), &program).is_err() {
+        let copied = support::program("cp")
+            .arg(tollgate_binary())
+            .arg(&program)
+            .status();
+        assert!(copied.unwrap().success());
+    }
     for (file, is_said) in [("claude_desktop_config.json", true), (".mcp.json", false)] {
         let project = Project::of(file, json!({ "s": { "command": "cat" } }));
         let output = project
