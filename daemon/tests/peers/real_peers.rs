@@ -43,7 +43,7 @@ impl Set {
 
 /// One line of YAML (JSON is YAML) for a server over stdio.
 fn stdio(command: &str, args: &[&str]) -> String {
-    json!({ "command": command, "args": args }).to_string()
+    json!({ "command": command, "args": args, "same_user": true }).to_string()
 }
 
 fn http(url: &str) -> String {
