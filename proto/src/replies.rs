@@ -15,6 +15,7 @@
 //! `lists` edit definitions, and lets `screen` mask and cut whatever is about to pass.
 #![warn(clippy::wildcard_enum_match_arm)]
 
+mod conclusion;
 mod events;
 mod json;
 mod lists;
@@ -26,6 +27,7 @@ mod size;
 #[cfg(test)]
 mod tests;
 
+pub use conclusion::{Conclusion, result_label};
 pub use events::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE};
 pub use meaning::{is_same_id, outcome_of, outcome_of_status, restarted};
 pub use rules::{AcceptedDefinitions, Findings, ReplyRules, ResponseKind};
@@ -58,6 +60,8 @@ pub enum RequestKind {
     /// A session's own stream. A resumed list arrives there without its request, and is known by its shape.
     Stream,
     Other,
+    /// `tasks/get` or `tasks/cancel`, whose result may say how the task has ended.
+    TaskState,
 }
 
 /// The reply that is waited for.
@@ -119,6 +123,8 @@ pub struct Reading {
     pub answer: Option<(Outcome, Kind)>,
     /// What that response leaves open.
     pub sequel: Option<Sequel>,
+    /// The end of a call that an earlier request began.
+    pub conclusion: Option<Box<Conclusion>>,
     /// That response, if it asks for input. It is not among the bytes that pass.
     pub question: Option<Vec<u8>>,
     /// The result of `tools/list`, before the policy has removed anything.
@@ -218,7 +224,7 @@ impl Awaited<'_> {
         });
         if is_filtered || needs_all || is_read && !self.has_failed() {
             Buffering::Whole
-        } else if may_be_edited || is_noted {
+        } else if may_be_edited || is_noted || self.request == RequestKind::TaskState {
             Buffering::IfShort
         } else {
             Buffering::UntilId

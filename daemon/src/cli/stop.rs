@@ -127,7 +127,7 @@ pub fn stop(args: StopArgs) -> anyhow::Result<ExitCode> {
     };
     let lasts = terms.lasts.map(|lasts| format!(" for {lasts}"));
     let running = match terms.cut {
-        true => "running calls are cut",
+        true => "running calls are cut, and their servers are asked to cancel them and their tasks",
         false => "running calls go on (--cut ends them)",
     };
     let (what, lasts) = (what(scope, &target), lasts.unwrap_or_default());

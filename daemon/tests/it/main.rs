@@ -39,6 +39,7 @@ mod idle;
 mod import;
 mod kept_connections;
 mod leftovers;
+mod lifetimes;
 mod lists;
 mod log_filters;
 mod manual;

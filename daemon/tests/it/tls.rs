@@ -366,3 +366,39 @@ fn an_http2_client_that_takes_no_byte_of_its_replies_holds_nothing_past_the_dead
         "the window was not respected"
     );
 }
+
+#[test]
+fn a_cut_reaches_a_result_that_an_http2_client_does_not_take() {
+    let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
+    let authority = authority("server");
+    write(dir.path(), &authority);
+    let gate = Gate::start(&config(&upstream.url(), dir.path(), &token, ""));
+    let bearer = format!("Bearer {}", token.text);
+    let head = [
+        (":method", "POST"),
+        (":scheme", "https"),
+        (":authority", "localhost"),
+        (":path", "/mcp/s"),
+        ("authorization", &bearer),
+        ("accept", "application/json, text/event-stream"),
+        ("content-type", "application/json"),
+        ("mcp-protocol-version", "2026-07-28"),
+        ("mcp-method", "tools/call"),
+        ("mcp-name", "big"),
+    ];
+    let params = json!({ "name": "big", "arguments": { "bytes": 1 << 20 } });
+    let body = Client::modern_body("tools/call", params).to_string();
+    let mut stream = connect_with(&gate, &authority, None, &[b"h2"]).unwrap();
+    let request = without_window(&head, body.as_bytes());
+    stream.get_mut().write_all(&request).unwrap();
+    const HEADERS: u8 = 1;
+    let mut frame = [0; 9];
+    while frame[3] != HEADERS {
+        stream.read_exact(&mut frame).unwrap();
+        let length = u16::from_be_bytes([frame[1], frame[2]]);
+        stream.read_exact(&mut vec![0; length.into()]).unwrap();
+    }
+    operator::done(&gate, &["stop", "all", "--cut", "--reason", "Drill"]);
+    let line = &gate.audit(1, |line| line["tool"] == "big")[0];
+    assert!(line["end"] == "cut" && line["code"] == "stopped", "{line}");
+}

@@ -1,7 +1,7 @@
 //! Reads one whole message of a server: whom it answers, what it means, and what its client receives.
 
 use super::{
-    Awaited, Reading, RequestKind, lists,
+    Awaited, Reading, RequestKind, conclusion, lists,
     screen::{self, Relation},
 };
 use crate::{
@@ -185,6 +185,7 @@ fn response(
         }
     }
     reading.answer = answer.or(reading.answer);
+    conclusion::note(message.kind, message.id, message.result, awaited, reading);
     let response = Response {
         bytes: message.raw,
         result: message.result,
@@ -331,6 +332,13 @@ fn odd(bytes: &[u8], awaited: &Awaited<'_>, reading: &mut Reading) -> Result<Tre
         let answer = awaited.answer(reply.kind, Some(reply.id), reply.is_tool_error)?;
         reading.answer = answer.or(reading.answer);
         let members = Object::of_valid(decoded).unwrap_or_default();
+        conclusion::note(
+            reply.kind,
+            Some(reply.id),
+            members.get("result"),
+            awaited,
+            reading,
+        );
         let response = Response {
             bytes: decoded,
             result: members.get("result"),

@@ -1,10 +1,13 @@
 //! Memory that is held for others: request bodies that are still coming, events that a client has not read yet. One bound
 //! for the process, and a share for each grant, so that no grant can take what the others need.
+//!
+//! This file counts. `waiting` decides who gets memory first when there is not enough.
 
-use crate::base::{
-    bounds::{Bound, Bounds},
-    clock,
-};
+mod waiting;
+
+pub(crate) use waiting::UnreadReply;
+
+use crate::base::bounds::{Bound, Bounds};
 use bytes::Bytes;
 use dashmap::DashMap;
 use proto::id::GrantId;
@@ -13,8 +16,9 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
+use waiting::{Contention, Priorities};
 
 /// A message up to this length is covered by the permit of its call, and is not counted: most calls touch no counter.
 pub const UNCOUNTED_BYTES: usize = 16 << 10;
@@ -39,29 +43,7 @@ pub struct ByteShare {
 #[derive(Debug, Default)]
 struct ByteCounts {
     held: AtomicUsize,
-    /// The part of it that belongs to messages which wait for more.
-    waiting: AtomicUsize,
-}
-
-/// Counts bytes in [`ByteCounts::waiting`] until it is dropped.
-struct Waiting(Arc<ByteCounts>, usize);
-
-impl Waiting {
-    fn begin(counts: &Arc<ByteCounts>, bytes: usize) -> Self {
-        counts.waiting.fetch_add(bytes, Relaxed);
-        Self(counts.clone(), bytes)
-    }
-
-    /// Whether all memory belongs to messages that wait, and this one could give way.
-    fn is_stuck(&self) -> bool {
-        self.1 > 0 && self.0.waiting.load(Relaxed) >= self.0.held.load(Relaxed)
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        self.0.waiting.fetch_sub(self.1, Relaxed);
-    }
+    contention: Contention,
 }
 
 /// Bytes that are held now; given back on drop.
@@ -69,6 +51,7 @@ impl Drop for Waiting {
 pub struct HeldBytes {
     share: ByteShare,
     held: usize,
+    priorities: Option<Box<Priorities>>,
 }
 
 /// Which bound is reached.
@@ -110,6 +93,7 @@ impl ByteShare {
         HeldBytes {
             share: self.clone(),
             held: 0,
+            priorities: None,
         }
     }
     /// The same bytes, counted for as long as anybody has them, even beyond the bounds.
@@ -144,13 +128,22 @@ impl HeldBytes {
 
     /// Counts `bytes` from now on, whatever was counted before. On an error the count stays as it was.
     pub fn set(&mut self, bytes: usize, bounds: &Bounds) -> Result<(), BudgetExceeded> {
+        self.set_within(bytes, bounds.buffers_grant, bounds.buffers)
+    }
+
+    fn set_within(
+        &mut self,
+        bytes: usize,
+        grant_max: usize,
+        process_max: usize,
+    ) -> Result<(), BudgetExceeded> {
         let bytes = if bytes > UNCOUNTED_BYTES { bytes } else { 0 };
         if bytes > self.held {
             let more = bytes - self.held;
-            if !take(&self.share.grant.held, more, bounds.buffers_grant) {
+            if !take(&self.share.grant.held, more, grant_max) {
                 return Err(BudgetExceeded::Grant);
             }
-            if !take(&self.share.process.held, more, bounds.buffers) {
+            if !take(&self.share.process.held, more, process_max) {
                 self.share.grant.held.fetch_sub(more, Relaxed);
                 return Err(BudgetExceeded::Process);
             }
@@ -161,40 +154,8 @@ impl HeldBytes {
         Ok(())
     }
 
-    /// Like [`Self::set`], but it waits for room. It gives up before `until` if waiting is of no use: the message alone is too
-    /// large, or all memory belongs to messages that wait for each other.
-    pub async fn wait_for(
-        &mut self,
-        bytes: usize,
-        bounds: &Bounds,
-        until: Instant,
-    ) -> Result<(), BudgetExceeded> {
-        if self.set(bytes, bounds).is_ok() {
-            return Ok(());
-        }
-        let [in_grant, in_process] = [&self.share.grant, &self.share.process]
-            .map(|counts| Waiting::begin(counts, self.held));
-        let mut was_stuck = false;
-        while let Err(exceeded) = self.set(bytes, bounds) {
-            let is_stuck = match exceeded {
-                BudgetExceeded::Grant => in_grant.is_stuck(),
-                BudgetExceeded::Process => in_process.is_stuck(),
-            };
-            // Between two looks, each of the other messages has tried again.
-            if was_stuck && is_stuck
-                || bytes > bounds.buffers_grant.min(bounds.buffers)
-                || clock::instant() >= until
-            {
-                return Err(exceeded);
-            }
-            was_stuck = is_stuck;
-            tokio::time::sleep(BUDGET_POLL).await;
-        }
-        Ok(())
-    }
-
     /// The same bytes, counted for as long as anybody has them.
-    pub fn with(self, bytes: Bytes) -> Bytes {
+    pub fn with(mut self, bytes: Bytes) -> Bytes {
         struct Owner(
             Bytes,
             #[expect(dead_code, reason = "held until the drop")] HeldBytes,
@@ -204,14 +165,16 @@ impl HeldBytes {
                 &self.0
             }
         }
+        self.stop_growing();
         match self.held {
             0 => bytes,
             _ => Bytes::from_owner(Owner(bytes, self)),
         }
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn give_back(&mut self, bytes: usize) {
         if bytes > 0 {
+            self.stop_growing();
             self.share.grant.held.fetch_sub(bytes, Relaxed);
             self.share.process.held.fetch_sub(bytes, Relaxed);
         }
@@ -264,31 +227,5 @@ mod tests {
         assert!(a.is_exceeded(&bounds) && !b.is_exceeded(&bounds));
         there.count(20 * KIB);
         assert!(!a.is_exceeded(&bounds) && budget.held() == 20 * KIB);
-    }
-
-    #[tokio::test]
-    async fn of_messages_that_wait_for_each_other_one_gives_way() {
-        for (buffers_grant, buffers) in [(1_000_000, usize::MAX), (usize::MAX, 1_000_000)] {
-            let bounds = Bounds {
-                buffers,
-                buffers_grant,
-                ..Bounds::default()
-            };
-            let share = ByteBudget::default().share(&GrantId::new("g"));
-            let until = clock::instant() + Duration::from_secs(60);
-            let grow = async |mut held: HeldBytes| held.wait_for(500_000, &bounds, until).await;
-            let mut all = [(); 3].map(|()| share.hold());
-            all.iter_mut().for_each(|held| held.count(300_000));
-            let grown = futures_util::future::join_all(all.map(&grow)).await;
-            assert_eq!(grown.iter().flatten().count(), 2);
-            assert!(
-                share
-                    .hold()
-                    .wait_for(1_000_001, &bounds, until)
-                    .await
-                    .is_err()
-            );
-            assert!(clock::instant() < until);
-        }
     }
 }

@@ -33,10 +33,10 @@ pub use reply::body::{ResponseBody, respond};
 pub use request::{
     access::CallerCache,
     context::{ConnectionInfo, Via},
+    cut::wake_for_cuts,
     error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection},
     sole_client::SoleClient,
     state::{Cut, SharedState, Worker},
-    stopped::wake_for_cuts,
 };
 
 use crate::{
@@ -55,6 +55,7 @@ use proto::{
     http1::{FieldName, RequestHead},
     scan::Body,
 };
+use reply::body::Recipient;
 use request::{context::RequestContext, error, record::Recorder, scan};
 use std::rc::Rc;
 
@@ -112,30 +113,38 @@ where
             }
         }
     };
-    if head.method == Method::POST {
+    let caller = context.caller.clone();
+    let revision = context.view.revision;
+    let response = if head.method == Method::POST {
         if is_sse {
             // The reply comes on the stream, whatever this request accepts.
             context.headers.remove(FieldName::Accept);
         }
         let body = scan::body(&mut context, incoming).await;
         let recorder = Recorder::begin(shared, &mut context, &head.method).await;
-        return match body {
+        match body {
             Ok((body, held)) if is_sse => {
                 let body = held.with(body);
                 rarely(|| sse::post(worker, context, head.uri.query(), body, recorder)).await
             }
             Ok(body) => post(worker, context, body, recorder).await,
             Err(reply) => call::reject(shared, &context, recorder, reply),
-        };
-    }
-    let recorder = Recorder::begin(shared, &mut context, &head.method).await;
-    match (head.method.clone(), is_sse) {
-        (Method::GET, true) => sse::open(worker, &context, head.uri.path(), recorder),
-        (verb @ (Method::GET | Method::DELETE), false) => {
-            rarely(|| merge::run(worker, &mut context, call::Request::Stream(verb), recorder)).await
         }
-        _ => call::reject(shared, &context, recorder, error::UNKNOWN_VERB.reply(None)),
+    } else {
+        let recorder = Recorder::begin(shared, &mut context, &head.method).await;
+        match (head.method.clone(), is_sse) {
+            (Method::GET, true) => sse::open(worker, &context, head.uri.path(), recorder),
+            (verb @ (Method::GET | Method::DELETE), false) => {
+                rarely(|| merge::run(worker, &mut context, call::Request::Stream(verb), recorder))
+                    .await
+            }
+            _ => call::reject(shared, &context, recorder, error::UNKNOWN_VERB.reply(None)),
+        }
+    };
+    if response.body.is_short() || matches!(response.body, ResponseBody::Delivery(_)) {
+        return response;
     }
+    response.map(|body| Recipient::new(shared, caller, revision).deliver(body))
 }
 
 /// A whole body: one message, or (in 2025-03-26) a batch.

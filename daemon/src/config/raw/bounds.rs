@@ -123,10 +123,10 @@ bounds! {
     body_bytes: ByteSize = "4MiB", "1KiB"..="1GiB";
     /// Largest reply that must be held whole: a filtered list, a message of a stdio server, one SSE event, an error, compressed JSON, JSON whose id comes last.
     reply_bytes: ByteSize = "32MiB", "1KiB"..="1GiB";
-    /// Most memory for request bodies that are still coming and events that clients have not read yet. Messages up to 16 KiB
-    /// are not counted. Beyond: 503.
+    /// Most memory for request bodies and for replies that clients have not read yet. Messages up to 16 KiB are not counted.
+    /// Beyond it, a reply waits and a request gets 503.
     buffers: ByteSize = "256MiB", "1MiB"..="1024GiB";
-    /// The same for one grant. Beyond: 429.
+    /// The same for one grant, whose request gets 429.
     buffers_grant: ByteSize = "64MiB", "1MiB"..="1024GiB";
     /// Largest request head. Beyond: 431.
     header_bytes: ByteSize = "32KiB", "8KiB"..="1MiB";

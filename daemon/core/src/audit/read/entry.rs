@@ -94,6 +94,13 @@ impl Entry {
             && self.decision.as_deref() != Some("error")
     }
 
+    /// The lines about the end of a task or a polled call name a tool too, but are no further calls.
+    pub(super) fn is_tool_call(&self) -> bool {
+        self.tool.is_some()
+            && self.verb.as_deref() != Some("GET")
+            && matches!(self.method.as_deref(), None | Some("tools/call"))
+    }
+
     /// Whether it was forwarded, and is not known to have given a result. Earlier releases wrote no `result`.
     pub(super) fn has_failed(&self) -> bool {
         let is_cut = self.method.is_some() && self.end.as_deref() == Some("cut");

@@ -126,7 +126,7 @@ impl Trail {
         let from = (own.unwrap_or_default(), census.filter.since_ms);
         let stop = self.forward(from, deadline, |segment, line| {
             match census.filter.judge(line.bytes) {
-                Judged::Wanted(entry) if entry.tool.is_some() => totals.add_row(census.row(*entry)),
+                Judged::Wanted(entry) if entry.is_tool_call() => totals.add_row(census.row(*entry)),
                 Judged::Wanted(_) | Judged::Unwanted => {}
                 Judged::Damaged => damage.add(|| segment.place(line)),
             }

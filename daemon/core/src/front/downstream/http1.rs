@@ -238,7 +238,6 @@ struct Sending {
     /// With the length that is still to come.
     framing: Framing,
     is_cut: bool,
-    deadline: Option<Instant>,
     /// While the client does not read: how much it had read, and until when it may leave it at that.
     stalled: Option<(u64, Instant)>,
 }
@@ -277,14 +276,12 @@ impl Client {
             headers,
         };
         head.write(framing, self.io.head_buffer());
-        let deadline = body.deadline().map(Instant::from_std);
         let body = (head.has_body() && !to.is_head).then_some(body);
         (
             Sending {
                 body,
                 framing,
                 is_cut: false,
-                deadline,
                 stalled: None,
             },
             keep_alive,
@@ -317,13 +314,9 @@ impl Client {
         let (_, until) = *reply
             .stalled
             .get_or_insert_with(|| (written, clock::tokio_instant() + self.idle_timeout));
-        match reply.deadline.filter(|deadline| *deadline < until) {
-            Some(deadline) => self.timer.poll(cx, deadline).map(|()| End::Broken),
-            None => self
-                .timer
-                .poll(cx, until)
-                .map(|()| End::TimedOut(UNREAD_REPLY)),
-        }
+        self.timer
+            .poll(cx, until)
+            .map(|()| End::TimedOut(UNREAD_REPLY))
     }
 }
 

@@ -161,7 +161,7 @@ async fn begin_once(
     recorder.protocol(protocol.era, protocol.session.as_ref());
     let is_endless = verb == Method::GET;
     if is_endless {
-        stopped::check_stream(shared, &context.caller, recorder)?;
+        stopped::check_stream(shared, &context.caller, recorder.request())?;
     }
     match rarely(|| route::route_stream(worker, context, verb, &protocol)).await? {
         Route::Node(node, found_by) => Ok(NextStep::Pass(
@@ -247,7 +247,13 @@ pub async fn decide(
         None => {
             // This route may start a process, open a session, or lead to a node that has not heard of a stop.
             let message = (envelope, protocol.era);
-            stopped::check(shared, &context.view, &context.caller, message, recorder)?;
+            stopped::check(
+                shared,
+                &context.view,
+                &context.caller,
+                message,
+                recorder.request(),
+            )?;
             rarely(|| route::route(worker, context, envelope, &protocol)).await?
         }
     };

@@ -34,7 +34,7 @@ pub fn open<F: Future<Output = ()> + 'static>(
     fill: impl FnOnce(EventSender) -> F,
 ) -> Response<ResponseBody> {
     let permit = decide::decide_own(shared, context, &mut recorder, None).and_then(|()| {
-        stopped::check_stream(shared, &context.caller, &recorder)?;
+        stopped::check_stream(shared, &context.caller, recorder.request())?;
         shared
             .stream_permit(context)
             .ok_or_else(|| error::STREAMS_GRANT.reply(None))

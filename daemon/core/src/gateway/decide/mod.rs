@@ -12,15 +12,19 @@ pub mod rules;
 pub mod step_up;
 
 use super::{
-    exchange::{ClientLeft, Continuation, Exchange, ExchangeKind, Terms},
+    exchange::{
+        ClientLeft, Continuation, Exchange, ExchangeKind, Terms,
+        detached::{self, TaskRole},
+    },
     request::{
         access::{Caller, rejection},
         context::{NeededFact, RequestContext},
+        cut::CutWatch,
         error::{self, LocalReply, Rejection},
         headers,
         record::Recorder,
         state::{SharedState, Worker},
-        stopped::{self, CutWatch},
+        stopped,
     },
     route::{ClientProtocol, Target},
 };
@@ -45,7 +49,6 @@ use proto::{
     admit::target_of,
     held::ForwardedCall,
     http1::FieldName,
-    limit::Outcome,
     mcp::{self, Capabilities, Era, bridge, merged::Naming},
     policy::Code,
     replies::ResponseKind,
@@ -92,7 +95,8 @@ pub struct Message<'a> {
     pub permit: Option<Permit>,
 }
 
-/// Decides about one message. Its charges are reserved in the recorder then.
+/// Decides about one message. Its charges are reserved in the recorder then, which refunds them
+/// unless the message is forwarded.
 pub async fn decide(
     worker: &Worker,
     context: &RequestContext,
@@ -131,7 +135,7 @@ async fn check(
             NeededFact::NewView.into(),
         )));
     }
-    stopped::check(shared, &view, caller, (envelope, era), recorder)?;
+    stopped::check(shared, &view, caller, (envelope, era), recorder.request())?;
     let checks = Checks {
         shared,
         context,
@@ -185,17 +189,15 @@ async fn check(
         && !checks.is_resumed
         && let Some(policy) = &binding.policy
     {
-        let marked = rarely(|| checks.mark(policy, recorder)).await;
-        marked.inspect_err(|_| recorder.settle(Outcome::Unsent))?;
+        rarely(|| checks.mark(policy, recorder)).await?;
     }
     if !shared.views.is_active(view.revision) {
         // It may have waited for quota: a view that revokes or stops the grant may have become active meanwhile.
         let newest = active_view(shared)?;
-        authorize(&newest, caller, at_ms)
-            .and_then(|_| stopped::check(shared, &newest, caller, (envelope, era), recorder))
-            .inspect_err(|_| recorder.settle(Outcome::Unsent))?;
+        authorize(&newest, caller, at_ms)?;
+        stopped::check(shared, &newest, caller, (envelope, era), recorder.request())?;
     }
-    match terms(
+    let mut terms = terms(
         shared,
         context,
         message,
@@ -203,19 +205,16 @@ async fn check(
         admission,
         has_param_headers != Some(false),
         recorder,
-    ) {
-        Ok(mut terms)
-            if view.rules.any && matches!(envelope.method, "tasks/get" | "tasks/result") =>
-        {
-            rarely(|| reply_rules::narrow_to_task(&mut terms, &binding.server, envelope)).await;
-            Ok(Decision::Admit(Admitted(terms)))
+    )?;
+    if matches!(envelope.method, "tasks/get" | "tasks/result") {
+        if let Some(stops) = &view.stops {
+            rarely(|| detached::check_stops(&terms, stops, recorder.request())).await?;
         }
-        Ok(terms) => Ok(Decision::Admit(Admitted(terms))),
-        Err(reply) => {
-            recorder.settle(Outcome::Unsent);
-            Err(reply)
+        if view.rules.any {
+            rarely(|| reply_rules::narrow_to_task(&mut terms, &binding.server, envelope)).await;
         }
     }
+    Ok(Decision::Admit(Admitted(terms)))
 }
 
 /// Whether `prepare` has made of a call what it would under a later view.
@@ -273,6 +272,7 @@ fn terms(
     terms.calls_tool = calls_tool;
     terms.shares_tasks =
         calls_tool && (era == Era::Modern || envelope.task) && shares_tasks(direct);
+    terms.task = TaskRole::of(envelope);
     terms.is_translated = message.target.translates(era);
     terms.notes_tools = outgoing::notes_tools(&terms, &message.target);
     if view.rules.any || !calls_tool {
@@ -292,7 +292,10 @@ fn terms(
                 .capabilities
                 .is_some_and(|declared| declared != b"{}"));
     if id.is_some() {
-        terms.cut = CutWatch::new(view, envelope.name.as_deref().filter(|_| calls_tool));
+        terms.cut = CutWatch::new(
+            view.revision,
+            envelope.name.as_deref().filter(|_| calls_tool),
+        );
     } else if let Some(session) = terms.session.as_ref().filter(|_| answers_user(envelope)) {
         terms.claims().note_open_questions(session.key, -1);
     }
@@ -459,8 +462,8 @@ pub fn decide_stream(
     terms.names_in_result = true;
     terms.rules = reply_rules::of(&terms, &binding.server, ResponseKind::Unknown);
     if terms.kind.is_endless() {
-        stopped::check_stream(shared, caller, recorder)?;
-        terms.cut = CutWatch::new(&view, None);
+        stopped::check_stream(shared, caller, recorder.request())?;
+        terms.cut = CutWatch::new(view.revision, None);
         terms.note_pins(&binding.server);
         let permit = shared.stream_permit(context);
         terms

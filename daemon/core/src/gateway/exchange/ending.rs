@@ -1,13 +1,18 @@
 //! The ways in which an exchange ends, and what each means for its record, its charges and its server.
 
-use super::{AfterClient, Exchange, Terms};
+use super::{AfterClient, Exchange};
 use crate::{
     base::{
+        budget::UNCOUNTED_BYTES,
         clock,
         drain::{Drain, Phase},
         tasks::spawn_local,
     },
-    gateway::request::{error::LocalReply, stopped},
+    gateway::request::{
+        cut::CutCause,
+        error::{self, LocalReply},
+        stopped,
+    },
     servers::{
         sessions::RequestInFlight,
         upstream::duplex::{CANCEL_GRACE, message::cancel},
@@ -15,10 +20,7 @@ use crate::{
 };
 use bytes::Bytes;
 use proto::{limit::Outcome, policy::Code, tagged_id::tagged};
-use std::{
-    task::{self, Poll, ready},
-    time::Instant,
-};
+use std::time::Instant;
 use tokio::time::timeout;
 
 impl Exchange {
@@ -26,7 +28,7 @@ impl Exchange {
     pub fn reject(mut self, reply: LocalReply) -> LocalReply {
         let upstream = self.recorder.upstream_status();
         self.recorder.answered(&reply);
-        if reply.label == Code::Stopped.as_str() {
+        if reply.label == Code::Stopped.as_str() || self.terms.cut.cause().is_some() {
             self.recorder.cut();
         }
         self.recorder.status(reply.status.as_u16(), upstream);
@@ -44,6 +46,20 @@ impl Exchange {
             true => self.recorder.client_left(),
             false => self.recorder.complete(),
         }
+        self.end();
+    }
+    /// The server is done. The record of a long reply waits until the client has read it.
+    #[inline]
+    pub fn end(mut self) {
+        if self.recorder.record().bytes_out <= UNCOUNTED_BYTES as u64 {
+            return;
+        }
+        self.recorder.settle(Outcome::Acted);
+        self.terms.permits.clear();
+        let calls_max = self.terms.shared.bounds().calls_grant;
+        if let Some(permit) = self.terms.caller.calls.grant.try_take(calls_max) {
+            self.recorder.await_receipt(permit);
+        }
     }
     /// The client has left and the connection to the server is closed.
     #[cold]
@@ -55,28 +71,30 @@ impl Exchange {
             self.keep_permits();
         }
     }
-    /// Ready once a stop has cut the exchange.
-    pub fn poll_cut(&mut self, cx: &task::Context<'_>) -> Poll<()> {
-        let Terms {
-            cut,
-            shared,
-            caller,
-            ..
-        } = &mut *self.terms;
-        ready!(cut.poll(cx, shared, caller));
-        self.cut();
-        Poll::Ready(())
+    /// A drain, or the end of its session or grant, ends a stream before its answer.
+    #[cold]
+    pub fn end_early(&mut self) {
+        self.recorder.cut();
+        let terms = &mut *self.terms;
+        match terms.cut.check(&terms.shared, &terms.caller) {
+            Some(_) => self.give_up("stopped", true),
+            None => self.keep_permits(),
+        }
     }
-    /// A stop ends the call, and its server is told. Returns the reply for a client that has none yet.
+    /// A stop or a revocation ends the call, and its server is told. Returns the reply for a client that has none yet.
     #[cold]
     pub fn cut(&mut self) -> LocalReply {
         let terms = &*self.terms;
         let (id, request) = (terms.id.as_deref(), self.recorder.request());
-        let reply = stopped::cut_reply(id, terms.calls_tool, terms.era, request);
+        let cause = terms.cut.cause().unwrap_or(CutCause::Stop);
+        let reply = match cause {
+            CutCause::Stop => stopped::cut_reply(id, terms.calls_tool, terms.era, request),
+            CutCause::Revocation => error::SESSION_ENDED.reply(id),
+        };
         if let (Some(id), Some(session)) = (id, &terms.session) {
             terms.shared.waiting.cancel(session.key, id);
         }
-        self.recorder.stopped();
+        self.recorder.cut_by(cause);
         match self.terms.sent {
             true => self.give_up("stopped", true),
             false => self.recorder.settle(Outcome::Unsent),
@@ -130,6 +148,7 @@ impl Exchange {
     /// count it for as long as it may last.
     pub fn detach(&mut self) {
         self.recorder.is_resumable = true;
+        self.follow_polled_call();
         let permits = self
             .recorder
             .take_permits()

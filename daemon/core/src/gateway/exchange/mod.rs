@@ -4,11 +4,12 @@
 //! Together with the audit record they are an [`Exchange`], which `forward` and then `relay` own. Whatever becomes of the call,
 //! dropping the exchange settles its charges, writes its record and frees its permits.
 
+pub mod detached;
 mod ending;
 pub mod rounds;
 
 use super::{
-    request::{access::Caller, record::Recorder, state::SharedState, stopped::CutWatch},
+    request::{access::Caller, cut::CutWatch, record::Recorder, state::SharedState},
     route::OwnMessage,
 };
 use crate::{
@@ -21,7 +22,7 @@ use crate::{
     },
     net::http_client::HttpClient,
     servers::{
-        sessions::{Claims, RequestInFlight, ServerRoute, Session, Slot, Unavailable},
+        sessions::{Claims, RequestInFlight, ServerLink, ServerRoute, Session, Slot, Unavailable},
         upstream::{
             Call, Connection, Context, Upstreams,
             bridge::{Bridge, Requester},
@@ -30,6 +31,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use detached::TaskRole;
 use proto::{
     admit::PaidCall,
     generation::Generation,
@@ -48,7 +50,7 @@ use std::{
     pin::Pin,
     rc::Rc,
     sync::Arc,
-    task::Poll,
+    task::{self, Poll},
     time::{Duration, Instant},
 };
 
@@ -157,6 +159,9 @@ pub struct Terms {
     pub continuation: Option<Box<Continuation>>,
     /// The reply may be a task, at a server where other grants could name it.
     pub shares_tasks: bool,
+    pub task: TaskRole,
+    /// Where a call that may become a task was sent.
+    pub link: Option<ServerLink>,
     pub session: Option<Session>,
     /// See [`RequestContext::began_ns`](super::request::context::RequestContext::began_ns).
     pub began_ns: u64,
@@ -190,7 +195,7 @@ pub struct Terms {
     pub deadline: Instant,
     /// Progress moves the deadline, up to this time.
     pub latest: Instant,
-    /// How long a client may leave a stream unread.
+    /// The server's timeout.
     pub patience: Duration,
     /// The final reply has passed.
     pub answered: bool,
@@ -265,6 +270,8 @@ impl Terms {
             calls_tool: false,
             paid: None,
             shares_tasks: false,
+            task: TaskRole::None,
+            link: None,
             session: None,
             began_ns: u64::MAX,
             in_session: None,
@@ -359,6 +366,14 @@ impl Terms {
         let renewed = (clock::instant() + self.patience).min(self.latest);
         self.deadline = self.deadline.max(renewed);
     }
+    /// The server has had to wait for the gateway or the client, which its timeout does not count.
+    pub fn excuse_wait(&mut self, since: Instant) {
+        self.deadline = (self.deadline + clock::since(since)).min(self.latest);
+    }
+    /// Ready once a stop or a revocation has ended the call.
+    pub fn poll_cut(&mut self, cx: &task::Context<'_>) -> Poll<()> {
+        self.cut.poll(cx, &self.shared, &self.caller)
+    }
     /// What a client that leaves means for the server (docs/src/protocol.md#cancellation).
     pub fn after_client(&self) -> AfterClient {
         match self.kind {
@@ -418,6 +433,9 @@ impl Exchange {
                 ExchangeKind::Initialize => RequestKind::Initialize,
                 ExchangeKind::List => RequestKind::ToolList,
                 ExchangeKind::Stream => RequestKind::Stream,
+                ExchangeKind::Request if matches!(terms.task, TaskRole::AsksState(_)) => {
+                    RequestKind::TaskState
+                }
                 ExchangeKind::Listen { .. }
                 | ExchangeKind::Close
                 | ExchangeKind::Request
@@ -429,7 +447,10 @@ impl Exchange {
             rules: terms.rules.as_deref(),
             status: self.recorder.upstream_status(),
             has_tags: terms.has_tags(),
-            notes_sequel: terms.shares_tasks || terms.paid.is_some() || terms.rules.is_some(),
+            notes_sequel: terms.shares_tasks
+                || terms.link.is_some()
+                || terms.paid.is_some()
+                || terms.rules.is_some(),
             notes_tools: terms.notes_tools,
             takes_question: terms.continuation.is_some(),
             is_translated: terms.is_translated,

@@ -219,7 +219,12 @@ pub async fn page(
     }
     // A further page goes on in the lists that the first has fetched.
     let lists = Lists::fetch(members, kind, cursor.is_some()).await;
-    if context.caller.bytes.is_exceeded(&context.view.bounds) {
+    let bounds = &context.view.bounds;
+    let room = context.caller.bytes.room(bounds);
+    if tokio::time::timeout(bounds.body_timeout / 2, room)
+        .await
+        .is_err()
+    {
         return Err(error::BUFFERS_GRANT.reply(request.id));
     }
     let shown = lists.shown(members, kind).await;

@@ -197,7 +197,7 @@ async fn answer(
             &context.view,
             &context.caller,
             (message, protocol.era),
-            &recorder,
+            recorder.request(),
         )?;
         unrouted?;
         own_answer(members, message, body, protocol).await

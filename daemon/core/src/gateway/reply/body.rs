@@ -1,8 +1,10 @@
 //! Replies on their way to the client.
 
+mod delivery;
 mod json;
 
-pub use json::{JsonBody, Passing};
+pub use delivery::{Delivery, Recipient};
+pub use json::{Interruption, JsonBody, Passing};
 
 use super::stream::KEEP_ALIVE;
 use crate::{
@@ -45,6 +47,8 @@ pub enum ResponseBody {
     Json(JsonBody),
     /// Events, or the reply of another node.
     Events(EventsBody),
+    /// One of the others, while its client reads it.
+    Delivery(Delivery),
 }
 
 pub struct EventsBody {
@@ -127,20 +131,44 @@ impl ResponseBody {
             Self::Full(bytes) => Some(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
             Self::Json(json) => json.length,
             Self::Events(events) => events.length,
+            Self::Delivery(delivery) => delivery.length,
         }
     }
     /// Whether nothing has to be waited for: neither the server nor a client that reads slowly.
     pub fn is_short(&self) -> bool {
         match self {
             Self::Full(bytes) => bytes.as_ref().is_none_or(|bytes| bytes.len() <= SHORT_MAX),
-            Self::Json(_) | Self::Events(_) => false,
+            Self::Json(_) | Self::Events(_) | Self::Delivery(_) => false,
         }
     }
-    /// When a JSON reply must be over. (Event streams see to their deadline themselves.)
+    /// Whether a piece is ready that nobody has taken.
+    fn has_queued(&self) -> bool {
+        match self {
+            Self::Full(bytes) => bytes.is_some(),
+            Self::Events(events) => !events.queue.is_empty(),
+            Self::Json(_) | Self::Delivery(_) => false,
+        }
+    }
+    /// Whether its last piece is known to have been taken.
+    fn is_end(&self) -> bool {
+        match self {
+            Self::Full(bytes) => bytes.is_none(),
+            Self::Json(json) => json.is_end(),
+            Self::Events(events) => {
+                events.relay.is_none() && events.queue.is_closed() && events.queue.is_empty()
+            }
+            Self::Delivery(_) => false,
+        }
+    }
+    /// Whether its pieces are single reads from a server, which the budget does not count.
+    fn is_passing_through(&self) -> bool {
+        matches!(self, Self::Json(json) if json.is_passing_through)
+    }
+    /// When the server of a JSON reply must have sent all of it. Bodies see to that themselves.
     pub fn deadline(&self) -> Option<Instant> {
         match self {
-            Self::Json(json) => Some(json.deadline),
-            Self::Full(_) | Self::Events(_) => None,
+            Self::Json(json) => json.deadline(),
+            Self::Full(_) | Self::Events(_) | Self::Delivery(_) => None,
         }
     }
     /// The next piece. Whoever cannot take one for a while calls [`Self::drive`] meanwhile, or [`Self::detach`] before.
@@ -149,19 +177,22 @@ impl ResponseBody {
             Self::Full(bytes) => Poll::Ready(bytes.take().map(Ok)),
             Self::Json(json) => json.poll(cx),
             Self::Events(events) => events.poll(cx),
+            Self::Delivery(delivery) => delivery.poll(cx),
         }
     }
-    /// Lets a stream notice its deadline, a shutdown and a revoked grant.
+    /// Lets a reply notice its deadline, a shutdown, a cut, and that its memory is needed.
     pub fn drive(&mut self, cx: &mut Context<'_>) {
-        if let Self::Events(events) = self {
-            events.drive(cx);
+        match self {
+            Self::Full(_) | Self::Json(_) => {}
+            Self::Events(events) => events.drive(cx),
+            Self::Delivery(delivery) => delivery.drive(cx),
         }
     }
     /// Makes the exchange end in time even if nobody polls this again, as may happen with an HTTP/2 client.
     pub fn detach(&mut self) {
         match self {
-            Self::Full(_) => {}
-            Self::Json(json) => json.watch(),
+            Self::Full(_) | Self::Json(_) => {}
+            Self::Delivery(delivery) => delivery.detach(),
             Self::Events(events) => events.detach(),
         }
     }
@@ -203,6 +234,9 @@ pub fn event_stream(events: ResponseBody) -> Response<ResponseBody> {
 /// The messages of a reply that the gateway reads in the place of the client.
 pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Messages {
     let (mut body, bounds) = (reply.body, &context.view.bounds);
+    if let ResponseBody::Delivery(delivery) = body {
+        body = delivery.into_body();
+    }
     body.detach();
     let chunks = futures_util::stream::poll_fn(move |cx| {
         body.poll_data(cx)

@@ -4,7 +4,7 @@ use crate::{
     base::{clock, turns},
     gateway::{
         decide::{outgoing, reply_rules},
-        exchange::{Continuation, Exchange, Terms},
+        exchange::{Continuation, Exchange, Terms, detached::TaskRole},
     },
     rules::approvals::GrantSeal,
     servers::upstream::Body,
@@ -111,8 +111,7 @@ impl ReadAside {
             Ok(read) => (*reader, reading) = read,
             Err(_) => reading.refusal = Some("an internal error while it was masked".into()),
         }
-        // The server's timeout does not count the gateway's own time.
-        exchange.terms.deadline += clock::since(self.began);
+        exchange.terms.excuse_wait(self.began);
         act_on(&mut reading, reader, exchange);
         Poll::Ready(reading)
     }
@@ -141,9 +140,12 @@ fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
         && reading.tools.is_none()
         && reading.links.is_empty()
         && reading.questions_opened == 0
-        && reading.left_out == 0;
+        && reading.left_out == 0
+        && reading.conclusion.is_none()
+        && !matches!(terms.task, TaskRole::AsksResult(_));
     if !is_plain {
-        note(reader, reading, terms);
+        exchange.note_detached(reading);
+        note(reader, reading, &mut exchange.terms);
     }
 }
 

@@ -2,13 +2,12 @@
 //! decides what the head says, and when it is sent.
 
 use super::{
-    body::{Passing, ResponseBody, event_stream, respond},
+    body::{Interruption, Passing, Recipient, ResponseBody, event_stream, respond},
     inspect, stream,
 };
 use crate::{
-    base::{heap::rarely, timer::DeadlineTimer},
     gateway::{
-        exchange::{Exchange, ExchangeKind, Terms},
+        exchange::{Exchange, ExchangeKind},
         request::{
             error::{self, LocalReply, Rejection},
             headers, unconnected,
@@ -27,10 +26,7 @@ use proto::{
     mcp::{self, Era},
     replies::Buffering,
 };
-use std::{
-    future::poll_fn,
-    task::{Poll, ready},
-};
+use std::{future::poll_fn, task::Poll};
 
 const LOG: &str = "daemon::gateway::relay";
 
@@ -126,7 +122,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         Poll::Pending if buffering == Buffering::UntilId && !may_be_too_long(&passing) => {
             return response(status, head, passing.into_body(None));
         }
-        Poll::Pending => match rarely(|| first_piece(&mut passing)).await {
+        Poll::Pending => match poll_fn(|cx| passing.poll_watched(cx)).await {
             Ok(first) => first,
             Err(interruption) => return interrupted(passing.exchange, interruption),
         },
@@ -140,8 +136,12 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
             if let Some(round) = inspect::next_round(&mut exchange.terms) {
                 return event_stream(self::events(round, None, exchange));
             }
+            let mut body = ResponseBody::Full(whole);
+            if !body.is_short() {
+                body = Recipient::of(&mut exchange).deliver(body);
+            }
             exchange.end_whole();
-            response(status, head, ResponseBody::Full(whole))
+            response(status, head, body)
         }
         Err(_)
             if buffering == Buffering::Whole
@@ -192,11 +192,11 @@ fn may_be_too_long(passing: &Passing) -> bool {
         .is_some_and(|rest| rest > bytes_max)
 }
 
-fn events(body: Body, decoder: Option<Decoder>, exchange: Exchange) -> ResponseBody {
+fn events(body: Body, decoder: Option<Decoder>, mut exchange: Exchange) -> ResponseBody {
     let phases = exchange.terms.shared.drain.subscribe();
-    ResponseBody::relayed(phases, None, |out| {
+    Recipient::of(&mut exchange).deliver(ResponseBody::relayed(phases, None, |out| {
         stream::run(body, decoder, exchange, out)
-    })
+    }))
 }
 
 /// The status that the client gets for a failure. On a connection that is not its own, a Legacy client would take some
@@ -220,43 +220,6 @@ fn failure_for_client(
         .recorder
         .status(StatusCode::OK.as_u16(), status.as_u16());
     StatusCode::OK
-}
-
-/// Why a reply that is held back is not waited for any longer.
-enum Interruption {
-    ClientLeft,
-    Cut,
-    Deadline,
-}
-
-/// Waits until the reader lets something pass, or the reply has ended.
-async fn first_piece(passing: &mut Passing) -> Result<Option<Result<Bytes, String>>, Interruption> {
-    let mut timer = DeadlineTimer::default();
-    poll_fn(|cx| {
-        if passing.exchange.terms.is_abandoned() {
-            return Poll::Ready(Err(Interruption::ClientLeft));
-        }
-        if let Poll::Ready(first) = passing.poll(cx) {
-            return Poll::Ready(Ok(first));
-        }
-        let waits_for_gateway = passing.waits_for_gateway();
-        let Terms {
-            cut,
-            shared,
-            caller,
-            deadline,
-            ..
-        } = &mut *passing.exchange.terms;
-        if cut.poll(cx, shared, caller).is_ready() {
-            return Poll::Ready(Err(Interruption::Cut));
-        }
-        if waits_for_gateway {
-            return Poll::Pending;
-        }
-        ready!(passing.body.poll_deadline(cx, *deadline, &mut timer));
-        Poll::Ready(Err(Interruption::Deadline))
-    })
-    .await
 }
 
 #[cold]

@@ -6,6 +6,7 @@ mod end;
 use super::inspect::{self, ReadAside};
 use crate::{
     base::{
+        bounds::Bound,
         budget::{HeldBytes, UNCOUNTED_BYTES},
         clock,
         drain::{Drain, Phase},
@@ -13,7 +14,7 @@ use crate::{
         turns,
     },
     gateway::{
-        exchange::{Exchange, ExchangeKind, Terms},
+        exchange::{AfterClient, Exchange, ExchangeKind, Terms},
         request::{error, state::EventSender},
     },
     servers::upstream::{Body, Error, decode::Decoder, messages::event},
@@ -26,7 +27,6 @@ use futures_util::{
     future::{LocalBoxFuture, OptionFuture},
 };
 use proto::{
-    limit::Outcome,
     mcp,
     replies::{Reader, Reading},
 };
@@ -55,6 +55,7 @@ const COMPRESSED_SLICE_BYTES: usize = 512;
 /// So many events take about as long as one read.
 const EVENTS_AS_ONE_READ: usize = 4;
 
+const DRAINED: &str = "The gateway stopped before the answer";
 const GONE: &str = "The grant or its access to this server ended before the answer: the call may have been executed";
 
 /// Relays an event stream to its end, whichever it is.
@@ -71,20 +72,24 @@ pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: 
     if terms.kind.is_endless() {
         recorder.lend_permit(&terms.shared.audit);
     }
-    let end = relay.pump().await;
+    let mut end = relay.pump().await;
+    if matches!(end, End::Cut | End::Stopped(_)) {
+        end = end.if_waiting(&relay.exchange.terms);
+    }
     if let End::Failed(..) = end {
         relay.body.close();
     }
     drop((relay.body, relay.reader, relay.unfinished));
     let mut exchange = relay.exchange;
-    let resumable = exchange.terms.resumable;
+    // An event that is too large would be so again on a resumed stream.
+    let is_too_large = matches!(&end, End::Failed(.., detail) if Bound::named_in(detail).is_some());
+    let resumable = exchange.terms.resumable && !is_too_large;
     let is_cut = matches!(end, End::Complete | End::Failed(_, "cut", _));
     if resumable && is_cut && !exchange.terms.answered {
         exchange.detach();
     }
     match end {
-        End::Complete if !exchange.terms.left.get() => exchange.recorder.complete(),
-        End::Complete => exchange.recorder.client_left(),
+        End::Complete => return exchange.end_whole(),
         End::Cancelled => {
             exchange.recorder.client_left();
             if exchange.terms.is_translated {
@@ -93,8 +98,7 @@ pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: 
         }
         End::Left => return exchange.end_abandoned(),
         End::Stopped(why) => {
-            exchange.recorder.cut();
-            exchange.keep_permits();
+            exchange.end_early();
             // A client that can request the rest gets no error in its place.
             if !resumable {
                 send_final_error(&exchange.terms, &relay.out, why).await;
@@ -126,7 +130,7 @@ pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: 
             }
         }
     }
-    exchange.recorder.settle(Outcome::Acted);
+    exchange.end();
 }
 
 /// The error that takes the place of the answer, if there was none yet.
@@ -249,7 +253,7 @@ impl Relay {
                     interrupts.last_phase = terms.last_phase();
                 }
                 Interrupt::Cancelled => return End::Cancelled.if_waiting(terms),
-                Interrupt::Deadline => match is_late(terms).await {
+                Interrupt::Deadline => match is_late(terms, self.body.is_assembled()).await {
                     true if terms.kind.is_endless() => return End::Complete,
                     true => return End::too_late(),
                     false => interrupts.deadline = Instant::from_std(terms.deadline),
@@ -260,7 +264,7 @@ impl Relay {
                         let _ = timeout(FINAL_ERROR_WAIT, self.send(end.into())).await;
                     }
                     let terms = &self.exchange.terms;
-                    return End::early(terms, "The gateway stopped before the answer");
+                    return End::early(terms, DRAINED);
                 }
                 Interrupt::NewView => match reevaluate(terms) {
                     Reevaluation::Gone => return End::early(terms, GONE),
@@ -362,7 +366,7 @@ impl Relay {
     /// Returns how many events the slice has completed.
     async fn pass_slice(&mut self, mut chunk: Bytes) -> Result<usize, End> {
         let terms = &mut self.exchange.terms;
-        if is_late(terms).await {
+        if is_late(terms, self.body.is_assembled()).await {
             return Err(End::too_late());
         }
         if let Some(event) = follow_view(terms)? {
@@ -406,7 +410,13 @@ impl Relay {
         }
         let unfinished = self.reader.withheld_bytes();
         if unfinished > UNCOUNTED_BYTES || !self.unfinished.is_empty() {
-            hold(&self.exchange.terms, &mut self.unfinished, unfinished).await?;
+            hold(
+                &mut self.exchange.terms,
+                &self.out,
+                &mut self.unfinished,
+                unfinished,
+            )
+            .await?;
         }
         Ok(events)
     }
@@ -429,7 +439,9 @@ impl Relay {
             let mut aside = ReadAside::begin(reader, slice, false, exchange);
             poll_fn(|cx| aside.poll(cx, reader, exchange)).await
         } else {
+            let began = clock::instant();
             let _ = turns::take(&exchange.terms.caller.grant.id, bytes).await;
+            exchange.terms.excuse_wait(began);
             inspect::read(reader, slice, false, exchange)
         };
         // The grant may have been stopped or revoked meanwhile, and its client has not got this answer then.
@@ -441,9 +453,9 @@ impl Relay {
         Ok(reading)
     }
 
-    /// Sends on, unless the client has left or has read nothing for too long.
+    /// Sends on, unless the client has left. The delivery decides how long a client may not read.
     async fn send(&mut self, mut bytes: Bytes) -> Result<(), End> {
-        let terms = &self.exchange.terms;
+        let terms = &mut *self.exchange.terms;
         if terms.left.get() {
             return Ok(());
         }
@@ -454,10 +466,11 @@ impl Relay {
             match self.body.is_assembled() || !self.unfinished.is_empty() {
                 // It is there already: its process waits until there is room, or it has had room while it was unfinished.
                 true => {
-                    self.unfinished.count(self.reader.withheld_bytes());
                     held.count(length);
+                    self.unfinished.count(self.reader.withheld_bytes());
+                    self.unfinished.stop_growing();
                 }
-                false => hold(terms, &mut held, length).await?,
+                false => hold(terms, &self.out, &mut held, length).await?,
             }
             bytes = held.with(bytes);
         }
@@ -470,10 +483,10 @@ impl Relay {
             Err(TrySendError::Closed(_)) => return Ok(()),
             Err(TrySendError::Full(bytes)) => bytes,
         };
-        let deadline = Instant::from_std(terms.deadline);
-        let until = (clock::tokio_instant() + terms.patience).min(deadline);
-        // What there is room for goes out even at the deadline.
-        match timeout_at(until, self.out.send(bytes)).await {
+        let began = clock::instant();
+        let sent = timeout_at(terms.latest.into(), self.out.send(bytes)).await;
+        terms.excuse_wait(began);
+        match sent {
             Ok(Ok(())) => {
                 self.exchange.recorder.sent(length);
                 Ok(())
@@ -502,25 +515,58 @@ fn follow_view(terms: &mut Terms) -> Result<Option<Bytes>, End> {
     }
 }
 
-/// Counts bytes in the budget; waits while others hold too much, for as long as a client may leave its stream unread.
-async fn hold(terms: &Terms, held: &mut HeldBytes, bytes: usize) -> Result<(), End> {
+/// Counts bytes in the budget, and waits while others hold too much.
+async fn hold(
+    terms: &mut Terms,
+    out: &EventSender,
+    held: &mut HeldBytes,
+    bytes: usize,
+) -> Result<(), End> {
+    if held.try_grow(bytes, &terms.shared.bounds()).is_ok() {
+        return Ok(());
+    }
+    rarely(|| wait_for_memory(terms, out, held, bytes)).await
+}
+
+async fn wait_for_memory(
+    terms: &mut Terms,
+    out: &EventSender,
+    held: &mut HeldBytes,
+    bytes: usize,
+) -> Result<(), End> {
     let bounds = terms.shared.bounds();
-    let until = (clock::instant() + terms.patience).min(terms.deadline);
-    held.wait_for(bytes, &bounds, until)
-        .await
-        .map_err(|exceeded| {
-            let detail = format!(
-                "no memory for an event: budget exceeded ({})",
-                exceeded.bound().key()
-            );
-            End::Failed(error::BUFFERS.label, "cut", detail)
-        })
+    let mut phases = terms.shared.drain.subscribe();
+    let ends_with_client = terms.after_client() != AfterClient::GoesOn;
+    let began = clock::instant();
+    let waited = tokio::select! {
+        waited = held.wait_for(bytes, &bounds, terms.latest) => waited,
+        () = Drain::reached(&mut phases, terms.last_phase()) => return Err(End::Stopped(DRAINED)),
+        () = out.closed(), if ends_with_client => return Err(End::Left),
+        () = poll_fn(|cx| terms.poll_cut(cx)) => return Err(End::Cut),
+    };
+    terms.excuse_wait(began);
+    waited.map_err(|exceeded| {
+        let detail = format!(
+            "no memory for an event: budget exceeded ({})",
+            exceeded.bound().key()
+        );
+        End::Failed(error::BUFFERS.label, "cut", detail)
+    })
 }
 
 /// Whether the deadline has passed for good. Progress may have moved it, and so may a question to the user.
-async fn is_late(terms: &mut Terms) -> bool {
+async fn is_late(terms: &mut Terms, is_assembled: bool) -> bool {
     if clock::instant() < terms.deadline {
         return false;
+    }
+    // Another task reads an assembled reply, and may have been the one that waited for memory.
+    if is_assembled && let Some(waited_at) = terms.caller.bytes.waited_at() {
+        terms.deadline = terms
+            .deadline
+            .max((waited_at + terms.patience).min(terms.latest));
+        if clock::instant() < terms.deadline {
+            return false;
+        }
     }
     let Some(clock) = terms.question_clock() else {
         return true;

@@ -4,6 +4,7 @@
 pub mod access;
 pub mod account;
 pub mod context;
+pub mod cut;
 pub mod error;
 pub mod headers;
 pub mod record;

@@ -1,12 +1,14 @@
 //! One audit line and one count for every request whose caller was identified, written when its exchange ends.
 
 mod end;
+mod receipt;
 
 pub use end::reject_unidentified;
+pub use receipt::{Receipt, Undelivered};
 
 use super::{
-    access::Caller, context::RequestContext, error::LocalReply, sole_client::RequestReport,
-    state::SharedState,
+    access::Caller, context::RequestContext, cut::CutCause, error::LocalReply,
+    sole_client::RequestReport, state::SharedState,
 };
 use crate::{
     audit::{Audit, AuditPermit},
@@ -30,11 +32,12 @@ use proto::{
     limit::{Outcome, Settled},
     mcp::{Era, MODERN},
     policy::{Code, Denial, Policy},
-    replies::Findings,
+    replies::{Findings, result_label},
     scan::{Envelope, Kind},
     time::Now,
 };
 use std::{rc::Rc, sync::Arc};
+use tokio::task::JoinHandle;
 
 /// The record of one request in the making. Dropping it writes it: there is no other way to write one, and none not to.
 /// Boxed, since every stage hands it to the next: moved by value it would be copied each time.
@@ -61,6 +64,9 @@ pub struct Recorder {
     trace: Option<Box<Trace>>,
     /// Takes the place of the audit trail where the gateway has a sole client.
     report: Option<Rc<RequestReport>>,
+    receipt: Option<Rc<Receipt>>,
+    /// Finds the tool of the task or polled call whose end the reply has told.
+    concluded_tool: Option<JoinHandle<Option<String>>>,
 }
 
 impl Recorder {
@@ -135,6 +141,8 @@ impl Recorder {
             forwarded: false,
             is_resumable: false,
             reservation: None,
+            receipt: None,
+            concluded_tool: None,
             report: (shared.sole_client.as_ref()).map(|client| RequestReport::new(client).into()),
             trace: shared.spans.as_ref().map(|spans| {
                 let server = caller.upstream.as_ref().map(|(server, _)| server);
@@ -143,6 +151,10 @@ impl Recorder {
         })
     }
 
+    /// The record as far as it is known.
+    pub fn record(&self) -> &Record {
+        &self.record
+    }
     pub fn request(&self) -> RequestId {
         self.record.request
     }
@@ -382,11 +394,7 @@ impl Recorder {
     /// Notes the reply to the request, and settles. `was_sent`: it went to the server or to the bridge.
     #[inline]
     pub fn result(&mut self, outcome: Outcome, kind: Kind, was_sent: bool) {
-        self.record.result = Some(match (kind, outcome) {
-            (Kind::Error(_), _) => "rpc_error",
-            (_, Outcome::ToolError) => "tool_error",
-            _ => "ok",
-        });
+        self.record.result = Some(result_label(outcome, kind));
         if self.record.tool.is_some() || was_sent && !self.may_be_answered_here() {
             let took_ms = self.read_ns.wrapping_sub(self.arrived.boot_ns) / 1_000_000;
             self.server.health.succeeded(self.arrived.unix_ms + took_ms);
@@ -398,6 +406,13 @@ impl Recorder {
             });
         }
         self.settle(outcome);
+    }
+    /// Notes the result of an earlier call that this reply has brought. A failure is not replaced.
+    pub fn concluded(&mut self, result: &'static str, tool: JoinHandle<Option<String>>) {
+        if self.concluded_tool.is_none() || self.record.result == Some("ok") {
+            self.record.result = Some(result);
+            self.concluded_tool = Some(tool);
+        }
     }
     /// Whether the bridge may reply without the server, which then says nothing about its health.
     fn may_be_answered_here(&self) -> bool {
@@ -476,11 +491,9 @@ impl Recorder {
     pub fn cut(&mut self) {
         self.record.end = "cut";
     }
-    /// A stop ended the exchange before its answer.
-    pub fn stopped(&mut self) {
-        let record = &mut self.record;
-        (record.decision, record.side) = ("error", Some("internal"));
-        (record.code, record.end) = (Some("stopped"), "cut");
+    /// An operator has ended the call.
+    pub fn cut_by(&mut self, cause: CutCause) {
+        cause.note_in(&mut self.record);
     }
     /// Keeps the reservation of a forwarded call.
     pub fn hold(&mut self, reservation: Reservation) {

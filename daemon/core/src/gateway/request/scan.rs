@@ -10,6 +10,7 @@ use crate::base::{
     bounds::Bounds,
     budget::{BudgetExceeded, HeldBytes, UNCOUNTED_BYTES},
     clock,
+    heap::rarely,
     metrics::Stage,
     turns,
 };
@@ -136,14 +137,22 @@ where
             return Err(too_large(bounds));
         }
         if first.is_empty() && rest.is_empty() {
-            held.set(length, bounds).map_err(too_much)?;
+            if held.set(length, bounds).is_err() {
+                rarely(|| held.wait_behind_replies(length, bounds))
+                    .await
+                    .map_err(too_much)?;
+            }
             first = data;
             continue;
         }
         // Room for what is announced, but never for much more than has come.
         let room = announced.min(16 * length).max(length);
-        held.set(room.max(rest.capacity()), bounds)
-            .map_err(too_much)?;
+        let bytes = room.max(rest.capacity());
+        if held.set(bytes, bounds).is_err() {
+            rarely(|| held.wait_behind_replies(bytes, bounds))
+                .await
+                .map_err(too_much)?;
+        }
         if rest.is_empty() {
             rest.reserve(room);
             rest.extend_from_slice(&first);

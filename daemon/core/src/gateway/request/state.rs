@@ -107,6 +107,11 @@ pub struct InFlight {
     /// Calls that wait for a person, and have none of the permits above.
     pub held: Permits,
     pub held_of_grants: PermitsBy<GrantId>,
+    /// Tasks and polled calls that this node would cancel at a cut.
+    pub(crate) detached: Permits,
+    pub(crate) detached_of_grants: PermitsBy<GrantId>,
+    /// The ends of such calls that are being noted in the ledger.
+    pub(crate) conclusions_of_grants: PermitsBy<GrantId>,
     /// With the server, for those that the stream of an endpoint for several servers consists of.
     streams_of_grants: PermitsBy<(GrantId, Option<ServerName>)>,
 }
@@ -247,6 +252,8 @@ impl SharedState {
         self.in_flight.calls_of_grants.sweep();
         self.in_flight.calls_to_servers.sweep();
         self.in_flight.held_of_grants.sweep();
+        self.in_flight.detached_of_grants.sweep();
+        self.in_flight.conclusions_of_grants.sweep();
         self.in_flight.streams_of_grants.sweep();
         self.bytes.sweep();
         self.metrics.set_sessions(self.sessions.count_held());

@@ -1,6 +1,6 @@
 //! Stops: requests that one covers are denied before any policy is asked, and running ones end if it cuts.
 
-use super::{access::Caller, error::LocalReply, record::Recorder, state::SharedState};
+use super::{access::Caller, error::LocalReply, state::SharedState};
 use crate::base::{
     clock,
     view::{Stop, StopSubject, StopTarget, Stops, View},
@@ -10,13 +10,6 @@ use proto::{
     mcp::Era,
     policy::{Code, Denial},
     scan::Envelope,
-};
-use smallvec::SmallVec;
-use std::{
-    cell::RefCell,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, Waker},
 };
 
 /// What a client reads in the place of the reply to a call that was cut.
@@ -29,11 +22,11 @@ pub fn check(
     view: &View,
     caller: &Caller,
     (message, era): (&Envelope<'_>, Era),
-    recorder: &Recorder,
+    request: RequestId,
 ) -> Result<(), LocalReply> {
     match &view.stops {
         None => Ok(()),
-        Some(stops) => check_message(shared, stops, caller, (message, era), recorder.request()),
+        Some(stops) => check_message(shared, stops, caller, (message, era), request),
     }
 }
 
@@ -47,8 +40,10 @@ fn check_message(
 ) -> Result<(), LocalReply> {
     let id = message.request_id();
     // These keep a session alive, or let the calls end that are running.
-    if matches!(message.method, "" | "ping" | "notifications/cancelled")
-        || id.is_none() && message.method.starts_with("notifications/")
+    if matches!(
+        message.method,
+        "" | "ping" | "notifications/cancelled" | "tasks/cancel"
+    ) || id.is_none() && message.method.starts_with("notifications/")
     {
         return Ok(());
     }
@@ -64,17 +59,37 @@ fn check_message(
     Err(LocalReply::denied(&denial, id.is_some(), body))
 }
 
+/// Denies a request about a task, if a stop has cut the tool whose call began it.
+pub fn check_task(
+    shared: &SharedState,
+    stops: &Stops,
+    caller: &Caller,
+    tool: &str,
+    id: Option<&[u8]>,
+    request: RequestId,
+) -> Result<(), LocalReply> {
+    let denial = denial(shared, stops, subject(caller, Some(tool)));
+    match denial.filter(|_| cuts(shared, caller, Some(tool))) {
+        Some(denial) => Err(LocalReply::denied(
+            &denial,
+            true,
+            denial.to_error(id, request),
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Denies the opening of a stream that a stop covers.
 pub fn check_stream(
     shared: &SharedState,
     caller: &Caller,
-    recorder: &Recorder,
+    request: RequestId,
 ) -> Result<(), LocalReply> {
     let stops = shared.views.load().and_then(|view| view.stops.clone());
     let Some(denial) = stops.and_then(|stops| denial(shared, &stops, subject(caller, None))) else {
         return Ok(());
     };
-    let body = denial.to_error(None, recorder.request());
+    let body = denial.to_error(None, request);
     Err(LocalReply::denied(&denial, false, body))
 }
 
@@ -133,124 +148,5 @@ pub fn cut_reply(id: Option<&[u8]>, calls_tool: bool, era: Era, request: Request
         decision: "error",
         side: "internal",
         ..LocalReply::denied(&denial, id.is_some(), body)
-    }
-}
-
-/// Tells a request that waits for its server when a stop cuts it. The default one is never cut.
-#[derive(Default)]
-pub struct CutWatch {
-    /// The revision of the view that it was last compared with.
-    view: Option<u64>,
-    /// Copied, because the body that has the name is gone once it is sent.
-    tool: Option<SmallVec<[u8; 32]>>,
-    /// Its place in [`WAITING`].
-    slot: Option<usize>,
-}
-
-impl CutWatch {
-    #[inline]
-    pub fn new(view: &View, tool: Option<&str>) -> Self {
-        Self {
-            view: Some(view.revision),
-            tool: tool.map(|tool| SmallVec::from_slice(tool.as_bytes())),
-            slot: None,
-        }
-    }
-
-    /// By the active view.
-    #[cold]
-    pub fn is_cut(&self, shared: &SharedState, caller: &Caller) -> bool {
-        let tool = self.tool.as_deref().map(String::from_utf8_lossy);
-        self.view.is_some() && cuts(shared, caller, tool.as_deref())
-    }
-
-    /// Ready once the request is cut.
-    #[inline]
-    pub fn poll(&mut self, cx: &Context<'_>, shared: &SharedState, caller: &Caller) -> Poll<()> {
-        let Some(view) = self.view else {
-            return Poll::Pending;
-        };
-        let active = shared.views.revision();
-        if active != view {
-            if self.is_cut(shared, caller) {
-                return Poll::Ready(());
-            }
-            self.view = Some(active);
-        }
-        WAITING.with_borrow_mut(|waiting| waiting.register(&mut self.slot, cx.waker()));
-        Poll::Pending
-    }
-
-    /// Polls something of the server; `None`: the request is cut.
-    #[inline]
-    pub fn unless_cut<T>(
-        &mut self,
-        cx: &mut Context<'_>,
-        shared: &SharedState,
-        caller: &Caller,
-        waiting: Pin<&mut impl Future<Output = T>>,
-    ) -> Poll<Option<T>> {
-        match waiting.poll(cx) {
-            Poll::Ready(done) => Poll::Ready(Some(done)),
-            Poll::Pending => self.poll(cx, shared, caller).map(|()| None),
-        }
-    }
-}
-
-impl Drop for CutWatch {
-    #[inline]
-    fn drop(&mut self) {
-        if let Some(slot) = self.slot {
-            // The waker is dropped outside of the borrow: it may be the last reference to a task.
-            let _ = WAITING.try_with(|waiting| waiting.borrow_mut().remove(slot));
-        }
-    }
-}
-
-thread_local! {
-    /// The requests of this core that wait for a server. Waiting on the shared view would cost each of them a lock.
-    static WAITING: RefCell<Wakers> = const {
-        RefCell::new(Wakers {
-            slots: Vec::new(),
-            free: Vec::new(),
-        })
-    };
-}
-
-/// At most one for each call in flight.
-struct Wakers {
-    slots: Vec<Option<Waker>>,
-    free: Vec<usize>,
-}
-
-impl Wakers {
-    fn register(&mut self, slot: &mut Option<usize>, waker: &Waker) {
-        let at = *slot.get_or_insert_with(|| {
-            self.free.pop().unwrap_or_else(|| {
-                self.slots.push(None);
-                self.slots.len() - 1
-            })
-        });
-        match &mut self.slots[at] {
-            Some(known) => known.clone_from(waker),
-            empty @ None => *empty = Some(waker.clone()),
-        }
-    }
-
-    fn remove(&mut self, slot: usize) -> Option<Waker> {
-        self.free.push(slot);
-        self.slots[slot].take()
-    }
-}
-
-/// Wakes the waiting requests of this core whenever a view has a stop that cuts. Each core runs it.
-pub async fn wake_for_cuts(shared: Arc<SharedState>) {
-    let mut views = shared.views.subscribe();
-    while views.changed().await.is_ok() {
-        let stops = shared.views.load().and_then(|view| view.stops.clone());
-        if stops.is_some_and(|stops| stops.in_force(0).any(|stop| stop.cuts)) {
-            let wakers = WAITING.with_borrow(|waiting| waiting.slots.clone());
-            wakers.into_iter().flatten().for_each(Waker::wake);
-        }
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     },
     gateway::{
         decide::{Admitted, outgoing},
-        exchange::{Exchange, Outgoing, Terms, unless_abandoned},
+        exchange::{Exchange, Outgoing, Terms, detached::TaskRole, unless_abandoned},
         request::{
             error::{self, Failure, LocalReply},
             record::Recorder,
@@ -203,7 +203,8 @@ async fn send(
         return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
-    if terms.session.is_some() || terms.is_translated {
+    let may_begin_task = matches!(terms.task, TaskRole::MayBegin);
+    if terms.session.is_some() || terms.is_translated || may_begin_task {
         terms.http = Some(upstreams.http.clone());
     }
     let (connection, reply) = match terms.outgoing.take() {
@@ -225,6 +226,9 @@ async fn send(
         && rarely(|| is_mismatch(worker, terms, &connection, status, bounds)).await
     {
         return Err(Failure::Mismatch);
+    }
+    if may_begin_task {
+        terms.link = Some(ServerLink::Direct(connection));
     }
     Ok(reply)
 }
@@ -305,6 +309,9 @@ async fn send_otherwise(
                 // The server may work for longer than this exchange lasts, which ends when a Modern client is asked something.
                 requester.permits =
                     Box::new((take(&mut terms.permits), exchange.recorder.take_permits()));
+            }
+            if matches!(terms.task, TaskRole::MayBegin) {
+                terms.link = Some(ServerLink::Bridge(bridge.clone()));
             }
             terms.sent = true;
             Ok(bridge.call(call, requester, access.context()).await?)

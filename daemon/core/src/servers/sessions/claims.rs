@@ -24,6 +24,11 @@ use tokio::{
 /// A task stays its grant's for this long after it was last used, less `TASK_RENEWAL_MS`.
 const TASK_LIFE_MS: u64 = 24 * 3_600_000;
 const TASK_RENEWAL_MS: u64 = 600_000;
+/// How long the tool of a task or a polled call is known after its end.
+const CONCLUDED_LIFE_MS: u64 = 3_600_000;
+/// The first byte of the value for such a call. The name of its tool follows.
+const RUNNING: u8 = b'+';
+const CONCLUDED: u8 = b'-';
 /// How long a link leads to the server that gave it.
 const LINK_LIFE_MS: u64 = 3_600_000;
 /// How long a name stays its server's after it was last confirmed.
@@ -110,6 +115,36 @@ impl Claims {
             "tool",
             &[&session.unwrap_or(0).to_le_bytes(), task.as_bytes()].concat(),
         )
+    }
+
+    /// Notes in the background that a call of this tool runs on without a request.
+    pub(crate) fn note_detached(&self, call: &[u8], tool: &str) {
+        let claims = self.clone();
+        let key = self.key("detached", call);
+        let value = [&[RUNNING], tool.as_bytes()].concat();
+        spawn(async move {
+            let noted = claims.change(key, TASK_LIFE_MS, |_| Some((value.clone(), ())));
+            let _ = timeout(NOTE_WAIT, noted).await;
+        });
+    }
+
+    pub(crate) async fn detached_tool(&self, call: &[u8]) -> Option<String> {
+        let key = self.key("detached", call);
+        let value = patiently(async || self.peers.location(key).await).await?;
+        String::from_utf8(value.get(STAMP_BYTES + 1..)?.into()).ok()
+    }
+
+    /// Notes that a client has fetched the result of such a call.
+    pub(crate) async fn conclude(&self, call: &[u8]) {
+        let concluded =
+            |value: &[u8]| Some(([&[CONCLUDED], value.strip_prefix(&[RUNNING])?].concat(), ()));
+        let noted = self.change(self.key("detached", call), CONCLUDED_LIFE_MS, concluded);
+        let _ = timeout(CLAIM_WAIT, noted).await;
+    }
+
+    pub(crate) async fn is_concluded(&self, call: &[u8]) -> bool {
+        let value = self.peers.location(self.key("detached", call)).await;
+        value.is_some_and(|value| value.get(STAMP_BYTES) == Some(&CONCLUDED))
     }
 
     /// Notes in the background which server has linked to these URIs.

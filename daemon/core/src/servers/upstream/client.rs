@@ -359,6 +359,18 @@ impl Client {
         }
     }
 
+    /// Asks the server to cancel a task. An error says why it has not agreed.
+    pub(crate) async fn cancel_task(&self, task: &str, context: &Context) -> Result<(), Error> {
+        let mut params = json!({ "taskId": task });
+        if self.era() == Era::Modern {
+            params["_meta"][mcp::META_VERSION] = self.version.into();
+            params["_meta"][mcp::META_CAPABILITIES]["extensions"][mcp::TASKS_EXTENSION] = json!({});
+        }
+        let request = mcp::request(&clock::message_id().to_string(), "tasks/cancel", &params);
+        self.result("tasks/cancel", &request, context).await??;
+        Ok(())
+    }
+
     async fn result(
         &self,
         method: &str,

@@ -1,11 +1,16 @@
 //! Compressed replies, decoded in pieces and within bounds. The gateway requests none, but some servers compress all the same.
 
+use bytes::Bytes;
 use flate2::write::{GzDecoder, ZlibDecoder};
 use proto::http1::{FieldName, Fields};
 use std::io::Write;
 
 /// Bytes of input at a time.
 const STEP: usize = 1 << 10;
+/// So much is decoded before its memory is counted.
+const PIECE_BYTES: usize = 64 << 10;
+/// The longest decoded piece that may wait for memory. Only Brotli yields more from one step.
+pub(crate) const WAITING_BYTES_MAX: usize = PIECE_BYTES + 1_100 * STEP;
 
 /// What has been decoded and not taken yet; a bomb is noticed while it grows.
 #[derive(Default)]
@@ -93,6 +98,21 @@ impl Decoder {
         }
         .map_err(refused)?;
         out.append(&mut self.sink().take());
+        Ok(())
+    }
+
+    /// Like [`Self::push`], but it takes only as much from `input` as gives a piece of ordinary size.
+    pub(crate) fn push_some(
+        &mut self,
+        input: &mut Bytes,
+        room: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let before = out.len();
+        while !input.is_empty() && out.len() - before < PIECE_BYTES {
+            let step = input.split_to(STEP.min(input.len()));
+            self.push(&step, room.saturating_sub(out.len() - before), out)?;
+        }
         Ok(())
     }
 

@@ -1,7 +1,10 @@
 //! Where the gateway is a server's client itself: a message becomes a [`Call`], and a [`Reply`] becomes messages. [`Messages`]
 //! only separates them. Whatever goes on to a client is read by [`proto::replies`] afterwards.
 
-use super::{Call, Error, ErrorKind, ExpectedReply, Reply, decode::Decoder};
+use super::{
+    Call, Error, ErrorKind, ExpectedReply, Reply,
+    decode::{Decoder, WAITING_BYTES_MAX},
+};
 use crate::{
     base::{bounds::Bounds, budget::HeldBytes, clock},
     net::http_io::READ_BYTES_MAX,
@@ -81,6 +84,8 @@ pub type Budget = Option<(HeldBytes, Arc<Bounds>)>;
 pub struct Messages {
     chunks: LocalBoxStream<'static, Result<Bytes, Error>>,
     decoder: Option<Decoder>,
+    /// What has arrived and is not decoded yet.
+    undecoded: Bytes,
     /// `None`: the body is JSON.
     splitter: Option<EventSplitter>,
     events: VecDeque<Event>,
@@ -91,6 +96,16 @@ pub struct Messages {
     bytes_max: usize,
     budget: Budget,
     pub resumption: Resumption,
+}
+
+/// What a piece of the body means for the budget.
+enum Growth {
+    /// It can stay uncounted during a wait for memory.
+    Small,
+    /// It was decoded to too much for that.
+    Large,
+    /// Its message does not wait, since the memory may belong to the messages behind it.
+    Complete,
 }
 
 /// What the events so far have said about continuing their stream.
@@ -128,6 +143,7 @@ impl Messages {
             chunks: chunks.fuse().boxed_local(),
             // What is in an unknown encoding will not be read as a message.
             decoder: Decoder::of(headers).unwrap_or_default(),
+            undecoded: Bytes::new(),
             splitter: is_media(headers, "text/event-stream").then(|| EventSplitter::new(bytes_max)),
             events: VecDeque::new(),
             has_begun: false,
@@ -200,28 +216,43 @@ impl Messages {
                     });
                 }
             }
-            self.count(false).await?;
-            let Some(chunk) = self.chunks.next().await else {
+            self.count(Growth::Small).await?;
+            let chunk = if self.undecoded.is_empty() {
+                self.chunks.next().await
+            } else {
+                Some(Ok(std::mem::take(&mut self.undecoded)))
+            };
+            let Some(chunk) = chunk else {
                 if let Some(decoder) = self.decoder.take() {
                     decoder.finish(&mut self.bytes).map_err(Error::broken)?;
                 }
+                self.count(Growth::Complete).await?;
                 return Ok(None);
             };
-            let chunk = chunk?;
-            self.push(&chunk).map_err(Error::broken)?;
-            // No socket yields so much at once. It is a whole message, whose place in the budget passes to this copy.
-            let was_counted = chunk.len() > READ_BYTES_MAX && self.decoder.is_none();
-            drop(chunk);
-            self.count(was_counted).await?;
+            let growth = self.push(chunk?).map_err(Error::broken)?;
+            self.count(growth).await?;
         }
     }
 
-    fn push(&mut self, chunk: &[u8]) -> Result<(), String> {
-        let room = self.bytes_max.saturating_sub(self.bytes.len());
+    fn push(&mut self, mut chunk: Bytes) -> Result<Growth, String> {
+        let before = self.bytes.len();
         match &mut self.decoder {
-            Some(decoder) => decoder.push(chunk, room, &mut self.bytes)?,
-            None => self.bytes.extend_from_slice(chunk),
+            Some(decoder) => {
+                decoder.push_some(
+                    &mut chunk,
+                    self.bytes_max.saturating_sub(before),
+                    &mut self.bytes,
+                )?;
+                self.undecoded = chunk;
+            }
+            None => self.bytes.extend_from_slice(&chunk),
         }
+        let growth = match (self.bytes.len() - before, &self.decoder) {
+            (added, Some(_)) if added > WAITING_BYTES_MAX => Growth::Large,
+            // No socket yields so much at once. It is a whole message, whose place in the budget passes to this copy.
+            (added, None) if added > READ_BYTES_MAX => Growth::Complete,
+            _ => Growth::Small,
+        };
         let fits = match &mut self.splitter {
             Some(splitter) => {
                 let bytes = std::mem::take(&mut self.bytes);
@@ -234,7 +265,7 @@ impl Messages {
             }
             None => self.bytes.len() <= self.bytes_max,
         };
-        fits.then_some(()).ok_or_else(|| {
+        fits.then_some(growth).ok_or_else(|| {
             format!(
                 "a message is longer than {} bytes (bounds.reply_bytes)",
                 self.bytes_max
@@ -242,7 +273,7 @@ impl Messages {
         })
     }
 
-    async fn count(&mut self, was_counted: bool) -> Result<(), Error> {
+    async fn count(&mut self, growth: Growth) -> Result<(), Error> {
         let Some((held, bounds)) = &mut self.budget else {
             return Ok(());
         };
@@ -252,17 +283,20 @@ impl Messages {
             .map_or(self.bytes.len(), |splitter| splitter.rest().len());
         let finished: usize = self.events.iter().map(|event| event.raw.len()).sum();
         let bytes = unfinished + finished;
-        if was_counted {
-            held.count(bytes);
-        }
-        let counted = match self.decoder {
-            // One piece may have been decoded to far more than can be left uncounted during a wait.
-            Some(_) => held.set(bytes, bounds),
-            None => {
-                held.wait_for(bytes, bounds, clock::instant() + bounds.body_timeout)
+        let counted = match growth {
+            Growth::Large => held.set(bytes, bounds),
+            Growth::Small if finished == 0 => {
+                held.wait_for(bytes, bounds, clock::instant() + bounds.call_life)
                     .await
             }
+            Growth::Small | Growth::Complete => {
+                held.count(bytes);
+                Ok(())
+            }
         };
+        if finished > 0 || matches!(growth, Growth::Complete) {
+            held.stop_growing();
+        }
         counted.map_err(|exceeded| {
             let key = exceeded.bound().key();
             Error::broken(format!("no memory for a message ({key})"))

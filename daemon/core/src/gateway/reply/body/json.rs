@@ -1,7 +1,7 @@
 //! A server's JSON on its way to the client. [`Passing`] pulls it through the reader of replies; a [`JsonBody`] does that while
 //! the client takes the pieces, and lets the exchange end well if the client leaves or the deadline passes.
 
-use super::ResponseBody;
+use super::{Recipient, ResponseBody};
 use crate::{
     base::{
         budget::{BudgetExceeded, HeldBytes, UNCOUNTED_BYTES},
@@ -16,15 +16,16 @@ use crate::{
         reply::inspect::{self, ReadAside},
         request::state::Cut,
     },
-    servers::upstream::{Body, decode::Decoder},
+    servers::upstream::{
+        Body,
+        decode::{Decoder, WAITING_BYTES_MAX},
+    },
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use proto::replies::{Buffering, Reader, Reading};
 use std::{
-    cell::RefCell,
     future::poll_fn,
-    rc::Rc,
     task::{Context, Poll, ready},
     time::Instant,
 };
@@ -33,18 +34,11 @@ const LOG: &str = "daemon::gateway::body::json";
 
 /// A JSON reply that is read for the settlement as it passes.
 pub struct JsonBody {
-    state: Rc<RefCell<State>>,
+    /// `None` once the reply is over.
+    passing: Option<Box<Passing>>,
     pub(super) length: Option<u64>,
-    pub(super) deadline: Instant,
-    /// For transports without a timer of their own.
-    timer: DeadlineTimer,
-    watch: Option<tokio::task::JoinHandle<()>>,
-}
-
-enum State {
-    Passing(Passing),
-    Over,
-    Cut,
+    /// The last piece was one read from the server, and nothing is held back.
+    pub(super) is_passing_through: bool,
 }
 
 /// A body with its reader and its exchange.
@@ -54,66 +48,83 @@ pub struct Passing {
     /// Read already, but not sent.
     first: Option<Bytes>,
     reader: Reader,
-    decoder: Option<Decoder>,
+    /// With what has arrived and is not decoded yet.
+    decoder: Option<Box<(Decoder, Bytes)>>,
     /// The memory of what the reader holds back, once that is much.
     withheld: Option<HeldBytes>,
     pause: Option<Box<Pause>>,
+    /// Since when the server has had to wait for the gateway or the client.
+    held_up_at: Option<Instant>,
+    /// Whether the last piece that has passed is counted in the budget.
+    was_counted: bool,
+    /// For transports without a timer of their own.
+    timer: DeadlineTimer,
 }
 
-/// What a long reply that rules must search waits for, beside its server.
+/// What a long reply waits for, beside its server.
 enum Pause {
     Turn(turns::Turn),
-    /// Other replies of its grant have the memory, perhaps only until they are masked.
+    /// Other replies have the memory.
     Room(LocalBoxFuture<'static, Result<HeldBytes, BudgetExceeded>>),
     /// Another thread reads its last piece.
     Aside(ReadAside),
 }
 
+/// Why a reply is not waited for any longer.
+pub enum Interruption {
+    ClientLeft,
+    Cut,
+    Deadline,
+}
+
+/// The next piece of a reply, or why it is refused. `None` is its proper end.
+pub type Piece = Option<Result<Bytes, String>>;
+
 impl JsonBody {
-    pub(super) fn watch(&mut self) {
-        let (state, deadline) = (Rc::downgrade(&self.state), self.deadline.into());
-        self.watch.get_or_insert_with(|| {
-            spawn_local(async move {
-                tokio::time::sleep_until(deadline).await;
-                if let Some(state) = state.upgrade() {
-                    state.borrow_mut().time_out();
-                }
-            })
-        });
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        Some(self.passing.as_ref()?.exchange.terms.deadline)
+    }
+
+    pub(super) fn is_end(&self) -> bool {
+        self.passing.is_none()
     }
 
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
-        let mut state = self.state.borrow_mut();
-        if let Poll::Ready(polled) = state.poll(cx) {
-            return Poll::Ready(polled);
-        }
-        if let State::Passing(passing) = &mut *state {
-            if passing.exchange.poll_cut(cx).is_ready() {
-                *state = State::Cut;
-                return Poll::Ready(Some(Err(Cut)));
+        let Some(passing) = &mut self.passing else {
+            return Poll::Ready(None);
+        };
+        let polled = ready!(passing.poll_watched(cx));
+        self.is_passing_through = !passing.was_counted;
+        let exchange = &mut passing.exchange;
+        match polled.map(Option::transpose) {
+            Ok(Ok(piece)) => {
+                let is_over = piece.is_none() || passing.body.is_end();
+                if let Some(passing) = self.passing.take_if(|_| is_over) {
+                    passing.exchange.end_whole();
+                }
+                return Poll::Ready(piece.map(Ok));
             }
-            let (deadline, timer) = (self.deadline, &mut self.timer);
-            ready!(passing.body.poll_deadline(cx, deadline, timer));
+            Ok(Err(detail)) => {
+                let recorder = &mut exchange.recorder;
+                tracing::info!(target: LOG, request = %recorder.request(), detail, "a reply was cut");
+                recorder.explain("upstream_protocol", &detail);
+                recorder.failed("upstream_protocol", "cut");
+            }
+            Err(Interruption::ClientLeft) => exchange.recorder.client_left(),
+            Err(Interruption::Cut) => drop(exchange.cut()),
+            Err(Interruption::Deadline) => {
+                exchange.recorder.failed("upstream_timeout", "timeout");
+                exchange.time_out();
+            }
         }
-        state.time_out();
+        self.passing = None;
         Poll::Ready(Some(Err(Cut)))
     }
 }
 
 impl Drop for JsonBody {
     fn drop(&mut self) {
-        if let Some(watch) = &self.watch {
-            watch.abort();
-        }
-        let mut state = self.state.borrow_mut();
-        if !matches!(&*state, State::Passing(_)) {
-            return;
-        }
-        // The connection may have been closed at the deadline.
-        if clock::instant() >= self.deadline {
-            return state.time_out();
-        }
-        let State::Passing(mut passing) = std::mem::replace(&mut *state, State::Over) else {
+        let Some(mut passing) = self.passing.take() else {
             return;
         };
         passing.exchange.recorder.client_left();
@@ -133,45 +144,6 @@ impl Drop for JsonBody {
     }
 }
 
-impl State {
-    fn time_out(&mut self) {
-        if let State::Passing(passing) = self {
-            let recorder = &mut passing.exchange.recorder;
-            recorder.failed("upstream_timeout", "timeout");
-            passing.exchange.time_out();
-            *self = State::Cut;
-        }
-    }
-
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
-        let passing = match self {
-            State::Passing(passing) => passing,
-            State::Over => return Poll::Ready(None),
-            State::Cut => return Poll::Ready(Some(Err(Cut))),
-        };
-        let polled = match passing.first.take() {
-            Some(first) => Some(Ok(first)),
-            None => ready!(passing.poll(cx)),
-        };
-        let polled = polled.map(|polled| {
-            polled.map_err(|detail| {
-                let recorder = &mut passing.exchange.recorder;
-                tracing::info!(target: LOG, request = %recorder.request(), detail, "a reply was cut");
-                recorder.explain("upstream_protocol", &detail);
-                recorder.failed("upstream_protocol", "cut");
-                Cut
-            })
-        });
-        if passing.body.is_end() || !matches!(polled, Some(Ok(_))) {
-            if !matches!(polled, Some(Err(_))) {
-                passing.exchange.recorder.complete();
-            }
-            *self = State::Over;
-        }
-        Poll::Ready(polled)
-    }
-}
-
 impl Passing {
     #[inline]
     pub fn new(
@@ -185,9 +157,12 @@ impl Passing {
             exchange,
             first: None,
             reader: Reader::json(buffering),
-            decoder,
+            decoder: decoder.map(|decoder| (decoder, Bytes::new()).into()),
             withheld: None,
             pause: None,
+            held_up_at: None,
+            was_counted: false,
+            timer: DeadlineTimer::default(),
         }
     }
 
@@ -202,19 +177,38 @@ impl Passing {
                 .filter(|_| !terms.has_tags())
                 .map(|rest| rest + self.reader.withheld_bytes() as u64),
         };
-        let deadline = terms.deadline;
         self.first = first;
-        ResponseBody::Json(JsonBody {
-            state: Rc::new(RefCell::new(State::Passing(self))),
+        Recipient::of(&mut self.exchange).deliver(ResponseBody::Json(JsonBody {
+            is_passing_through: !self.was_counted,
+            passing: Some(self.into()),
             length,
-            deadline,
-            timer: DeadlineTimer::default(),
-            watch: None,
-        })
+        }))
+    }
+
+    /// Like [`Self::poll`], unless something ends the call first.
+    pub fn poll_watched(&mut self, cx: &mut Context<'_>) -> Poll<Result<Piece, Interruption>> {
+        if self.exchange.terms.is_abandoned() {
+            return Poll::Ready(Err(Interruption::ClientLeft));
+        }
+        if self.exchange.terms.poll_cut(cx).is_ready() {
+            return Poll::Ready(Err(Interruption::Cut));
+        }
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Ok(Some(Ok(first))));
+        }
+        if let Poll::Ready(piece) = self.poll(cx) {
+            return Poll::Ready(Ok(piece));
+        }
+        if self.pause.is_some() {
+            return Poll::Pending;
+        }
+        let deadline = self.exchange.terms.deadline;
+        ready!(self.body.poll_deadline(cx, deadline, &mut self.timer));
+        Poll::Ready(Err(Interruption::Deadline))
     }
 
     /// The next piece, or why the reply must end here.
-    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, String>>> {
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Piece> {
         loop {
             let (reading, is_last) = match ready!(self.poll_reading(cx)) {
                 Ok(read) => read,
@@ -225,6 +219,9 @@ impl Passing {
                 Ok(piece) if piece.is_empty() => {}
                 Ok(piece) => {
                     self.exchange.recorder.sent(piece.len());
+                    if !is_last {
+                        self.held_up_at = Some(clock::instant());
+                    }
                     return Poll::Ready(Some(Ok(piece)));
                 }
                 Err(detail) => {
@@ -244,7 +241,16 @@ impl Passing {
             {
                 return Poll::Ready(Ok((last, true)));
             }
-            let (mut piece, is_last) = match ready!(self.body.poll_data(cx)) {
+            if let Some(since) = self.held_up_at.take() {
+                self.exchange.terms.excuse_wait(since);
+            }
+            let received = match self.decoder.as_deref_mut() {
+                Some((_, undecoded)) if !undecoded.is_empty() => {
+                    Some(Ok(std::mem::take(undecoded)))
+                }
+                _ => ready!(self.body.poll_data(cx)),
+            };
+            let (mut piece, mut is_last) = match received {
                 Some(Ok(piece)) => (piece, self.body.is_end()),
                 Some(Err(error)) => {
                     self.exchange.settle_by_status();
@@ -252,11 +258,11 @@ impl Passing {
                 }
                 None => (Bytes::new(), true),
             };
-            let is_decoded = self.decoder.is_some();
-            if is_decoded {
+            if self.decoder.is_some() {
                 piece = self
-                    .decode(&piece, is_last)
+                    .decode(piece, is_last)
                     .inspect_err(|_| self.body.close())?;
+                is_last = self.decoder.is_none();
             }
             let Self {
                 reader, exchange, ..
@@ -264,14 +270,15 @@ impl Passing {
             let (terms, bytes) = (&exchange.terms, piece.len() + reader.withheld_bytes());
             if !is_last && inspect::needs_turn(terms, bytes) {
                 self.pause = Some(Pause::Turn(turns::take(&terms.caller.grant.id, bytes)).into());
+                self.held_up_at = Some(clock::instant());
             }
             let goes_aside = is_last && inspect::takes_long(terms, bytes) && {
                 let held = self
                     .withheld
                     .get_or_insert_with(|| terms.caller.bytes.hold());
-                // One read from a socket exceeds the bound by little. Any other piece may be a whole reply, and is read at once
-                // if it has no memory to wait in.
-                if !is_decoded && !self.body.is_assembled() {
+                // One piece exceeds the bound by little. An assembled reply is whole, and is read at
+                // once if it has no memory to wait in.
+                if !self.body.is_assembled() {
                     held.count(bytes);
                 }
                 held.set(bytes, &terms.shared.bounds()).is_ok()
@@ -306,37 +313,23 @@ impl Passing {
         Poll::Ready(ended)
     }
 
-    /// Whether the reply is held up here, so that its server is not the one who is late.
-    pub fn waits_for_gateway(&self) -> bool {
-        matches!(
-            self.pause.as_deref(),
-            Some(Pause::Aside(_) | Pause::Room(_))
-        )
-    }
-
     /// Counts what the reader holds back.
     #[inline(never)]
-    fn hold(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
+    fn hold(&mut self, bytes: usize) {
         let terms = &self.exchange.terms;
         let mut held = self
             .withheld
             .take()
             .unwrap_or_else(|| terms.caller.bytes.hold());
         let bounds = terms.shared.bounds();
-        match held.set(bytes, &bounds) {
-            Ok(()) => self.withheld = Some(held),
-            // A compressed piece may have grown to far more than can be left uncounted during a wait.
-            Err(_)
-                if self.decoder.is_none()
-                    && terms.rules.as_ref().is_some_and(|rules| rules.screens()) =>
-            {
-                let until = (clock::instant() + terms.patience).min(terms.deadline);
-                let room = async move { held.wait_for(bytes, &bounds, until).await.map(|()| held) };
-                self.pause = Some(Pause::Room(room.boxed_local()).into());
-            }
-            Err(exceeded) => return Err(exceeded),
+        if held.try_grow(bytes, &bounds).is_ok() {
+            self.withheld = Some(held);
+            return;
         }
-        Ok(())
+        let until = terms.latest;
+        let room = async move { held.wait_for(bytes, &bounds, until).await.map(|()| held) };
+        self.pause = Some(Pause::Room(room.boxed_local()).into());
+        self.held_up_at = Some(clock::instant());
     }
 
     /// What the client gets of a reading. It also counts the memory of what the reader holds back.
@@ -346,8 +339,9 @@ impl Passing {
             return Err(why);
         }
         let withheld = self.reader.withheld_bytes();
+        self.was_counted = self.withheld.is_some();
         if withheld > UNCOUNTED_BYTES {
-            self.hold(withheld).map_err(no_memory)?;
+            self.hold(withheld);
         } else if let Some(mut held) = self.withheld.take() {
             held.count(reading.passed.len());
             return Ok(held.with(reading.passed));
@@ -355,38 +349,48 @@ impl Passing {
         Ok(reading.passed)
     }
 
+    /// Decodes a part of the piece, and keeps the rest for later. The decoder ends with the body.
     #[cold]
-    fn decode(&mut self, piece: &[u8], is_last: bool) -> Result<Bytes, String> {
+    fn decode(&mut self, mut piece: Bytes, is_last: bool) -> Result<Bytes, String> {
         let room = self
             .exchange
             .terms
             .reply_bytes
             .saturating_sub(self.reader.withheld_bytes());
         let mut decoded = Vec::new();
-        if let Some(decoder) = &mut self.decoder {
-            decoder.push(piece, room, &mut decoded)?;
+        if let Some((decoder, undecoded)) = self.decoder.as_deref_mut() {
+            decoder.push_some(&mut piece, room, &mut decoded)?;
+            *undecoded = piece;
         }
-        if let Some(decoder) = self.decoder.take_if(|_| is_last) {
-            decoder.finish(&mut decoded)?;
+        if let Some(done) = self.decoder.take_if(|state| is_last && state.1.is_empty()) {
+            done.0.finish(&mut decoded)?;
+        }
+        if decoded.len() > WAITING_BYTES_MAX {
+            let terms = &self.exchange.terms;
+            let held = self
+                .withheld
+                .get_or_insert_with(|| terms.caller.bytes.hold());
+            let bytes = self.reader.withheld_bytes() + decoded.len();
+            held.set(bytes, &terms.shared.bounds()).map_err(no_memory)?;
         }
         Ok(decoded.into())
     }
 
     /// The client has left and the server goes on: the exchange lasts until the reply is over.
     async fn read_on(mut self) {
-        let deadline = tokio::time::Instant::from_std(self.exchange.terms.deadline);
         let mut phases = self.exchange.terms.shared.drain.subscribe();
-        let mut next = |cx: &mut Context<'_>| match self.exchange.poll_cut(cx) {
-            Poll::Ready(()) => Poll::Ready(None),
-            Poll::Pending => self.poll(cx),
-        };
-        let read = async move { while let Some(Ok(_)) = poll_fn(&mut next).await {} };
-        tokio::select! {
-            () = read => return,
-            () = tokio::time::sleep_until(deadline) => {}
-            () = Drain::reached(&mut phases, Phase::Stopping) => return,
+        loop {
+            let polled = tokio::select! {
+                polled = poll_fn(|cx| self.poll_watched(cx)) => polled,
+                () = Drain::reached(&mut phases, Phase::Stopping) => return,
+            };
+            match polled {
+                Ok(Some(Ok(_))) => {}
+                Ok(_) | Err(Interruption::ClientLeft) => return,
+                Err(Interruption::Cut) => return drop(self.exchange.cut()),
+                Err(Interruption::Deadline) => return self.exchange.time_out(),
+            }
         }
-        self.exchange.time_out();
     }
 }
 

@@ -57,7 +57,7 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
         return Reevaluation::Same;
     };
     terms.view = view.revision;
-    if view.stops.is_some() && terms.cut.is_cut(&terms.shared, &terms.caller) {
+    if view.stops.is_some() && terms.cut.is_stopped(&terms.shared, &terms.caller) {
         return Reevaluation::Cut;
     }
     let now = clock::now();

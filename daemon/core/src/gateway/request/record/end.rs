@@ -2,10 +2,17 @@
 
 use super::Recorder;
 use crate::{
-    base::{clock, metrics::Stage},
+    audit::{Audit, AuditPermit},
+    base::{clock, drain::Phase, metrics::Stage, tasks::spawn},
     gateway::request::{context::ConnectionInfo, error::LocalReply, state::SharedState},
 };
-use proto::{audit::Rejection, id::GrantId, limit::Outcome};
+use futures_util::FutureExt;
+use proto::{
+    audit::{Record, Rejection},
+    id::GrantId,
+    limit::Outcome,
+};
+use tokio::task::JoinHandle;
 
 /// Records a request that ends before its caller is identified: this waits for nobody and delays nobody. `grant` is that of a
 /// token that is known but not accepted.
@@ -32,7 +39,14 @@ pub fn reject_unidentified(
 
 impl Drop for Recorder {
     fn drop(&mut self) {
-        self.settle(Outcome::Acted);
+        self.settle(if self.forwarded {
+            Outcome::Acted
+        } else {
+            Outcome::Unsent
+        });
+        if let Some(receipt) = self.receipt.take() {
+            self.note_receipt(&receipt);
+        }
         if self.is_passed_on {
             return;
         }
@@ -84,12 +98,51 @@ impl Drop for Recorder {
         {
             trace.export(record, self.arrived.boot_ns);
         }
-        if let Some(permit) = self.permit.take() {
+        if let Some(tool) = self.concluded_tool.take() {
+            self.write_with_tool(tool);
+        } else if let Some(permit) = self.permit.take() {
             permit.write(record);
         } else if let Some(audit) = self.late.take() {
             audit.write_late(record);
         } else if let Some(report) = &self.report {
             report.finish(record);
+        }
+    }
+}
+
+impl Recorder {
+    /// Writes the line once the ledger has named its tool. No client waits for that.
+    #[cold]
+    fn write_with_tool(&mut self, tool: JoinHandle<Option<String>>) {
+        let mut line = UnwrittenLine {
+            record: self.record.clone(),
+            permit: self.permit.take(),
+            audit: self.shared.audit.clone(),
+        };
+        let writing = async move {
+            line.record.tool = tool.await.ok().flatten();
+            drop(line);
+        };
+        if self.shared.drain.phase() < Phase::Ended {
+            spawn(writing);
+        } else {
+            writing.now_or_never();
+        }
+    }
+}
+
+/// It is written when it is dropped, so that a shutdown does not lose it.
+struct UnwrittenLine {
+    record: Record,
+    permit: Option<AuditPermit>,
+    audit: Audit,
+}
+
+impl Drop for UnwrittenLine {
+    fn drop(&mut self) {
+        match self.permit.take() {
+            Some(permit) => permit.write(&self.record),
+            None => self.audit.clone().write_late(&self.record),
         }
     }
 }

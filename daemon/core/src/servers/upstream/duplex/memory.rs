@@ -2,11 +2,13 @@
 
 use crate::base::{
     bounds::Bounds,
-    budget::{BUDGET_POLL, ByteShare, UNCOUNTED_BYTES},
+    budget::{ByteShare, UNCOUNTED_BYTES},
 };
 use bytes::Bytes;
-use std::sync::{Arc, OnceLock};
-use tokio::time::sleep;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
 
 /// Whose share it is and how large that may be, once the session is known.
 #[derive(Clone, Default)]
@@ -19,11 +21,14 @@ impl SessionMemory {
 
     /// Waits until the grant's clients have read enough. Meanwhile nothing more is read from the server.
     pub async fn room(&self) {
-        while let Some((share, bounds)) = self.0.get()
-            && share.is_exceeded(bounds)
-        {
-            sleep(BUDGET_POLL).await;
+        if let Some((share, bounds)) = self.0.get() {
+            share.room(bounds).await;
         }
+    }
+
+    /// When the server may last have had to wait for that.
+    pub(super) fn waited_at(&self) -> Option<Instant> {
+        self.0.get()?.0.waited_at()
     }
 
     /// The same message, counted for as long as anybody has it. Only what somebody waits for is counted: that has an end.

@@ -438,6 +438,13 @@ impl Router {
     /// back.
     pub fn expire(&self, now: Instant) -> (Vec<Vec<u8>>, Option<Instant>) {
         let mut state = lock(&self.state);
+        if let Some(waited_at) = self.memory.waited_at() {
+            // A server is not late while the gateway does not read what it sends.
+            state
+                .calls
+                .values_mut()
+                .for_each(|call| call.life.renew(waited_at));
+        }
         let due = |call: &PendingCall| call.ends() <= now;
         let late: Vec<RequestKey> = state
             .calls

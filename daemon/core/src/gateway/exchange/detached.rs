@@ -1,0 +1,344 @@
+//! Calls that run on after their request: as a task, or behind a stream that is polled.
+//!
+//! The node that has sent such a call keeps a [`DetachedCall`], which cancels it at a cut. Its
+//! client may fetch the result through any node. So the ledger has the call's tool, for the record
+//! of that request, and it tells the first node when there is nothing left to cancel.
+
+use super::{Exchange, ExchangeKind, Terms};
+use crate::{
+    base::{
+        clock,
+        drain::{Drain, Phase},
+        permit::Permit,
+        tasks::spawn_local,
+        view::Stops,
+    },
+    gateway::request::{
+        access::Caller, cut::CutWatch, error::LocalReply, state::SharedState, stopped,
+    },
+    servers::{
+        sessions::{Claims, ServerLink},
+        upstream::{Context, Error, client::Client, duplex::message::cancel},
+    },
+};
+use proto::{
+    admit::named_tasks,
+    audit::Record,
+    id::RequestId,
+    location::LOCATIONS_OWNER_MAX,
+    mcp::MODERN,
+    replies::{Reading, result_label},
+    scan::{Envelope, Kind, Value, reply::Sequel},
+    tagged_id::tagged,
+};
+use std::{
+    future::poll_fn,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::time::{sleep, timeout};
+
+const LOG: &str = "daemon::gateway::forward";
+
+/// The most detached calls that a node follows.
+const DETACHED_MAX: usize = 65_536;
+/// The longest name of a call that is followed, which has the id of its task or request.
+const CLAIM_BYTES_MAX: usize = 4 << 10;
+/// How long a task is followed whose end no client fetches.
+const TASK_LIFE: Duration = Duration::from_hours(24);
+/// The ledger is asked whether a call has ended after pauses that double from the first to the last.
+const LOOK_PAUSE_FIRST: Duration = Duration::from_secs(5);
+const LOOK_PAUSE_MAX: Duration = Duration::from_mins(10);
+const CANCEL_WAIT: Duration = Duration::from_secs(10);
+
+/// What a request has to do with a task, whose id is the one that the client knows.
+pub enum TaskRole {
+    None,
+    MayBegin,
+    AsksState(Box<str>),
+    AsksResult(Box<str>),
+}
+
+impl TaskRole {
+    #[inline]
+    pub fn of(request: &Envelope<'_>) -> Self {
+        let about = |role: fn(Box<str>) -> Self| match &named_tasks(request)[..] {
+            [Some(task)] => role(Box::from(&**task)),
+            _ => Self::None,
+        };
+        let declares = || request.capabilities.is_some_and(|all| all != b"{}");
+        match request.method {
+            "tools/call" if request.task || declares() => Self::MayBegin,
+            "tasks/get" | "tasks/cancel" => about(Self::AsksState),
+            "tasks/result" => about(Self::AsksResult),
+            _ => Self::None,
+        }
+    }
+}
+
+/// The name of a task in the ledger. A session's own process may number its tasks as another does.
+fn task_claim(terms: &Terms, task: &str) -> Vec<u8> {
+    let is_own = terms
+        .client
+        .as_ref()
+        .is_some_and(|client| client.connection.is_held());
+    let session = terms.session.as_ref().filter(|_| is_own);
+    format!("task {} {task}", session.map_or(0, |session| session.key)).into()
+}
+
+/// The name of a polled call in the ledger, by the client's id of its request.
+fn request_claim(terms: &Terms, id: &[u8]) -> Vec<u8> {
+    let id = Value::new(id)
+        .as_str()
+        .unwrap_or_else(|| String::from_utf8_lossy(id));
+    format!(
+        "request {} {id}",
+        terms.session.as_ref().map_or(0, |session| session.key)
+    )
+    .into()
+}
+
+/// Denies the state and the result of a task whose tool a stop has cut.
+pub async fn check_stops(
+    terms: &Terms,
+    stops: &Stops,
+    request: RequestId,
+) -> Result<(), LocalReply> {
+    if let TaskRole::AsksState(task) | TaskRole::AsksResult(task) = &terms.task
+        && stops.in_force(0).any(|stop| stop.cuts)
+        && let Some(tool) = terms.claims().detached_tool(&task_claim(terms, task)).await
+    {
+        stopped::check_task(
+            &terms.shared,
+            stops,
+            &terms.caller,
+            &tool,
+            terms.id.as_deref(),
+            request,
+        )?;
+    }
+    Ok(())
+}
+
+impl Exchange {
+    /// Acts on a reply that begins a task, or that tells how an earlier call has ended.
+    #[inline(never)]
+    pub fn note_detached(&mut self, reading: &Reading) {
+        let terms = &*self.terms;
+        match (&terms.task, &reading.conclusion) {
+            (TaskRole::MayBegin, _) => {
+                if let Some(Sequel::Task(task)) = &reading.sequel {
+                    self.follow_task(task);
+                }
+            }
+            (TaskRole::AsksResult(task), _) => {
+                if let Some((outcome, kind)) = reading.answer {
+                    // An error may be about this request, while the task runs on.
+                    self.conclude(
+                        task_claim(terms, task),
+                        result_label(outcome, kind),
+                        kind == Kind::Result,
+                    );
+                }
+            }
+            (TaskRole::AsksState(task), Some(end)) => {
+                self.conclude(task_claim(terms, task), end.result, true)
+            }
+            (TaskRole::None, Some(end)) if matches!(terms.kind, ExchangeKind::Stream) => {
+                self.conclude(request_claim(terms, &end.id), end.result, true)
+            }
+            (TaskRole::AsksState(_) | TaskRole::None, _) => {}
+        }
+    }
+
+    fn conclude(&mut self, claim: Vec<u8>, result: &'static str, is_over: bool) {
+        let shared = &self.terms.shared;
+        let permits = shared
+            .in_flight
+            .conclusions_of_grants
+            .of(&self.terms.caller.grant.id);
+        let (Some(permit), None) = (
+            permits.try_take(shared.bounds().calls_grant),
+            &shared.sole_client,
+        ) else {
+            return;
+        };
+        let claims = self.terms.claims();
+        let tool = spawn_local(async move {
+            let tool = claims.detached_tool(&claim).await?;
+            if is_over {
+                claims.conclude(&claim).await;
+            }
+            drop(permit);
+            Some(tool)
+        });
+        self.recorder.concluded(result, tool);
+    }
+
+    fn follow_task(&self, task: &str) {
+        let terms = &*self.terms;
+        let client = match (&terms.client, &terms.link, &terms.caller.upstream) {
+            (Some(client), ..) => client.clone(),
+            (None, Some(ServerLink::Bridge(bridge)), _) => bridge.client.clone(),
+            (None, Some(ServerLink::Direct(connection)), Some((server, _))) => {
+                Client::new(connection.clone(), MODERN[0], server)
+            }
+            (None, ..) => return,
+        };
+        let claim = task_claim(terms, &terms.task_name(task));
+        self.follow(
+            client,
+            ServerHandle::Task(task.into()),
+            claim,
+            clock::instant() + TASK_LIFE,
+        );
+    }
+
+    pub(super) fn follow_polled_call(&self) {
+        let terms = &*self.terms;
+        if let (Some(client), Some(id)) = (&terms.client, &terms.id) {
+            let tag = terms.in_session.as_ref().and_then(|request| request.tag);
+            let sent_id = tag.map_or_else(|| id.to_vec(), |tag| tagged(id, tag));
+            self.follow(
+                client.clone(),
+                ServerHandle::Request(sent_id),
+                request_claim(terms, id),
+                terms.latest,
+            );
+        }
+    }
+
+    fn follow(&self, client: Client, handle: ServerHandle, claim: Vec<u8>, until: Instant) {
+        let Terms { shared, caller, .. } = &*self.terms;
+        let record = self.recorder.record();
+        // A sole client has no operator who could cut its calls.
+        let (Some(tool), None) = (&record.tool, &shared.sole_client) else {
+            return;
+        };
+        let claims = self.terms.claims();
+        claims.note_detached(&claim, tool);
+        let of_grant = shared.in_flight.detached_of_grants.of(&caller.grant.id);
+        let permits = of_grant
+            .try_take(LOCATIONS_OWNER_MAX)
+            .zip(shared.in_flight.detached.try_take(DETACHED_MAX));
+        let Some(permits) = permits.filter(|_| claim.len() <= CLAIM_BYTES_MAX) else {
+            tracing::warn!(target: LOG, request = %record.request, "a cut will not cancel this call: too many run without a request, or its id is too long");
+            return;
+        };
+        let call = DetachedCall {
+            shared: shared.clone(),
+            caller: caller.clone(),
+            cut: self.terms.cut.another(),
+            context: self.terms.context(),
+            record: record.clone(),
+            _permits: permits,
+            client,
+            handle,
+            claims,
+            claim,
+        };
+        spawn_local(call.run(until));
+    }
+}
+
+/// The id by which the server knows a detached call.
+enum ServerHandle {
+    Task(String),
+    /// JSON text.
+    Request(Vec<u8>),
+}
+
+struct DetachedCall {
+    shared: Arc<SharedState>,
+    caller: Rc<Caller>,
+    cut: CutWatch,
+    client: Client,
+    context: Context,
+    handle: ServerHandle,
+    claims: Claims,
+    claim: Vec<u8>,
+    /// That of the request which began the call.
+    record: Record,
+    _permits: (Permit, Permit),
+}
+
+impl DetachedCall {
+    async fn run(mut self, until: Instant) {
+        let mut phases = self.shared.drain.subscribe();
+        let mut pause = LOOK_PAUSE_FIRST;
+        while self.cut.cause().is_none() {
+            tokio::select! {
+                () = poll_fn(|cx| self.cut.poll(cx, &self.shared, &self.caller)) => {}
+                () = sleep(pause) => pause = LOOK_PAUSE_MAX.min(2 * pause),
+                () = Drain::reached(&mut phases, Phase::Stopping) => return,
+            }
+            if clock::instant() >= until
+                || self.client.connection.has_ended()
+                || Box::pin(self.claims.is_concluded(&self.claim)).await
+            {
+                return;
+            }
+        }
+        let told = timeout(CANCEL_WAIT, Box::pin(self.cancel())).await;
+        self.record_cut(told.unwrap_or_else(|_| Err(Error::broken("no response in time"))));
+    }
+
+    async fn cancel(&self) -> Result<(), Error> {
+        let Self {
+            client, context, ..
+        } = self;
+        match &self.handle {
+            ServerHandle::Task(task) => client.cancel_task(task, context).await,
+            // The id could be that of another grant's request.
+            ServerHandle::Request(_) if !client.has_state() => {
+                Err(Error::broken("the server has no session"))
+            }
+            ServerHandle::Request(id) => {
+                let notice = client.call(&cancel(id, "stopped"), context)?;
+                let status = client.send(notice, context).await?.status;
+                status
+                    .is_success()
+                    .then_some(())
+                    .ok_or_else(|| Error::broken(format!("the server answered {status}")))
+            }
+        }
+    }
+
+    /// Gives the cancellation a line of its own, under the call's tool.
+    fn record_cut(self, told: Result<(), Error>) {
+        if let Err(Error { detail, .. }) = &told {
+            let Record {
+                request,
+                server,
+                tool,
+                ..
+            } = &self.record;
+            tracing::warn!(target: LOG, %request, %server, tool, detail, "a call that was cut may run on: its server has not accepted the cancellation");
+        }
+        let method = match self.handle {
+            ServerHandle::Task(_) => "tasks/cancel",
+            ServerHandle::Request(_) => "notifications/cancelled",
+        };
+        let mut record = Record {
+            request: clock::request_id(),
+            unix_ms: clock::now().unix_ms,
+            method: Some(method.into()),
+            result: Some(if told.is_ok() { "ok" } else { "failure" }),
+            rule: None,
+            approval: None,
+            status: 0,
+            upstream_status: None,
+            decide_us: 0,
+            bytes_in: 0,
+            bytes_out: 0,
+            limits: Vec::new(),
+            notes: None,
+            ..self.record
+        };
+        if let Some(cause) = self.cut.cause() {
+            cause.note_in(&mut record);
+        }
+        self.shared.audit.clone().write_late(&record);
+    }
+}

@@ -1,0 +1,290 @@
+//! The last part of a call's life: its reply is on the way to a client that may read slowly.
+//!
+//! A [`Delivery`] stands between a body and its connection. The connection gets a large message
+//! only as small copies, one after the other. So the delivery can end the transfer and free the
+//! memory at any time: at a cut, or when its client does not read while others need that memory.
+
+use super::{ResponseBody, SHORT_MAX};
+use crate::{
+    base::{
+        budget::{UNCOUNTED_BYTES, UnreadReply},
+        clock,
+        tasks::spawn_local,
+        timer::DeadlineTimer,
+    },
+    gateway::{
+        exchange::Exchange,
+        request::{
+            access::Caller,
+            cut::CutWatch,
+            record::{Receipt, Undelivered},
+            state::{Cut, SharedState},
+        },
+    },
+};
+use bytes::Bytes;
+use std::{
+    cell::RefCell,
+    future::poll_fn,
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    task::{Context, Poll, Waker, ready},
+    time::{Duration, Instant},
+};
+
+/// A client that has read nothing for this long gives way to messages that wait for memory.
+const GIVE_WAY_AFTER: Duration = Duration::from_secs(5);
+/// How often a delivery that waits for its client checks whether it must end.
+const CHECK_PAUSE: Duration = Duration::from_millis(250);
+/// After so many slices, the other connections of the thread have their turn.
+const SLICES_IN_TURN: u8 = 4;
+
+/// Whom a reply is for, and what ends its delivery.
+pub struct Recipient {
+    shared: Arc<SharedState>,
+    caller: Rc<Caller>,
+    cut: CutWatch,
+    latest: Option<Instant>,
+    receipt: Option<Rc<Receipt>>,
+}
+
+impl Recipient {
+    pub fn of(exchange: &mut Exchange) -> Self {
+        let terms = &exchange.terms;
+        Self {
+            shared: terms.shared.clone(),
+            caller: terms.caller.clone(),
+            cut: terms.cut.another(),
+            latest: Some(terms.latest),
+            receipt: Some(exchange.recorder.receipt()),
+        }
+    }
+
+    /// For a reply that is not that of one exchange, to a caller whom this view has identified.
+    pub fn new(shared: &Arc<SharedState>, caller: Rc<Caller>, revision: u64) -> Self {
+        Self {
+            shared: shared.clone(),
+            caller,
+            cut: CutWatch::new(revision, None),
+            latest: None,
+            receipt: None,
+        }
+    }
+
+    pub fn deliver(self, body: ResponseBody) -> ResponseBody {
+        ResponseBody::Delivery(Delivery {
+            length: body.length(),
+            state: Rc::new(RefCell::new(State::Sending(Transfer {
+                body,
+                recipient: self,
+                rest: Bytes::new(),
+                slices: 0,
+                awaits_client: true,
+                stall: None,
+                timer: DeadlineTimer::default(),
+                watcher: None,
+            }))),
+        })
+    }
+
+    fn cut(&mut self) -> Option<Undelivered> {
+        self.cut
+            .check(&self.shared, &self.caller)
+            .map(Undelivered::Cut)
+    }
+}
+
+pub struct Delivery {
+    pub(super) length: Option<u64>,
+    state: Rc<RefCell<State>>,
+}
+
+#[allow(
+    clippy::large_enum_variant,
+    reason = "every delivery begins as the large one"
+)]
+enum State {
+    Sending(Transfer),
+    Delivered,
+    Failed,
+}
+
+struct Transfer {
+    body: ResponseBody,
+    recipient: Recipient,
+    /// What the connection has yet to get of a large message.
+    rest: Bytes,
+    slices: u8,
+    /// The connection has not asked for more since it got the last piece.
+    awaits_client: bool,
+    stall: Option<Stall>,
+    timer: DeadlineTimer,
+    /// The task of [`Delivery::detach`].
+    watcher: Option<Waker>,
+}
+
+/// One wait for the client.
+struct Stall {
+    began: Instant,
+    check_at: Instant,
+    /// `None`: the reply keeps no memory, since its server waits too.
+    unread: Option<UnreadReply>,
+}
+
+impl Delivery {
+    pub(super) fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        let state = &mut *self.state.borrow_mut();
+        let transfer = match state {
+            State::Sending(transfer) => transfer,
+            State::Delivered => return Poll::Ready(None),
+            State::Failed => return Poll::Ready(Some(Err(Cut))),
+        };
+        transfer.awaits_client = false;
+        transfer.stall = None;
+        let piece = ready!(transfer.poll(cx));
+        transfer.awaits_client = true;
+        transfer.watcher.iter().for_each(Waker::wake_by_ref);
+        match piece {
+            Some(Ok(_)) if !transfer.is_done() => {}
+            Some(Ok(_)) | None => *state = State::Delivered,
+            Some(Err(Cut)) => *state = State::Failed,
+        }
+        Poll::Ready(piece)
+    }
+
+    /// See [`ResponseBody::drive`].
+    pub(super) fn drive(&self, cx: &mut Context<'_>) {
+        self.state.borrow_mut().drive(cx);
+    }
+
+    /// Lets a task of its own drive the delivery.
+    pub(super) fn detach(&self) {
+        if let State::Sending(transfer) = &mut *self.state.borrow_mut() {
+            transfer.body.detach();
+        }
+        let state = Rc::downgrade(&self.state);
+        spawn_local(poll_fn(move |cx| {
+            let Some(state) = state.upgrade() else {
+                return Poll::Ready(());
+            };
+            let state = &mut *state.borrow_mut();
+            state.drive(cx);
+            let State::Sending(transfer) = state else {
+                return Poll::Ready(());
+            };
+            transfer.watcher = Some(cx.waker().clone());
+            Poll::Pending
+        }));
+    }
+
+    /// The body itself, for the gateway's own reading. It must not have been polled.
+    pub(super) fn into_body(self) -> ResponseBody {
+        let mut body = ResponseBody::Full(None);
+        if let State::Sending(transfer) = &mut *self.state.borrow_mut() {
+            std::mem::swap(&mut body, &mut transfer.body);
+        }
+        body
+    }
+}
+
+impl State {
+    fn drive(&mut self, cx: &mut Context<'_>) {
+        let Self::Sending(transfer) = self else {
+            return;
+        };
+        transfer.body.drive(cx);
+        if transfer.is_done() {
+            *self = Self::Delivered;
+        } else if (transfer.awaits_client || transfer.has_unsent())
+            && let Poll::Ready(why) = transfer.poll_stall(cx)
+        {
+            transfer.fail(why);
+            *self = Self::Failed;
+        }
+    }
+}
+
+impl Transfer {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Cut>>> {
+        if self.rest.is_empty() {
+            match ready!(self.body.poll_data(cx)) {
+                Some(Ok(piece))
+                    if piece.len() > UNCOUNTED_BYTES && !self.body.is_passing_through() =>
+                {
+                    self.rest = piece
+                }
+                // A short piece may be the error that tells the client of a cut.
+                other => return Poll::Ready(other),
+            }
+        }
+        if let Some(why) = self.recipient.cut() {
+            self.fail(why);
+            return Poll::Ready(Some(Err(Cut)));
+        }
+        if self.slices == SLICES_IN_TURN {
+            self.slices = 0;
+            ready!(pin!(tokio::task::yield_now()).poll(cx));
+        }
+        self.slices += 1;
+        let slice = self.rest.split_to(SHORT_MAX.min(self.rest.len()));
+        if self.rest.is_empty() {
+            // An empty part could keep the whole message in memory.
+            self.rest = Bytes::new();
+        }
+        Poll::Ready(Some(Ok(Bytes::copy_from_slice(&slice))))
+    }
+
+    /// Ready when the client is waited for no longer.
+    fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<Undelivered> {
+        let recipient = &mut self.recipient;
+        let keeps_memory = !self.rest.is_empty() || !self.body.is_passing_through();
+        let now = clock::instant();
+        let stall = self.stall.get_or_insert_with(|| Stall {
+            began: now,
+            check_at: now + CHECK_PAUSE,
+            unread: keeps_memory.then(|| UnreadReply::new(&recipient.caller.bytes)),
+        });
+        loop {
+            ready!(self.timer.poll(cx, stall.check_at.into()));
+            stall.check_at = clock::instant() + CHECK_PAUSE;
+            if let Some(why) = recipient.cut() {
+                return Poll::Ready(why);
+            }
+            if recipient.latest.is_some_and(|latest| now >= latest) {
+                return Poll::Ready(Undelivered::Unread);
+            }
+            if now - stall.began >= GIVE_WAY_AFTER
+                && let Some(budget) = stall.unread.as_ref().and_then(UnreadReply::blocks)
+            {
+                let grant = recipient.caller.grant.name();
+                let refusals = &recipient.shared.metrics.bounds;
+                refusals.note(budget.bound(), Some(grant), None, clock::now().unix_ms);
+                return Poll::Ready(Undelivered::Unread);
+            }
+        }
+    }
+
+    fn has_unsent(&self) -> bool {
+        !self.rest.is_empty() || self.body.has_queued()
+    }
+
+    fn is_done(&self) -> bool {
+        self.rest.is_empty() && self.body.is_end()
+    }
+
+    fn fail(&self, why: Undelivered) {
+        if let Some(receipt) = &self.recipient.receipt {
+            receipt.failure.update(|first| first.or(Some(why)));
+        }
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        if self.has_unsent() {
+            self.fail(Undelivered::ClientLeft);
+        }
+        self.watcher.iter().for_each(Waker::wake_by_ref);
+    }
+}

@@ -1,0 +1,211 @@
+//! Tells a running call, in whatever state, when a stop or a revocation ends it.
+
+use super::{access::Caller, state::SharedState, stopped::cuts};
+use crate::base::{
+    clock,
+    view::{AccessDenied, View},
+};
+use proto::audit::Record;
+use smallvec::SmallVec;
+use std::{
+    cell::RefCell,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
+
+/// What has ended a running call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CutCause {
+    Stop,
+    Revocation,
+}
+
+impl CutCause {
+    pub fn note_in(self, record: &mut Record) {
+        record.decision = "error";
+        record.side = Some("internal");
+        record.code = Some(match self {
+            Self::Stop => "stopped",
+            Self::Revocation => "session_ended",
+        });
+        record.end = "cut";
+    }
+}
+
+/// Whether an operator has taken away the access with which a call was admitted.
+fn is_revoked(view: &View, caller: &Caller, at_ms: u64) -> bool {
+    let denied = if caller.is_merged() {
+        view.grant(&caller.credential, at_ms).err()
+    } else {
+        view.authorize(&caller.credential, &caller.server, at_ms)
+            .err()
+    };
+    denied.is_some_and(|denied| match denied {
+        AccessDenied::Revoked
+        | AccessDenied::PersonRevoked
+        | AccessDenied::OtherServer
+        | AccessDenied::NoGrant => true,
+        // A grant that only has a new token keeps its work.
+        AccessDenied::Unknown | AccessDenied::Expired if caller.person.is_none() => {
+            !view.grants.values().any(|grant| {
+                grant.id == caller.grant.id
+                    && !grant.revoked
+                    && (caller.is_merged() || grant.servers.contains_key(&caller.server))
+            })
+        }
+        AccessDenied::Unknown
+        | AccessDenied::Expired
+        | AccessDenied::Unresolved
+        | AccessDenied::NoServer
+        | AccessDenied::Scope => false,
+    })
+}
+
+/// Compares one call with each new view. The default one is never cut.
+#[derive(Default)]
+pub struct CutWatch {
+    /// The revision of the view that it was last compared with.
+    view: Option<u64>,
+    /// Copied, because the body that has the name is gone once it is sent.
+    tool: Option<SmallVec<[u8; 32]>>,
+    /// Its place in [`WAITING`].
+    slot: Option<usize>,
+    cause: Option<CutCause>,
+}
+
+impl CutWatch {
+    #[inline]
+    pub fn new(revision: u64, tool: Option<&str>) -> Self {
+        Self {
+            view: Some(revision),
+            tool: tool.map(|tool| SmallVec::from_slice(tool.as_bytes())),
+            slot: None,
+            cause: None,
+        }
+    }
+
+    /// A watch on the same call, for a part of it that lasts longer.
+    pub fn another(&self) -> Self {
+        Self {
+            tool: self.tool.clone(),
+            slot: None,
+            ..*self
+        }
+    }
+
+    /// What the last check has found.
+    pub fn cause(&self) -> Option<CutCause> {
+        self.cause
+    }
+
+    /// Whether a stop of the active view cuts it.
+    #[cold]
+    pub fn is_stopped(&self, shared: &SharedState, caller: &Caller) -> bool {
+        let tool = self.tool.as_deref().map(String::from_utf8_lossy);
+        self.view.is_some() && cuts(shared, caller, tool.as_deref())
+    }
+
+    /// What has ended the call by now.
+    #[inline]
+    pub fn check(&mut self, shared: &SharedState, caller: &Caller) -> Option<CutCause> {
+        if self.view? != shared.views.revision() {
+            self.follow_view(shared, caller);
+        }
+        self.cause
+    }
+
+    #[cold]
+    fn follow_view(&mut self, shared: &SharedState, caller: &Caller) {
+        let Some(view) = shared.views.load() else {
+            return;
+        };
+        self.view = Some(view.revision);
+        let at_ms = caller.finishing_ms(shared.freshness.expiry_ms(clock::now()));
+        if self.is_stopped(shared, caller) {
+            self.cause = Some(CutCause::Stop);
+        } else if is_revoked(&view, caller, at_ms) {
+            self.cause = Some(CutCause::Revocation);
+        }
+    }
+
+    /// Ready once the call is cut.
+    #[inline]
+    pub fn poll(&mut self, cx: &Context<'_>, shared: &SharedState, caller: &Caller) -> Poll<()> {
+        if self.check(shared, caller).is_some() {
+            return Poll::Ready(());
+        }
+        WAITING.with_borrow_mut(|waiting| waiting.register(&mut self.slot, cx.waker()));
+        Poll::Pending
+    }
+
+    /// Polls something of the server; `None`: the request is cut.
+    #[inline]
+    pub fn unless_cut<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        shared: &SharedState,
+        caller: &Caller,
+        waiting: Pin<&mut impl Future<Output = T>>,
+    ) -> Poll<Option<T>> {
+        match waiting.poll(cx) {
+            Poll::Ready(done) => Poll::Ready(Some(done)),
+            Poll::Pending => self.poll(cx, shared, caller).map(|()| None),
+        }
+    }
+}
+
+impl Drop for CutWatch {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(slot) = self.slot {
+            // The waker is dropped outside of the borrow: it may be the last reference to a task.
+            let _ = WAITING.try_with(|waiting| waiting.borrow_mut().remove(slot));
+        }
+    }
+}
+
+thread_local! {
+    /// The requests of this core that wait for a server. Waiting on the shared view would cost each of them a lock.
+    static WAITING: RefCell<Wakers> = const {
+        RefCell::new(Wakers {
+            slots: Vec::new(),
+            free: Vec::new(),
+        })
+    };
+}
+
+/// At most one for each call in flight.
+struct Wakers {
+    slots: Vec<Option<Waker>>,
+    free: Vec<usize>,
+}
+
+impl Wakers {
+    fn register(&mut self, slot: &mut Option<usize>, waker: &Waker) {
+        let at = *slot.get_or_insert_with(|| {
+            self.free.pop().unwrap_or_else(|| {
+                self.slots.push(None);
+                self.slots.len() - 1
+            })
+        });
+        match &mut self.slots[at] {
+            Some(known) => known.clone_from(waker),
+            empty @ None => *empty = Some(waker.clone()),
+        }
+    }
+
+    fn remove(&mut self, slot: usize) -> Option<Waker> {
+        self.free.push(slot);
+        self.slots[slot].take()
+    }
+}
+
+/// Wakes the waiting requests of this core at each new view. Each core runs it.
+pub async fn wake_for_cuts(shared: Arc<SharedState>) {
+    let mut views = shared.views.subscribe();
+    while views.changed().await.is_ok() {
+        let wakers = WAITING.with_borrow(|waiting| waiting.slots.clone());
+        wakers.into_iter().flatten().for_each(Waker::wake);
+    }
+}

@@ -1,0 +1,129 @@
+//! What operators and clients see of a call's end, in cases that the generated test does not make.
+
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+use support::{
+    calls::{EVENTS, config},
+    operator::done,
+    played::played,
+    setups::files::create,
+    *,
+};
+
+/// A gateway before a server whose tasks are named after their tools, and have failed when they are
+/// asked for. It does not cancel `stubborn`.
+struct Tasks {
+    gate: Gate,
+    client: Client,
+    cancelled: Arc<Mutex<Vec<Value>>>,
+}
+
+impl Tasks {
+    fn begin(tools: &[&str]) -> Self {
+        let cancelled = Arc::<Mutex<Vec<Value>>>::default();
+        let noted = cancelled.clone();
+        let server = played(false, move |asked| {
+            let task = asked.params["taskId"].clone();
+            match asked.method {
+                "tools/call" => asked.result(
+                    json!({ "task": { "taskId": asked.params["name"], "status": "working" } }),
+                ),
+                "tasks/get" => asked.result(json!({ "taskId": task, "status": "failed" })),
+                "tasks/cancel" if task != "stubborn" => {
+                    noted.lock().unwrap().push(task.clone());
+                    asked.result(json!({ "taskId": task, "status": "cancelled" }));
+                }
+                _ => asked.error(-32602),
+            }
+        });
+        let gate = Gate::start(&config(&json!({ "s": server.entry() }), &json!({}), &[]));
+        let mut client = create(&gate, "agent");
+        client.initialize("2025-11-25");
+        for tool in tools {
+            client.legacy("tools/call", json!({ "name": tool, "task": {} }));
+        }
+        Self {
+            gate,
+            client,
+            cancelled,
+        }
+    }
+
+    fn ask(&self, method: &str, task: &str) -> String {
+        self.client.legacy(method, json!({ "taskId": task })).text()
+    }
+}
+
+#[test]
+fn a_failed_task_is_found_under_its_tool_and_counts_as_one_call() {
+    let tasks = Tasks::begin(&["migrate", "other"]);
+    tasks.ask("tasks/get", "migrate");
+    tasks.gate.audit(2, |line| line["tool"] == "migrate");
+    let failed = done(&tasks.gate, &["audit", "--failed"]);
+    assert!(
+        failed.contains("migrate") && !failed.contains("other"),
+        "{failed}"
+    );
+    let usage = done(
+        &tasks.gate,
+        &["audit", "--by", "tool", "--tool", "migrate", "--json"],
+    );
+    assert!(usage.replace(' ', "").contains(r#""calls":1"#), "{usage}");
+}
+
+#[test]
+fn a_client_can_cancel_its_task_during_a_stop() {
+    let tasks = Tasks::begin(&["migrate"]);
+    done(&tasks.gate, &["stop", "all", "--reason", "Drill"]);
+    assert!(tasks.ask("tasks/cancel", "migrate").contains("cancelled"));
+    assert_eq!(*tasks.cancelled.lock().unwrap(), ["migrate"]);
+}
+
+#[test]
+fn a_task_that_a_cut_cannot_cancel_is_named_and_its_result_is_denied() {
+    let tasks = Tasks::begin(&["stubborn", "other"]);
+    done(
+        &tasks.gate,
+        &["stop", "tool", "s/stubborn", "--cut", "--reason", "Drill"],
+    );
+    let line = &tasks.gate.audit(1, |line| line["end"] == "cut")[0];
+    assert!(
+        line["tool"] == "stubborn" && line["result"] == "failure",
+        "{line}"
+    );
+    eventually("the log names it", || {
+        tasks.gate.log().contains("may run on")
+    });
+    assert!(tasks.ask("tasks/result", "stubborn").contains("Drill"));
+    assert!(tasks.ask("tasks/get", "other").contains("failed"));
+    assert!(tasks.cancelled.lock().unwrap().is_empty());
+}
+
+#[test]
+fn a_task_outlasts_a_new_token_and_ends_with_its_grant() {
+    let _simulation = Simulation::start();
+    let tasks = Tasks::begin(&["migrate"]);
+    done(&tasks.gate, &["grant", "rotate", "agent"]);
+    pause(std::time::Duration::from_secs(10));
+    assert!(tasks.cancelled.lock().unwrap().is_empty());
+    done(&tasks.gate, &["grant", "revoke", "agent"]);
+    tasks.gate.audit(1, |line| line["end"] == "cut");
+    assert_eq!(*tasks.cancelled.lock().unwrap(), ["migrate"]);
+}
+
+#[test]
+fn an_event_that_is_too_large_is_an_error_also_on_a_stream_that_could_be_resumed() {
+    let server = played(false, |asked| {
+        asked.raw(
+            EVENTS,
+            &format!("id: 1\ndata:\n\ndata: {}\n\n", "x".repeat(5_000)),
+        );
+    });
+    let token = new_token();
+    let files = config(&json!({ "s": server.entry() }), &json!({}), &[&token]);
+    let gate = Gate::start(&(files + "bounds: { reply_bytes: 4KiB }\n"));
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let reply = client.legacy_call("large", json!({})).text();
+    assert!(reply.contains("bounds.reply_bytes"), "{reply}");
+}
