@@ -139,6 +139,8 @@ calls! {
     Admin Post "/v1/control/amend" control::Amend => control::Written;
     /// Revokes a grant.
     Admin Post "/v1/control/revoke" control::Revoke => control::Written;
+    /// Waits until a version of the control plane is active on this node.
+    Viewer Get "/v1/control/await" control::AwaitControl => control::Activated;
 
     /// Calls a tool as a grant, with the request's body as its arguments. The call is decided, counted and recorded like any other.
     Admin Document "/v1/grants/call" editor::CallAsGrant => editor::Called;

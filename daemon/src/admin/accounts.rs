@@ -11,11 +11,16 @@ use crate::{
     view::{AdminPerson, View},
 };
 use http::StatusCode;
+use proto::{admin::people::AdminRole, identity::Claims};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Longest subject, bytes: an [`Account`] must fit into a cookie.
 const SUBJECT_BYTES: usize = 120;
+
+/// Begins the entry of an account that has signed in as a viewer, whatever the role of the entry.
+/// An earlier release finds no such entry, and so does not give it that role either.
+const AS_VIEWER: &str = "viewer ";
 
 /// What is remembered of a sign-in.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,15 +30,26 @@ pub struct Account {
     entry: String,
     #[serde(rename = "s")]
     subject: String,
-    /// A hash of the [`View::revocations_text`] at the sign-in. A later revocation may name any claim, so the person must sign in again.
+    /// A hash of the [`View::revocations_text_for`] its names at the sign-in.
     #[serde(rename = "r")]
     revocations: String,
+    #[serde(rename = "n", default)]
+    names: Option<Arc<Claims>>,
 }
 
 impl Account {
     /// What the sign-in rests on, for [`Api::was_withdrawn`].
     pub fn proofs(&self) -> [&str; 2] {
-        [&self.entry, &self.revocations]
+        [self.entry.trim_start_matches(AS_VIEWER), &self.revocations]
+    }
+
+    /// What its person must be told if they have not got the role of the entry that they match.
+    pub fn remark(&self) -> Option<&'static str> {
+        self.entry.starts_with(AS_VIEWER).then_some(
+            "You are signed in as a viewer. This account's entry in `admin.people` was removed, \
+             which does not give it the higher role of a later entry. If it is meant to have that \
+             role, an admin can rename that entry, or list the account before it.",
+        )
     }
 }
 
@@ -46,14 +62,20 @@ pub struct SignedIn {
     pub set_cookie: String,
 }
 
-fn caller(person: &AdminPerson, issuer: &str, subject: &str) -> Caller {
+fn caller(person: &AdminPerson, issuer: &str, account: &Account) -> Caller {
+    let role = if account.entry.starts_with(AS_VIEWER) {
+        AdminRole::Viewer
+    } else {
+        person.role
+    };
     let account = CallerAccount {
-        subject: subject.into(),
-        key: person_key(issuer, subject).into(),
+        subject: account.subject.as_str().into(),
+        key: person_key(issuer, &account.subject).into(),
+        names: account.names.clone(),
     };
     Caller {
         account: Some(account),
-        ..Caller::new(person.name.clone(), person.role)
+        ..Caller::new(person.name.clone(), role)
     }
 }
 
@@ -98,34 +120,38 @@ impl Api {
         let found = view
             .account_entries(&identity.issuer)
             .find(|(person, _)| matches(person));
-        let (person, entry) = found.ok_or_else(|| {
+        let (person, mut entry) = found.ok_or_else(|| {
             SignInError::Refused(format!(
                 "no `who` of `admin.people` matches the account `{}`",
                 proto::printable::line(subject)
             ))
         })?;
+        self.0.views.accounts.note(&view, &claims);
+        if self.0.views.would_raise_role(person, &claims) {
+            entry.insert_str(0, AS_VIEWER);
+        }
+        let names = claims.names();
+        let account = Account {
+            entry,
+            subject: subject.to_owned(),
+            revocations: fingerprint(&view.revocations_text_for(names.as_ref())),
+            names: names.map(Arc::new),
+        };
+        let caller = caller(person, &identity.issuer, &account);
         let account = async {
-            if self.0.views.would_raise_role(person, &claims) {
-                let why = format!(
-                    "this account's entry in `admin.people` was removed, which does not give it the higher role of `{0}`. If it is \
-                     meant to have that role, an admin can rename `{0}`, or list the account before it",
-                    person.name
-                );
+            if self.0.views.is_account_revoked(&claims, None) {
+                let why = "your access to this gateway is revoked".to_owned();
                 return Err(ChangeError::refused((StatusCode::FORBIDDEN, why)));
             }
             if subject.len() > SUBJECT_BYTES {
                 let why = format!("the account's subject has more than {SUBJECT_BYTES} bytes");
                 return Err(ChangeError::refused((StatusCode::FORBIDDEN, why)));
             }
-            Ok(ChangeResult::plain(Account {
-                entry,
-                subject: subject.to_owned(),
-                revocations: fingerprint(&view.revocations_text()),
-            }))
+            Ok(ChangeResult::plain(account))
         };
         let account = audited(
             &self.0,
-            &caller(person, &identity.issuer, subject),
+            &caller,
             "dashboard.sign_in",
             Some(subject),
             account,
@@ -138,14 +164,14 @@ impl Api {
         })
     }
 
-    /// With the role of this moment; none: its entry or the revocations have changed.
+    /// With the role of this moment; none: its entry has changed, or a revocation may cover it.
     pub fn caller_of(&self, account: &Account) -> Option<Caller> {
         let view = self.0.views.load()?;
         let issuer = &view.auth.for_browsers()?.name;
         let (person, _) = view
             .account_entries(issuer)
-            .find(|(_, entry)| *entry == account.entry)?;
-        (account.revocations == fingerprint(&view.revocations_text()))
-            .then(|| caller(person, issuer, &account.subject))
+            .find(|(_, entry)| entry == account.entry.trim_start_matches(AS_VIEWER))?;
+        let revocations = view.revocations_text_for(account.names.as_deref());
+        (account.revocations == fingerprint(&revocations)).then(|| caller(person, issuer, account))
     }
 }

@@ -2,18 +2,18 @@
 
 use super::fleet;
 use super::{
-    AdminState,
+    AdminState, approvers,
     error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
     quorum,
 };
 use crate::approvals::ApprovalError;
-use crate::{approvals, hash::hash_token, identity::person_key};
+use crate::{hash::hash_token, view::View};
 use http::StatusCode;
 use proto::{
     admin::approvals::{Arguments, GetArguments},
-    approval::{self, Account, Approver, State},
+    approval::{self, State},
     grant::TokenHash,
 };
 use proto::{
@@ -92,60 +92,28 @@ async fn whole_arguments(state: &AdminState, approval: &approval::Approval) -> O
     )
 }
 
-/// Who answers, as the approval keeps it.
-fn approver(state: &AdminState, caller: &Caller) -> Result<Approver, AdminError> {
-    let changed = || {
-        (
-            StatusCode::FORBIDDEN,
-            format!("{} may no longer approve", caller.name),
-        )
-    };
-    let view = state.views.load().ok_or_else(changed)?;
-    let signed_in = caller.account.as_ref().map(|account| Account {
-        key: account.key.to_string(),
-        subject: account.subject.to_string(),
-    });
-    // An entry whose `who` names one subject is that account, whichever of its proofs was shown.
-    let of_entry = || {
-        let person = view
-            .admin_people
-            .iter()
-            .find(|person| person.name == caller.name)?;
-        let [subject] = person.who.as_ref()?.values("sub") else {
-            return None;
-        };
-        Some(Account {
-            key: person_key(&view.auth.for_browsers()?.name, subject),
-            subject: subject.clone(),
-        })
-    };
-    let account = signed_in.or_else(of_entry);
-    let proof = approvals::proof(&view, &caller.name, account.is_some()).ok_or_else(changed)?;
-    Ok(Approver {
-        node: state.approvals.node(),
-        proof,
-        account,
-    })
-}
-
 pub(super) async fn answer(
     state: &AdminState,
     caller: &Caller,
+    view: &View,
     request: AnswerApproval,
 ) -> Result<Approval, AdminError> {
     let id = request.id.parse().map_err(bad)?;
     let change = quorum::change(&state.cluster, async {
-        let approver = approver(state, caller).map_err(ChangeError::refused)?;
+        let approver = approvers::approver(state, view, caller).map_err(ChangeError::refused)?;
         if request.yes {
             let asked = state
                 .approvals
                 .get(id)
                 .await
                 .map_err(|error| failed(&request.id, error))?;
-            if has_approved_other_rule(state, &asked, &approver, &caller.name).await {
-                let why = format!(
-                    "{id}: your account has approved this call under another name, and counts only once"
-                );
+            let others = of_other_rules(state, &asked)
+                .await
+                .map_err(|error| failed(&request.id, error))?;
+            if let Some(why) =
+                approvers::objection(state, view, (&caller.name, &approver), &asked, &others)
+            {
+                let why = format!("{id}: {why}");
                 return Err(ChangeError::refused((StatusCode::CONFLICT, why)));
             }
             if asked.state == State::Open
@@ -204,14 +172,12 @@ pub(super) async fn answer(
 }
 
 /// A call has one approval for each of its rules, and an account must not be another person for each.
-async fn has_approved_other_rule(
+async fn of_other_rules(
     state: &AdminState,
     asked: &approval::Approval,
-    approver: &Approver,
-    by: &str,
-) -> bool {
-    let (Some(account), Some(terms)) = (&approver.account, &asked.details.terms) else {
-        return false;
+) -> Result<Vec<approval::Approval>, ApprovalError> {
+    let Some(terms) = &asked.details.terms else {
+        return Ok(Vec::new());
     };
     let is_same_call = |this: &approval::Question, that: &approval::Question| {
         (
@@ -228,18 +194,22 @@ async fn has_approved_other_rule(
             &that.arguments,
         )
     };
-    let pending = state
-        .approvals
-        .read(approval::Query::PendingOf {
+    let mut others = Vec::new();
+    loop {
+        let query = approval::Query::PendingOf {
             node: terms.node,
-            skip: 0,
-        })
-        .await;
-    pending.unwrap_or_default().approvals.iter().any(|other| {
-        other.id != asked.id
-            && is_same_call(&other.question, &asked.question)
-            && other.has_under_another_name(account, by)
-    })
+            skip: others.len() as u32,
+        };
+        let page = state.approvals.read(query).await?;
+        let is_last =
+            page.approvals.is_empty() || others.len() + page.approvals.len() >= page.total as usize;
+        others.extend(page.approvals);
+        if is_last {
+            break;
+        }
+    }
+    others.retain(|other| other.id != asked.id && is_same_call(&other.question, &asked.question));
+    Ok(others)
 }
 
 async fn not_named(state: &AdminState, caller: &Caller, id: ApprovalId) -> ChangeError {

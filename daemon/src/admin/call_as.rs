@@ -5,7 +5,7 @@ use super::{
     error::bad,
     operate::{ChangeError, ChangeResult, audited},
 };
-use crate::{clock, view::View};
+use crate::{approvals::TrialCaller, clock, view::View};
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use proto::{
@@ -22,6 +22,7 @@ pub type ToolCaller = Box<
             TokenHash,
             String,
             String,
+            TrialCaller,
         ) -> LocalBoxFuture<'static, Result<(Vec<u8>, RequestId), String>>
         + Send
         + Sync,
@@ -78,11 +79,12 @@ pub(super) async fn call(
         .as_ref()
         .ok_or_else(|| bad("this gateway serves no calls"))?;
     let target = format!("{id} {server}/{tool:.128}");
+    let admin = super::approvers::trial_caller(state, view, caller);
     let attempt = async {
         let sent = tokio::select! {
             biased;
             () = authority_changes(state, caller, view) => Err("the call was given up, because your access has changed; it may have run".to_owned()),
-            sent = send(*token, server, params) => sent,
+            sent = send(*token, server, params, admin) => sent,
         };
         let (response, request) = sent.map_err(|why| ChangeError {
             outcome: "unknown",
@@ -103,18 +105,17 @@ async fn authority_changes(state: &AdminState, caller: &Caller, before: &View) {
             .admin_people
             .iter()
             .find(|person| *person.name == *caller.name);
-        let of_account = caller
-            .account
-            .as_ref()
-            .zip(entry)
-            .map(|(_, entry)| (view.admin_claims_up_to(entry), view.revocations_text()));
+        let of_account = caller.account.as_ref().zip(entry).map(|(account, entry)| {
+            (
+                view.admin_claims_up_to(entry),
+                view.revocations_text_for(account.names.as_deref()),
+            )
+        });
         (entry.cloned(), view.admin_access.clone(), of_account)
     };
     let mut changes = state.views.subscribe();
-    while state
-        .views
-        .load()
-        .is_some_and(|now| basis(&now) == basis(before))
-        && changes.changed().await.is_ok()
+    while state.views.load().is_some_and(|now| {
+        basis(&now) == basis(before) && !state.views.is_entry_revoked(&now, &caller.name, None)
+    }) && changes.changed().await.is_ok()
     {}
 }

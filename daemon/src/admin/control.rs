@@ -3,6 +3,7 @@
 use super::{
     AdminState,
     compare::{self, PolicyText},
+    confirmation::confirm,
     error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
@@ -41,13 +42,17 @@ pub(super) async fn put(
         let document = Some(document.into());
         return change_policy(state, caller, (action, name), document, request.if_version).await;
     }
-    if let Err(error) = serde_json::from_slice::<serde_json::Map<_, serde_json::Value>>(document) {
+    let object: serde_json::Map<_, _> = serde_json::from_slice(document).map_err(|error| {
         let a_kind = api::a_kind(kind);
-        return Err((
+        (
             StatusCode::UNPROCESSABLE_ENTITY,
             format!("the document of {a_kind} is a JSON object: {error}"),
-        ));
-    }
+        )
+    })?;
+    let revokes = kind == Kind::Grant
+        && object
+            .get("revoked")
+            .is_some_and(|revoked| *revoked == true);
     let writer = writer(state, caller);
     let change = async {
         let cleared = super::leftovers::clear(state, (kind == Kind::Grant).then_some(name)).await;
@@ -56,7 +61,11 @@ pub(super) async fn put(
             .put(kind, name, document.into(), request.if_version)
             .await
     };
-    written(state, caller, (action, kind, name), change).await
+    let written = written(state, caller, (action, kind, name), change).await?;
+    if revokes {
+        return Ok(confirm(state, name, written).await);
+    }
+    Ok(written)
 }
 
 pub(super) async fn delete(
@@ -133,7 +142,8 @@ pub(super) async fn rotate(
     let rotated = |body: &[u8]| edit::rotate(body, token, now_ms, until_ms);
     let change = writer.edit_grant(&request.name, true, rotated);
     let target = ("grant.rotate", Kind::Grant, &*request.name);
-    written(state, caller, target, change).await
+    let written = written(state, caller, target, change).await?;
+    Ok(confirm(state, &request.name, written).await)
 }
 
 pub(super) async fn amend(
@@ -157,7 +167,11 @@ pub(super) async fn revoke(
     // Not checked first: a revocation only removes rights, whatever else is wrong with the grant.
     let change = writer.edit_grant(&request.name, false, edit::revoke);
     let target = ("grant.revoke", Kind::Grant, &*request.name);
-    written(state, caller, target, change).await
+    let written = written(state, caller, target, change).await?;
+    if request.skip_confirmation {
+        return Ok(written);
+    }
+    Ok(confirm(state, &request.name, written).await)
 }
 
 /// The audit trail's word for putting a document.

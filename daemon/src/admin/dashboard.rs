@@ -4,10 +4,13 @@ use super::{
     AdminState, Api,
     guard::Caller,
     people::{self, Peer},
-    routes,
+    quorum, routes,
     tls::ClientCertificate,
 };
-use crate::hash::hash_token;
+use crate::{
+    hash::{hash_token, sha256},
+    view::DASHBOARD_SESSION_S,
+};
 use axum::{body::Body, response::Response};
 use futures_util::future::BoxFuture;
 use http::{Request, header};
@@ -16,10 +19,16 @@ use proto::admin::{
     METRICS,
     dashboard::{Link, NewLink},
 };
+use proto::location::{Locate, LocationKey};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
+use tokio::time::timeout;
+
+/// How long a page waits for the cluster to say whether its session was signed out.
+const SIGN_OUT_WAIT: Duration = Duration::from_secs(2);
 
 /// The dashboard, which is above this module.
 pub trait Pages: Send + Sync {
@@ -72,10 +81,59 @@ impl Api {
         self.0.views.was_withdrawn(proof, since_ms)
     }
 
+    /// Whether the caller's person may have been revoked at any moment since then.
+    pub fn was_revoked(&self, caller: &Caller, since_ms: u64) -> bool {
+        let views = &self.0.views;
+        match &caller.account {
+            Some(account) => views.may_have_revoked(account.names.as_deref(), since_ms),
+            None => views
+                .load()
+                .is_none_or(|view| views.is_entry_revoked(&view, &caller.name, Some(since_ms))),
+        }
+    }
+
+    /// Ends a session of the dashboard on all nodes. Returns whether the cluster has stored that.
+    pub async fn sign_out(&self, caller: &Caller, session: &str) -> bool {
+        let locate = Locate {
+            key: sign_out_key(caller, session),
+            expected: None,
+            new: Arc::new([1]),
+            life_ms: DASHBOARD_SESSION_S * 1_000,
+        };
+        self.0.peers.locate(locate).await.is_some()
+    }
+
+    /// `None`: the cluster does not answer.
+    pub async fn is_signed_out(&self, caller: &Caller, session: &str) -> Option<bool> {
+        let cluster = &self.0.cluster;
+        if quorum::no_leader(cluster, &cluster.members().await).is_some() {
+            return None;
+        }
+        let found = timeout(
+            SIGN_OUT_WAIT,
+            cluster.location(sign_out_key(caller, session)),
+        )
+        .await;
+        Some(found.ok()?.ok()?.is_some())
+    }
+
     /// Whether `hosts` in the configuration has this name.
     pub fn serves_host(&self, name: &str) -> bool {
         let view = self.0.views.load();
         view.is_some_and(|view| view.hosts.iter().any(|host| host == name))
+    }
+}
+
+/// Each person owns their sign-outs in the ledger, and so cannot displace those of another.
+fn sign_out_key(caller: &Caller, session: &str) -> LocationKey {
+    let hash = |text: &str| u64::from_le_bytes(sha256(text.as_bytes()).as_chunks().0[0]);
+    let person = caller
+        .account
+        .as_ref()
+        .map_or(&caller.name, |account| &account.key);
+    LocationKey {
+        owner: hash(&format!("sign-outs of {person}")),
+        id: hash(session),
     }
 }
 

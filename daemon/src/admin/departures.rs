@@ -73,6 +73,22 @@ pub(super) async fn draining(state: &AdminState) -> Vec<Unheard> {
     unheard.collect()
 }
 
+/// The nodes that were removed so lately, and unheard, that they may serve the cluster's grants.
+pub(super) async fn still_fresh(state: &AdminState) -> Vec<Unheard> {
+    let now_ms = state.cluster.ledger_ms(crate::clock::now());
+    let fresh_ms = state.freshness.max().as_millis() as u64;
+    let is_fresh =
+        |known: &Departure| known.may_serve && now_ms < known.removed_ms.saturating_add(fresh_ms);
+    let unheard = |known: Departure| Unheard {
+        node: known.name,
+        why: "it has just been removed, and has not heard of that".to_owned(),
+    };
+    match all(state).await {
+        Ok(all) => all.into_iter().filter(is_fresh).map(unheard).collect(),
+        Err(unknown) => vec![unknown],
+    }
+}
+
 async fn all(state: &AdminState) -> Result<Vec<Departure>, Unheard> {
     state.cluster.departures().await.map_err(|_| Unheard {
         node: "(removed nodes)".to_owned(),

@@ -2,7 +2,7 @@
 
 use super::error::AdminError;
 use http::{HeaderMap, StatusCode, header};
-use proto::{admin::people::AdminRole, id::NodeId};
+use proto::{admin::people::AdminRole, id::NodeId, identity::Claims};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -19,6 +19,8 @@ pub struct CallerAccount {
     pub subject: Arc<str>,
     /// The same key as in the ids of this person's grants.
     pub key: Arc<str>,
+    /// See [`Claims::names`].
+    pub names: Option<Arc<Claims>>,
 }
 
 impl Caller {

@@ -86,7 +86,7 @@ pub(super) async fn clear<'a>(
     let control = state.cluster.control().borrow().clone();
     let has_personal = personal(&view).next().is_some();
     for id in created {
-        let was_used = state.views.was_withdrawn(id, 0);
+        let was_used = state.views.had_grant(id);
         let is_in_use = || {
             control.get(Kind::Grant, id).is_some()
                 || view.grants.values().any(|grant| *grant.id == *id)
@@ -218,38 +218,38 @@ pub(super) async fn of_server(
     }
 }
 
-/// Deletes the credentials of the people whom this view revokes, as far as this node knows their claims.
+/// Deletes the credentials of the people whom this view revokes, as far as this node or their
+/// records know their claims.
 async fn of_revoked_people(
     credentials: &Arc<Credentials>,
     identities: &Identities,
     view: &View,
 ) -> Result<(), Problem> {
-    let is_revoked = |key: &str, subject: &str| {
-        identities.people.is_revoked(key, view).unwrap_or_else(|| {
-            let mut issuers = view.auth.issuers.iter();
-            issuers
-                .find(|issuer| person_key(&issuer.name, subject) == key)
-                .is_some_and(|issuer| {
-                    let mut claims = Claims::default();
-                    claims.set("iss", &issuer.name);
-                    claims.set("sub", subject);
-                    view.revocation(&claims).is_some()
-                })
-        })
+    let is_revoked = |key: &str, mut claims: Claims| {
+        let subject = claims.text("sub").unwrap_or_default();
+        let issuer = view
+            .auth
+            .issuers
+            .iter()
+            .find(|issuer| person_key(&issuer.name, subject) == key);
+        identities.people.is_revoked(key, view) == Some(true)
+            || issuer.is_some_and(|issuer| {
+                claims.set("iss", &issuer.name);
+                view.revocation(&claims).is_some()
+            })
     };
     let prefix = person_holder("");
     for target in personal(view) {
         let mut after = Some(prefix.clone());
         while let Some(holder) = after.filter(|holder| holder.starts_with(&prefix)) {
-            let (rows, next) = credentials.connections(target, &holder, PAGE_MAX).await?;
-            for row in rows {
-                if row
-                    .holder
+            let (rows, next) = credentials.owners(target, &holder, PAGE_MAX).await?;
+            for (holder, claims) in rows {
+                if holder
                     .strip_prefix(&prefix)
-                    .is_some_and(|key| is_revoked(key, &row.name))
+                    .is_some_and(|key| is_revoked(key, claims))
                 {
-                    credentials.disconnect(target, &row.holder).await?;
-                    tracing::info!(person = row.holder, server = %target.server, "the credential of a revoked person was deleted");
+                    credentials.disconnect(target, &holder).await?;
+                    tracing::info!(person = holder, server = %target.server, "the credential of a revoked person was deleted");
                 }
             }
             after = next;

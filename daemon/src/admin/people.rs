@@ -6,7 +6,7 @@ use super::{
     guard::{self, Caller},
     tls::ClientCertificate,
 };
-use crate::hash::hash_token;
+use crate::{hash::hash_token, view::AdminPerson};
 use http::{HeaderMap, StatusCode};
 use proto::{admin::people::AdminRole, grant::TokenHash};
 
@@ -34,7 +34,16 @@ pub(super) fn admit(
     };
     let token = guard::bearer(headers).map(hash_token);
     identify(state, token, certificate).ok_or_else(|| {
+        let is_listed = |person: &AdminPerson| {
+            token.is_some() && person.token == token
+                || certificate.is_some_and(|shown| person.certificate == Some(shown.sha256))
+        };
+        let is_revoked = state.views.load().is_some_and(|view| {
+            let mut listed = view.admin_people.iter().filter(|person| is_listed(person));
+            listed.any(|person| state.views.is_entry_revoked(&view, &person.name, None))
+        });
         let why = match token {
+            _ if is_revoked => "your account is revoked, and with it your role in `admin.people`",
             Some(_) => {
                 "this token is not accepted: it must be one of `admin.people`, or the admin token"
             }
@@ -58,6 +67,13 @@ pub(super) fn identify(
     let mut people = view.admin_people.iter();
     let by_token = token.and_then(|_| people.clone().find(|person| person.token == token));
     let by_certificate = shown.and_then(|_| people.find(|person| person.certificate == shown));
+    if by_token
+        .iter()
+        .chain(&by_certificate)
+        .any(|person| state.views.is_entry_revoked(&view, &person.name, None))
+    {
+        return None;
+    }
     let has_admin_token = token.is_some() && token == access.token;
     let knows_tokens = access.has_people || access.token.is_some();
     if token.is_some() && knows_tokens && by_token.is_none() && !has_admin_token {

@@ -87,7 +87,7 @@ pub(super) async fn change<T>(
 }
 
 /// Why certainly no leader will reply to this node.
-fn no_leader(handle: &Handle, members: &[KnownMember]) -> Option<String> {
+pub(super) fn no_leader(handle: &Handle, members: &[KnownMember]) -> Option<String> {
     let is_possible = match handle.role() {
         // It knows no leader itself. Any voter may be the one.
         Role::Client => members

@@ -163,6 +163,7 @@ handlers! { state, caller, body;
     Rotate as request => control::rotate(state, caller, request).await?;
     Amend as request => control::amend(state, caller, request).await?;
     Revoke as request => control::revoke(state, caller, request).await?;
+    admin::control::AwaitControl as request => super::confirmation::wait(state, &request).await?;
 
     admin::editor::GetPolicies as _ => super::policies::list(state, &*active(state)?);
     admin::editor::GetPolicy as request => super::policies::show(state, &*active(state)?, &request.name)?;
@@ -193,7 +194,7 @@ handlers! { state, caller, body;
     admin::approvals::GetApprovals as request => super::approvals::list(state, caller, request).await?;
     admin::approvals::GetApproval as request => super::approvals::show(state, caller, request).await?;
     admin::approvals::GetArguments as request => super::approvals::arguments(state, caller, &request)?;
-    admin::approvals::AnswerApproval as request => super::approvals::answer(state, caller, request).await?;
+    admin::approvals::AnswerApproval as request => super::approvals::answer(state, caller, &*active(state)?, request).await?;
 
     admin::stop::GetStops as _ => admin::stop::Stops { stops: stop::list(state) };
     admin::stop::AwaitStops as request => stop::wait(state, request.version).await?;

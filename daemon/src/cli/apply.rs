@@ -87,6 +87,18 @@ pub fn run(args: &ApplyArgs) -> anyhow::Result<ExitCode> {
                 "grant {name}: {}",
                 super::grant::people::matched_text(name, gateway)
             );
+            let request = proto::admin::control::AwaitControl {
+                version: 0,
+                grant: name.clone(),
+            };
+            // A gateway of an earlier release does not have this call.
+            for remark in gateway
+                .call(&request)
+                .into_iter()
+                .flat_map(|reply| reply.remarks)
+            {
+                remark!("grant {name}: warning: {remark}");
+            }
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use proto::{
     admin::control::{self as api, Resource, Resources, Shown, Written, kind_word},
     admin::policies::Compared,
+    admin::stop::Confirmed,
     control::Kind,
 };
 use std::{io, path::Path, process::ExitCode};
@@ -150,7 +151,34 @@ pub(super) fn report(gateway: &Gateway, done: &str, written: &Written) -> anyhow
     } else {
         explain(done, written);
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(exit_code(written.nodes.as_ref()))
+}
+
+/// A revocation or a rotation has succeeded only once every node has confirmed it.
+pub(super) fn exit_code(nodes: Option<&Confirmed>) -> ExitCode {
+    ExitCode::from(u8::from(
+        nodes.is_some_and(|nodes| !nodes.unheard.is_empty()),
+    ))
+}
+
+pub(super) fn explain_nodes(nodes: Option<&Confirmed>) {
+    let Some(nodes) = nodes else { return };
+    let is_alone = nodes.confirmed.len() + nodes.unheard.len() == 1;
+    if !is_alone && !nodes.confirmed.is_empty() {
+        remark!("confirmed by {}", nodes.confirmed.join(", "));
+    }
+    for unheard in &nodes.unheard {
+        remark!("NOT CONFIRMED by {}: {}", unheard.node, unheard.why);
+    }
+    if !nodes.unheard.is_empty() {
+        remark!(
+            "The change is stored. A node follows it once it hears the leader, and without a \
+             leader serves the grant for at most `cluster.freshness_max`."
+        );
+    }
+    for remark in &nodes.remarks {
+        remark!("warning: {remark}");
+    }
 }
 
 /// On standard error, so that a token can be the only output.
@@ -166,6 +194,7 @@ pub(super) fn explain(done: &str, written: &Written) {
         false => "committed, and not yet active on this node: see `tollgate status`",
     };
     eprintln!("{done}, version {}, {here}", written.version);
+    explain_nodes(written.nodes.as_ref());
 }
 
 /// What changes in a policy, and for whom.

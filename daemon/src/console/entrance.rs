@@ -154,10 +154,16 @@ pub(super) async fn with_account(
             let cookies = cookies.unwrap_or_default();
             let signed_in = Box::pin(api.finish_sign_in(&redirect_uri, query, &cookies)).await;
             let signed_in = signed_in.inspect_err(|_| api.note_sign_in(None, listener.source()))?;
+            let remark = signed_in.account.remark();
             let session = begin(&api, &listener, Credential::Account(signed_in.account));
             let session = session.ok_or_else(|| {
                 SignInError::Refused("the configuration has just changed: sign in again".into())
             })?;
+            if let Some(remark) = remark {
+                console
+                    .sessions
+                    .leave_notice(&session, ui::Tone::Warn, remark.into());
+            }
             let admitted = admit(&console, &listener, &session, &signed_in.carried);
             (
                 AppendHeaders([(header::SET_COOKIE, signed_in.set_cookie)]),
@@ -219,11 +225,18 @@ pub(super) fn own_page(next: &str) -> &str {
 
 pub(super) async fn sign_out(visit: Visit) -> Response {
     visit.console.sessions.end(&visit.session);
-    let headers = [
-        (header::SET_COOKIE, visit.session.cookie("", visit.is_tls)),
-        (header::LOCATION, "/".to_owned()),
-    ];
-    (StatusCode::SEE_OTHER, headers).into_response()
+    let cookie = [(header::SET_COOKIE, visit.session.cookie("", visit.is_tls))];
+    // The session of a link opens only on the listener that made it.
+    let is_of_link = matches!(visit.session.credential, Credential::Name(_));
+    if is_of_link || visit.api.sign_out(&visit.caller, &visit.session.id).await {
+        return (StatusCode::SEE_OTHER, cookie, [(header::LOCATION, "/")]).into_response();
+    }
+    let failure = Failure::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "This browser is signed out, but the cluster has not confirmed that. A copy of its cookie \
+         may still work on other nodes, and here after a restart.",
+    );
+    (cookie, refusal(&failure)).into_response()
 }
 
 /// What somebody gets who is not signed in.

@@ -148,6 +148,22 @@ async fn route(
     };
     if listener.browser().is_none() {
         console.loopback.touch();
+    } else {
+        match api.is_signed_out(&caller, &session.id).await {
+            Some(true) => {
+                console.sessions.end(&session);
+                return Ok(entrance::welcome(&api, &listener, &head, &here));
+            }
+            None if head.method == Method::POST && here != "sign-out" => {
+                return Err(Failure::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "Nothing was done, because the cluster does not confirm that you are still \
+                     signed in. Try again, or use the command line.",
+                ));
+            }
+            // Operators need the pages most when the cluster has no leader.
+            Some(false) | None => {}
+        }
     }
     let form = match head.method {
         Method::POST => read(body, FORM_BYTES).await?,

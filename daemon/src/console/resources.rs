@@ -81,12 +81,20 @@ pub(super) fn report(visit: &Visit, url: &str, sentence: String, written: &Writt
 
 pub(super) fn remarks(written: &Written) -> Option<String> {
     let waits = (!written.active).then(|| "It is not active on this node yet.".to_owned());
+    let of_nodes = written.nodes.iter().flat_map(|nodes| {
+        let unheard = (!nodes.unheard.is_empty())
+            .then(|| format!("Not confirmed by: {}.", ui::names(&nodes.unheard)));
+        unheard
+            .into_iter()
+            .chain(nodes.remarks.iter().map(|remark| words::capital(remark)))
+    });
     let all: Vec<_> = written
         .remarks
         .iter()
         .take(3)
         .map(|remark| without_places(remark))
         .chain(waits)
+        .chain(of_nodes)
         .collect();
     (!all.is_empty()).then(|| all.join("\n"))
 }

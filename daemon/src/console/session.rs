@@ -84,20 +84,26 @@ impl Session {
     pub fn caller(&self, api: &Api, browser: Option<&Browser>) -> Option<Caller> {
         self.credential
             .caller(api, browser)
-            .filter(|caller| *caller.name == self.name && !self.was_withdrawn(api))
+            .filter(|caller| *caller.name == self.name && !self.was_withdrawn(api, caller))
     }
 
     /// A session stays ended when what it rested on is put back: its cookie may be the reason for the withdrawal.
-    fn was_withdrawn(&self, api: &Api) -> bool {
-        let was_withdrawn =
-            |proof: &str| api.was_withdrawn(proof, self.until_ms.saturating_sub(LIFE_S * 1_000));
+    fn was_withdrawn(&self, api: &Api, caller: &Caller) -> bool {
+        let began_ms = self.until_ms.saturating_sub(LIFE_S * 1_000);
+        if api.was_revoked(caller, began_ms) {
+            return true;
+        }
+        let was_withdrawn = |proof: &str| api.was_withdrawn(proof, began_ms);
         match &self.credential {
             Credential::Name(_) => false,
             Credential::Token(token) => {
                 let hash = hash_token(token.as_bytes()).to_string();
                 was_withdrawn(&hash) || was_withdrawn(&format!("{hash} {}", self.name))
             }
-            Credential::Account(account) => account.proofs().into_iter().any(was_withdrawn),
+            Credential::Account(account) => {
+                let [entry, _] = account.proofs();
+                was_withdrawn(entry)
+            }
         }
     }
 
@@ -128,7 +134,7 @@ fn cookie_name(is_tls: bool) -> &'static str {
 
 pub(super) struct Sessions {
     sealer: Sealer,
-    /// The ids of those who signed out on this node.
+    /// The ids that this node knows to be signed out, also while its cluster does not answer.
     ended: Mutex<VecDeque<String>>,
     /// What the next page of a session says about the last form.
     notices: Mutex<VecDeque<(String, Tone, String)>>,

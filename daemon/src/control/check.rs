@@ -130,6 +130,7 @@ pub(super) fn check_changes(
     for document in policies.filter_map(|change| builder.policy(&change.name)) {
         approvers
             .extend(after.unknown_approvers_of(&document.name, document.loaded.policy.approvers()));
+        approvers.extend(after.unlinked_approvers(&document.name, &document.loaded.policy));
     }
     let approvers = approvers.into_iter().map(|why| format!("warning: {why}"));
     Ok(remarks.chain(unmatched).chain(approvers).collect())

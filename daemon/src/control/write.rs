@@ -288,6 +288,7 @@ impl Writer<'_> {
             in_force: active,
             remarks,
             compared: None,
+            nodes: None,
         }
     }
 }

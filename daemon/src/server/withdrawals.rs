@@ -1,6 +1,14 @@
 //! Keeps in the data directory when operators' proofs and grants were withdrawn, so that a restart revives no session.
+//! The same file has the names of the accounts that revocations are compared with.
 
-use crate::{state_file::StateFile, view::ActiveView};
+use crate::{
+    state_file::StateFile,
+    view::{ActiveView, RESTORED},
+};
+use proto::{
+    control::{Control, Kind},
+    identity::Claims,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{HashMap, HashSet},
@@ -18,6 +26,8 @@ struct StoredWithdrawals {
     /// What the next start lacks of these was withdrawn while the gateway did not run.
     #[serde(default)]
     present: HashSet<String>,
+    #[serde(default)]
+    accounts: Vec<Claims>,
 }
 
 fn file(data_dir: &Path) -> StateFile {
@@ -33,27 +43,48 @@ pub(super) fn load(views: &ActiveView, data_dir: &Path) -> io::Result<()> {
     if let Some(StoredWithdrawals {
         withdrawn_ms,
         present,
+        accounts,
         ..
     }) = file(data_dir).read()?
     {
         views.add_withdrawals(withdrawn_ms, present);
+        views.accounts.extend(accounts);
     }
     Ok(())
 }
 
-/// Saves them after each view that changes them, until it is dropped.
+/// A backup does not say which ids other grants had before. So a session from before the restore
+/// goes on only if its grant is in the backup, and has not changed since the session began.
+pub(crate) fn write_for_restore(data_dir: &Path, control: &Control, now_ms: u64) -> io::Result<()> {
+    let grants = control
+        .iter(Kind::Grant)
+        .map(|grant| (grant.name.clone(), grant.changed_ms));
+    file(data_dir).write(&StoredWithdrawals {
+        version: VERSION,
+        withdrawn_ms: grants.chain([(RESTORED.to_owned(), now_ms)]).collect(),
+        present: HashSet::new(),
+        accounts: Vec::new(),
+    })
+}
+
+/// Saves them whenever they change, until it is dropped.
 pub(super) fn save(views: Arc<ActiveView>, data_dir: &Path) -> impl Future<Output = ()> + use<> {
     let file = file(data_dir);
     let mut changes = views.subscribe();
     changes.mark_changed();
     let mut saved = None;
     async move {
-        while changes.changed().await.is_ok() {
+        loop {
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                () = views.accounts.changed.notified() => {}
+            }
             let (withdrawn_ms, present) = views.withdrawals();
             let stored = StoredWithdrawals {
                 version: VERSION,
                 withdrawn_ms,
                 present,
+                accounts: views.accounts.find(|_| true),
             };
             if saved.as_ref() == Some(&stored) {
                 continue;
@@ -74,6 +105,17 @@ pub(super) fn save(views: Arc<ActiveView>, data_dir: &Path) -> impl Future<Outpu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn accounts_and_revocations_are_read() {
+        let views = ActiveView::default();
+        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
+        load(&views, &stored.join("withdrawals-1-accounts")).unwrap();
+        let ben = Claims::read(br#"{"iss":"https://id.example","sub":"ben"}"#).unwrap();
+        assert!(views.may_have_revoked(Some(&ben), 1_741_003_200_000));
+        assert!(!views.may_have_revoked(Some(&ben), 1_741_003_200_001));
+        assert!(views.was_withdrawn("any", 1_741_000_000_000) && !views.had_grant("any"));
+    }
 
     #[test]
     fn the_first_format_is_read() {

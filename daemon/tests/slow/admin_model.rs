@@ -16,7 +16,8 @@ const STEPS: usize = 40;
 const ROLES: [&str; 4] = ["viewer", "approver", "operator", "admin"];
 const APPROVER: usize = 1;
 /// Ways to write a revocation of `alice`.
-const SPELLINGS: [&str; 4] = [
+const SPELLINGS: [&str; 5] = [
+    "email: alice@example.com",
     "sub: alice",
     "sub: 'alice '",
     "Sub: alice",
@@ -49,13 +50,15 @@ struct Stored {
 #[derive(Debug)]
 struct Model {
     stored: Stored,
-    /// Of Ana, who has a token and a certificate. `None`: she is not listed.
+    /// Of Ana, who has a token, a certificate and the account `alice`. `None`: she is not listed.
     role: Option<usize>,
     /// Of any certificate of the authority.
     authority_role: Option<usize>,
     admin_token: Option<usize>,
     revocation: Option<usize>,
-    /// Who has given an unspent approval for the grant's payment: Ana, or the user at the socket.
+    /// Ben is an approver with a token. His entry has his address, and his revocation his subject.
+    is_ben_revoked: bool,
+    /// Who has given an unspent approval for the grant's payment: `ana`, `ben` or `socket`.
     approval: Option<&'static str>,
     /// All tokens that the grant has ever had.
     tokens: Vec<String>,
@@ -85,23 +88,27 @@ impl Model {
         }
     }
 
-    fn call_of_alice(&self) -> &'static str {
-        match (self.revocation, self.stored.is_all_stopped) {
-            (Some(_), _) => "unknown",
-            (None, true) => "stopped",
-            (None, false) => "executed",
+    fn call_of_person(&self, is_revoked: bool) -> &'static str {
+        match (is_revoked, self.stored.is_all_stopped) {
+            (true, _) => "unknown",
+            (false, true) => "stopped",
+            (false, false) => "executed",
         }
     }
 
-    /// Of Ana's token, her certificate, another certificate, and both admin tokens.
-    fn roles(&self) -> [Option<&'static str>; 5] {
+    /// Of Ana's token, her certificate, another certificate, both admin tokens, and Ben's token.
+    fn roles(&self) -> [Option<&'static str>; 6] {
+        let is_ana_revoked = self.role.is_some() && self.revocation.is_some();
         let admin = |at| (self.admin_token == Some(at)).then_some(3);
         [
-            self.role,
-            self.role.max(self.authority_role),
+            self.role.filter(|_| !is_ana_revoked),
+            self.role
+                .max(self.authority_role)
+                .filter(|_| !is_ana_revoked),
             self.authority_role,
             admin(0),
             admin(1),
+            (!self.is_ben_revoked).then_some(APPROVER),
         ]
         .map(|role| Some(ROLES[role?]))
     }
@@ -113,8 +120,8 @@ struct World {
     server: Running,
     issuer: Issuer,
     dir: TempDir,
-    /// Ana's, and both admin tokens.
-    tokens: [Token; 3],
+    /// Ana's, both admin tokens, and Ben's.
+    tokens: [Token; 4],
     certificates: [Issued; 2],
     backup: Option<Stored>,
     restores: usize,
@@ -151,13 +158,14 @@ impl World {
                 authority_role: None,
                 admin_token: None,
                 revocation: None,
+                is_ben_revoked: false,
                 approval: None,
                 tokens: Vec::new(),
             },
             server: upstream(),
             issuer: Issuer::start(),
             dir,
-            tokens: [(); 3].map(|()| new_token()),
+            tokens: [(); 4].map(|()| new_token()),
             certificates,
             backup: None,
             restores: 0,
@@ -184,24 +192,34 @@ impl World {
 
     fn reload(&self) {
         let model = &self.model;
-        let ana = |role: usize| json!({ "name": "ana", "role": ROLES[role], "token_sha256": self.tokens[0].sha256, "certificate_sha256": self.certificates[0].sha256 });
+        let ana = |role: usize| json!({ "name": "ana", "who": { "sub": "alice" }, "role": ROLES[role], "token_sha256": self.tokens[0].sha256, "certificate_sha256": self.certificates[0].sha256 });
+        let ben = json!({
+            "name": "ben",
+            "role": "approver",
+            "who": { "email": "ben@example.com" },
+            "token_sha256": self.tokens[3].sha256,
+        });
+        let people = Vec::from_iter(model.role.map(ana).into_iter().chain([ben]));
         let tls = json!({ "client_ca": self.office.authority.file(), "client_ca_role": model.authority_role.map(|role| ROLES[role]) });
         let token = model.admin_token.map(|at| &self.tokens[1 + at].sha256);
-        let admin = json!({ "tcp": { "tls": tls, "token_sha256": token }, "people": Vec::from_iter(model.role.map(ana)) });
+        let admin = json!({ "tcp": { "tls": tls, "token_sha256": token }, "people": people });
         let revocation = model.revocation.map(|at| {
             format!(
                 ", {{ id: gone, revoked: true, who: {{ {} }} }}",
                 SPELLINGS[at]
             )
         });
+        let of_ben = model
+            .is_ben_revoked
+            .then_some(", { id: left, revoked: true, who: { sub: ben } }");
         let files = format!(
             "cluster: {{ data_dir: {:?} }}\nauth: {}\nservers: {{ s: {{ url: {} }} }}\napprovals: {{ hold: 0s }}\nbounds: {{ failed_tokens_minute: 10000 }}\n\
              policies: {{ open: {{ inline: {{ version: '1', default: allow }} }} }}\n\
              grants: [{{ id: staff, who: everyone, servers: {{ s: open }} }}{}]\n",
             self.dir.path().join(self.restores.to_string()),
-            self.issuer.auth(),
+            issuer::changed(self.issuer.auth(), &json!({ "client_id": "gate" })),
             self.server.url(),
-            revocation.unwrap_or_default()
+            revocation.unwrap_or_default() + of_ben.unwrap_or_default()
         );
         self.office.reload(&admin, &files);
     }
@@ -247,7 +265,7 @@ impl World {
         }
     }
 
-    fn approve(&mut self, by_ana: bool, token: &str) {
+    fn approve(&mut self, by: &'static str, token: &str) {
         assert_eq!(self.call(token, "pay"), "held");
         let mut id = None;
         // The approvals of the grant's earlier tokens are withdrawn in the background.
@@ -260,17 +278,21 @@ impl World {
             id.is_some()
         });
         let line = format!("approvals approve {}", id.unwrap());
-        if !by_ana {
+        if by == "socket" {
             self.done(&line);
             return self.model.approval = Some("socket");
         }
-        let approved = self
-            .office
-            .run(&line, Some(&self.tokens[0]), None)
-            .status
-            .success();
-        assert_eq!(approved, self.model.role >= Some(APPROVER));
-        self.model.approval = approved.then_some("ana");
+        let (token, may_approve) = if by == "ana" {
+            (
+                &self.tokens[0],
+                self.model.role >= Some(APPROVER) && self.model.revocation.is_none(),
+            )
+        } else {
+            (&self.tokens[3], !self.model.is_ben_revoked)
+        };
+        let approved = self.office.run(&line, Some(token), None).status.success();
+        assert_eq!(approved, may_approve);
+        self.model.approval = approved.then_some(by);
     }
 
     /// Whether a policy that changes and comes back keeps its approvals is no promise, so they are spent first.
@@ -325,7 +347,14 @@ impl World {
             }
             (2, _) => self.model.authority_role = pick(3).checked_sub(1).map(|_| 0),
             (3, _) => self.model.admin_token = pick(3).checked_sub(1),
-            (4, _) => self.model.revocation = pick(6).checked_sub(2),
+            (4, _) => {
+                self.model.revocation = pick(10).checked_sub(5);
+                self.model.is_ben_revoked = pick(2) == 0;
+                self.model.approval.take_if(|by| {
+                    *by == "ana" && self.model.revocation.is_some()
+                        || *by == "ben" && self.model.is_ben_revoked
+                });
+            }
             (5, _) => return (self.restart([Signal::KILL, Signal::INT][pick(2)]), true),
             (6, _) if self.backup.is_none() => {
                 self.done(&format!(
@@ -428,7 +457,7 @@ impl World {
             (13..18, Some(grant))
                 if self.model.rule() == Some(Rule::Approve) && self.model.approval.is_none() =>
             {
-                self.approve(pick(3) > 0, &grant.token)
+                self.approve(["socket", "ana", "ben"][pick(3)], &grant.token)
             }
             (18.., Some(_)) => self.spend(),
             (_, Some(_)) => {}
@@ -436,7 +465,7 @@ impl World {
         if kind < 5 {
             self.reload();
         }
-        (self, kind < 4)
+        (self, kind < 5)
     }
 
     fn probe(&mut self, with_roles: bool) {
@@ -452,14 +481,20 @@ impl World {
                 self.model
             );
         }
-        assert_eq!(
-            self.call(&self.issuer.token(json!({})), "probe"),
-            self.model.call_of_alice(),
-            "{:?}",
-            self.model
-        );
+        for (name, is_revoked) in [
+            ("alice", self.model.revocation.is_some()),
+            ("ben", self.model.is_ben_revoked),
+        ] {
+            let claims = json!({ "sub": name, "email": format!("{name}@example.com") });
+            assert_eq!(
+                self.call(&self.issuer.token(claims), "probe"),
+                self.model.call_of_person(is_revoked),
+                "{:?}",
+                self.model
+            );
+        }
         if with_roles {
-            let ([ana, first, second], [own, other]) = (&self.tokens, &self.certificates);
+            let ([ana, first, second, ben], [own, other]) = (&self.tokens, &self.certificates);
             // The admin token counts only together with a certificate of the authority.
             let proofs = [
                 (Some(ana), None),
@@ -467,6 +502,7 @@ impl World {
                 (None, Some(other)),
                 (Some(first), Some(other)),
                 (Some(second), Some(other)),
+                (Some(ben), None),
             ];
             let roles = proofs.map(|(token, certificate)| self.office.role(token, certificate));
             assert_eq!(

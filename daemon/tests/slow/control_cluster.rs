@@ -166,7 +166,7 @@ fn no_acknowledged_write_is_lost_while_voters_are_killed_one_after_the_other() {
         let name = format!("doomed{round}");
         eventually("the others take the revocation", || {
             let output = ask(nodes[asked].gate(), &["grant", "revoke", &name]);
-            output.status.success()
+            told(&output).contains("revoked, version")
         });
         revoked.push(doomed);
         nodes[killed].start();
@@ -218,4 +218,104 @@ fn a_node_whose_leader_answers_late_in_its_start_serves_the_clusters_grants() {
         let reply = client.call("t", &token);
         reply.status == 200 && reply.denial().is_none()
     });
+}
+
+#[test]
+fn revoke_and_rotate_name_a_node_that_has_not_confirmed() {
+    let upstream = upstream();
+    let port = free_port();
+    let issuer = issuer::Issuer::start();
+    let files = format!(
+        "auth: {}\n{}",
+        issuer.auth(),
+        files(&upstream.url(), &new_token())
+    );
+    let mut voter = Node::new("a", "voter", Some(port), &[], &files);
+    voter.init();
+    voter.start();
+    let mut client = Node::new("b", "client", None, &[port], &files);
+    client.join(&voter, "client");
+    let operator = operator::Operator::today(voter.gate().path("admin/admin.sock"));
+    let [first, ..] = ["g", "h", "i", "j"]
+        .map(|id| operator.token(&format!("grant create --id {id} --label old --server s=q")));
+    eventually("it is served", || client.call("s", &first).status == 200);
+    assert_eq!(
+        operator.json("grant rotate g")["nodes"]["confirmed"],
+        serde_json::json!(["a", "b"])
+    );
+    assert_eq!(client.call("s", &first).status, 401);
+
+    client.kill();
+    for change in [
+        "rotate g",
+        "revoke h",
+        "revoke --label old",
+        "revoke --who sub=ann",
+    ] {
+        let (code, out, said) = operator.run(&format!("grant {change}"));
+        assert!(
+            code == 1 && said.contains("confirmed by a\nNOT CONFIRMED by b"),
+            "{change}: {said}"
+        );
+        if change == "rotate g" {
+            let token = Token {
+                text: out.trim().to_owned(),
+                sha256: String::new(),
+            };
+            assert_eq!(voter.call("s", &token).status, 200);
+        }
+    }
+}
+
+#[test]
+fn a_sign_out_and_a_revoked_admin_hold_on_another_node_and_at_its_start_without_a_leader() {
+    let issuer = issuer::Issuer::start();
+    let token = new_token();
+    let port = free_port();
+    let addresses = [(); 2].map(|()| std::net::SocketAddr::from(([127, 0, 0, 1], free_port())));
+    let mut nodes = [
+        Node::new("a", "voter", Some(port), &[], ""),
+        Node::new("b", "client", None, &[port], ""),
+    ];
+    for (node, address) in nodes.iter_mut().zip(addresses) {
+        node.config += &format!(
+            "auth: {{ issuer: '{}', client_id: gate }}\n\
+             admin: {{ socket: {:?}, tcp: {{ address: '{address}' }}, people: \
+             [{{ name: ana, role: admin, who: {{ sub: ana }}, token_sha256: '{}' }}] }}\n",
+            issuer.url,
+            node.state.path().join("admin/admin.sock"),
+            token.sha256
+        );
+    }
+    let [voter, client] = &mut nodes;
+    voter.init();
+    voter.start();
+    let operator = operator::Operator::today(voter.state.path().join("admin/admin.sock"));
+    let invite = format!(
+        "cluster token --role client --out {}/token",
+        client.state.path().display()
+    );
+    eventually("a token is made", || operator.run(&invite).0 == 0);
+    client.start();
+
+    let tab = dashboard::Tab::sign_in(addresses[0], &token);
+    let copy = dashboard::Tab {
+        address: addresses[1],
+        ..tab.clone()
+    };
+    copy.page("grants");
+    tab.post("sign-out", &[]);
+    assert_eq!(copy.get("grants", &[]).status, 403);
+
+    operator.done("grant revoke --who sub=ana");
+    let is_refused = || dashboard::try_token(addresses[1], &token.text, "").status == 403;
+    assert!(is_refused());
+    let file = client.state.path().join("data/withdrawals.json");
+    eventually("it is saved", || {
+        std::fs::read_to_string(&file).is_ok_and(|text| text.contains("revocation"))
+    });
+    voter.kill();
+    client.kill();
+    client.start();
+    assert!(is_refused());
 }

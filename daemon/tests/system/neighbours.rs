@@ -156,7 +156,11 @@ fn new_commands_wait_for_every_voter_and_a_lease_client_of_the_last_release_goes
         assert!(code == 1 && why.contains("voter"), "{line}: {why}");
     }
     // A revocation need not wait: nodes of that release serve no person, and reject only this grant.
-    assert_eq!(first.run("grant revoke --who sub=x").0, 0);
+    let (_, _, said) = first.run("grant revoke --who sub=x");
+    assert!(
+        said.contains("revoked, version") && said.contains("NOT CONFIRMED"),
+        "{said}"
+    );
     assert!(first.run("audit").2.contains("earlier release"));
     upgrade(1);
     upgrade(2);

@@ -221,6 +221,23 @@ pub struct Amend {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Revoke {
     pub name: String,
+    /// Does not wait for the other nodes. The confirmation of a later change covers this one too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_confirmation: bool,
+}
+
+/// Succeeds once this version of the control plane is active on the node; waits for two seconds.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AwaitControl {
+    pub version: u64,
+    /// The id of the grant that has changed.
+    pub grant: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Activated {
+    /// If the grant revokes people: what that means for the node's `admin.people`.
+    pub remarks: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -236,6 +253,9 @@ pub struct Written {
     /// Of a policy that was put: what has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compared: Option<Box<super::policies::Compared>>,
+    /// Of a revocation or a rotation: the nodes that have confirmed it, and those that have not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<super::stop::Confirmed>,
 }
 
 /// The cluster's part of the active view.

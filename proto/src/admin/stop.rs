@@ -43,7 +43,7 @@ pub struct Confirmed {
     /// The names of the nodes that have confirmed it.
     pub confirmed: Vec<String>,
     pub unheard: Vec<Unheard>,
-    /// Doubts about what the stop covers.
+    /// Doubts about what the change covers.
     #[serde(default)]
     pub remarks: Vec<String>,
 }

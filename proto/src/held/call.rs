@@ -178,6 +178,7 @@ impl HeldCall {
                         .map(bounded),
                     counts_accounts: question.counts_accounts,
                 },
+                excludes_caller: question.excludes_caller,
                 whole_arguments: whole.clone(),
                 question: Arc::new(approval::Question {
                     grant: bounded(origin.grant),

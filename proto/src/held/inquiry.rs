@@ -14,6 +14,8 @@ pub struct Inquiry {
     pub question: Arc<Question>,
     pub life_ms: u64,
     pub terms: Terms,
+    /// Its rule has `self: false`.
+    pub excludes_caller: bool,
     /// Set if the question has only an excerpt of the arguments.
     pub whole_arguments: Option<Arc<str>>,
 }

@@ -1,9 +1,9 @@
 //! What a token says, and whether that makes it an access token for this gateway at this time.
 
-use super::{Refusal, quoted};
+use super::{Refusal, quoted, readings::PERSONAL};
 use crate::time::rfc3339;
 use serde::{
-    Deserialize, Deserializer,
+    Deserialize, Deserializer, Serialize,
     de::{Error, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::{Map, Value};
@@ -22,8 +22,11 @@ const OF_OTHER_TOKENS: [(&str, &str); 3] = [
     ("events", "a logout token"),
 ];
 
+/// Most bytes of [`Claims::names`] as JSON, so that they fit into a cookie and into an approval.
+const NAMES_BYTES_MAX: usize = 720;
+
 /// The claims of a token.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims(Map<String, Value>);
 
 /// What was read from claims that passed.
@@ -45,6 +48,15 @@ impl Claims {
 
     pub fn to_json(&self) -> String {
         serde_json::to_string(&self.0).unwrap_or_default()
+    }
+
+    /// The issuer and the claims that name one person, which are kept for comparison with later
+    /// revocations. `None`: they are too long to be kept.
+    pub fn names(&self) -> Option<Self> {
+        let kept = PERSONAL.into_iter().chain(["iss", "email_verified"]);
+        let kept = kept.filter_map(|name| Some((name.to_owned(), self.0.get(name)?.clone())));
+        let names = Self(kept.collect());
+        (names.to_json().len() <= NAMES_BYTES_MAX).then_some(names)
     }
 
     /// A claim by its whole name, or else by its dots: `realm_access.roles`.

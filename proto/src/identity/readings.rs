@@ -21,7 +21,7 @@ const USUAL: [&str; 12] = [
     "upn",
 ];
 /// Claims that name one person, and have no spaces.
-const PERSONAL: [&str; 5] = ["sub", "email", "preferred_username", "upn", "oid"];
+pub(super) const PERSONAL: [&str; 5] = ["sub", "email", "preferred_username", "upn", "oid"];
 /// Words that people write for a claim, each with the claim.
 const MISTAKEN: [(&str, &str); 13] = [
     ("id", "sub"),

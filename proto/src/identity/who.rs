@@ -76,6 +76,11 @@ impl Who {
         }
     }
 
+    /// The names of the claims that it asks about.
+    pub fn claims(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(claim, _)| claim.as_str())
+    }
+
     /// The values that it asks of a claim.
     pub fn values(&self, claim: &str) -> &[String] {
         let found = self.0.iter().find(|(name, _)| name == claim);
@@ -116,12 +121,45 @@ impl Who {
     /// Whether a revocation with this `who` covers a token. It does if any reading of each line matches, since a revocation
     /// that misses its person fails open.
     pub fn revokes(&self, claims: &Claims) -> bool {
+        self.covers(claims, |_| false)
+    }
+
+    /// Whether a revocation may cover somebody of whom only [`Claims::names`] are known. A line
+    /// about any other claim, such as a group, is assumed to match.
+    pub fn may_revoke(&self, names: &Claims) -> bool {
+        self.covers(names, |claim| {
+            claim != "iss" && !readings::PERSONAL.contains(&claim)
+        })
+    }
+
+    /// The claim and the value by which it names exactly one person. A subject is preferred.
+    pub fn person(&self) -> Option<(&'static str, &str)> {
+        readings::PERSONAL
+            .into_iter()
+            .find_map(|claim| match self.values(claim) {
+                [value] => Some((claim, readings::trimmed(value))),
+                _ => None,
+            })
+    }
+
+    /// The claims that all of its people have.
+    pub fn common_claims(&self) -> Claims {
+        let mut claims = Claims::default();
+        for (claim, values) in &self.0 {
+            if let [value] = &values[..] {
+                claims.set(claim, readings::trimmed(value));
+            }
+        }
+        claims
+    }
+
+    fn covers(&self, claims: &Claims, is_assumed: impl Fn(&str) -> bool) -> bool {
         let names_people = self
             .0
             .iter()
             .any(|(claim, _)| claim != "iss" && !readings::is_remark(claim));
         self.0.iter().all(|(claim, wanted)| {
-            if names_people && readings::is_remark(claim) {
+            if names_people && readings::is_remark(claim) || is_assumed(claim) {
                 return true;
             }
             if is_scope(claim) {

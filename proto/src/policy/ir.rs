@@ -505,9 +505,14 @@ impl Policy {
 
     /// The names under `by` in all its rules that hold a call for approval.
     pub fn approvers(&self) -> impl Iterator<Item = &str> {
+        self.approvals()
+            .flat_map(|approval| approval.by.iter().map(String::as_str))
+    }
+
+    /// All rules that ask a person.
+    pub fn approvals(&self) -> impl Iterator<Item = &Approval> {
         let steps = self.parts().flat_map(Self::steps);
-        let approvals = steps.filter_map(|(_, step)| step.what.approval());
-        approvals.flat_map(|approval| approval.by.iter().map(String::as_str))
+        steps.filter_map(|(_, step)| step.what.approval())
     }
 
     /// The guards of `all_tools` and of every entry, in the sections too, each with its entry's id.

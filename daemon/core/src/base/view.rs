@@ -1,6 +1,7 @@
 //! The immutable view: the grants, policies, servers and bounds that requests are checked by. It is replaced whole.
 
 mod admin_access;
+mod admin_accounts;
 mod admin_people;
 mod approvals;
 mod auth;
@@ -17,6 +18,7 @@ mod withdrawn_proofs;
 mod zone;
 
 pub use admin_access::AdminAccess;
+pub use admin_accounts::KnownAccounts;
 pub use admin_people::AdminPerson;
 pub use approvals::{ApprovalSettings, Webhook, WebhookEvent, WebhookFormat};
 pub use auth::{Auth, Issuer, KeySource, OAuthClient};
@@ -29,7 +31,7 @@ pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use rules::{Decider, PinMode, RulesInUse, ServerRules, without_credentials};
 pub use shown_url::{HIDDEN, without_secrets};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
-pub use withdrawn_proofs::DASHBOARD_SESSION_S;
+pub use withdrawn_proofs::{DASHBOARD_SESSION_S, RESTORED};
 pub use zone::Zone;
 
 use crate::{
@@ -450,6 +452,7 @@ pub struct ActiveView {
     /// The version of the control plane whose stops are in force.
     stops_version: watch::Sender<u64>,
     withdrawn: Mutex<WithdrawnProofs>,
+    pub accounts: KnownAccounts,
 }
 
 impl Default for ActiveView {
@@ -461,6 +464,7 @@ impl Default for ActiveView {
             stops: Mutex::default(),
             stops_version: watch::channel(0).0,
             withdrawn: Mutex::default(),
+            accounts: KnownAccounts::default(),
         }
     }
 }
@@ -487,6 +491,10 @@ impl ActiveView {
     /// Whether a view since this time has lacked this proof of an operator, or the grant with this id, after an earlier one had it.
     pub fn was_withdrawn(&self, proof: &str, since_ms: u64) -> bool {
         lock(&self.withdrawn).has_since(proof, since_ms)
+    }
+    /// Whether this node knows of an earlier grant with this id.
+    pub fn had_grant(&self, id: &str) -> bool {
+        lock(&self.withdrawn).withdrawn_ms.contains_key(id)
     }
     /// Whether an account reaches this entry of `admin.people` only because an earlier one with a lower role was removed.
     pub fn would_raise_role(&self, entry: &AdminPerson, claims: &proto::identity::Claims) -> bool {

@@ -3,7 +3,7 @@
 use super::undone;
 use crate::{
     clock, logs,
-    server::node::join_secret,
+    server::{node::join_secret, withdrawals},
     settings::{ClusterSettings, JoinToken, LogSettings},
 };
 use ::cluster::{
@@ -223,6 +223,8 @@ pub(super) fn restore(cluster: &ClusterSettings, file: &Path) -> anyhow::Result<
         Bounds::default(),
         clock::now(),
     )?;
+    let state = setup::first_state(&cluster.data_dir, Bounds::default())?;
+    withdrawals::write_for_restore(&cluster.data_dir, state.control(), clock::now().unix_ms)?;
     began_anew(&identity, &cluster.data_dir)
 }
 

@@ -205,7 +205,10 @@ fn revoke(args: &End) -> anyhow::Result<ExitCode> {
         return people::revoke(&args.who, &args.gateway);
     };
     let done = format!("grant {name}: revoked");
-    let written = args.gateway.call(&Revoke { name })?;
+    let written = args.gateway.call(&Revoke {
+        name,
+        skip_confirmation: false,
+    })?;
     resources::report(&args.gateway, &done, &written)
 }
 
@@ -229,6 +232,7 @@ fn hand_over(
             "active": written.map(|written| written.active),
             "in_force": written.map(|written| written.in_force),
             "remarks": written.map_or(&[][..], |written| &written.remarks),
+            "nodes": written.and_then(|written| written.nodes.as_ref()),
         }))
     };
     let error = match written {
@@ -236,7 +240,8 @@ fn hand_over(
             if !gateway.json() {
                 resources::explain(&format!("grant {id}: {done}"), &written);
             }
-            return print_token(Some(&written)).map(|()| ExitCode::SUCCESS);
+            return print_token(Some(&written))
+                .map(|()| resources::exit_code(written.nodes.as_ref()));
         }
         Err(error) => error,
     };

@@ -239,22 +239,32 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
             .as_ref()
             .is_some_and(|label| glob.matches(label))
     };
-    let found: Vec<_> = grants(gateway)?.filter(has_label).collect();
+    let mut found: Vec<_> = grants(gateway)?.filter(has_label).collect();
     if found.is_empty() {
         bail!(
             "no grant has the label `{label}`: it must match whole, and `*` stands for any characters; `tollgate grant list` shows the labels"
         );
     }
     let (mut revoked, mut left) = (Vec::new(), Vec::new());
-    for grant in found.into_iter().filter(|grant| grant.state != "revoked") {
+    found.retain(|grant| grant.state != "revoked");
+    // Only the last one waits for the nodes, so that a silent node delays no revocation.
+    let last = found.iter().rposition(|grant| grant.version.is_some());
+    let mut nodes = None;
+    for (at, grant) in found.into_iter().enumerate() {
         let name = grant.name;
         let result = match (grant.version, dry_run) {
             (None, _) => Err("it is in the node's files: set `revoked: true` there".to_owned()),
             (Some(_), true) => Ok("would be revoked"),
             (Some(_), false) => {
-                let written = gateway.call(&Revoke { name: name.clone() });
+                let written = gateway.call(&Revoke {
+                    name: name.clone(),
+                    skip_confirmation: Some(at) != last,
+                });
                 written
-                    .map(|_| "revoked")
+                    .map(|written| {
+                        nodes = written.nodes;
+                        "revoked"
+                    })
                     .map_err(|error| error.to_string())
             }
         };
@@ -270,13 +280,16 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
             }
         }
     }
+    resources::explain_nodes(nodes.as_ref());
     if gateway.json() {
-        print_json(&json!({ "revoked": revoked, "not_revoked": left, "dry_run": dry_run }))?;
+        print_json(
+            &json!({ "revoked": revoked, "not_revoked": left, "dry_run": dry_run, "nodes": nodes }),
+        )?;
     } else if revoked.is_empty() && left.is_empty() {
         remark!("every grant with this label is revoked already");
     }
     Ok(match left.is_empty() {
-        true => ExitCode::SUCCESS,
+        true => resources::exit_code(nodes.as_ref()),
         false => ExitCode::FAILURE,
     })
 }

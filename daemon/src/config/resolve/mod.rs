@@ -224,6 +224,8 @@ impl Resolver<'_> {
         };
         let approvers = documents().flat_map(|document| {
             view.unknown_approvers_of(&document.name, document.loaded.policy.approvers())
+                .into_iter()
+                .chain(view.unlinked_approvers(&document.name, &document.loaded.policy))
         });
         for warning in approvers.chain(view.idle_rules()) {
             self.warning(

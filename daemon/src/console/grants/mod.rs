@@ -310,7 +310,19 @@ fn actions(visit: &Visit, grant: &Resource, is_stopped: bool, is_for_people: boo
 async fn revoke(visit: Visit) -> Reply {
     let Named { name } = visit.form()?;
     let sentence = format!("The grant `{name}` is revoked.");
-    visit.go_back(visit.call(Revoke { name }).await.map(|_| sentence))
+    let page = url(&visit, &name);
+    match visit
+        .call(Revoke {
+            name,
+            skip_confirmation: false,
+        })
+        .await
+    {
+        Ok(written) if resources::remarks(&written).is_some() => {
+            resources::report(&visit, &page, sentence, &written)
+        }
+        revoked => visit.go_back(revoked.map(|_| sentence)),
+    }
 }
 
 async fn delete(visit: Visit) -> Reply {

@@ -115,12 +115,38 @@ fn one_command_seals_idle_credentials_with_a_new_key() {
 }
 
 #[test]
-fn somebody_elses_revocation_during_a_sign_in_raises_no_alarm() {
+fn somebody_elses_revocation_does_not_disturb_a_sign_in() {
     let hosted = Hosted::start(&[]);
     let office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
     let mut browser = Browser::of("");
     let link = office.persons_link(&mut browser, "s").unwrap();
     office.run("grant revoke --who sub=bob").unwrap();
+    browser.connect(&link);
+    office.assert_works("s");
+}
+
+#[test]
+fn a_revocation_by_address_ends_a_connection_after_a_restart() {
+    let hosted = Hosted::start(&[]);
+    let mut office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
+    office.connect_person("s");
+    office.gate = office.gate.restart(rustix::process::Signal::INT);
+    support::operator::done(
+        &office.gate,
+        &["grant", "revoke", "--who", "email=alice@example.com"],
+    );
+    support::eventually("the connection is revoked", || {
+        hosted.state().refresh.is_empty()
+    });
+}
+
+#[test]
+fn the_revocation_of_a_group_during_a_sign_in_raises_no_alarm() {
+    let hosted = Hosted::start(&[]);
+    let office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
+    let mut browser = Browser::of("");
+    let link = office.persons_link(&mut browser, "s").unwrap();
+    office.run("grant revoke --who groups=sales").unwrap();
     let page = browser.go(&link).text();
     assert!(page.contains("sign in again"), "{page}");
     office.connect_person("s");

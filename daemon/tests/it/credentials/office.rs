@@ -103,7 +103,9 @@ impl Office {
         let (asked, _) = browser.go_until(&link, "/authorize");
         let [nonce, state, back] =
             ["nonce", "state", "redirect_uri"].map(|name| field(&asked, name).unwrap());
-        let token = self.issuer.token(json!({ "nonce": nonce }));
+        let token = self
+            .issuer
+            .token(json!({ "nonce": nonce, "email": "alice@example.com" }));
         self.issuer
             .change(|state| state.answer = json!({ "id_token": token }));
         let mut page = browser.go(&format!("{back}?code=c&state={state}"));

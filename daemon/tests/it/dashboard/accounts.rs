@@ -10,7 +10,7 @@ use support::{
 };
 
 /// Leaves for the provider, which then vouches for these claims, and comes back.
-fn arrive(office: &Office, issuer: &Issuer, mut claims: Value) -> Reply {
+pub(super) fn arrive(office: &Office, issuer: &Issuer, mut claims: Value) -> Reply {
     let welcome = request(office.address, "GET /grants", &[], "").text();
     let departure = between(&welcome, r#"href="/sign-in/"#, "\"");
     let left = request(
@@ -48,7 +48,7 @@ fn arrive(office: &Office, issuer: &Issuer, mut claims: Value) -> Reply {
     request(office.address, &line, &headers, "")
 }
 
-fn tab(office: &Office, arrived: &Reply) -> Tab {
+pub(super) fn tab(office: &Office, arrived: &Reply) -> Tab {
     let next = arrived
         .header("refresh")
         .unwrap_or_else(|| panic!("{}", arrived.text()));
@@ -267,16 +267,13 @@ fn removing_an_entry_gives_its_accounts_no_later_role_until_that_is_renamed() {
         .replace(&format!("- {{ name: ana, role: viewer{lower}"), "");
     office.gate.rewrite(&without);
     support::operator::reload(&office.gate);
-    assert_eq!(arrive(&office, &issuer, intern.clone()).status, 403);
+    assert!(!is_admin(&office, &intern));
     office
         .gate
         .rewrite(&without.replace("groups: staff", "groups: [staff, board]"));
     office.gate = office.gate.restart(rustix::process::Signal::INT);
-    assert!(
-        arrive(&office, &issuer, intern.clone())
-            .text()
-            .contains("does not give it the higher role")
-    );
+    let page = tab(&office, &arrive(&office, &issuer, intern.clone())).page("grants");
+    assert!(page.contains("does not give it the higher role") && !page.contains("Create grant"));
     assert!(is_admin(
         &office,
         &json!({ "sub": "sam", "groups": ["staff"] })

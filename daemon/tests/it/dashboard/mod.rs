@@ -3,6 +3,7 @@
 mod accounts;
 mod forms;
 mod guards;
+mod one_person;
 mod pasting;
 mod rules;
 mod strangers;

@@ -139,7 +139,9 @@ fn stored_credentials_sessions_and_rules_apply_to_calls() {
         home.path("restored/secrets.key"),
     )
     .unwrap();
-    serve_and_check(&home, "restored.yaml");
+    let gate = serve_and_check(&home, "restored.yaml");
+    again.address = gate.address;
+    assert_eq!(again.legacy_call("echo", json!({})).status, 404);
 }
 
 #[test]

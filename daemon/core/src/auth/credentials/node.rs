@@ -14,7 +14,10 @@ use crate::{
 };
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use proto::admin::connections::{ConnectLink, ConnectionState};
+use proto::{
+    admin::connections::{ConnectLink, ConnectionState},
+    identity::Claims,
+};
 use std::sync::Arc;
 
 const LOG: &str = "daemon::credentials::node";
@@ -248,6 +251,24 @@ impl Credentials {
             this.place(&target, &holder.key).update(enter).await?;
             this.changed(&target, &holder.key);
             Ok(())
+        })
+        .await
+    }
+
+    /// Adds a person's [`Claims::names`] to their record, if there is one.
+    pub(super) async fn note_names(
+        self: &Arc<Self>,
+        target: &HttpTarget,
+        holder: String,
+        names: Option<Claims>,
+    ) -> Result<(), Problem> {
+        self.run(target, async move |this, target| {
+            let note = |record: &mut Record| {
+                if *record != Record::default() {
+                    record.names.clone_from(&names);
+                }
+            };
+            this.place(&target, &holder).update(note).await.map(drop)
         })
         .await
     }

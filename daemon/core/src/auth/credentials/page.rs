@@ -26,7 +26,7 @@ use crate::{
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use maud::html;
-use proto::http1::FieldName;
+use proto::{http1::FieldName, identity::Claims};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -132,6 +132,8 @@ struct Visitor {
     latest_ms: u64,
     /// [`Pages::revocations`] when the person signed in.
     revocations: String,
+    #[serde(default)]
+    names: Option<Claims>,
 }
 
 struct Pages<'a> {
@@ -220,6 +222,7 @@ impl Pages<'_> {
             )));
         }
         self.target(server)?;
+        let names = claims.names();
         let mut visitor = Visitor {
             server: server.to_owned(),
             key: identity.key.to_string(),
@@ -228,7 +231,8 @@ impl Pages<'_> {
             nonce: random_text(),
             until_ms: 0,
             latest_ms: clock::now().unix_ms + 2 * LINK_LIFE.as_millis() as u64,
-            revocations: self.revocations(),
+            revocations: self.revocations(names.as_ref()),
+            names,
         };
         let cookies = [&*arrival.set_cookie, &self.cookie(&mut visitor)?];
         Ok(redirect(&self.url(&format!("{CONNECT}{server}")), &cookies))
@@ -336,6 +340,7 @@ impl Pages<'_> {
                 .await
                 .map_err(failed)?;
             self.note("person.secret", server, Some(&visitor));
+            self.note_names(target, &visitor).await?;
         }
         if auth.mode() != Some(OAuthMode::Person) {
             return Ok(page(StatusCode::OK, html::connected(server, None)));
@@ -344,11 +349,18 @@ impl Pages<'_> {
         let link = self
             .credentials
             .begin(target, holder, &self.visit.base, browser)
-            .await;
-        Ok(redirect(
-            &link.map_err(failed)?,
-            &[&self.cookie(&mut visitor)?],
-        ))
+            .await
+            .map_err(failed)?;
+        self.note_names(target, &visitor).await?;
+        Ok(redirect(&link, &[&self.cookie(&mut visitor)?]))
+    }
+
+    async fn note_names(&self, target: &HttpTarget, visitor: &Visitor) -> Result<(), Failure> {
+        let holder = person_holder(&visitor.key);
+        self.credentials
+            .note_names(target, holder, visitor.names.clone())
+            .await
+            .map_err(failed)
     }
 
     async fn callback(&self) -> Result<Reply, Failure> {
@@ -382,19 +394,14 @@ impl Pages<'_> {
         }
     }
 
-    /// Stands for who is revoked. A cookie has no room for claims, so after any revocation its person signs in again.
-    fn revocations(&self) -> String {
-        let revoked = self.view.grants_of_people().filter(|grant| grant.revoked);
-        let mut all: Vec<_> = revoked
-            .filter_map(|grant| Some(grant.who.as_ref()?.to_string()))
-            .collect();
-        all.sort();
-        crate::base::hash::fingerprint(&all.join("\n"))
+    /// Stands for the revocations that may cover a person, who signs in again when they change.
+    fn revocations(&self, names: Option<&Claims>) -> String {
+        crate::base::hash::fingerprint(&self.view.revocations_text_for(names))
     }
 
     fn is_current(&self, visitor: &Visitor) -> bool {
         visitor.until_ms.min(visitor.latest_ms) > clock::now().unix_ms
-            && visitor.revocations == self.revocations()
+            && visitor.revocations == self.revocations(visitor.names.as_ref())
     }
 
     fn visitors(&self) -> impl Iterator<Item = Visitor> {

@@ -11,6 +11,7 @@
 use super::tokens::{Client, Tokens};
 pub(super) use crate::base::seal::vault::{VERSION, open, seal};
 use crate::base::view::Hidden;
+use proto::identity::Claims;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -23,6 +24,9 @@ const REPLACED_BYTES_MAX: usize = 8 << 10;
 pub(super) struct Record {
     /// What operators call its holder.
     pub name: String,
+    /// The [`Claims::names`] of a person, by which a revocation finds the record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub names: Option<Claims>,
     pub connection: Option<Connection>,
     /// Personal keys, by the names of their headers.
     pub keys: BTreeMap<String, Hidden>,

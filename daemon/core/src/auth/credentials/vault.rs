@@ -10,6 +10,7 @@ use crate::base::view::{HttpTarget, OAuth, View};
 use futures_util::future::join_all;
 use proto::{
     admin::connections::{Connection, ConnectionState, VaultCounts, VaultPage},
+    identity::Claims,
     vault::{Change, Query, Record as SealedRecord},
 };
 use std::collections::HashSet;
@@ -114,6 +115,26 @@ impl Credentials {
         .await
     }
 
+    /// As [`Self::connections`], with each holder and the claims that its record has of a person.
+    pub async fn owners(
+        &self,
+        target: &HttpTarget,
+        after: &str,
+        most: u32,
+    ) -> Result<(Vec<(String, Claims)>, Option<String>), Problem> {
+        self.store.keys()?;
+        self.rows(of_server(&target.server, after, most), |holder, sealed| {
+            let (record, _) = self.place(target, holder).opened(sealed)?;
+            let claims = record.names.unwrap_or_else(|| {
+                let mut claims = Claims::default();
+                claims.set("sub", &record.name);
+                claims
+            });
+            Ok((holder.to_owned(), claims))
+        })
+        .await
+    }
+
     /// As [`Self::connections`], for a server that is gone.
     pub async fn orphans(
         &self,
@@ -133,11 +154,11 @@ impl Credentials {
         .await
     }
 
-    async fn rows(
+    async fn rows<T>(
         &self,
         query: Query,
-        row: impl Fn(&str, &[u8]) -> Result<Connection, Problem>,
-    ) -> Result<(Vec<Connection>, Option<String>), Problem> {
+        row: impl Fn(&str, &[u8]) -> Result<T, Problem>,
+    ) -> Result<(Vec<T>, Option<String>), Problem> {
         let (records, has_more) = self.stored(query).await?;
         let holders = records
             .iter()

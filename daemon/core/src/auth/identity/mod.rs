@@ -303,6 +303,11 @@ fn identity(
     }
 }
 
+/// The [`person_key`] of the account with these claims.
+pub fn key_of(claims: &Claims) -> Option<String> {
+    Some(person_key(claims.text("iss")?, claims.text("sub")?))
+}
+
 /// [`Identity::key`]. Counters and credentials are stored under it, so it never changes.
 pub fn person_key(issuer: &str, subject: &str) -> String {
     let hash = sha256(format!("{}:{issuer}{subject}", issuer.len()).as_bytes());

@@ -94,9 +94,9 @@ impl People {
 
     /// Whether a revocation covers the person with this key. `None`: this node does not know their claims.
     pub fn is_revoked(&self, key: &str, view: &View) -> Option<bool> {
-        self.0
-            .get(&number(key))
-            .map(|seen| view.revocation(&seen.claims()).is_some())
+        let seen = self.0.get(&number(key))?;
+        let is_revoked = view.revocation(&seen.claims()).is_some();
+        (is_revoked || seen.identity.strong_count() > 0).then_some(is_revoked)
     }
 
     /// At most `most` whose subject, name or key contains `filter`, the latest first, and how many there are.

@@ -2,7 +2,7 @@
 
 use super::withdrawn_proofs::OVERRULED;
 use crate::base::hash::fingerprint;
-use proto::{admin::people::AdminRole, grant::TokenHash, identity::Who};
+use proto::{admin::people::AdminRole, grant::TokenHash, identity::Who, policy::ir};
 use serde_json::json;
 use std::{
     collections::{BTreeSet, HashSet},
@@ -35,6 +35,36 @@ impl super::View {
         let unknown =
             policies.flat_map(|policy| self.unknown_approvers_of(&policy.name, policy.approvers()));
         unknown.collect()
+    }
+
+    /// A sentence if a rule of this policy must tell people apart, and has approvers without `who`.
+    pub fn unlinked_approvers(&self, name: &str, policy: &ir::Policy) -> Option<String> {
+        let has_accounts = self.admin_people.iter().any(|person| person.who.is_some());
+        let rules: Vec<_> = policy
+            .approvals()
+            .filter(|rule| {
+                rule.excludes_caller && self.auth.is_configured() || rule.needs > 1 && has_accounts
+            })
+            .collect();
+        let unlinked: Vec<_> = self
+            .admin_people
+            .iter()
+            .filter(|person| person.who.is_none() && person.role >= AdminRole::Approver)
+            .map(|person| person.name.to_string())
+            .filter(|name| {
+                rules
+                    .iter()
+                    .any(|rule| rule.by.is_empty() || rule.by.contains(name))
+            })
+            .collect();
+        (!unlinked.is_empty()).then(|| {
+            format!(
+                "policy {name}: `self: false` and `needs` cannot tell which accounts belong to {}, \
+                 who could approve their own calls or count twice: give their entries in \
+                 `admin.people` a `who` with their `sub`",
+                unlinked.join(", ")
+            )
+        })
     }
 
     /// The sentences of [`Self::unknown_approvers`] for one policy, which need not be in use.
@@ -98,8 +128,8 @@ impl super::View {
         })
     }
 
-    /// All that a session of the dashboard can rest on: the hashes of tokens, alone and before their holder's name, of account
-    /// entries, and of the revocations.
+    /// All that a session of the dashboard can rest on: the hashes of tokens, alone and before
+    /// their holder's name, and of account entries.
     pub(super) fn admin_proofs(&self) -> HashSet<String> {
         let tokens = self.admin_people.iter().map(|person| person.token);
         let tokens = tokens.chain(self.admin_access.as_ref().map(|access| access.token));
@@ -108,7 +138,6 @@ impl super::View {
         proofs.extend(self.admin_people.iter().filter_map(named));
         if let Some(issuer) = self.auth.for_browsers() {
             proofs.extend(self.account_entries(&issuer.name).map(|(_, entry)| entry));
-            proofs.insert(fingerprint(&self.revocations_text()));
         }
         proofs
     }

@@ -161,12 +161,19 @@ impl View {
         revoked.find(|grant| grant.who.as_ref().is_some_and(|who| who.revokes(claims)))
     }
 
-    /// Changes whenever a revocation of people comes or goes. A session that keeps too few claims to be compared with a new one
-    /// keeps a hash of this instead.
+    /// Changes whenever a revocation of people comes or goes.
     pub fn revocations_text(&self) -> String {
+        self.revocations_text_for(None)
+    }
+
+    /// Changes whenever a revocation comes or goes that may cover somebody with these
+    /// [names](Claims::names). A session has no room for all claims, and keeps a hash of this.
+    pub fn revocations_text_for(&self, names: Option<&Claims>) -> String {
         let revoked = self.grants_of_people().filter(|grant| grant.revoked);
         let mut all: Vec<_> = revoked
-            .filter_map(|grant| Some(grant.who.as_ref()?.to_value().to_string()))
+            .filter_map(|grant| grant.who.as_ref())
+            .filter(|who| names.is_none_or(|names| who.may_revoke(names)))
+            .map(|who| who.to_value().to_string())
             .collect();
         all.sort();
         all.join("\n")

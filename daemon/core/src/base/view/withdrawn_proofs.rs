@@ -4,7 +4,10 @@
 use super::{AdminPerson, DefinedIn, View};
 use crate::base::hash::fingerprint;
 use proto::identity::{Claims, Who};
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// How long a session of the dashboard lasts, seconds.
 pub const DASHBOARD_SESSION_S: u64 = 12 * 3_600;
@@ -17,6 +20,15 @@ const KEPT_MANY: usize = 100_000;
 /// What stands for a revocation of people among the proofs begins with this. By itself it is withdrawn with each new revocation.
 pub(super) const REVOCATION: &str = "revocation ";
 
+/// Begins a withdrawal that has the `who` of a revocation, and the time at which that was new.
+const REVOKED: &str = "revoked ";
+
+/// Begins a proof that has the `who` of one of the cluster's revocations.
+const STORED_REVOCATION: &str = "stored revocation ";
+
+/// The withdrawal that stands for all those which a restored backup lacks.
+pub const RESTORED: &str = "restored backup";
+
 /// Begins a proof that an entry of `admin.people` is overruled by an earlier one with a lower role. Once that one is removed, the
 /// withdrawn proof keeps its accounts from the higher role.
 pub(super) const OVERRULED: &str = "overruled ";
@@ -28,6 +40,12 @@ pub(super) struct WithdrawnProofs {
     pub(super) lasting: HashSet<String>,
     /// The last withdrawal of each proof, milliseconds since 1970.
     pub(super) withdrawn_ms: HashMap<String, u64>,
+    /// The revocations of people that are in force.
+    pub(super) revocations: Arc<[Who]>,
+}
+
+fn read_who(json: &str) -> Option<Who> {
+    Who::read(&serde_json::from_str(json).ok()?).ok()
 }
 
 impl WithdrawnProofs {
@@ -39,16 +57,54 @@ impl WithdrawnProofs {
                 .filter(move |grant| grant.origin == origin);
             grants.map(|grant| grant.id.to_string())
         };
-        let revocations = view.revocations_text();
-        let revocations = revocations
-            .lines()
-            .map(|who| format!("{REVOCATION}{}", fingerprint(who)));
+        let revocations = self.follow_revocations(view, now_ms);
         self.lasting = view.admin_proofs();
         self.lasting.extend(ids(DefinedIn::File).chain(revocations));
         self.lasting.extend(view.overruled_entries());
         let present = self.lasting.iter().cloned().chain(ids(DefinedIn::Cluster));
         self.follow(present.collect(), now_ms);
         self.forget_promotions(&view.admin_people);
+    }
+
+    /// Notes the revocations that are new, and returns the proofs that stand for all in force.
+    fn follow_revocations(&mut self, view: &View, now_ms: u64) -> Vec<String> {
+        let revoked = view.grants_of_people().filter(|grant| grant.revoked);
+        let mut all: Vec<_> = revoked
+            .filter_map(|grant| Some((grant.who.as_deref()?.clone(), grant.origin)))
+            .collect();
+        // A node that starts must not readmit a revoked admin until it has heard its cluster.
+        if view.control == 0 {
+            let stored = self
+                .present
+                .iter()
+                .filter_map(|proof| read_who(proof.strip_prefix(STORED_REVOCATION)?));
+            all.extend(stored.map(|who| (who, DefinedIn::Cluster)));
+        }
+        let mut proofs = Vec::new();
+        for (who, origin) in &all {
+            let who = who.to_value().to_string();
+            let proof = format!("{REVOCATION}{}", fingerprint(&who));
+            if !self.present.contains(&proof) {
+                self.withdrawn_ms.insert(format!("{REVOKED}{who}"), now_ms);
+            }
+            proofs.push(proof);
+            if *origin == DefinedIn::Cluster {
+                proofs.push(format!("{STORED_REVOCATION}{who}"));
+            }
+        }
+        self.revocations = all.into_iter().map(|(who, _)| who).collect();
+        proofs
+    }
+
+    /// The revocations that were new at this time or later, whether or not they were lifted again.
+    pub(super) fn revocations_since(&self, since_ms: u64) -> Vec<Who> {
+        let recent = self
+            .withdrawn_ms
+            .iter()
+            .filter(|(_, at_ms)| **at_ms >= since_ms);
+        recent
+            .filter_map(|(proof, _)| read_who(proof.strip_prefix(REVOKED)?))
+            .collect()
     }
 
     /// An entry that is listed again, before the higher one or behind it, says itself which role its accounts have.
@@ -72,12 +128,7 @@ impl WithdrawnProofs {
             .withdrawn_ms
             .keys()
             .filter_map(|proof| proof.strip_prefix(&prefix));
-        removed.any(|who| {
-            let who = serde_json::from_str(who)
-                .ok()
-                .and_then(|who| Who::read(&who).ok());
-            who.is_none_or(|who| who.matches(claims))
-        })
+        removed.any(|who| read_who(who).is_none_or(|who| who.matches(claims)))
     }
 
     fn follow(&mut self, present: HashSet<String>, now_ms: u64) {
@@ -104,6 +155,7 @@ impl WithdrawnProofs {
     pub(super) fn has_since(&self, proof: &str, since_ms: u64) -> bool {
         self.withdrawn_ms
             .get(proof)
+            .or_else(|| self.withdrawn_ms.get(RESTORED))
             .is_some_and(|at_ms| *at_ms >= since_ms)
     }
 }

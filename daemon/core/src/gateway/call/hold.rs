@@ -67,6 +67,10 @@ pub async fn run(
         Err(reply) => return reject(&worker.shared, context, recorder, reply),
     };
     request.recorder = Some(recorder);
+    if let Some(person) = &context.caller.person {
+        let accounts = &worker.shared.views.accounts;
+        accounts.note(&context.view, &person.claims());
+    }
     let held = match need {
         MissingFact::Approval(call) => Some(call),
         MissingFact::SealedState | MissingFact::Fact(_) => None,

@@ -81,6 +81,14 @@ pub async fn verify(
         .identities
         .verify_from(&view.auth, token, at_ms, is_suspect)
         .await;
+    if let Ok(identity) = &verified
+        && !view.admin_people.is_empty()
+    {
+        shared
+            .views
+            .accounts
+            .note_operator(view, &identity.claims());
+    }
     verified.map_err(|error| match error {
         TokenError::Throttled => error::FAILED_TOKENS,
         TokenError::Refused(refusal) => {

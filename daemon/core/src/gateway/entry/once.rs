@@ -16,6 +16,7 @@ use crate::{
         },
     },
     net::http_io::Response,
+    rules::approvals::TrialCaller,
     servers::upstream::Upstreams,
 };
 use futures_util::future::LocalBoxFuture;
@@ -40,8 +41,9 @@ pub fn call_once(
     token: TokenHash,
     server: String,
     params: String,
+    admin: TrialCaller,
 ) -> LocalBoxFuture<'static, Result<Answer, String>> {
-    Box::pin(call_in_own_session(shared, token, server, params))
+    Box::pin(call_in_own_session(shared, token, server, params, admin))
 }
 
 async fn call_in_own_session(
@@ -49,6 +51,7 @@ async fn call_in_own_session(
     token: TokenHash,
     server: String,
     params: String,
+    admin: TrialCaller,
 ) -> Result<Answer, String> {
     let caller = identify::without_request(&shared, Credential::Token(token), &server)
         .ok_or("the grant may not use this server")?;
@@ -67,6 +70,7 @@ async fn call_in_own_session(
             &worker,
             &mut context,
             mcp::request(ID, "initialize", &greeting),
+            None,
         )
         .await;
         session = reply
@@ -90,12 +94,13 @@ async fn call_in_own_session(
             &worker,
             &mut in_session(&caller, session.as_deref()),
             initialized,
+            None,
         )
         .await;
         let call =
             format!(r#"{{"jsonrpc":"2.0","id":{ID},"method":"tools/call","params":{params}}}"#);
         let mut context = in_session(&caller, session.as_deref());
-        let (reply, request) = post(&worker, &mut context, call.into_bytes()).await;
+        let (reply, request) = post(&worker, &mut context, call.into_bytes(), Some(admin)).await;
         Ok((response(&worker, &context, reply).await?, request))
     };
     let answered = timeout_at(deadline, Box::pin(exchange)).await;
@@ -116,10 +121,12 @@ async fn post(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
     message: Vec<u8>,
+    admin: Option<TrialCaller>,
 ) -> (Response<ResponseBody>, RequestId) {
     account::bind(context);
     let recorder = Recorder::begin(&worker.shared, context, &Method::POST).await;
     let request = recorder.request();
+    let _trial = admin.map(|admin| worker.shared.approvals.begin_trial(request, admin));
     let reply = merge::run(worker, context, Request::Message(message.into()), recorder).await;
     (reply, request)
 }

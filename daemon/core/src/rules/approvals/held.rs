@@ -211,6 +211,7 @@ impl Waiter<'_> {
     ) -> Result<Vec<Approval>, ApprovalError> {
         let mut approvals = Vec::new();
         for inquiry in &call.approvals {
+            let inquiry = &*self.store.inquiry_of(self.request, inquiry);
             if let Some(id) = progress.approval(inquiry.fingerprint)
                 && let Ok(known) = self.store.get(id).await
                 && known.fingerprint == inquiry.fingerprint
@@ -250,7 +251,10 @@ impl Waiter<'_> {
                 }
             }
             if let Some(view) = self.views.load()
-                && self.store.retract_withdrawn(approval, &view).await?
+                && self
+                    .store
+                    .retract_withdrawn(approval, self.views, &view)
+                    .await?
             {
                 return Err(Refusal::Is(State::Open).into());
             }

@@ -1,6 +1,7 @@
 //! Calls that wait for a person's yes: `store` keeps them, in the cluster or in a `directory`, and `notify` sends
 //! webhooks a `message` for each. `held` gets the answers that one call needs. `large` keeps the arguments that do not fit
 //! into an approval, and `withdrawn` closes what has lost its grant, its server or its approver.
+//! `trial` knows the admins behind trial calls.
 
 mod directory;
 mod held;
@@ -8,9 +9,11 @@ mod large;
 mod message;
 mod notify;
 mod store;
+mod trial;
 mod withdrawn;
 
 pub use held::{GrantSeal, HELD_MAX, Settled, SpentApprovals, Waiter};
 pub use notify::{notify, notify_of_changes};
 pub use store::{ApprovalError, ApprovalStore, SpentApproval};
-pub use withdrawn::{Withdrawals, proof, target};
+pub use trial::{Trial, TrialCaller};
+pub use withdrawn::{Withdrawals, proof, proof_with_names, target};

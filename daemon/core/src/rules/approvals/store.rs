@@ -1,7 +1,7 @@
 //! Where approvals are asked for, answered and spent.
 
 use super::{
-    directory,
+    TrialCaller, directory,
     large::{self, LargeArguments},
 };
 use crate::{base::clock, lock};
@@ -79,6 +79,8 @@ pub struct ApprovalStore {
     open: Mutex<Option<(Instant, Vec<ApprovalId>)>>,
     looking: tokio::sync::Mutex<()>,
     large: LargeArguments,
+    /// The requests in flight that are trial calls.
+    pub(super) trials: Mutex<Vec<(RequestId, TrialCaller)>>,
     /// Some approval that this node has asked for, or has taken an answer to, may be pending.
     may_have_pending: AtomicBool,
 }
@@ -99,6 +101,7 @@ impl ApprovalStore {
             open: Mutex::default(),
             looking: tokio::sync::Mutex::default(),
             large: LargeArguments::default(),
+            trials: Mutex::default(),
             may_have_pending: AtomicBool::new(true),
         }
     }

@@ -3,7 +3,7 @@
 
 use super::{ApprovalError, ApprovalStore};
 use crate::{
-    auth::identity::Identities,
+    auth::identity::{Identities, key_of},
     base::{
         clock,
         hash::fingerprint,
@@ -13,9 +13,10 @@ use crate::{
 };
 use proto::{
     admin::people::AdminRole,
-    approval::{Approval, Change, Query, Terms},
+    approval::{Approval, Approver, Change, Query, Terms},
     grant::TokenHash,
     id::NodeId,
+    identity::Claims,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -51,9 +52,43 @@ pub fn target(grant: &Grant, binding: &Binding, sealer: &Sealer) -> u64 {
     u64::from_le_bytes(hash.as_chunks().0[0])
 }
 
-/// A hash of what lets somebody approve under this name; `None`: nothing does. An account keeps too few claims to be compared
-/// with a revocation, so every revocation changes its proof.
+/// A hash of what lets somebody approve under this name; `None`: nothing does.
+/// Nothing is known of the account here, so every revocation changes its proof.
 pub fn proof(view: &View, name: &str, has_account: bool) -> Option<String> {
+    proof_hash(view, name, has_account, None)
+}
+
+/// The [`proof`] of an account whose [names](Claims::names) are known, which other people's
+/// revocations leave unchanged. The names follow the hash, so that any voter can judge it.
+pub fn proof_with_names(view: &View, name: &str, names: &Claims) -> Option<String> {
+    let hash = proof_hash(view, name, true, Some(names))?;
+    Some(format!("{hash} {}", names.to_json()))
+}
+
+/// Whether somebody who has approved under this name at this time could have done so ever since.
+fn still_counts(
+    views: &ActiveView,
+    view: &View,
+    approver: &Approver,
+    name: &str,
+    since_ms: u64,
+) -> bool {
+    let (hash, names) = approver
+        .proof
+        .split_once(' ')
+        .unwrap_or((&approver.proof, ""));
+    let names = Claims::read(names.as_bytes()).ok();
+    proof_hash(view, name, approver.account.is_some(), names.as_ref()).as_deref() == Some(hash)
+        && !views.is_entry_revoked(view, name, Some(since_ms))
+        && names.is_none_or(|names| !views.may_have_revoked(Some(&names), since_ms))
+}
+
+fn proof_hash(
+    view: &View,
+    name: &str,
+    has_account: bool,
+    names: Option<&Claims>,
+) -> Option<String> {
     if name == "local" || name.starts_with("uid:") {
         return Some(String::new());
     }
@@ -69,7 +104,7 @@ pub fn proof(view: &View, name: &str, has_account: bool) -> Option<String> {
             hashes([person.token, person.certificate]),
             has_account.then(|| (
                 view.admin_claims_up_to(person),
-                view.revocations_text(),
+                view.revocations_text_for(names),
                 view.auth.for_browsers().map(|issuer| &*issuer.name)
             )),
         ]),
@@ -103,22 +138,22 @@ impl ApprovalStore {
     pub(super) async fn retract_withdrawn(
         &self,
         approval: &Approval,
+        views: &ActiveView,
         view: &View,
     ) -> Result<bool, ApprovalError> {
         let (mut has_retracted, vouchers) = (false, self.judged_nodes(view).await);
-        for (_, answer) in &approval.answers {
+        for (at_ms, answer) in &approval.answers {
             if let Some(approver) = approval.details.approvers.get(&answer.nonce)
                 && vouchers(approver.node)
                 && !approver.proof.is_empty()
-                && proof(view, &answer.by, approver.account.is_some()).as_ref()
-                    != Some(&approver.proof)
+                && !still_counts(views, view, approver, &answer.by, *at_ms)
             {
                 self.change(Change::Retract {
                     id: approval.id,
                     nonce: answer.nonce,
                 })
                 .await?;
-                tracing::warn!(target: LOG, id = %approval.id, by = answer.by, "an approval is taken back: its approver's role or proof has changed, or the revocations of people have");
+                tracing::warn!(target: LOG, id = %approval.id, by = answer.by, "an approval is taken back: its approver's role or proof has changed, or a revocation may cover them");
                 has_retracted = true;
             }
         }
@@ -192,7 +227,9 @@ impl Withdrawals {
                     .await?;
                 tracing::info!(target: LOG, id = %approval.id, "an approval is closed: its grant or its server has changed");
             } else {
-                self.store.retract_withdrawn(approval, &view).await?;
+                self.store
+                    .retract_withdrawn(approval, &self.views, &view)
+                    .await?;
             }
         }
         Ok(pending.len())
@@ -204,10 +241,16 @@ impl Withdrawals {
             return false;
         }
         let (id, person) = split_grant_id(&approval.question.grant);
-        // After a restart the person's claims are not known, so any new revocation may be theirs.
+        // After a restart, at most the person's names are known.
         let is_revoked = |key| {
             let known = self.identities.people.is_revoked(key, view);
-            known.unwrap_or_else(|| self.views.has_revoked_people(approval.asked_ms))
+            known.unwrap_or_else(|| {
+                let names = self.views.accounts.find(|names| {
+                    names.text("sub") == approval.question.person.as_deref()
+                        && key_of(names).as_deref() == Some(key)
+                });
+                self.views.may_have_revoked(names.last(), approval.asked_ms)
+            })
         };
         let grant = match person {
             Some(key) if is_revoked(key) => None,

@@ -1,0 +1,56 @@
+//! A call that an admin makes as a grant is the admin's own, so `self: false` excludes them.
+
+use super::ApprovalStore;
+use crate::{base::hash::sha256, lock};
+use proto::{approval::Fingerprint, held::Inquiry, id::RequestId};
+use std::{borrow::Cow, sync::Arc};
+
+/// The admin who makes a trial call.
+#[derive(Clone, Debug)]
+pub struct TrialCaller {
+    /// What approvers read in the place of the person.
+    pub shown: String,
+    /// The key of the admin's account, or what stands for it.
+    pub account: String,
+}
+
+/// A request counts as a trial call until this is dropped.
+pub struct Trial<'a> {
+    store: &'a ApprovalStore,
+    request: RequestId,
+}
+
+impl Drop for Trial<'_> {
+    fn drop(&mut self) {
+        lock(&self.store.trials).retain(|(request, _)| *request != self.request);
+    }
+}
+
+impl ApprovalStore {
+    pub fn begin_trial(&self, request: RequestId, admin: TrialCaller) -> Trial<'_> {
+        lock(&self.trials).push((request, admin));
+        Trial {
+            store: self,
+            request,
+        }
+    }
+
+    /// The inquiry as this request asks it. A trial call has a fingerprint of its own, or its
+    /// admin could use the approval that they have given to somebody else's equal call.
+    pub(super) fn inquiry_of<'i>(
+        &self,
+        request: RequestId,
+        inquiry: &'i Inquiry,
+    ) -> Cow<'i, Inquiry> {
+        let trials = lock(&self.trials);
+        let Some((_, admin)) = trials.iter().find(|(trial, _)| *trial == request) else {
+            return Cow::Borrowed(inquiry);
+        };
+        let mut own = inquiry.clone();
+        let covered = [&inquiry.fingerprint.0[..], admin.shown.as_bytes()].concat();
+        own.fingerprint = Fingerprint(sha256(&covered));
+        own.terms.excluded_account = own.excludes_caller.then(|| admin.account.clone());
+        Arc::make_mut(&mut own.question).person = Some(admin.shown.clone());
+        Cow::Owned(own)
+    }
+}

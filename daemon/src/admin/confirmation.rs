@@ -1,0 +1,120 @@
+//! Asks every node whether a revocation or a rotation is active there.
+
+use super::{AdminState, departures, error::AdminError, fleet};
+use crate::view::{AdminPerson, View};
+use http::StatusCode;
+use proto::{
+    admin::{
+        Unheard,
+        control::{Activated, AwaitControl, Written},
+        stop::Confirmed,
+    },
+    identity::Who,
+};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+/// How long the nodes may take. It is longer than for a stop, because each builds a new view.
+const CONFIRM_WAIT: Duration = Duration::from_secs(2);
+
+/// Adds to the reply for the change of a grant which nodes have confirmed it.
+pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -> Written {
+    let request = AwaitControl {
+        version: written.version,
+        grant: grant.to_owned(),
+    };
+    let (own, mut all, strays) = tokio::join!(
+        wait(state, &request),
+        fleet::ask(state, &request, CONFIRM_WAIT),
+        departures::still_fresh(state)
+    );
+    let node = state.cluster.name().to_owned();
+    match own {
+        Ok(reply) => all.replies.push((node, reply)),
+        Err((_, why)) => all.unheard.push(Unheard { node, why }),
+    }
+    all.replies.sort_by(|one, other| one.0.cmp(&other.0));
+    // Each node has its own `admin.people`, and has seen other accounts.
+    let mut remarks = BTreeMap::<&str, Vec<&str>>::new();
+    for (node, reply) in &all.replies {
+        for remark in &reply.remarks {
+            remarks.entry(remark).or_default().push(node);
+        }
+    }
+    let remarks = remarks.into_iter().map(|(remark, nodes)| {
+        if nodes.len() == all.replies.len() {
+            remark.to_owned()
+        } else {
+            format!("on {}, {remark}", nodes.join(", "))
+        }
+    });
+    let nodes = Confirmed {
+        remarks: remarks.collect(),
+        confirmed: all.replies.into_iter().map(|(node, _)| node).collect(),
+        unheard: [all.unheard, strays].concat(),
+    };
+    Written {
+        nodes: Some(nodes),
+        ..written
+    }
+}
+
+pub(super) async fn wait(
+    state: &AdminState,
+    request: &AwaitControl,
+) -> Result<Activated, AdminError> {
+    let mut changes = state.views.subscribe();
+    let active = || {
+        state
+            .views
+            .load()
+            .filter(|view| view.control >= request.version)
+    };
+    let _ = timeout(CONFIRM_WAIT, changes.wait_for(|_| active().is_some())).await;
+    let why = "it has not activated the change yet";
+    let view = active().ok_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, why.to_owned()))?;
+    let revocation = view
+        .grants_of_people()
+        .find(|grant| grant.revoked && *grant.id == *request.grant);
+    let who = revocation.and_then(|grant| grant.who.as_ref());
+    Ok(Activated {
+        remarks: who
+            .map(|who| remarks(state, &view, who))
+            .unwrap_or_default(),
+    })
+}
+
+/// Names the entries whose tokens and certificates a revocation ends, and those that it may miss.
+fn remarks(state: &AdminState, view: &View, who: &Who) -> Vec<String> {
+    let accounts = &state.views.accounts;
+    let has_proof = |entry: &&AdminPerson| entry.token.is_some() || entry.certificate.is_some();
+    let mut revoked = Vec::new();
+    let mut uncertain = Vec::new();
+    for entry in view.admin_people.iter().filter(has_proof) {
+        let known = accounts.claims_of_entry(view, entry);
+        let is_compared = |claim: &str| known.iter().any(|claims| claims.get(claim).is_some());
+        let is_somebody_else = who.claims().all(is_compared)
+            && !known.is_empty()
+            && !known.iter().any(|claims| who.may_revoke(claims));
+        if known.iter().any(|claims| who.revokes(claims)) {
+            revoked.push(&*entry.name);
+        } else if !is_somebody_else && !state.views.is_entry_revoked(view, &entry.name, None) {
+            uncertain.push(&*entry.name);
+        }
+    }
+    let mut remarks = Vec::new();
+    if !revoked.is_empty() {
+        remarks.push(format!(
+            "the tokens and certificates of these entries of `admin.people` are refused too: {}",
+            revoked.join(", ")
+        ));
+    }
+    if !uncertain.is_empty() {
+        remarks.push(format!(
+            "it is not known whether these entries of `admin.people` belong to a revoked person, \
+             so their tokens and certificates still work: {}. Remove those that do",
+            uncertain.join(", ")
+        ));
+    }
+    remarks
+}
