@@ -11,12 +11,17 @@ const STEP: usize = 1 << 10;
 const PIECE_BYTES: usize = 64 << 10;
 /// The longest decoded piece that may wait for memory. Only Brotli yields more from one step.
 pub(crate) const WAITING_BYTES_MAX: usize = PIECE_BYTES + 1_100 * STEP;
+/// The first byte of a Brotli stream whose window may exceed the 16 MiB of RFC 7932. The library
+/// would allocate up to 1 GiB for it, before any bound on the output applies.
+const BROTLI_LARGE_WINDOW: u8 = 0x11;
 
 /// What has been decoded and not taken yet; a bomb is noticed while it grows.
 #[derive(Default)]
 pub struct Decoded {
     bytes: Vec<u8>,
     room: usize,
+    /// The decoder has been given its first byte.
+    has_begun: bool,
 }
 
 impl Decoded {
@@ -81,6 +86,12 @@ impl Decoder {
     /// Decodes a piece onto `out`; more than `room` bytes are an error.
     pub fn push(&mut self, input: &[u8], room: usize, out: &mut Vec<u8>) -> Result<(), String> {
         let refused = |error| format!("cannot decode: {error}");
+        if let (Self::Brotli(decoder), Some(first)) = (&mut *self, input.first())
+            && !std::mem::replace(&mut decoder.get_mut().has_begun, true)
+            && *first == BROTLI_LARGE_WINDOW
+        {
+            return Err("cannot decode: the window is larger than Brotli's standard allows".into());
+        }
         self.sink().room = room;
         for step in input.chunks(STEP) {
             match self {
@@ -158,6 +169,19 @@ mod tests {
         }
         decoder.finish(&mut out)?;
         Ok(out)
+    }
+
+    #[test]
+    fn a_brotli_window_beyond_the_standard_is_refused() {
+        let mut headers = Fields::default();
+        headers.insert(FieldName::ContentEncoding, "br");
+        let accepts = |pieces: &[&[u8]]| {
+            let mut decoder = Decoder::of(&headers).unwrap().unwrap();
+            (pieces.iter()).all(|piece| decoder.push(piece, 100, &mut Vec::new()).is_ok())
+        };
+        assert!(!accepts(&[&[], &[0x11], &[0x1c]]));
+        // The same byte as uncompressed content.
+        assert!(accepts(&[&[0x0b, 0x00, 0x80], &[0x11], &[0x03]]));
     }
 
     #[test]
