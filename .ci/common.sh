@@ -67,6 +67,7 @@ install_tools() {
   have nginx || missing+=(nginx)
   have haproxy || missing+=(haproxy)
   have tinyproxy || missing+=(tinyproxy-bin)
+  have mkfs.btrfs || missing+=(btrfs-progs)
   have openssl || missing+=(openssl)
   # The arguments name further packages, each of which has a command of its own name.
   for component in "$@"; do

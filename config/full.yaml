@@ -127,7 +127,7 @@ servers:
     #user: { uid: 10002, gid: 10002 }
     # Whether it runs as the gateway's user, who can read all secrets and change grants. Default: false.
     same_user: false
-    # Most memory of a process (address space), at least `16MiB`. Default: not limited.
+    # Most memory of a process (on Linux its private writable memory), at least `16MiB`. Default: not limited.
     memory: 2GiB
     # Most processor time of a process, whole seconds, at least `1s`. Default: not limited.
     cpu: 10m

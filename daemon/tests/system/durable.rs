@@ -91,3 +91,59 @@ fn a_gateway_whose_disk_is_full_acknowledges_nothing_and_ends_with_74() {
     // What was in flight or had quota was charged and written down.
     assert_eq!(gate.audit(1, |line| line["tool"] == "echo").len(), 1);
 }
+
+/// A gateway whose data directory is a btrfs of its own, which needs new room for every rewrite.
+fn gate_on_btrfs(server: &str, token: &Token) -> Gate {
+    require_root();
+    let script = r#"image=$XDG_RUNTIME_DIR/image
+        truncate -s 32M "$image" && mkfs.btrfs --quiet --mixed "$image" &&
+        mount -o loop "$image" "$STATE_DIRECTORY" && chmod 700 "$STATE_DIRECTORY" && exec "$0" "$@""#;
+    let mut command = program("unshare");
+    command.args(["-m", "sh", "-c", script, tollgate_binary()]);
+    let servers = json!({ "s": { "url": server } });
+    Gate::start_by(command, &calls::config(&servers, &json!({}), &[token]))
+}
+
+#[test]
+fn a_full_btrfs_denies_calls_until_it_has_room_again() {
+    let (upstream, token) = (upstream(), new_token());
+    let gate = gate_on_btrfs(&upstream.url(), &token);
+    let client = gate.client("s", &token);
+    let is_served = || client.call("echo", json!({})).status == 200;
+    let sync = || rustix::fs::syncfs(File::open(gate.state()).unwrap()).unwrap();
+    let mut filler = File::create(gate.state().join("fill")).unwrap();
+    let mut served = 0;
+    // Each sync gives some reserved room back.
+    while is_served() {
+        served += 1;
+        assert!(served < 50, "the disk never gets full");
+        gate.audit(served, |line| line["tool"] == "echo");
+        sync();
+        while filler.write_all(&[1; 4096]).is_ok() {}
+    }
+    assert_eq!(upstream.recorder().count("echo"), served);
+    gate.audit(1, |line| line["code"] == "audit");
+    drop(filler);
+    fs::remove_file(gate.state().join("fill")).unwrap();
+    sync();
+    eventually("calls are served again", is_served);
+}
+
+#[test]
+fn a_journal_on_btrfs_has_a_call_while_it_runs() {
+    let (upstream, token) = (upstream(), new_token());
+    let gate = gate_on_btrfs(&upstream.url(), &token);
+    let entries = || {
+        let journal = fs::read(gate.state().join("journal")).unwrap();
+        let slots = journal.as_chunks().0.iter();
+        slots
+            .filter_map(|slot| proto::audit::journal::read(slot, 0))
+            .count()
+    };
+    let client = gate.client("s", &token);
+    let calls = [(); 3].map(|()| client.begin_call("slow", json!({ "ms": 60_000 })));
+    eventually("the calls run", || upstream.recorder().count("slow") == 3);
+    assert_eq!(entries(), 3);
+    drop(calls);
+    eventually("their slots are free", || entries() == 0);
+}

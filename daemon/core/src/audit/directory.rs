@@ -66,7 +66,12 @@ impl DirectoryTrail {
             return;
         };
         record.server = self.server.clone();
-        journal::note_call(slot, record);
+        journal::note_call(slot.bytes, record);
+        if let Err(error) = self.journal.store(&slot) {
+            tell_user(format_args!(
+                "the journal of the audit trail cannot be written: {error}"
+            ));
+        }
         lock(&self.forwarded).push((record.request, slot));
         if record.approval.is_some()
             && let Err(error) = self.journal.sync()

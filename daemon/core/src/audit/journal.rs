@@ -1,11 +1,14 @@
-//! The journal of calls and changes in flight: a file in the data directory, mapped into memory.
+//! The journal of calls and changes in flight: a file in the data directory.
 //!
 //! The kernel keeps what was written to a mapping when its process is killed, so an entry costs no system call. Each permit of
 //! the trail has a [`JournalSlot`], which is freed only when the sink has the line. The file is removed at an orderly end. If a
 //! start finds it, its entries become the missing lines. `proto::audit::journal` has the format.
+//!
+//! A full disk is a signal in a mapping. So the file is mapped only where a rewrite needs no new
+//! room. Elsewhere the slots are ordinary memory, and each change is written by a system call.
 
 use super::{batch::Batch, read::Source};
-use crate::lock;
+use crate::{base::sys, lock};
 use memmap2::MmapOptions;
 use proto::audit::{
     Record, UncleanEnd,
@@ -27,12 +30,17 @@ const STEP_BYTES: usize = 64 << 10;
 /// Longest journal of another process that is read, bytes.
 const ABANDONED_BYTES_MAX: u64 = 64 << 20;
 
-/// Mappings are never undone, so that a slot can be passed between threads as a plain reference.
-pub(super) type JournalSlot = &'static mut Slot;
+#[derive(Debug)]
+pub(super) struct JournalSlot {
+    /// This memory is never given back, so that it can pass between threads as a plain reference.
+    pub(super) bytes: &'static mut Slot,
+    offset: u64,
+}
 
 #[derive(Debug)]
 pub(super) struct Journal {
     file: File,
+    is_mapped: bool,
     path: PathBuf,
     room: Mutex<Room>,
 }
@@ -58,6 +66,7 @@ impl Journal {
         File::open(directory)?.sync_all()?;
         let bytes = file.metadata()?.len();
         let journal = Self {
+            is_mapped: sys::overwrites_in_place(&file),
             file,
             path,
             room: Mutex::default(),
@@ -69,7 +78,7 @@ impl Journal {
         let (free, used) = room
             .free
             .into_iter()
-            .partition(|slot| journal::is_free(slot));
+            .partition(|slot| journal::is_free(slot.bytes));
         *lock(&journal.room) = Room {
             free,
             mapped_bytes: room.mapped_bytes,
@@ -93,6 +102,7 @@ impl Journal {
         // Where a file system has no locks, no other process takes the journal for abandoned either.
         let _ = file.lock();
         Ok(Self {
+            is_mapped: sys::overwrites_in_place(&file),
             file,
             path,
             room: Mutex::default(),
@@ -138,31 +148,44 @@ impl Journal {
         (room.free.len() * SLOT_BYTES) as u64 == room.mapped_bytes
     }
 
-    /// Maps the next step of the file. Zeros are written first, because a full disk is an error there and a signal in a mapping.
+    /// Adds the slots of the next step of the file.
     #[cold]
     #[expect(unsafe_code, reason = "a mapping has no safe interface")]
     fn grow(&self, room: &mut Room) -> io::Result<()> {
-        let (start, present) = (room.mapped_bytes, self.file.metadata()?.len());
-        let end = start + STEP_BYTES as u64;
-        self.file
-            .write_all_at(&vec![0; end.saturating_sub(present) as usize], present)?;
-        // SAFETY: Nothing else changes or shortens the file while it is mapped. It has mode 0600, this process has locked it
-        // or its directory, and each range is mapped once.
-        let mapping = unsafe {
-            MmapOptions::new()
-                .offset(start)
-                .len(STEP_BYTES)
-                .map_mut(&self.file)?
+        let start = room.mapped_bytes;
+        let present = self.file.metadata()?.len().saturating_sub(start);
+        let present = present.min(STEP_BYTES as u64) as usize;
+        let mut step = vec![0; STEP_BYTES];
+        self.file.read_exact_at(&mut step[..present], start)?;
+        // This reserves the room for a mapping, also where a restored file has holes.
+        if self.is_mapped || present < STEP_BYTES {
+            self.file.write_all_at(&step, start)?;
+        }
+        let step: &'static mut [u8] = if self.is_mapped {
+            let mut options = MmapOptions::new();
+            // SAFETY: Nothing else changes or shortens the file while it is mapped. It has mode
+            // 0600, this process has locked it or its directory, and each range is mapped once.
+            let mapping = unsafe { options.offset(start).len(STEP_BYTES).map_mut(&self.file)? };
+            Box::leak(Box::new(mapping)).as_mut()
+        } else {
+            step.leak()
         };
-        room.free.extend(
-            Box::leak(Box::new(mapping))
-                .as_chunks_mut::<SLOT_BYTES>()
-                .0
-                .iter_mut()
-                .rev(),
-        );
-        room.mapped_bytes = end;
+        let slots = step.as_chunks_mut().0.iter_mut().enumerate().rev();
+        room.free.extend(slots.map(|(at, bytes)| JournalSlot {
+            bytes,
+            offset: start + (at * SLOT_BYTES) as u64,
+        }));
+        room.mapped_bytes += STEP_BYTES as u64;
         Ok(())
+    }
+
+    /// Brings the bytes of a slot into the file.
+    #[inline]
+    pub(super) fn store(&self, slot: &JournalSlot) -> io::Result<()> {
+        if self.is_mapped {
+            return Ok(());
+        }
+        self.file.write_all_at(&slot.bytes[..], slot.offset)
     }
 
     /// `None`: the disk has no room for another slot.
@@ -178,7 +201,14 @@ impl Journal {
     pub(super) fn give_back(&self, slots: impl IntoIterator<Item = JournalSlot>) {
         let mut room = lock(&self.room);
         for slot in slots {
-            journal::free(slot);
+            let is_in_file = !self.is_mapped && !journal::is_free(slot.bytes);
+            journal::free(slot.bytes);
+            if is_in_file {
+                // Calls must not wait for this write. If it fails, a kill may repeat one line.
+                drop(room);
+                let _ = self.store(&slot);
+                room = lock(&self.room);
+            }
             room.free.push(slot);
         }
     }
@@ -200,7 +230,7 @@ impl Journal {
 fn recovered(slots: Vec<JournalSlot>, trail: &Source, now_ms: u64) -> Batch {
     let (written, mut batch) = (trail.open().newest_requests(), Batch::default());
     for slot in slots {
-        match journal::read(slot, now_ms) {
+        match journal::read(slot.bytes, now_ms) {
             Some(Unfinished::Call(record)) if written.contains(&record.request.0) => {}
             Some(Unfinished::Call(record)) => batch.push(|out| record.write_line(out)),
             Some(Unfinished::Change(operation)) => batch.push(|out| operation.write_line(out)),

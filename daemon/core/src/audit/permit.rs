@@ -2,7 +2,7 @@
 
 use super::{AuditFull, Shared, journal::JournalSlot};
 use proto::audit::{Operation, Record, journal};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::{sync::mpsc::OwnedPermit, task::spawn_blocking};
 
 const LOG: &str = "daemon::audit::permit";
@@ -13,6 +13,7 @@ pub struct AuditPermit {
     /// `None`: the line has taken the room over.
     shared: Option<Arc<Shared>>,
     slot: Option<JournalSlot>,
+    is_unnoted: bool,
 }
 
 /// For the line of an operator's change.
@@ -27,6 +28,7 @@ impl AuditPermit {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared: Some(shared),
+            is_unnoted: false,
             slot: None,
         }
     }
@@ -43,14 +45,28 @@ impl AuditPermit {
     /// Enters a request in the journal, before its server can have it.
     #[inline]
     pub fn note_forwarding(&mut self, record: &Record) {
-        if let Some(slot) = &mut self.slot {
-            journal::note_call(slot, record);
+        if let (Some(slot), Some(shared)) = (&mut self.slot, &self.shared)
+            && let Some(journal) = &shared.journal
+        {
+            journal::note_call(slot.bytes, record);
+            self.is_unnoted = journal.store(slot).is_err();
         }
+    }
+
+    /// Whether the disk has refused that entry. [`Self::sync`] fails then.
+    #[inline]
+    pub fn is_unnoted(&self) -> bool {
+        self.is_unnoted
     }
 
     /// Waits until that entry is on the disk.
     pub async fn sync(&self) -> Result<(), AuditFull> {
-        sync(self.shared.clone().ok_or(AuditFull)?).await
+        let shared = self.shared.clone().ok_or(AuditFull)?;
+        if self.is_unnoted {
+            shared.refused.fetch_add(1, Relaxed);
+            return Err(AuditFull);
+        }
+        sync(shared).await
     }
 
     /// Queues the record. Never waits, never fails.
@@ -88,10 +104,9 @@ impl OperationPermit {
     /// Enters a change in the journal, and waits until that is on the disk. A line must be written afterwards in any case.
     pub async fn announce(&mut self, operation: &Operation) -> Result<(), AuditFull> {
         if let Some(journal) = &self.shared.journal {
-            journal::note_change(
-                self.slot.insert(journal.take().ok_or(AuditFull)?),
-                operation,
-            );
+            let slot = self.slot.insert(journal.take().ok_or(AuditFull)?);
+            journal::note_change(slot.bytes, operation);
+            journal.store(slot).map_err(|_| AuditFull)?;
         }
         sync(self.shared.clone()).await
     }

@@ -329,7 +329,7 @@ pub enum RunAs {
 /// Resource limits; `None` = inherited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rlimits {
-    /// RLIMIT_AS, bytes.
+    /// RLIMIT_DATA on Linux and RLIMIT_AS elsewhere, bytes.
     pub memory_bytes: Option<u64>,
     /// RLIMIT_CPU, seconds.
     pub cpu_seconds: Option<u64>,

@@ -88,7 +88,7 @@ pub struct Server {
     pub user: Option<Spanned<User>>,
     /// Whether it runs as the gateway's user, who can read all secrets and change grants. Default: false.
     pub same_user: Option<Spanned<bool>>,
-    /// Most memory of a process (address space), at least `16MiB`. Default: not limited.
+    /// Most memory of a process (on Linux its private writable memory), at least `16MiB`. Default: not limited.
     pub memory: Option<Spanned<ByteSize>>,
     /// Most processor time of a process, whole seconds, at least `1s`. Default: not limited.
     pub cpu: Option<Spanned<HumanDuration>>,

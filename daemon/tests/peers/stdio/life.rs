@@ -97,7 +97,7 @@ async fn resource_limits_and_directory_are_the_childs() {
     let script = r#"
 def handle(m):
     limits = dict((l[:25].strip(), l[25:].split()[:2]) for l in open("/proc/self/limits"))
-    reply(m, [limits["Max address space"], limits["Max cpu time"], limits["Max open files"], os.getcwd()])"#;
+    reply(m, [limits["Max data size"], limits["Max cpu time"], limits["Max open files"], os.getcwd()])"#;
     let mut target = target(script);
     target.rlimits = Rlimits {
         memory_bytes: Some(1 << 30),
@@ -113,6 +113,32 @@ def handle(m):
     assert_eq!(
         result(&process, 1, "limits").await,
         json!([["1073741824", "1073741824"], ["7", "7"], ["50", "50"], "/"])
+    );
+}
+
+#[tokio::test]
+async fn a_node_server_with_2_gib_can_fetch_and_is_refused_more() {
+    let script = "
+const site = require('http').createServer((_, reply) => reply.end('page')).listen(0, '127.0.0.1');
+const listening = require('events').once(site, 'listening');
+require('readline').createInterface({ input: process.stdin }).on('line', async line => {
+  await listening;
+  const url = 'http://127.0.0.1:' + site.address().port;
+  const result = [await fetch(url).then(reply => reply.text(), String)];
+  try { new ArrayBuffer(3e9); } catch { result.push('refused'); }
+  console.log(JSON.stringify({ jsonrpc: '2.0', id: JSON.parse(line).id, result: { it: result } }));
+});";
+    let mut target = target("");
+    target.command = ["node", "-e", script].map(String::from).into();
+    target.rlimits.memory_bytes = Some(2 << 30);
+    let pool = pool();
+    let process = pool
+        .start(&name(), &target, &Bounds::default())
+        .await
+        .unwrap();
+    assert_eq!(
+        result(&process, 1, "fetch").await,
+        json!(["page", "refused"])
     );
 }
 

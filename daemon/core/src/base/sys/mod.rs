@@ -13,7 +13,8 @@ mod side;
 mod side;
 
 pub use side::{
-    BOOT_CLOCK, COARSE_CLOCK, die_with_parent, name_process, own_program, privileges, sockets,
+    BOOT_CLOCK, COARSE_CLOCK, MEMORY_LIMIT, die_with_parent, name_process, overwrites_in_place,
+    own_program, privileges, sockets,
 };
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -340,7 +340,9 @@ impl Recorder {
     /// The permit of a call whose entry in the journal must be synced before it is sent: one that a person has approved.
     #[inline]
     pub fn permit_to_sync(&self) -> Option<&AuditPermit> {
-        self.record.approval.and(self.permit.as_ref())
+        // An entry that the disk has refused fails to sync, which keeps its call from being sent.
+        (self.permit.as_ref())
+            .filter(|permit| self.record.approval.is_some() || permit.is_unnoted())
     }
 
     /// Notes the gateway's own answer, which ends the request.

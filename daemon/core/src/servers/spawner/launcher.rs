@@ -124,7 +124,7 @@ fn limit(limits: &Rlimits) -> io::Result<()> {
     for (resource, value) in [
         (Resource::Cpu, limits.cpu_seconds),
         (Resource::Nofile, limits.files),
-        (Resource::As, limits.memory_bytes),
+        (sys::MEMORY_LIMIT, limits.memory_bytes),
     ] {
         let Some(value) = value else { continue };
         // Raising the hard limit takes a privilege; a value beyond it cannot be set.

@@ -3,13 +3,20 @@
 pub mod privileges;
 pub mod sockets;
 
-use rustix::time::ClockId;
-use std::{ffi::CStr, io, path::PathBuf};
+use rustix::{process::Resource, time::ClockId};
+use std::{ffi::CStr, fs::File, io, path::PathBuf};
 
 /// Never jumps, and on macOS goes on while the machine sleeps.
 pub const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 /// The wall clock.
 pub const COARSE_CLOCK: ClockId = ClockId::Realtime;
+/// Limits a process's address space.
+pub const MEMORY_LIMIT: Resource = Resource::As;
+
+/// POSIX cannot tell whether rewriting a part of a file needs new room on its disk.
+pub fn overwrites_in_place(_file: &File) -> bool {
+    false
+}
 
 /// The file that this program was started from.
 pub fn own_program() -> io::Result<PathBuf> {
