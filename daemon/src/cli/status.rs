@@ -7,7 +7,7 @@ use super::{
     server::health::{self, WithHealth},
     table::{plain, table},
 };
-use crate::{clock, console::ui::words::counted};
+use crate::{clock, console::ui::words::counted, control::ReloadState};
 use proto::{
     admin::{
         Binding, GetStatus, GetView, NodeStatus, ReachedBound, Reload, Status, View,
@@ -100,7 +100,7 @@ pub(super) fn reload(args: &ReloadArgs) -> anyhow::Result<ExitCode> {
         Some(crate::admin::ClientError::Rejected {
             status: http::StatusCode::UNPROCESSABLE_ENTITY,
             error,
-        }) => {
+        }) if !ReloadState::is_partial(error) => {
             anyhow::anyhow!("the earlier configuration stays in force:\n{error}")
         }
         _ => error,
@@ -200,6 +200,9 @@ fn bound_text(bound: &ReachedBound, now_ms: u64) -> String {
 
 /// The first error, and how many more there are.
 fn reload_text(why: &str) -> String {
+    if ReloadState::is_partial(why) {
+        return format!("reload    INCOMPLETE, {why}\n");
+    }
     let errors = why.lines().filter(|line| line.contains(": error: "));
     let first = errors.clone().next().or(why.lines().next());
     let more = match errors.count() {

@@ -35,7 +35,7 @@ use proto::{
     doc::{self, Pos, Problem, Severity},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -54,6 +54,16 @@ pub struct Loaded {
     pub(crate) resources: Resources,
     /// Where each grant is, `file:line:column`, by its id.
     pub(crate) grant_places: BTreeMap<String, String>,
+    pub(crate) server_files: ServerFiles,
+}
+
+/// The secrets and certificates of servers. A reload falls back on them where a file has gone, so
+/// that one server's trouble does not hold up other changes, such as a revocation.
+#[derive(Default)]
+pub(crate) struct ServerFiles {
+    contents: BTreeMap<PathBuf, Vec<u8>>,
+    /// Why some contents are those of an earlier load, each with its file.
+    pub(crate) outdated: BTreeSet<String>,
 }
 
 impl Loaded {
@@ -175,6 +185,16 @@ pub struct Attempt {
 
 /// Loads a configuration file; for a process that runs with settings already, limits keep the names they have there.
 pub fn attempt(path: &Path, revision: u64, running: Option<&Settings>) -> Attempt {
+    attempt_after(path, revision, running, &ServerFiles::default())
+}
+
+/// Loads a configuration file again, with the files of servers that the active one has read.
+pub(crate) fn attempt_after(
+    path: &Path,
+    revision: u64,
+    running: Option<&Settings>,
+    earlier: &ServerFiles,
+) -> Attempt {
     let (source, own) = match read(path) {
         Ok(read) => read,
         Err((problem, seen)) => {
@@ -185,7 +205,8 @@ pub fn attempt(path: &Path, revision: u64, running: Option<&Settings>) -> Attemp
         }
     };
     let running = running.map(|settings| &settings.secret);
-    let (mut outcome, mut seen) = resolve::resolve(source, &Sources::default(), revision, running);
+    let (mut outcome, mut seen) =
+        resolve::resolve(source, &Sources::default(), revision, running, earlier);
     if let Ok(loaded) = &mut outcome {
         loaded.files.insert(0, own.path.clone());
     }
@@ -234,5 +255,5 @@ pub fn load_with(
         text: text.to_owned(),
         base: std::path::absolute(base).unwrap_or_else(|_| base.to_owned()),
     };
-    resolve::resolve(source, sources, revision, None).0
+    resolve::resolve(source, sources, revision, None, &ServerFiles::default()).0
 }

@@ -4,6 +4,7 @@ use super::{
     Visit, assets, stops,
     ui::{self, Icon, Tone},
 };
+use crate::control::ReloadState;
 use axum::response::{Html, IntoResponse, Response};
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
@@ -220,7 +221,12 @@ fn reload_banners(visit: &Visit) -> Markup {
     let state = visit.api.reload_state();
     let waiting = state.needs_restart();
     html! {
-        @if state.error().is_some() {
+        @if state.error().is_some_and(|why| ReloadState::is_partial(&why)) {
+            div.banner {
+                (Icon::Alert)
+                p { b { "A server's secret cannot be read. " } "It keeps the previous one. " a href=(visit.url("cluster")) { "See why" } }
+            }
+        } @else if state.error().is_some() {
             div.banner #reload-rejected {
                 (Icon::Alert)
                 p { b { "The last reload was rejected. " } "The earlier files stay in force, with their people and grants. " a href=(visit.url("cluster")) { "See why" } }

@@ -100,7 +100,7 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
             (problem(Tone::Warn, "Not heard by the leader:", &format!("{}. Quota is leased only while most voters run. Start such a node again, or remove it if it is lost for good.", unheard.join(", "))))
         }
         @if let Some(why) = &state.problem { (problem(Tone::Bad, "No quota can be leased:", why)) }
-        @if let Some(why) = &status.reload_error { (problem(Tone::Bad, "The last reload was rejected:", why)) }
+        @if let Some(why) = &status.reload_error { (problem(Tone::Bad, "The last reload has a problem:", why)) }
         @if !status.audit.ready { (problem(Tone::Bad, "Calls are rejected:", "the audit trail cannot be written.")) }
         @if let Some(why) = led.and_then(|led| led.clock_problem.as_ref()) {
             (problem(Tone::Bad, "The leader's clock is not trusted:", why))

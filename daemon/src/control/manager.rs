@@ -103,7 +103,15 @@ pub struct ReloadState {
 }
 
 impl ReloadState {
-    /// Why it was rejected, if it was.
+    const PARTIAL: &str =
+        "the files are in force, but servers keep their previous secrets for these";
+
+    /// Whether this error of a reload only says that servers lack files. All else is active then.
+    pub fn is_partial(error: &str) -> bool {
+        error.starts_with(Self::PARTIAL)
+    }
+
+    /// Why it was rejected, or is only partly active.
     pub fn error(&self) -> Option<String> {
         self.error.load().as_deref().cloned()
     }
@@ -267,7 +275,10 @@ impl ViewManager {
             return Err("this gateway was not started from a file".into());
         };
         let (next, settings) = (self.revision + 1, self.settings.clone());
-        let read = spawn_blocking(move || config::attempt(&path, next, Some(&settings)));
+        let active = self.files.clone();
+        let read = spawn_blocking(move || {
+            config::attempt_after(&path, next, Some(&settings), &active.server_files)
+        });
         let Ok(Attempt { outcome, seen }) = self.following_meanwhile(read).await else {
             return Err("the gateway is stopping".into());
         };
@@ -280,14 +291,14 @@ impl ViewManager {
         };
         match tried {
             Ok(()) => {
-                self.reloaded(None);
+                let adopted = self.note_adopted();
                 self.record_changes(cause, &before);
                 tracing::info!(
                     cause,
                     revision = self.revision,
                     "the new configuration is active"
                 );
-                Ok(self.revision)
+                adopted
             }
             Err(failed) => {
                 let why = failed.why();
@@ -381,7 +392,7 @@ impl ViewManager {
             None => self.follow_cluster().await,
             Some(files) => match self.adopt(files).await {
                 Ok(()) => {
-                    self.reloaded(None);
+                    let _ = self.note_adopted();
                     tracing::info!(revision = self.revision, "the new configuration is active");
                 }
                 Err(ActivationError::Unreachable) => {}

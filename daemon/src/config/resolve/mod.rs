@@ -20,7 +20,9 @@ mod servers;
 mod settings;
 mod telemetry;
 
-use super::{FileProblem, Loaded, Local, Sources, raw, units::HumanDuration, watch::Seen};
+use super::{
+    FileProblem, Loaded, Local, ServerFiles, Sources, raw, units::HumanDuration, watch::Seen,
+};
 use crate::{
     file::{self, DOCUMENT_BYTES, PEM_BYTES, SECRET_BYTES},
     settings::{Secret, Settings},
@@ -82,6 +84,9 @@ pub(super) struct Resolver<'a> {
     first_release: bool,
     /// They open the sealed secrets of a stored server.
     secret_keys: Option<crate::seal::secret::SecretKeys>,
+    /// While the servers of a file are resolved: what the last load has read for them.
+    earlier: Option<BTreeMap<PathBuf, Vec<u8>>>,
+    server_files: ServerFiles,
 }
 
 /// The document to resolve.
@@ -97,9 +102,10 @@ pub(super) fn resolve(
     sources: &Sources<'_>,
     revision: u64,
     running: Option<&Secret>,
+    earlier: &ServerFiles,
 ) -> (Result<Loaded, Vec<FileProblem>>, Vec<Seen>) {
     let mut resolver = Resolver::new(source.name, source.base, sources);
-    let outcome = resolver.load(&source.text, revision, running);
+    let outcome = resolver.load(&source.text, revision, running, earlier);
     (outcome, resolver.files.into_values().collect())
 }
 
@@ -140,6 +146,8 @@ impl<'a> Resolver<'a> {
             commands: true,
             first_release: false,
             secret_keys: None,
+            earlier: None,
+            server_files: ServerFiles::default(),
         }
     }
 }
@@ -150,6 +158,7 @@ impl Resolver<'_> {
         text: &str,
         revision: u64,
         running: Option<&Secret>,
+        earlier: &ServerFiles,
     ) -> Result<Loaded, Vec<FileProblem>> {
         let failed = |resolver: &mut Self| std::mem::take(&mut resolver.problems);
         let document = self.document(text).ok_or_else(|| failed(self))?;
@@ -170,7 +179,9 @@ impl Resolver<'_> {
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
         let (policies, policy_texts) = self.policies(&config, &document, &resources.compile);
         resources.policies = policies;
+        self.earlier = Some(earlier.contents.clone());
         resources.servers = self.servers(&config, node, &bounds);
+        self.earlier = None;
         resources.access = self.access_sets(&config, node, &resources);
         let servers = resources.usable_servers();
         let approvals = self.approvals(&config.approvals).into();
@@ -242,6 +253,7 @@ impl Resolver<'_> {
             base: self.base.clone(),
             resources,
             grant_places,
+            server_files: std::mem::take(&mut self.server_files),
         })
     }
 
@@ -410,14 +422,30 @@ impl Resolver<'_> {
             return None;
         }
         let full = self.path(path);
-        let read = file::regular(&full, most);
+        let mut read = file::regular(&full, most);
         let seen = match &read {
             Ok(bytes) => Seen::read(full.clone(), bytes),
             Err(_) => Seen::unread(full.clone()),
         };
         self.files.insert(full.clone(), seen);
+        let lack = match read.as_deref() {
+            Ok(b"" | b"\n" | b"\r\n") => Some("the file is empty".to_owned()),
+            Ok(_) => None,
+            Err(why) => Some(why.to_string()),
+        };
+        if let (Some(why), Some(earlier)) = (lack, self.earlier_content(&full)) {
+            read = Ok(earlier.clone());
+            (self.server_files.outdated).insert(format!("{}: {why}", full.display()));
+        }
+        if let (Some(_), Ok(bytes)) = (&self.earlier, &read) {
+            (self.server_files.contents).insert(full.clone(), bytes.clone());
+        }
         read.map_err(|why| self.error(path.at, format!("{}: {why}", full.display())))
             .ok()
+    }
+
+    fn earlier_content(&self, file: &Path) -> Option<&Vec<u8>> {
+        self.earlier.as_ref()?.get(file)
     }
 
     fn text(&mut self, path: &Spanned<String>) -> Option<String> {

@@ -163,6 +163,7 @@ impl Resolver<'_> {
             && given_secrets::is_random(file)
             && !is_built_in
             && !self.path(file).exists()
+            && self.earlier_content(&self.path(file)).is_none()
         {
             self.error(at, "there is no such file: `file` takes the path of a secret, and not the secret itself");
             return None;

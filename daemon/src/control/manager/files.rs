@@ -1,6 +1,6 @@
 //! Activates files that were read again: all or nothing.
 
-use super::{super::builder::conflicts, ActivationError, ViewManager};
+use super::{super::builder::conflicts, ActivationError, ReloadState, ViewManager};
 use crate::{
     clock,
     config::Loaded,
@@ -54,6 +54,25 @@ impl ViewManager {
             .needs_restart
             .store(waiting.into());
         Ok(())
+    }
+
+    /// Returns the revision of the adopted files. A server's missing file still counts as a failed
+    /// reload, because the gateway would not start without it.
+    pub(super) fn note_adopted(&self) -> Result<u64, String> {
+        let outdated = Vec::from_iter(self.files.server_files.outdated.iter().cloned());
+        if outdated.is_empty() {
+            self.reloaded(None);
+            return Ok(self.revision);
+        }
+        let files = outdated.join("; ");
+        let why = format!(
+            "{}: {}",
+            ReloadState::PARTIAL,
+            proto::printable::line(&files)
+        );
+        tracing::error!("{why}");
+        self.reloaded(Some(&why));
+        Err(why)
     }
 
     /// The keys whose values in the files are not in force.
