@@ -1,5 +1,7 @@
 //! Without a daemon: `wrap`, `connect`, `tools` and `policy draft` (docs/src/wrap.md).
 
+mod order;
+
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{

@@ -1,12 +1,14 @@
-//! A stuck server ends when only the launcher of `wrap` is killed.
+//! `wrap` with a stuck server, a slow reader, and lines beyond its bound.
 
 use serde_json::json;
+use std::{fs, process::Stdio, time::Duration};
 use support::{
-    eventually,
     piped::Piped,
-    program, runs,
-    setups::wrap::{Home, STUCK, running_processes},
-    tollgate_binary,
+    setups::{
+        room::together,
+        wrap::{Home, STUCK, demo, running_processes},
+    },
+    *,
 };
 
 #[test]
@@ -29,4 +31,56 @@ fn a_stuck_server_ends_when_only_the_launcher_of_wrap_is_killed() {
     let pids = running_processes(&launcher);
     drop(launcher);
     eventually("both have ended", || !pids.iter().any(|&pid| runs(pid)));
+}
+
+#[test]
+fn a_request_that_is_too_long_gets_an_error_wherever_its_id_is() {
+    let home = Home::with(&json!({ "echo": {} }));
+    let mut wrap = home.wrap(&demo()).initialized();
+    let text = "a".repeat(65 << 20);
+    let call =
+        format!(r#""method":"tools/call","params":{{"id":8,"text":"{text}","a":{{"id":9}}}}"#);
+    for (line, id) in [
+        (format!(r#"{{"jsonrpc":"2.0","id":1,{call}}}"#), json!(1)),
+        (
+            format!(r#"{{{call},"id":"b","jsonrpc":"2.0"}}"#),
+            json!("b"),
+        ),
+    ] {
+        wrap.send(line);
+        let reply = wrap.receive();
+        assert!(
+            reply["id"] == id && reply["error"]["code"] == -32600,
+            "{reply}"
+        );
+    }
+    assert!(wrap.echo()["result"].is_object());
+}
+
+#[test]
+fn a_reader_that_pauses_after_the_end_of_the_input_gets_every_result() {
+    let server = upstream();
+    let home = Home::with(&json!({ "echo": {} }));
+    let url = server.url();
+    // The command has written all of its ten replies when it ends.
+    together(
+        [(&["--upstream", &url][..], 50), (&demo()[..], 10)],
+        |(server, calls)| {
+            let params = json!({ "name": "echo", "arguments": { "text": "a".repeat(10_000) } });
+            let mut call = Client::modern_body("tools/call", params);
+            let lines = (0..calls).map(|id| {
+                call["id"] = json!(id);
+                call.to_string() + "\n"
+            });
+            let input = home.path(&format!("input-{calls}"));
+            fs::write(&input, lines.collect::<String>()).unwrap();
+            let mut command = home.command(&["wrap", "-c", "policy.json"]);
+            command.args(server).stdin(fs::File::open(input).unwrap());
+            let wrap = command.stdout(Stdio::piped()).spawn().unwrap();
+            pause(Duration::from_secs(14));
+            let output = wrap.wait_with_output().unwrap();
+            assert_eq!(told(&output).matches(r#""result":"#).count(), calls);
+            assert!(output.status.success());
+        },
+    );
 }

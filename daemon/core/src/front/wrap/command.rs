@@ -17,10 +17,7 @@ use crate::{
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use std::{ffi::OsString, process::ExitCode, rc::Rc, time::Duration};
-use tokio::{
-    process::Command,
-    time::{sleep, timeout},
-};
+use tokio::{process::Command, time::sleep};
 
 /// How long the output of a command that has ended is still read: its children may keep the pipe open.
 const LAST_OUTPUT_WAIT: Duration = Duration::from_secs(5);
@@ -75,6 +72,7 @@ pub async fn serve(
     };
     let mut next_step = abandoned.boxed_local();
     let mut next_signal = EndSignal::TERMINATE;
+    let mut is_signalled = false;
     let status = loop {
         let signal = tokio::select! {
             status = child.wait() => break status?,
@@ -85,8 +83,23 @@ pub async fn serve(
             }
         };
         child.signal(signal);
+        is_signalled = true;
     };
-    let _ = timeout(LAST_OUTPUT_WAIT, reading_server).await;
-    let _ = timeout(LAST_OUTPUT_WAIT, client.flush()).await;
-    Ok(status)
+    let last_output = async {
+        client
+            .wait_for_server(LAST_OUTPUT_WAIT, reading_server)
+            .await;
+        client.flush().await
+    };
+    // A client that wants this process to end may never read the rest.
+    let unwanted = async {
+        if !is_signalled {
+            signals.next().await;
+        }
+        sleep(LAST_OUTPUT_WAIT).await;
+    };
+    Ok(tokio::select! {
+        is_read = last_output => if is_read { status } else { ExitCode::FAILURE },
+        () = unwanted => status,
+    })
 }

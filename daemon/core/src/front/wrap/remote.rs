@@ -37,7 +37,10 @@ pub async fn serve(
             front.end_input().await;
             front.replied().await;
         };
-        if timeout(LAST_REPLIES_WAIT, last_replies).await.is_ok() {
+        if client
+            .wait_for_server(LAST_REPLIES_WAIT, last_replies)
+            .await
+        {
             return ExitCode::SUCCESS;
         }
         let why = format!(
@@ -49,11 +52,17 @@ pub async fn serve(
         tell_user(&why);
         ExitCode::FAILURE
     };
-    let (code, flush_wait) = tokio::select! {
-        code = serving => (code, LAST_REPLIES_WAIT),
-        _ = signals.next() => (ExitCode::SUCCESS, CLOSE_WAIT),
+    let code = tokio::select! {
+        code = serving => Some(code),
+        _ = signals.next() => None,
     };
     let _ = timeout(CLOSE_WAIT, front.end_session()).await;
-    let _ = timeout(flush_wait, client.flush()).await;
-    Ok(code)
+    let Some(code) = code else {
+        let _ = timeout(CLOSE_WAIT, client.flush()).await;
+        return Ok(ExitCode::SUCCESS);
+    };
+    Ok(tokio::select! {
+        is_read = client.flush() => if is_read { code } else { ExitCode::FAILURE },
+        _ = signals.next() => code,
+    })
 }

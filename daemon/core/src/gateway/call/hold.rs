@@ -66,6 +66,9 @@ pub async fn run(
         Ok(request) => request,
         Err(reply) => return reject(&worker.shared, context, recorder, reply),
     };
+    if let Some(report) = recorder.report() {
+        let _ = report.held.set(());
+    }
     request.recorder = Some(recorder);
     if let Some(person) = &context.caller.person {
         let accounts = &worker.shared.views.accounts;

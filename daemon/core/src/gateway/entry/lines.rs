@@ -1,8 +1,9 @@
 //! The front for a client that exchanges lines, on the standard input and output of `tollgate wrap` and `tollgate connect`.
 //!
 //! [`LineFront::accept`] gives each message a task, which adds the headers that a client of streamable HTTP would send and
-//! takes the message through the same stages as any request. Tasks start in the order of their messages, so the server gets
-//! them in that order unless one has to wait. The replies become lines again by way of `one_stream`.
+//! takes the message through the same stages as any request. The tasks take turns in the order of
+//! their messages, and each keeps its turn until its message is on its way or needs a person.
+//! The replies become lines again by way of `one_stream`.
 
 use super::one_stream::{self, INTERNAL_ERROR, ReplyPart, ReplyReader, in_session};
 use crate::{
@@ -23,6 +24,7 @@ use crate::{
             state::Worker,
         },
     },
+    net::http_client::REQUEST_WRITTEN,
     servers::{
         sessions::Session,
         upstream::{
@@ -35,21 +37,30 @@ use http::{Method, StatusCode};
 use proto::{
     http1::{FieldName, Fields},
     mcp::{self, Capabilities, Violation},
-    scan::{self, Body, Envelope, Kind, Object, Sender, loose},
+    scan::{self, Body, Envelope, IdSearch, Kind, Object, Sender, loose},
 };
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,
+    future::pending,
+    pin::pin,
     rc::Rc,
     sync::Arc,
+    time::Duration,
 };
 use tokio::{
-    sync::{Mutex, Semaphore, mpsc, watch},
+    sync::{Mutex, MutexGuard, Notify, Semaphore, mpsc, watch},
     task::{self, AbortHandle},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 const INVALID_REQUEST: i64 = -32600;
+/// HTTP confirms a request only by its reply, and waiting for that would make calls sequential. So
+/// the next message follows when the reply begins, or this long after the request was written.
+const HEAD_START: Duration = Duration::from_millis(50);
+/// How long a message waits for its turn at a URL. Otherwise, while the server cannot be reached,
+/// each message would wait until all those before it have given up, one after the other.
+const TURN_WAIT: Duration = Duration::from_secs(60);
 
 pub struct LineFront {
     worker: Rc<Worker>,
@@ -61,6 +72,8 @@ pub struct LineFront {
     /// A server at a URL gets each message on a connection of its own. This is locked during the handshake, so that none
     /// overtakes that.
     handshake: Mutex<()>,
+    /// Locked by the message that no later one may overtake yet.
+    turn: Mutex<()>,
     /// By id.
     open: RefCell<HashMap<RequestKey, OpenRequest>>,
     /// Bounds the tasks of messages. Without a permit, the client is not read.
@@ -85,6 +98,8 @@ struct Heading {
     /// Of a request, as JSON text.
     id: Option<Vec<u8>>,
     is_handshake: bool,
+    /// It is an answer or a cancellation. The message that has the turn may be waiting for it.
+    may_overtake: bool,
     is_list: bool,
     is_cancelled: Rc<Cell<bool>>,
 }
@@ -105,6 +120,7 @@ impl LineFront {
             out,
             session: watch::channel(None).0,
             handshake: Mutex::default(),
+            turn: Mutex::default(),
             open: RefCell::default(),
             tasks: Semaphore::new(caller.view.bounds.calls_grant).into(),
             undecided: watch::channel(()).0,
@@ -143,6 +159,31 @@ impl LineFront {
         let id = refusal.id.and_then(|id| line.get(id.start..id.end));
         self.print(Violation::unreadable(&refusal).to_error(id))
             .await;
+    }
+
+    /// Gives an error to whoever waits for a message that was too long to keep. `ends` has its first
+    /// and its last bytes, in two halves.
+    pub async fn refuse_long(self: &Rc<Self>, ends: &[u8], why: &str) {
+        let (first, last) = ends.split_at(ends.len() / 2);
+        let id_in = |object: &[u8]| Some(object.get(IdSearch::default().next(object)?)?.to_vec());
+        // Only the members of the message itself are followed by a single closing brace.
+        let closing = memchr::memchr_iter(b',', last).map(|at| [b"{", &last[at + 1..]].concat());
+        let mut closing =
+            closing.filter(|rest| serde_json::from_slice::<serde_json::Value>(rest).is_ok());
+        let id = id_in(first).or_else(|| id_in(&closing.next()?));
+        let id = id.filter(|id| RequestKey::read(id).is_some());
+        let error = mcp::error(id.as_deref(), INVALID_REQUEST, why, None);
+        let has = |key: &str| memchr::memmem::find(ends, key.as_bytes()).is_some();
+        if id.is_some() && !has(r#""method""#) && (has(r#""result""#) || has(r#""error""#)) {
+            self.accept(error.into()).await;
+        } else {
+            self.print(error).await;
+        }
+    }
+
+    /// How many messages are neither forwarded nor answered yet.
+    pub fn count_undecided(&self) -> usize {
+        self.undecided.receiver_count()
     }
 
     /// The client has closed its end. Held calls are answered at once, and this returns when no message is left to forward.
@@ -231,6 +272,7 @@ impl LineFront {
         let heading = Heading {
             id: message.request_id().map(<[u8]>::to_vec),
             is_handshake: matches!(message.method, "initialize" | "notifications/initialized"),
+            may_overtake: matches!(message.method, "" | "notifications/cancelled"),
             is_list: message.method == "tools/list",
             is_cancelled: Rc::default(),
         };
@@ -299,6 +341,17 @@ impl LineFront {
         heading: Heading,
         undecided: watch::Receiver<()>,
     ) {
+        let mut turn = None;
+        if !heading.may_overtake {
+            turn = self.turn.try_lock().ok();
+            if turn.is_none() {
+                turn = self.wait_for_turn().await;
+                // Its cancellation has overtaken it, and has meant nothing to the server.
+                if heading.is_cancelled.get() {
+                    return;
+                }
+            }
+        }
         let mut handshake = None;
         if self.client.command.is_none() {
             handshake = Some(self.handshake.lock().await).filter(|_| heading.is_handshake);
@@ -315,7 +368,10 @@ impl LineFront {
         report.keep_until_forwarded(undecided);
         report.watch_cancellation(heading.is_cancelled.clone());
         let request = Request::Message(body);
-        let reply = merge::run(&self.worker, &mut context, request, recorder).await;
+        let reply = {
+            let running = pin!(merge::run(&self.worker, &mut context, request, recorder));
+            self.in_turn(turn, &report, running).await
+        };
         if let Some(session) = reply.headers.get(FieldName::McpSessionId) {
             self.session.send_replace(Some(session.into()));
         }
@@ -351,6 +407,50 @@ impl LineFront {
         }
         self.print(response).await;
         reader.finish().await;
+    }
+
+    async fn wait_for_turn(&self) -> Option<MutexGuard<'_, ()>> {
+        match self.client.command {
+            Some(_) => Some(self.turn.lock().await),
+            None => timeout(TURN_WAIT, self.turn.lock()).await.ok(),
+        }
+    }
+
+    /// Runs a message up to the beginning of its reply, and passes the turn on as early as it can.
+    async fn in_turn<T>(
+        &self,
+        turn: Option<MutexGuard<'_, ()>>,
+        report: &RequestReport,
+        running: impl Future<Output = T>,
+    ) -> T {
+        let written = Arc::new(Notify::new());
+        let on_its_way = async {
+            // A command and a server of HTTP+SSE get their messages through one queue.
+            let access = || (self.worker).access(&self.caller.caller, &self.caller.view.bounds);
+            if self.client.command.is_some() || access().is_some_and(|at| at.holds_sessions()) {
+                return *report.forwarded.wait().await;
+            }
+            written.notified().await;
+            // The decision may have needed requests of its own, such as a list for the pins.
+            while !report.forwarded.initialized() {
+                written.notified().await;
+            }
+            sleep(HEAD_START).await;
+        };
+        let passing_on = async {
+            tokio::select! {
+                biased;
+                () = on_its_way => {}
+                _ = report.held.wait() => {}
+            }
+            drop(turn);
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            reply = REQUEST_WRITTEN.scope(written.clone(), running) => reply,
+            never = passing_on => never,
+        }
     }
 
     /// The response, or else why there is none. A gateway keeps the reason of a failure for its operator, who is the user here.

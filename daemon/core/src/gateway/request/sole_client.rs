@@ -32,7 +32,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 pub struct SoleClient {
     /// The connection to the server if that is a command. It takes every message of both eras.
@@ -129,6 +129,10 @@ pub struct RequestReport {
     client: Arc<SoleClient>,
     /// The front waits for this to be dropped before it closes a command's input.
     undecided: Cell<Option<watch::Receiver<()>>>,
+    /// Set when the request is handed to the connection to its server.
+    pub(in crate::gateway) forwarded: SetOnce<()>,
+    /// Set when it needs a person.
+    pub(in crate::gateway) held: SetOnce<()>,
     /// Why the server has failed, as a sentence for the user.
     failure: Cell<Option<String>>,
     /// Of limits on calls in flight, once the exchange has ended without the response. The front may still fetch that.
@@ -153,6 +157,8 @@ impl RequestReport {
         Self {
             client: client.clone(),
             undecided: Cell::default(),
+            forwarded: SetOnce::new(),
+            held: SetOnce::new(),
             failure: Cell::default(),
             permits: RefCell::default(),
             is_answered: Cell::default(),
@@ -178,6 +184,7 @@ impl RequestReport {
             trail.note_forwarding(record);
         }
         self.undecided.set(None);
+        let _ = self.forwarded.set(());
     }
 
     /// Whether a call can be recorded, which it cannot while earlier lines wait for the file.

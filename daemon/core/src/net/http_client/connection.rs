@@ -98,8 +98,12 @@ impl PooledConnection {
         (self.idle_max, self.idle_sweeps) = (bounds.upstream_idle, 0);
         let (mut bounds, mut interim) = (bounds.head(), 0);
         bounds.bytes_max *= REPLY_HEAD_FACTOR;
+        let mut written = super::REQUEST_WRITTEN.try_with(Clone::clone).ok();
         let head = self
             .until(deadline, |this, cx| {
+                if let Some(written) = written.take_if(|_| this.io.is_flushed()) {
+                    written.notify_one();
+                }
                 this.poll_head(cx, bounds, &mut interim)
             })
             .await;

@@ -23,7 +23,15 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout_at},
+};
+
+tokio::task_local! {
+    /// A task that sets this is notified whenever one of its requests has been written whole.
+    pub static REQUEST_WRITTEN: Arc<Notify>;
+}
 
 pub const USER_AGENT: &str = concat!("tollgate/", env!("CARGO_PKG_VERSION"));
 
