@@ -160,7 +160,8 @@ pub(super) async fn test(
         let server = find(&view, &request.name)?;
         state.servers.stdio.end_pause(&server.name);
         let listed = listed(state, &view, server, Some(Duration::ZERO)).await;
-        return Ok(explained(state, caller, server, tested(listed)).await);
+        let tested = explained(state, caller, server, tested(listed)).await;
+        return Ok(beside_running_process(state, server, tested));
     }
     // It is recorded like a change: a document can start a command, or send this node's secrets to a URL.
     let attempt = async {
@@ -174,6 +175,26 @@ pub(super) async fn test(
         ))
     };
     audited(state, caller, "server.test", Some(&request.name), attempt).await
+}
+
+/// A test starts a process of its own, which may fare differently than the one that clients use.
+fn beside_running_process(state: &AdminState, server: &Server, mut tested: Tested) -> Tested {
+    let Some(running) = state.sessions.running_process(&server.name) else {
+        return tested;
+    };
+    let pid = running.pid;
+    let advice = format!("`tollgate sessions end {}` stops it", running.session);
+    if let Some(error) = &mut tested.error {
+        *error += &format!(
+            "\nIf the command can run only once, its process {pid} is in the way: {advice}"
+        );
+    } else if running.is_silent {
+        tested.error = Some(format!(
+            "a new process answers, but the process {pid} that clients share has answered no ping \
+             since a call timed out. It is replaced if it stays silent; {advice} now"
+        ));
+    }
+    tested
 }
 
 /// Adds to a failed test what a command has written, or the step at which connecting the server would fail too.

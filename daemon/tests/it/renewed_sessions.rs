@@ -1,10 +1,14 @@
 //! What a client has from a session that its server has lost does not reach the next one (docs/src/protocol.md#sessions).
 
 use serde_json::{Value, json};
-use std::io::{BufReader, Write};
+use std::{
+    io::{BufReader, Write},
+    sync::{Arc, Mutex},
+};
 use support::{
-    calls::{Open, askable, config},
-    setups::{merged_lists::gate, renewed_sessions::server},
+    calls::{Open, askable, config, listening},
+    played::{Played, played, tools},
+    setups::{merged_lists::gate, renewed_sessions::server, wrap::Home},
     *,
 };
 
@@ -176,4 +180,100 @@ fn a_client_is_asked_to_open_its_stream_again_while_the_server_is_away() {
     });
     let reply = client.request("GET", &[], b"");
     assert_eq!((reply.status, &*reply.text()), (200, "retry: 1000\n\n"));
+}
+
+/// A server without a stream of its own, which has another tool after its restart.
+fn rolling_server() -> (Played, Arc<Mutex<Rollout>>) {
+    let shared = Arc::new(Mutex::new(Rollout::default()));
+    let rollout = shared.clone();
+    let server = played(false, move |asked| {
+        let mut rollout = rollout.lock().unwrap();
+        let session = asked.session.unwrap();
+        rollout.sessions = rollout.sessions.max(session + 1);
+        match asked.method {
+            "GET" => asked.raw("405 No", ""),
+            _ if session < rollout.lost => asked.raw("404 Not Found", ""),
+            "tools/list" => asked.result(tools([if rollout.lost == 0 { "old" } else { "new" }])),
+            _ => {
+                rollout.received += &asked.params.to_string();
+                asked.text("done");
+            }
+        }
+    });
+    (server, shared)
+}
+
+#[derive(Default)]
+struct Rollout {
+    sessions: usize,
+    lost: usize,
+    received: String,
+}
+
+impl Rollout {
+    fn restart(&mut self) {
+        self.lost = self.sessions;
+        self.received.clear();
+    }
+}
+
+#[test]
+fn a_renewed_session_announces_its_lists_on_its_stream_once() {
+    for endpoint in ["s", ""] {
+        let (server, seen) = server();
+        let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+        let client = askable(gate.client(endpoint, &token));
+        question(&client);
+        let session = seen.lock().unwrap().session;
+        seen.lock().unwrap().lost = session;
+        question(&client);
+        assert!(heard(&client, None).0.contains("tools/list_changed"));
+        assert!(!heard(&client, None).0.contains("tools/list_changed") || endpoint.is_empty());
+    }
+}
+
+#[test]
+fn a_session_at_mcp_hears_of_the_new_tools_of_a_server_without_a_stream() {
+    let (server, rollout) = rolling_server();
+    let (gate, token) = gate(&json!({ "s": server.entry() }), "");
+    let client = askable(gate.client("", &token));
+    client.legacy_call("s_old", json!({}));
+    client.legacy("logging/setLevel", json!({ "level": "warning" }));
+    assert!(
+        client
+            .legacy("tools/list", json!({}))
+            .text()
+            .contains("s_old")
+    );
+    let mut stream = listening(&client);
+    rollout.lock().unwrap().restart();
+    client.legacy_call("s_old", json!({}));
+    assert!(rollout.lock().unwrap().received.contains("warning"));
+    assert_eq!(stream.next()["method"], "notifications/tools/list_changed");
+    assert!(
+        client
+            .legacy("tools/list", json!({}))
+            .text()
+            .contains("s_new")
+    );
+}
+
+#[test]
+fn wrap_announces_a_renewed_session_and_repeats_only_what_its_policy_has_allowed() {
+    let (server, rollout) = rolling_server();
+    let home = Home::with(&json!({}));
+    let policy =
+        json!({ "version": "1", "default": "allow", "methods": { "deny": ["logging/setLevel"] } });
+    std::fs::write(home.path("policy.json"), policy.to_string()).unwrap();
+    let entry = server.entry();
+    let mut wrap = home
+        .wrap(&["--upstream", entry["url"].as_str().unwrap()])
+        .initialized();
+    wrap.request("resources/subscribe", &json!({ "uri": "a:b" }));
+    wrap.request("logging/setLevel", &json!({ "level": "debug" }));
+    rollout.lock().unwrap().restart();
+    wrap.send(json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list" }));
+    let lines = [wrap.line(), wrap.line(), wrap.line()].concat();
+    assert!(lines.contains("tools/list_changed"), "{lines}");
+    assert_eq!(rollout.lock().unwrap().received, r#"{"uri":"a:b"}"#);
 }

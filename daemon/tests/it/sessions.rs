@@ -1,5 +1,7 @@
 //! Legacy sessions, over HTTP and stdio upstreams (docs/src/protocol.md#sessions).
 
+mod processes;
+
 use serde_json::{Value, json};
 use std::io::{BufReader, Write};
 use support::*;

@@ -263,3 +263,19 @@ async fn a_silent_or_closed_address_does_not_hold_up_the_next() {
     assert_eq!(stream.peer_addr().unwrap(), open_at);
     assert!(connect(vec![closed, closed]).await.unwrap().is_err());
 }
+
+#[test]
+fn the_error_for_a_servers_429_has_its_reason_and_its_pause() {
+    let server = Server::start(|request| match request.method() {
+        "tools/call" => http("429 Slow\r\nretry-after: 7", "text/plain", "quota used up"),
+        _ => ordinary(request),
+    });
+    let setup = before(&server);
+    for way in [Way::Bridge, Way::Wrap, Way::Connect] {
+        let error = setup.agent(way).greeted().call("echo").to_string();
+        assert!(
+            error.contains("quota used up") && error.contains("Retry-After: 7"),
+            "{error}"
+        );
+    }
+}

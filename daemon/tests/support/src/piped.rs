@@ -54,7 +54,15 @@ impl Piped {
 
     pub fn request(&mut self, method: &str, params: &Value) -> Value {
         self.send(json!({ "jsonrpc": "2.0", "id": 7, "method": method, "params": params }));
-        self.receive()
+        // A renewed session announces its lists at a moment of its own.
+        let is_announcement = |message: &Value| {
+            message["method"]
+                .as_str()
+                .is_some_and(|method| method.ends_with("/list_changed"))
+        };
+        std::iter::repeat_with(|| self.receive())
+            .find(|message| !is_announcement(message))
+            .unwrap()
     }
 
     pub fn call(&mut self, tool: &str, arguments: &Value) -> Value {

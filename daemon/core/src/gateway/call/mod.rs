@@ -309,6 +309,7 @@ pub async fn decide(
         Decision::Admit(admitted) => admitted,
         Decision::Wait(need) => return Ok(NextStep::Wait(need)),
     };
+    route::note_admitted(worker, context, envelope, &message.protocol);
     if is_for_all {
         rarely(|| pass::to_all_nodes(shared, context, body)).await;
     }

@@ -17,9 +17,13 @@ use crate::{
             record::Recorder,
             state::{EventSender, Worker},
         },
+        route,
     },
     net::http_io::Response,
-    servers::upstream::messages::{Messages, RESUME_FAILURES_MAX, is_media, may_resume_later},
+    servers::upstream::{
+        client::throttling_advice,
+        messages::{Messages, RESUME_FAILURES_MAX, is_media, may_resume_later},
+    },
 };
 use http::{Method, StatusCode};
 use proto::{
@@ -71,6 +75,7 @@ pub struct ReplyReader<'a> {
     /// JSON text.
     id: &'a [u8],
     status: StatusCode,
+    retry_after: Option<String>,
     is_stream: bool,
     messages: Messages,
     /// When the stream was first resumed.
@@ -89,6 +94,7 @@ impl<'a> ReplyReader<'a> {
             context,
             id,
             status: reply.status,
+            retry_after: reply.headers.get(FieldName::RetryAfter).map(String::from),
             is_stream: is_media(&reply.headers, "text/event-stream"),
             messages: messages(reply, context),
             resumed_at: None,
@@ -145,8 +151,9 @@ impl<'a> ReplyReader<'a> {
         match loose::with_id(body, self.id) {
             Ok(response) => ReplyPart::Response(response),
             Err(_) => ReplyPart::Failure(format!(
-                "The server answered {} without a response",
-                self.status
+                "The server answered {} without a response{}",
+                self.status,
+                throttling_advice(self.status, self.retry_after.as_deref(), body)
             )),
         }
     }
@@ -247,6 +254,7 @@ pub async fn listen(
         let listening = async {
             if let Some(session) = session {
                 listen_in(worker, caller, &session, &deliver).await;
+                Box::pin(announce_renewals(worker, caller, &session, &deliver)).await;
             }
             std::future::pending().await
         };
@@ -256,6 +264,25 @@ pub async fn listen(
                 return;
             }
         }
+    }
+}
+
+/// Tells the client of renewed sessions at a server that has no stream which could say so.
+async fn announce_renewals(
+    worker: &Worker,
+    caller: &RequestContext,
+    session: &str,
+    deliver: &impl AsyncFn(Vec<u8>),
+) {
+    let shared = &worker.shared;
+    let mut context = in_session(caller, Some(session));
+    account::bind(&mut context);
+    let session = route::session(shared, &context, None);
+    if let (Ok(Some(session)), Some((server, _))) = (session, &context.caller.upstream) {
+        shared
+            .sessions
+            .announce_renewals(&session, server.scope(), deliver)
+            .await;
     }
 }
 

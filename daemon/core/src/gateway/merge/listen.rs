@@ -360,7 +360,9 @@ impl Subscription {
             let _ = timeout(wait, connections.changed()).await;
             pause = PAUSES[1].min(pause * 2);
         }
-        pending().await
+        let scope = account::scope(members.context, &binding.server);
+        let notify = async |notification: Vec<u8>| self.notify(&notification).await;
+        sessions.announce_renewals(session, &scope, notify).await;
     }
 
     /// Returns after which time the server wants its stream to be resumed, if it has said so.

@@ -216,6 +216,12 @@ struct Relay {
 
 impl Relay {
     async fn pump(&mut self) -> End {
+        if self.exchange.terms.is_own_stream
+            && let Some(events) = changes::renewal(&self.exchange.terms)
+            && let Err(end) = self.send(events.into()).await
+        {
+            return end;
+        }
         // Many streams have come whole with their head, and need no timers.
         if !self.out.is_closed()
             && let Poll::Ready(chunk) = poll_fn(|cx| Poll::Ready(self.body.poll_data(cx))).await

@@ -33,7 +33,7 @@ use proto::{
     mcp::{Capabilities, Era, MODERN, bridge::LogLevel},
     scan::{Envelope, Kind},
 };
-use protocol::is_listing;
+use protocol::{is_listing, question_id};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -164,6 +164,11 @@ fn known(
         if message.method == "resources/subscribe" {
             worker.shared.sessions.note_subscription(owner, &access);
         }
+        if message.kind != Kind::Request
+            && let Some(retired) = retired(worker, context, (owner, &access), message)
+        {
+            return Some(Route::Here(Target::Server(retired)));
+        }
         return match worker.shared.sessions.known(owner, &access)? {
             Whereabouts::Here(server_route) => Some(Route::Here(Target::Server(server_route))),
             Whereabouts::Node(_) | Whereabouts::Ended => None,
@@ -176,6 +181,37 @@ fn known(
         && !context.caller.is_member;
     let is_plain = access.profile.is_modern() || is_ordinary && !access.profile.is_legacy();
     modern(&access).filter(|_| is_plain)
+}
+
+/// The route of a cancellation or an answer whose call still runs in a process that was replaced.
+#[cold]
+fn retired(
+    worker: &Worker,
+    context: &RequestContext,
+    (owner, access): (ConnectionOwner<'_>, &Access<'_>),
+    message: &Envelope<'_>,
+) -> Option<ServerRoute> {
+    let sessions = &worker.shared.sessions;
+    if let Some(id) = message.cancelled_request_id() {
+        return sessions.retired_with_call(owner, access, id);
+    }
+    sessions.retired_with_question(owner, access, &question_id(context, message.id?))
+}
+
+/// Remembers what an admitted request sets in its session, in case that must be renewed.
+#[inline]
+pub fn note_admitted(
+    worker: &Worker,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+    protocol: &ClientProtocol,
+) {
+    if let "logging/setLevel" | "resources/subscribe" | "resources/unsubscribe" = message.method
+        && let Some(access) = worker.access(&context.caller, &context.view.bounds)
+        && let Some(owner) = protocol.own_connection(&context.caller, &access)
+    {
+        worker.shared.sessions.note_setting(owner, &access, message);
+    }
 }
 
 /// The route to a Modern HTTP server.

@@ -101,6 +101,13 @@ pub fn stream_session(
     }
 }
 
+/// The id of an answer without the server's name, which an endpoint for several servers has added.
+pub(super) fn question_id(context: &RequestContext, id: &[u8]) -> Vec<u8> {
+    let named = Value::new(id).as_str().filter(|_| context.caller.is_member);
+    let unnamed = named.as_deref().and_then(merged::split_id);
+    unnamed.map_or(id, |(_, id)| id.as_bytes()).to_vec()
+}
+
 impl ClientProtocol {
     /// Whether a response is for a question of a session that the server has lost since.
     #[cold]
@@ -114,9 +121,7 @@ impl ClientProtocol {
         else {
             return false;
         };
-        let named = Value::new(id).as_str().filter(|_| context.caller.is_member);
-        let unnamed = named.as_deref().and_then(merged::split_id);
-        !generation.has_asked(unnamed.map_or(id, |(_, id)| id.as_bytes()))
+        !generation.has_asked(&question_id(context, id))
     }
 
     /// That of a GET or DELETE.

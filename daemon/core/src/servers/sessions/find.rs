@@ -7,6 +7,7 @@
 use super::{
     Access, ConnectionOwner, Sessions, Unavailable,
     id::{Located, Location, Usage},
+    renewal,
     room::ConnectionCost,
     slot::{HeldConnection, Presence, RoomPermits, ServerLink, Slot},
 };
@@ -21,7 +22,7 @@ use crate::{
 use proto::{
     generation::Generation,
     id::NodeId,
-    mcp::{Capabilities, Era, LEGACY},
+    mcp::{Capabilities, Era, LEGACY, bridge::LIST_CHANGES},
 };
 use serde_json::json;
 use std::sync::Arc;
@@ -109,7 +110,7 @@ impl Sessions {
         }
         slot.confirm(&mut state, &self.peers, access.bounds.session_life);
         let server_route = match &state.held {
-            Some(held) if !held.link.has_ended() => ServerRoute {
+            Some(held) if !held.link.has_ended() && !held.link.is_retired() => ServerRoute {
                 generation: held.generation,
                 ..ServerRoute::over(held.link.clone())
             },
@@ -179,17 +180,24 @@ impl Sessions {
             if owner.key(access) != slot.key.id {
                 continue;
             }
+            // Another node may have renewed what this one has found lost.
+            let mut was_lost = slot.state().is_lost;
             if self.usable(&slot, access).is_none() {
                 slot.read(&self.peers).await;
             }
             if self.usable(&slot, access).is_none() {
+                was_lost = slot.state().located.is_some();
                 self.open(&slot, owner, access).await?;
             }
             if let Some(found) = self.usable(&slot, access) {
                 if let ConnectionOwner::Session(session) | ConnectionOwner::Member(session, _) =
                     owner.at(access)
                 {
+                    slot.state().is_renewed |= was_lost;
                     self.connected(&slot, session);
+                    if was_lost && let Whereabouts::Here(route) = &found {
+                        renewal::restore(slot.clone(), route, session, access).await;
+                    }
                 }
                 return Ok(found);
             }
@@ -209,7 +217,7 @@ impl Sessions {
     ) -> Result<(), Unavailable> {
         let (former, usage) = {
             let mut state = slot.state();
-            state.held = None;
+            state.retire();
             (state.location().cloned(), state.usage())
         };
         let life = access.bounds.session_life;
@@ -313,6 +321,8 @@ impl Sessions {
             return Ok(());
         }
         let is_same = take_over(&mut greeted, former.as_ref(), access, &context).await;
+        let offered = &greeted.description.capabilities;
+        slot.state().has_lists = LIST_CHANGES.map(|(list, ..)| offered[list].is_object());
         let client = greeted.client.clone();
         let has_state = client.has_state();
         let usage = match usage {

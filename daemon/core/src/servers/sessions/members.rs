@@ -33,7 +33,7 @@ const STREAM_POLL: Duration = Duration::from_millis(2);
 const FOR_STREAM_MAX: usize = 16;
 
 /// Here and below, `server` is a [`Server::scope`](crate::base::view::Server::scope).
-fn key(session: &Session, server: &str) -> u64 {
+pub(super) fn key(session: &Session, server: &str) -> u64 {
     hash(&[server.as_bytes(), &session.key.to_le_bytes()])
 }
 
@@ -180,10 +180,9 @@ impl Sessions {
             {
                 let mut state = slot.state();
                 let is_unused = state.usage() == Usage::Unused && !slot.is_local;
-                let held = state
-                    .held
-                    .as_mut()
-                    .filter(|held| is_unused && !held.link.has_ended())?;
+                let held = state.held.as_mut().filter(|held| {
+                    is_unused && !held.link.has_ended() && !held.link.is_retired()
+                })?;
                 let ServerLink::Bridge(bridge) = &held.link else {
                     return None;
                 };

@@ -8,7 +8,9 @@ mod claims;
 mod find;
 mod id;
 mod members;
+mod renewal;
 mod requests;
+mod retired;
 mod room;
 mod slot;
 
@@ -17,6 +19,7 @@ pub use find::{ServerRoute, Whereabouts};
 pub use id::{Holder, Location, Session, SessionName, Ticket};
 pub use members::LastKey;
 pub use requests::{RequestIds, RequestInFlight};
+pub use retired::RunningProcess;
 pub use slot::{ServerLink, Slot};
 
 use crate::{
@@ -277,13 +280,13 @@ impl Sessions {
     /// Forgets the slots of grants that have very many, or all if there are no such grants.
     fn forget(&self) {
         let mut counts = HashMap::<u64, usize>::new();
-        for slot in self.slots.iter().filter(|slot| slot.state().held.is_none()) {
+        for slot in self.slots.iter().filter(|slot| !slot.state().holds_any()) {
             *counts.entry(slot.key.owner).or_default() += 1;
         }
         counts.retain(|_, count| *count > REMEMBERED_MAX / 8);
         self.slots.retain(|_, slot| {
             let is_spared = !counts.is_empty() && !counts.contains_key(&slot.key.owner);
-            is_spared || Arc::strong_count(slot) > 1 || slot.state().held.is_some()
+            is_spared || Arc::strong_count(slot) > 1 || slot.state().holds_any()
         });
     }
 
@@ -335,6 +338,7 @@ impl Sessions {
         let (slot, life) = (self.slot(owner, access), access.bounds.session_life);
         let _turn = slot.turn.lock().await;
         let held = slot.state().held.take();
+        slot.state().retired.clear();
         let connection = held.map(|held| held.link.connection().clone());
         let ended = Located::ended();
         if !slot.write(ended.clone(), &self.peers, life).await {
@@ -368,17 +372,16 @@ impl Sessions {
                 // Whoever comes after this long is taken for a new client, which has nothing to lose.
                 located.usage = Usage::Unused;
             }
-            state.held.take_if(|held| {
-                let server = view.servers.get(&slot.server);
-                idle >= view.bounds.session_idle
-                    || held.link.has_ended()
-                    || server.is_none_or(|server| server.transport != held.server.transport)
-                    || slot
-                        .grant
-                        .as_ref()
-                        .is_some_and(|grant| !has_access(grant, &slot.server))
-            });
-            let is_needed = state.held.is_some() || Arc::strong_count(slot) > 1;
+            if state.holds_any() {
+                let is_allowed = (slot.grant.iter()).all(|grant| has_access(grant, &slot.server));
+                match view.servers.get(&slot.server) {
+                    Some(server) if is_allowed && idle < view.bounds.session_idle => {
+                        state.sweep(server)
+                    }
+                    _ => _ = state.release(),
+                }
+            }
+            let is_needed = state.holds_any() || Arc::strong_count(slot) > 1;
             if !is_needed && idle >= view.bounds.session_idle {
                 dormant
                     .entry(slot.key.owner)
@@ -409,7 +412,9 @@ impl Sessions {
     }
 
     pub fn release_all(&self) {
-        self.slots.iter().for_each(|slot| slot.state().held = None);
+        self.slots
+            .iter()
+            .for_each(|slot| _ = slot.state().release());
     }
 
     /// How many hold a process or a connection on this node.
@@ -421,8 +426,7 @@ impl Sessions {
     pub fn rows(&self) -> Vec<SessionRow> {
         let rows = self.slots.iter().filter_map(|slot| {
             let state = slot.state();
-            state.held.as_ref()?;
-            Some(SessionRow {
+            state.holds_any().then(|| SessionRow {
                 shared: slot.is_shared,
                 server: slot.server.to_string(),
                 grant: slot.grant.as_ref().map(ToString::to_string),
@@ -442,7 +446,7 @@ impl Sessions {
             .slots
             .iter()
             .filter(|slot| slot.name.to_string() == name);
-        named.filter_map(|slot| slot.state().held.take()).count() > 0
+        named.filter(|slot| slot.state().release()).count() > 0
     }
 }
 

@@ -43,6 +43,10 @@ impl ServerLink {
         }
     }
 
+    pub(super) fn is_retired(&self) -> bool {
+        matches!(self, Self::Bridge(bridge) if bridge.is_retired())
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         match self {
             Self::Direct(connection) => connection.has_ended(),
@@ -104,6 +108,8 @@ pub(super) struct SlotState {
     /// Nothing is at that location any more.
     pub(super) is_lost: bool,
     pub(super) held: Option<HeldConnection>,
+    /// Earlier connections whose calls are still running.
+    pub(super) retired: Vec<HeldConnection>,
     /// What the ledger had when it last replied.
     recorded: Option<Arc<[u8]>>,
     /// When the location is to be written again; `None`: no other node needs it.
@@ -113,6 +119,12 @@ pub(super) struct SlotState {
     /// Messages of servers that wait for the stream of a session at an endpoint for several.
     pub(super) for_stream: Vec<Vec<u8>>,
     pub(super) log_level: Option<LogLevel>,
+    /// The URIs that a renewed session subscribes to again.
+    pub(super) subscriptions: Vec<String>,
+    /// It was renewed, and no stream has told its client yet.
+    pub(super) is_renewed: bool,
+    /// Whether its server may offer each list of `LIST_CHANGES`.
+    pub(super) has_lists: [bool; 3],
     /// A stream of its session on this node has asked the server for its own stream.
     pub(super) is_followed: bool,
     /// Its client has subscribed to a resource.
@@ -129,15 +141,31 @@ impl SlotState {
             located: location.map(|location| Located::new(location, Usage::Used)),
             is_lost: false,
             held: None,
+            retired: Vec::new(),
             recorded: None,
             used: clock::instant(),
             presence: Presence::Unknown,
             for_stream: Vec::new(),
             log_level: None,
+            subscriptions: Vec::new(),
+            is_renewed: false,
+            has_lists: [true; 3],
             is_followed: false,
             has_subscribed: false,
             has_made_room: false,
         }
+    }
+
+    pub(super) fn holds_any(&self) -> bool {
+        self.held.is_some() || !self.retired.is_empty()
+    }
+
+    /// Closes its connections, and returns whether it had any.
+    pub(super) fn release(&mut self) -> bool {
+        let had_any = self.holds_any();
+        self.held = None;
+        self.retired.clear();
+        had_any
     }
 
     pub(super) fn location(&self) -> Option<&Location> {

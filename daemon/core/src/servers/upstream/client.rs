@@ -29,6 +29,8 @@ const NOTICE_WAIT: Duration = Duration::from_secs(60);
 const DISCOVER_WAIT: Duration = Duration::from_secs(2);
 /// Longest result that describes a server, bytes.
 const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
+/// Longest body that an error quotes, bytes.
+const REASON_BYTES_MAX: usize = 500;
 
 /// The `clientInfo` of the one client that this process serves, if it is `wrap` or `connect`.
 static SOLE_CLIENT_INFO: std::sync::OnceLock<Value> = std::sync::OnceLock::new();
@@ -89,6 +91,22 @@ pub fn may_be_sse(status: StatusCode) -> bool {
 /// Whether the status of a reply without a result tells of the server's own trouble.
 pub fn is_outage(status: StatusCode) -> bool {
     status != StatusCode::OK && !rejects_post(status)
+}
+
+/// What a reply of 429 without a response says, as the end of the error that takes its place.
+pub fn throttling_advice(status: StatusCode, retry_after: Option<&str>, body: &[u8]) -> String {
+    let mut advice = String::new();
+    if status != StatusCode::TOO_MANY_REQUESTS {
+        return advice;
+    }
+    if let Some(pause) = retry_after {
+        advice += &format!(" (Retry-After: {pause:.40})");
+    }
+    // A longer body is left out whole, because a mask would not know a secret that is cut in two.
+    if (1..=REASON_BYTES_MAX).contains(&body.trim_ascii().len()) {
+        advice += &format!(": {}", String::from_utf8_lossy(body.trim_ascii()));
+    }
+    advice
 }
 
 /// Whether the status says that a POST is out of place at this URL. Any other more likely tells of the server's own trouble.
@@ -504,6 +522,20 @@ impl Client {
             }
         }
         true
+    }
+
+    /// Whether the server leaves a harmless request unanswered for so long. An error is an answer.
+    pub async fn stays_silent(&self, wait: Duration, context: &Context) -> bool {
+        let method = match self.era() {
+            Era::Legacy => "ping",
+            Era::Modern => "server/discover",
+        };
+        let patient = Self {
+            wait,
+            ..self.clone()
+        };
+        let asked = patient.request(method, &json!({}), context).await;
+        asked.is_err_and(|error| error.kind == ErrorKind::Timeout)
     }
 
     /// Ends the session, at the server too.

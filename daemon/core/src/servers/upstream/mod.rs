@@ -273,6 +273,18 @@ impl Connection {
             .is_some_and(|channel| channel.router.shut_reason().is_some())
     }
 
+    /// Whether releasing it would cut a request.
+    pub fn has_calls(&self) -> bool {
+        self.channel()
+            .is_some_and(|channel| channel.router.has_calls())
+    }
+
+    /// Whether one of those requests has this id of its client, JSON text.
+    pub fn has_call(&self, id: &[u8]) -> bool {
+        self.channel()
+            .is_some_and(|channel| channel.router.has_call(id))
+    }
+
     /// Frees what the session holds here, without a message to the server.
     pub fn release(&self) {
         match self {

@@ -27,6 +27,13 @@ pub fn graceful_end(terms: &Terms) -> Vec<u8> {
     event(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#).as_bytes())
 }
 
+/// The events with which a session's own stream begins after the session was renewed.
+pub fn renewal(terms: &Terms) -> Option<Vec<u8>> {
+    let (server, _) = terms.caller.upstream.as_ref()?;
+    let due = (terms.shared.sessions).take_renewal(terms.session.as_ref()?, server.scope());
+    (!due.is_empty()).then(|| due.iter().flat_map(|message| event(message)).collect())
+}
+
 pub enum Reevaluation {
     Same,
     Gone,
@@ -98,6 +105,14 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
         (None, _) => ResponseKind::Unknown,
     };
     terms.rules = reply_rules::of(terms, &binding.server, response);
+    if let (Some(rules), Some((began_at, _))) = (&mut terms.rules, &caller.upstream)
+        && rules.credentials != began_at.rules.credentials
+    {
+        // After a rotation the server can still repeat the secrets that this call began with.
+        rules.credentials = [&*rules.credentials, &*began_at.rules.credentials]
+            .concat()
+            .into();
+    }
     let edits = |rules: &Option<Box<ReplyRules>>| {
         rules.as_ref().map_or((None, false), |rules| {
             (rules.overrides.clone(), rules.pins.is_some())

@@ -6,11 +6,11 @@ use super::{
     responder::Responder,
 };
 use crate::{
-    base::clock,
+    base::{clock, tasks::spawn_local},
     lock,
     servers::upstream::{
         Call, Context, Error,
-        client::Client,
+        client::{Client, throttling_advice},
         duplex::{CANCEL_GRACE, message::cancel},
     },
 };
@@ -29,7 +29,13 @@ use proto::{
     },
 };
 use serde_json::json;
-use std::{cell::Cell, collections::VecDeque, pin::pin, sync::Arc, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -63,6 +69,7 @@ struct BridgedCall {
     id: String,
     /// The last response may mean that the server has lost the session.
     is_doubtful: bool,
+    began: Instant,
 }
 
 /// The task of one call. It boxes what it seldom awaits, since its future is copied whole into its own box.
@@ -86,6 +93,7 @@ pub(super) async fn run(
         responder: Some(responder),
         id: String::new(),
         is_doubtful: false,
+        began: clock::instant(),
     };
     let ended = tokio::select! {
         biased;
@@ -136,6 +144,9 @@ impl BridgedCall {
             let notice = cancel(self.id.as_bytes(), "cancelled");
             let _ = timeout(CANCEL_GRACE, client.tell(&notice, &self.context)).await;
         }
+        let (bridge, context) = (self.bridge.clone(), self.context.clone());
+        let timeout = self.began + self.call.timeout;
+        spawn_local(async move { bridge.retire_if_silent(timeout, &context).await });
         sleep(CANCEL_GRACE).await;
     }
 
@@ -200,9 +211,9 @@ impl BridgedCall {
         let mut inbox = self.register();
         let (bridge, context) = (self.bridge.clone(), self.context.clone());
         let call = self.prepare()?;
-        let retry_after = Cell::new(None);
+        let retry_after = RefCell::new(None::<String>);
         let replied = Replies::to(call, &bridge, &context).map_ok(|mut replies| {
-            retry_after.set(replies.retry_after.take());
+            retry_after.replace(replies.retry_after.take());
             stream::try_unfold(replies, |mut replies| async move {
                 // The empty message at the end carries the status.
                 let message = replies.next().await?.unwrap_or_default();
@@ -232,7 +243,9 @@ impl BridgedCall {
                     };
                 }
                 _ if !status.is_success() => {
-                    let why = format!("The server behind the gateway answered {status}");
+                    let advice =
+                        throttling_advice(status, retry_after.borrow().as_deref(), &message);
+                    let why = format!("The server behind the gateway answered {status}{advice}");
                     break Response::failure(status, &why);
                 }
                 // The awaited response may still follow.

@@ -69,6 +69,7 @@ impl Listener {
             () = self.responder.abandoned() => None,
             next = next => Some(next),
             _ = ended.wait_for(|ended| *ended) => None,
+            _ = self.bridge.retired.wait() => None,
         }
     }
 
@@ -151,7 +152,7 @@ impl Listener {
             let mut counts = self.bridge.subscriptions.lock().await;
             match counts.get_mut(uri) {
                 // Another node may have taken the session over.
-                _ if self.bridge.has_ended() => return,
+                _ if self.bridge.has_ended() || self.bridge.is_retired() => return,
                 Some(count @ 2..) => *count -= 1,
                 _ => {
                     counts.remove(uri);

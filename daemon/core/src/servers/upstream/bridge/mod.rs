@@ -47,7 +47,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{OnceCell, broadcast, mpsc, oneshot, watch},
+    sync::{OnceCell, SetOnce, broadcast, mpsc, oneshot, watch},
     time::{sleep, timeout},
 };
 
@@ -98,6 +98,8 @@ pub struct Bridge {
     /// Set once a Legacy server was asked for its log messages.
     logs: OnceCell<()>,
     ended: watch::Sender<bool>,
+    /// Set once it takes no new calls.
+    retired: SetOnce<()>,
 }
 
 impl Bridge {
@@ -116,6 +118,7 @@ impl Bridge {
 
             logs: OnceCell::new(),
             ended,
+            retired: SetOnce::new(),
         });
         if bridge.client.era() == Era::Legacy || bridge.client.connection.is_held() {
             let (opening, opened) = oneshot::channel();
@@ -182,6 +185,15 @@ impl Bridge {
             self.ended.send_replace(true);
             self.client.connection.clone()
         })
+    }
+
+    /// Ends the streams of its listeners, so that they move to its successor. Calls go on.
+    pub fn retire(&self) {
+        let _ = self.retired.set(());
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.retired.initialized()
     }
 
     pub fn has_ended(&self) -> bool {

@@ -385,6 +385,15 @@ impl Router {
         }
     }
 
+    pub fn has_calls(&self) -> bool {
+        !lock(&self.state).calls.is_empty()
+    }
+
+    /// Whether a request with this id of its client is in flight.
+    pub fn has_call(&self, id: &[u8]) -> bool {
+        RequestKey::read(id).is_some_and(|id| lock(&self.state).ids.contains_key(&id))
+    }
+
     pub fn waits_for(&self, private: &RequestKey) -> bool {
         lock(&self.state).calls.contains_key(private)
     }
