@@ -311,8 +311,8 @@ impl Running {
         let calling = shared.clone();
         let state = admin::AdminState {
             is_alone: self.settings.cluster.is_alone(),
-            call_tool: Some(Box::new(move |token, server, call, admin| {
-                gateway::call_once(calling.clone(), token, server, call, admin)
+            call_tool: Some(Box::new(move |token, server, call| {
+                gateway::call_once(calling.clone(), token, server, call)
             })),
             marks: shared.marks.clone(),
             pins: shared.pins.clone(),

@@ -5,7 +5,7 @@ use super::{
     error::bad,
     operate::{ChangeError, ChangeResult, audited},
 };
-use crate::{approvals::TrialCaller, clock, view::View};
+use crate::{clock, view::View};
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use proto::{
@@ -22,7 +22,6 @@ pub type ToolCaller = Box<
             TokenHash,
             String,
             String,
-            TrialCaller,
         ) -> LocalBoxFuture<'static, Result<(Vec<u8>, RequestId), String>>
         + Send
         + Sync,
@@ -84,7 +83,7 @@ pub(super) async fn call(
         let sent = tokio::select! {
             biased;
             () = authority_changes(state, caller, view) => Err("the call was given up, because your access has changed; it may have run".to_owned()),
-            sent = send(*token, server, params, admin) => sent,
+            sent = admin.makes(send(*token, server, params)) => sent,
         };
         let (response, request) = sent.map_err(|why| ChangeError {
             outcome: "unknown",

@@ -16,7 +16,6 @@ use crate::{
         },
     },
     net::http_io::Response,
-    rules::approvals::TrialCaller,
     servers::upstream::Upstreams,
 };
 use futures_util::future::LocalBoxFuture;
@@ -41,9 +40,8 @@ pub fn call_once(
     token: TokenHash,
     server: String,
     params: String,
-    admin: TrialCaller,
 ) -> LocalBoxFuture<'static, Result<Answer, String>> {
-    Box::pin(call_in_own_session(shared, token, server, params, admin))
+    Box::pin(call_in_own_session(shared, token, server, params))
 }
 
 async fn call_in_own_session(
@@ -51,7 +49,6 @@ async fn call_in_own_session(
     token: TokenHash,
     server: String,
     params: String,
-    admin: TrialCaller,
 ) -> Result<Answer, String> {
     let caller = identify::without_request(&shared, Credential::Token(token), &server)
         .ok_or("the grant may not use this server")?;
@@ -70,7 +67,6 @@ async fn call_in_own_session(
             &worker,
             &mut context,
             mcp::request(ID, "initialize", &greeting),
-            None,
         )
         .await;
         session = reply
@@ -94,13 +90,12 @@ async fn call_in_own_session(
             &worker,
             &mut in_session(&caller, session.as_deref()),
             initialized,
-            None,
         )
         .await;
         let call =
             format!(r#"{{"jsonrpc":"2.0","id":{ID},"method":"tools/call","params":{params}}}"#);
         let mut context = in_session(&caller, session.as_deref());
-        let (reply, request) = post(&worker, &mut context, call.into_bytes(), Some(admin)).await;
+        let (reply, request) = post(&worker, &mut context, call.into_bytes()).await;
         Ok((response(&worker, &context, reply).await?, request))
     };
     let answered = timeout_at(deadline, Box::pin(exchange)).await;
@@ -121,12 +116,11 @@ async fn post(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
     message: Vec<u8>,
-    admin: Option<TrialCaller>,
 ) -> (Response<ResponseBody>, RequestId) {
     account::bind(context);
     let recorder = Recorder::begin(&worker.shared, context, &Method::POST).await;
     let request = recorder.request();
-    let _trial = admin.map(|admin| worker.shared.approvals.begin_trial(request, admin));
+    let _trial = worker.shared.approvals.begin_trial(request);
     let reply = merge::run(worker, context, Request::Message(message.into()), recorder).await;
     (reply, request)
 }

@@ -14,6 +14,17 @@ pub struct TrialCaller {
     pub account: String,
 }
 
+tokio::task_local! {
+    static ADMIN: TrialCaller;
+}
+
+impl TrialCaller {
+    /// Runs a trial call in this admin's name.
+    pub async fn makes<T>(self, call: impl Future<Output = T>) -> T {
+        ADMIN.scope(self, call).await
+    }
+}
+
 /// A request counts as a trial call until this is dropped.
 pub struct Trial<'a> {
     store: &'a ApprovalStore,
@@ -27,12 +38,14 @@ impl Drop for Trial<'_> {
 }
 
 impl ApprovalStore {
-    pub fn begin_trial(&self, request: RequestId, admin: TrialCaller) -> Trial<'_> {
+    /// `None`: the request is not made within [`TrialCaller::makes`].
+    pub fn begin_trial(&self, request: RequestId) -> Option<Trial<'_>> {
+        let admin = ADMIN.try_with(Clone::clone).ok()?;
         lock(&self.trials).push((request, admin));
-        Trial {
+        Some(Trial {
             store: self,
             request,
-        }
+        })
     }
 
     /// The inquiry as this request asks it. A trial call has a fingerprint of its own, or its
