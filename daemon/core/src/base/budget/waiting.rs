@@ -223,7 +223,11 @@ impl UnreadReply {
     }
 
     /// The budget in which another message waits for memory that this reply's grant holds.
-    pub(crate) fn blocks(&self) -> Option<BudgetExceeded> {
+    pub(crate) fn blocks(&self, bounds: &Bounds) -> Option<BudgetExceeded> {
+        // A process that several grants share waits for none of them, so nobody may be waiting.
+        if self.0.grant.held.load(Relaxed) > bounds.buffers_grant {
+            return Some(BudgetExceeded::Grant);
+        }
         let is_wanted = |which: &BudgetExceeded| {
             lock(&self.0.contention(*which).wanted_at).is_some_and(|at| clock::since(at) < WANTED)
         };
@@ -291,11 +295,13 @@ mod tests {
         assert_eq!(clock::instant(), began, "too large a reply does not wait");
 
         let mut others = share.hold();
-        others.count(900_000);
         let unread = UnreadReply::new(&share);
-        assert_eq!(unread.blocks(), None);
+        others.count(1_100_000);
+        assert_eq!(unread.blocks(&bounds), Some(BudgetExceeded::Grant));
+        others.count(900_000);
+        assert_eq!(unread.blocks(&bounds), None);
         assert_eq!(wait(200_000).await, Err(BudgetExceeded::Grant));
-        assert_eq!(unread.blocks(), Some(BudgetExceeded::Grant));
+        assert_eq!(unread.blocks(&bounds), Some(BudgetExceeded::Grant));
         drop(unread);
         assert_eq!(wait(200_000).await, Ok(()));
     }
@@ -309,9 +315,9 @@ mod tests {
         let mut request = share.hold();
         assert!(request.wait_behind_replies(200_000, &bounds).await.is_err());
         let unread = UnreadReply::new(&share);
-        let giving_way = async move {
+        let giving_way = async {
             sleep(Duration::from_secs(5)).await;
-            assert!(unread.blocks().is_some());
+            assert!(unread.blocks(&bounds).is_some());
             drop(others);
         };
         let (waited, ()) = tokio::join!(request.wait_behind_replies(200_000, &bounds), giving_way);

@@ -223,6 +223,7 @@ fn with_ends((tcp, peer): (TcpStream, SocketAddr)) -> (TcpStream, SocketAddr, So
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     let local = tcp.local_addr().unwrap_or(peer);
     let _ = tcp.set_nodelay(true);
+    let _ = sockets::limit_unsent((&tcp).into());
     (tcp, peer, local)
 }
 

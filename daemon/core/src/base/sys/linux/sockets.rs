@@ -36,6 +36,12 @@ pub fn hear_client(connection: SockRef<'_>) -> io::Result<()> {
     set_min_ttl(&connection, 0)
 }
 
+/// Keeps little unsent data in the kernel. Behind a buffer of megabytes, a client that reads slowly
+/// would seem for a long time not to read at all, and a transfer would go on after a cut.
+pub fn limit_unsent(connection: SockRef<'_>) -> io::Result<()> {
+    connection.set_tcp_notsent_lowat(128 << 10)
+}
+
 fn set_min_ttl(socket: &Socket, ttl: u32) -> io::Result<()> {
     // A socket of IPv6 serves clients of IPv4 too, and has both options.
     if socket.local_addr()?.is_ipv6() {

@@ -16,6 +16,11 @@ pub fn hear_client(_connection: SockRef<'_>) -> io::Result<()> {
     Ok(())
 }
 
+/// POSIX cannot limit the unsent data alone, so the system's buffer stays as it is.
+pub fn limit_unsent(_connection: SockRef<'_>) -> io::Result<()> {
+    Ok(())
+}
+
 /// The address of a Unix socket.
 pub fn unix_address(name: &OsStr) -> io::Result<SocketAddr> {
     SocketAddr::from_pathname(name)

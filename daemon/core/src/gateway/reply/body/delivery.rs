@@ -255,7 +255,8 @@ impl Transfer {
                 return Poll::Ready(Undelivered::Unread);
             }
             if now - stall.began >= GIVE_WAY_AFTER
-                && let Some(budget) = stall.unread.as_ref().and_then(UnreadReply::blocks)
+                && let Some(unread) = &stall.unread
+                && let Some(budget) = unread.blocks(&recipient.shared.bounds())
             {
                 let grant = recipient.caller.grant.name();
                 let refusals = &recipient.shared.metrics.bounds;
