@@ -7,11 +7,10 @@ use super::{
 use platform::simulated;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use support::{Client, Reply, clock, read_reply};
+use support::{Client, Reply, clock, pause_task, read_reply};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::watch,
-    time::sleep,
 };
 
 const POLL: Duration = Duration::from_secs(2);
@@ -44,7 +43,7 @@ impl Agent {
         while self.call.shape == Shape::Polled && self.result(&reply).is_none() {
             let text = reply.text();
             let id = text.lines().find_map(|line| line.strip_prefix("id:"))?;
-            sleep(POLL).await;
+            pause_task(POLL).await;
             reply = self
                 .send("GET", &[("Last-Event-ID", id.trim())], "")
                 .await?;
@@ -57,7 +56,7 @@ impl Agent {
         let mut task = created.get("task").unwrap_or(&created).clone();
         let params = json!({ "taskId": task.get("taskId")? });
         while task["status"] == "working" {
-            sleep(POLL).await;
+            pause_task(POLL).await;
             let reply = self.request("tasks/get", params.clone()).await?;
             task = self.result(&reply)?;
         }
@@ -110,8 +109,8 @@ impl Agent {
             received.extend_from_slice(&buffer[..count]);
             self.reads.push((clock::instant(), count));
             match self.call.reading {
-                Reading::Slow => sleep(Duration::from_millis(400)).await,
-                Reading::Pauses if is_first => sleep(Duration::from_secs(4)).await,
+                Reading::Slow => pause_task(Duration::from_millis(400)).await,
+                Reading::Pauses if is_first => pause_task(Duration::from_secs(4)).await,
                 Reading::Stuck => drop(self.others.changed().await),
                 Reading::Leaves => return None,
                 Reading::Fast | Reading::Pauses => {}

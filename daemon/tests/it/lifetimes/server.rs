@@ -11,10 +11,10 @@ use std::{
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
-use support::{clock, free_port};
+use support::{clock, free_port, pause_task};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 pub const TASKS: &str = "io.modelcontextprotocol/tasks";
@@ -77,7 +77,7 @@ impl Server {
         // With these pauses, the replies of several calls arrive side by side.
         for piece in reply.chunks(60_000) {
             stream.write_all(piece).await?;
-            sleep(Duration::from_millis(5)).await;
+            pause_task(Duration::from_millis(5)).await;
         }
         Ok(())
     }

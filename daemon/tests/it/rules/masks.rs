@@ -42,6 +42,8 @@ fn a_result_is_masked_and_its_placeholder_is_not_written_back_on_every_way_in() 
 #[test]
 fn a_result_that_is_masked_on_another_thread_comes_whole_on_every_way_in() {
     on_every_way(secrets_everywhere(), |_, mut agent| {
+        // A large body is kept for only a second while the gateway finds its server's era.
+        agent.call("echo", json!({}));
         let filling = "word ".repeat(40_000);
         let message = format!("{} {filling}{}", card(), token());
         let masked = text(&agent.call("echo", json!({ "message": message })));

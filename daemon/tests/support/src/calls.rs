@@ -92,7 +92,12 @@ impl Open {
             if let Some(data) = self.data.pop_front() {
                 return Some(data);
             }
-            let chunk = String::from_utf8(read_chunk(&mut self.reader)?).unwrap();
+            let mut chunk = read_chunk(&mut self.reader)?;
+            // A long event comes in several chunks.
+            while !chunk.ends_with(b"\n") {
+                chunk.extend(read_chunk(&mut self.reader)?);
+            }
+            let chunk = String::from_utf8(chunk).unwrap();
             self.data.extend(
                 chunk
                     .lines()

@@ -79,6 +79,12 @@ pub fn pause(time: Duration) {
     skipping(|| sleep(time));
 }
 
+/// Lets time pass for a task that runs inside a simulation.
+pub async fn pause_task(time: Duration) {
+    assert!(simulation::current().is_some(), "start a Simulation");
+    tokio::time::sleep(time).await;
+}
+
 /// Pauses until the next window of this length has begun.
 #[track_caller]
 pub fn pause_until_next(window: Duration) {
