@@ -256,7 +256,7 @@ for line in sys.stdin:
     if "id" in message:
         result = {"protocolVersion": "2025-11-25", "capabilities": {}, "serverInfo": {"name": "s", "version": "1"}}
         if message["method"] != "initialize":
-            result = [child.pid, resource.getrlimit(resource.RLIMIT_AS), resource.getrlimit(resource.RLIMIT_NOFILE)]
+            result = [child.pid, resource.getrlimit(resource.RLIMIT_DATA), resource.getrlimit(resource.RLIMIT_NOFILE)]
             result = {"content": [], "seen": result}
         print(json.dumps({"jsonrpc": "2.0", "id": message["id"], "result": result}), flush=True)
 while True:
