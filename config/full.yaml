@@ -274,9 +274,10 @@ bounds:
   # `16MiB`; from `1KiB` to `1GiB`.
   reply_bytes: 32MiB
   # Most memory for request bodies that are still coming and events that clients have not read yet. Messages up to
-  # 16 KiB are not counted. Beyond: 503. Default: `256MiB`; from `1MiB` to `1024GiB`.
+  # 16 KiB are not counted. Beyond it, a reply waits and a request gets 503.
+  # Default: `256MiB`; from `1MiB` to `1024GiB`.
   buffers: 256MiB
-  # The same for one grant. Beyond: 429. Default: `64MiB`; from `1MiB` to `1024GiB`.
+  # The same for one grant, whose request gets 429. Default: `64MiB`; from `1MiB` to `1024GiB`.
   buffers_grant: 64MiB
   # Largest request head. Beyond: 431. Default: `32KiB`; from `8KiB` to `1MiB`.
   header_bytes: 32KiB

@@ -126,9 +126,10 @@ pub fn stop(args: StopArgs) -> anyhow::Result<ExitCode> {
         None => return list(&args.gateway, None),
     };
     let lasts = terms.lasts.map(|lasts| format!(" for {lasts}"));
-    let running = match terms.cut {
-        true => "running calls are cut, and their servers are asked to cancel them and their tasks",
-        false => "running calls go on (--cut ends them)",
+    let running = if terms.cut {
+        "running calls are cut, and their servers are asked to cancel them and their tasks"
+    } else {
+        "running calls go on (--cut ends them)"
     };
     let (what, lasts) = (what(scope, &target), lasts.unwrap_or_default());
     let request = PutStop {

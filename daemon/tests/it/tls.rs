@@ -369,7 +369,9 @@ fn an_http2_client_that_takes_no_byte_of_its_replies_holds_nothing_past_the_dead
 
 #[test]
 fn a_cut_reaches_a_result_that_an_http2_client_does_not_take() {
-    let (upstream, token, dir) = (upstream(), new_token(), tempfile::tempdir().unwrap());
+    let upstream = upstream();
+    let token = new_token();
+    let dir = tempfile::tempdir().unwrap();
     let authority = authority("server");
     write(dir.path(), &authority);
     let gate = Gate::start(&config(&upstream.url(), dir.path(), &token, ""));

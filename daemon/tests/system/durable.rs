@@ -106,7 +106,8 @@ fn gate_on_btrfs(server: &str, token: &Token) -> Gate {
 
 #[test]
 fn a_full_btrfs_denies_calls_until_it_has_room_again() {
-    let (upstream, token) = (upstream(), new_token());
+    let upstream = upstream();
+    let token = new_token();
     let gate = gate_on_btrfs(&upstream.url(), &token);
     let client = gate.client("s", &token);
     let is_served = || client.call("echo", json!({})).status == 200;
@@ -131,7 +132,8 @@ fn a_full_btrfs_denies_calls_until_it_has_room_again() {
 
 #[test]
 fn a_journal_on_btrfs_has_a_call_while_it_runs() {
-    let (upstream, token) = (upstream(), new_token());
+    let upstream = upstream();
+    let token = new_token();
     let gate = gate_on_btrfs(&upstream.url(), &token);
     let entries = || {
         let journal = fs::read(gate.state().join("journal")).unwrap();

@@ -288,8 +288,9 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
     } else if revoked.is_empty() && left.is_empty() {
         remark!("every grant with this label is revoked already");
     }
-    Ok(match left.is_empty() {
-        true => resources::exit_code(nodes.as_ref()),
-        false => ExitCode::FAILURE,
+    Ok(if left.is_empty() {
+        resources::exit_code(nodes.as_ref())
+    } else {
+        ExitCode::FAILURE
     })
 }
