@@ -10,6 +10,7 @@ pub mod file;
 pub mod freshness;
 pub mod hash;
 pub mod heap;
+pub mod local_arc;
 pub mod logs;
 pub mod metrics;
 pub mod permit;

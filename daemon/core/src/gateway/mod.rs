@@ -56,7 +56,7 @@ use proto::{
     scan::Body,
 };
 use reply::body::Recipient;
-use request::{context::RequestContext, error, record::Recorder, scan};
+use request::{context::RequestContext, cut::CutWatch, error, record::Recorder, scan};
 use std::rc::Rc;
 
 /// What the path of an endpoint begins with; its name follows.
@@ -121,7 +121,7 @@ where
             context.headers.remove(FieldName::Accept);
         }
         let body = scan::body(&mut context, incoming).await;
-        let recorder = Recorder::begin(shared, &mut context, &head.method).await;
+        let recorder = Recorder::begin(worker, &mut context, &head.method).await;
         match body {
             Ok((body, held)) if is_sse => {
                 let body = held.with(body);
@@ -131,7 +131,7 @@ where
             Err(reply) => call::reject(shared, &context, recorder, reply),
         }
     } else {
-        let recorder = Recorder::begin(shared, &mut context, &head.method).await;
+        let recorder = Recorder::begin(worker, &mut context, &head.method).await;
         match (head.method.clone(), is_sse) {
             (Method::GET, true) => sse::open(worker, &context, head.uri.path(), recorder),
             (verb @ (Method::GET | Method::DELETE), false) => {
@@ -144,7 +144,7 @@ where
     if response.body.is_short() || matches!(response.body, ResponseBody::Delivery(_)) {
         return response;
     }
-    response.map(|body| Recipient::new(shared, caller, revision).deliver(body))
+    response.map(|body| Recipient::new(worker, caller, CutWatch::new(revision, None)).deliver(body))
 }
 
 /// A whole body: one message, or (in 2025-03-26) a batch.

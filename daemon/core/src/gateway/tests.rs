@@ -8,6 +8,7 @@ use crate::{
         freshness::Freshness,
         metrics::Metrics,
         settings::{AuditFile, AuditSettings, AuditSink},
+        turns,
         view::{Binding, DefinedIn, HttpTarget, Server, State, Transport, View},
     },
     servers::upstream::{Upstreams, stdio},
@@ -16,7 +17,10 @@ use crate::{
 use http::StatusCode;
 use http_body::Frame;
 use http_body_util::Full;
-use proto::http1::{FieldName, Fields, RequestHead};
+use proto::{
+    http1::{FieldName, Fields, RequestHead},
+    policy::{self, Policy},
+};
 use std::{
     convert::Infallible,
     pin::Pin,
@@ -52,6 +56,10 @@ impl HttpBody for HalfSent {
 
 /// One grant with [`TOKEN`], and its server `s`, at which nothing listens.
 pub(crate) fn view(bounds: Bounds) -> View {
+    view_with(None, bounds)
+}
+
+fn view_with(policy: Option<Policy>, bounds: Bounds) -> View {
     let target = HttpTarget::new("http://127.0.0.1:9/mcp".parse().unwrap(), Vec::new(), None);
     let server = Server {
         name: proto::id::ServerName::new("s"),
@@ -67,7 +75,7 @@ pub(crate) fn view(bounds: Bounds) -> View {
     };
     let binding = Binding {
         server: server.into(),
-        policy: None,
+        policy: policy.map(Arc::new),
         keys: Default::default(),
     };
     let mut view = crate::front::wrap::assemble::view(binding, "g".into(), Duration::ZERO, bounds);
@@ -248,6 +256,56 @@ fn without_a_permit_a_short_request_has_an_answer_and_a_slow_one_is_not_waited_f
             "{text}"
         );
         first.abort();
+    });
+}
+
+#[test]
+fn large_arguments_are_masked_on_another_thread_while_other_calls_go_on() {
+    run(async {
+        let text = "{ version: '1', default: allow, tools: { t: { mask: [{ in: args, find: [card] }] } } }";
+        let site = policy::compile::Site {
+            server: "s",
+            policy: "p",
+            secret: &proto::limit::HashKey([7; 16]),
+            sessions_per_grant: 1,
+        };
+        let policy = policy::compile(&policy::load(text).unwrap().policy, site).unwrap();
+        let worker = worker(Bounds::default());
+        let view = view_with(Some(policy), Bounds::default());
+        worker.shared.views.activate(view.into());
+        let call = |padding: usize| {
+            let text = format!("4111 1111 1111 1111{}", " ".repeat(padding));
+            let meta = serde_json::json!({
+                "io.modelcontextprotocol/protocolVersion": "2026-07-28",
+                "io.modelcontextprotocol/clientCapabilities": {},
+            });
+            let params =
+                serde_json::json!({ "name": "t", "arguments": { "text": text }, "_meta": meta });
+            let body = proto::mcp::request("1", "tools/call", &params);
+            let (mut head, body) = request(TOKEN, Full::new(Bytes::from(body)));
+            head.headers
+                .insert(FieldName::McpProtocolVersion, "2026-07-28");
+            head.headers.insert(FieldName::McpMethod, "tools/call");
+            head.headers.insert(FieldName::McpName, "t");
+            let worker = worker.clone();
+            tokio::task::spawn_local(async move {
+                let ResponseBody::Full(Some(reply)) = send(&worker, (head, body)).await.body else {
+                    panic!("the reply is whole")
+                };
+                let reply = String::from_utf8_lossy(&reply);
+                assert!(reply.contains(r#""code":"mask""#), "{reply}");
+            })
+        };
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let occupied = turns::aside(&proto::id::GrantId::new("other"), move || released.recv());
+        let large = call(2 * turns::ASIDE_BYTES);
+        for _ in 0..100 {
+            call(0).await.unwrap();
+            tokio::task::yield_now().await;
+        }
+        assert!(!large.is_finished(), "it was masked on the calls' thread");
+        drop((release, occupied));
+        large.await.unwrap();
     });
 }
 

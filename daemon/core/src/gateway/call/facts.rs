@@ -120,7 +120,7 @@ async fn list(
         }
         // The call that waits has the caller's permit.
         own.permit = Permits::default().try_take(1);
-        let recorder = Recorder::begin(&worker.shared, &mut own, &Method::POST).await;
+        let recorder = Recorder::begin(worker, &mut own, &Method::POST).await;
         let reply = Box::pin(run(
             worker,
             &mut own,

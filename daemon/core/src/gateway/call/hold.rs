@@ -29,7 +29,6 @@ use crate::{
 };
 use bytes::Bytes;
 use proto::{
-    admit::target_of,
     approval::ApprovalId,
     held::{Clearance, HeldCall, Inquiry, Notice, Progress, WrongState},
     http1::FieldName,
@@ -62,7 +61,7 @@ pub async fn run(
     need: MissingFact,
     recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
-    let mut request = match HeldRequest::read(worker, context, body) {
+    let mut request = match HeldRequest::read(worker, context, body).await {
         Ok(request) => request,
         Err(reply) => return reject(&worker.shared, context, recorder, reply),
     };
@@ -131,7 +130,7 @@ impl Drop for HeldRequest {
 }
 
 impl HeldRequest {
-    fn read(
+    async fn read(
         worker: &Rc<Worker>,
         context: &mut RequestContext,
         body: Bytes,
@@ -142,9 +141,13 @@ impl HeldRequest {
         let (caller, id) = (&context.caller, message.request_id().unwrap_or_default());
         let seal = seal(shared, context);
         // The state is bound to the call that people were shown.
+        let mut prepared = None;
+        if Progress::is_in(&message) {
+            prepared = prepare::message(shared, context, &message, &body)
+                .await
+                .body;
+        }
         let digest = || {
-            let prepared = target_of(&message)
-                .and_then(|target| prepare::preparation(context, &message, target).body);
             let bounds = context.view.bounds.scan();
             match prepared
                 .as_ref()
@@ -297,7 +300,7 @@ impl HeldRequest {
             views: &shared.views,
             request: (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request()),
             can_confirm: self.can_confirm,
-            names_approvals: shared.sole_client.is_none(),
+            names_approvals: shared.tenancy().names_approvals,
             announce: &|approval| {
                 (shared.sole_client.iter()).for_each(|client| client.announce(approval))
             },

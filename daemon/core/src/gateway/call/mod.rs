@@ -3,18 +3,19 @@
 //! [`begin`] routes a message and decides about it, which gives the [`NextStep`]. [`finish`] takes that step, and begins anew if
 //! the message was not executed and needs another route. A message that must wait goes on in `hold`.
 
+mod attempt;
 mod facts;
 mod hold;
 pub mod own_stream;
 
 use super::{
     caller::identify,
-    decide::{self, Admitted, Decision, Message, checks::MissingFact, prepare},
-    exchange::ClientLeft,
-    reply::{
-        body::{ResponseBody, respond},
-        relay::relay,
+    decide::{
+        self, Admitted, Message, Ruling,
+        checks::MissingFact,
+        prepare::{self, Prepared},
     },
+    reply::body::ResponseBody,
     request::{
         context::RequestContext,
         error::{self, LocalReply},
@@ -24,31 +25,23 @@ use super::{
         stopped,
     },
     route::{self, ClientProtocol, OwnMessage, Route, Target},
-    send::{
-        forward::{Forwarded, forward},
-        pass::{self, PassError, Passed},
-    },
+    send::pass::{self, PassError, Passed},
 };
 use crate::{
     base::{
         budget::UNCOUNTED_BYTES,
         clock,
-        drain::{Drain, Phase},
-        heap::{apart, boxed, rarely},
-        tasks::spawn_local,
+        heap::{apart, rarely},
+        metrics::Stage,
     },
     net::http_io::Response,
     servers::sessions::Whereabouts,
 };
+use attempt::exchange;
 use bytes::Bytes;
 use http::Method;
 use proto::{audit::Rejection, held::Progress, id::NodeId, mcp::Capabilities, scan::Envelope};
-use std::{
-    pin::{Pin, pin},
-    rc::Rc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{pin::pin, rc::Rc, time::Duration};
 
 /// How often a request is routed at most. A node may have to learn a server's era, then that its session has moved.
 const ROUTES_MAX: usize = 5;
@@ -141,7 +134,7 @@ async fn with_facts(
 }
 
 async fn begin_once(
-    worker: &Worker,
+    worker: &Rc<Worker>,
     context: &mut RequestContext,
     request: &Request,
     recorder: &mut Recorder,
@@ -176,7 +169,7 @@ async fn begin_once(
         )),
         Route::Here(target) => {
             context.permit.take_if(|_| is_endless);
-            decide::decide_stream(shared, context, protocol, target, recorder)
+            decide::decide_stream(worker, context, protocol, target, recorder)
                 .map(NextStep::Forward)
         }
     }
@@ -184,7 +177,7 @@ async fn begin_once(
 
 /// Routes a message and decides about it.
 pub async fn begin(
-    worker: &Worker,
+    worker: &Rc<Worker>,
     context: &mut RequestContext,
     envelope: &Envelope<'_>,
     body: &Bytes,
@@ -217,24 +210,65 @@ pub fn protocol(
 
 /// Routes a message whose [`protocol`] is known, and decides about it.
 pub async fn decide(
-    worker: &Worker,
+    worker: &Rc<Worker>,
     context: &mut RequestContext,
     envelope: &Envelope<'_>,
     body: &Bytes,
     protocol: ClientProtocol,
     recorder: &mut Recorder,
 ) -> Result<NextStep, LocalReply> {
-    let shared = &worker.shared;
     if envelope.request_state && context.clearance.is_none() && Progress::is_in(envelope) {
         return Ok(NextStep::Wait(MissingFact::SealedState));
     }
-    if context.view.rules.any
-        && !context.is_prepared
-        && let Some(prepared) = prepare::message(shared, context, envelope, recorder)
-    {
-        return rarely(|| decide_prepared(worker, context, envelope, prepared, protocol, recorder))
+    if context.view.rules.any && prepare::is_needed(&worker.shared, context, envelope) {
+        return apart(|| prepare_and_decide(worker, context, envelope, body, protocol, recorder))
             .await;
     }
+    route_and_decide(worker, context, (envelope, body), None, protocol, recorder).await
+}
+
+/// Decides about a call as `prepare` leaves it. A later decision, and another node, begin again with
+/// the call as it was sent.
+async fn prepare_and_decide(
+    worker: &Rc<Worker>,
+    context: &mut RequestContext,
+    sent: &Envelope<'_>,
+    body: &Bytes,
+    protocol: ClientProtocol,
+    recorder: &mut Recorder,
+) -> Result<NextStep, LocalReply> {
+    let mut prepared = prepare::message(&worker.shared, context, sent, body).await;
+    prepared.note_in(recorder);
+    context.set_now(clock::now());
+    let edited;
+    let message = match &prepared.body {
+        None => (sent, body),
+        Some(body) => {
+            edited = scan::read_one(&worker.shared, context, body)?;
+            recorder.renamed(&edited);
+            (&edited, body)
+        }
+    };
+    route_and_decide(
+        worker,
+        context,
+        message,
+        Some(&prepared),
+        protocol,
+        recorder,
+    )
+    .await
+}
+
+async fn route_and_decide(
+    worker: &Rc<Worker>,
+    context: &mut RequestContext,
+    (envelope, body): (&Envelope<'_>, &Bytes),
+    prepared: Option<&Prepared>,
+    protocol: ClientProtocol,
+    recorder: &mut Recorder,
+) -> Result<NextStep, LocalReply> {
+    let shared = &worker.shared;
     let answered = envelope
         .method
         .is_empty()
@@ -304,41 +338,20 @@ pub async fn decide(
         protocol,
         target,
         permit: context.permit.take(),
+        prepared,
     };
-    let admitted = match decide::decide(worker, context, &mut message, recorder).await? {
-        Decision::Admit(admitted) => admitted,
-        Decision::Wait(need) => return Ok(NextStep::Wait(need)),
+    let ruling = decide::decide(worker, context, &mut message, recorder).await;
+    let took_ns = recorder.decided().saturating_sub(context.read_ns);
+    shared.metrics.stage(Stage::Decide, took_ns);
+    let admitted = match ruling? {
+        Ruling::Admit(admitted) => admitted,
+        Ruling::Wait(need) => return Ok(NextStep::Wait(need)),
     };
     route::note_admitted(worker, context, envelope, &message.protocol);
     if is_for_all {
         rarely(|| pass::to_all_nodes(shared, context, body)).await;
     }
     Ok(NextStep::Forward(admitted))
-}
-
-/// Decides about a call with the body that `prepare` has given it.
-async fn decide_prepared(
-    worker: &Worker,
-    context: &mut RequestContext,
-    sent: &Envelope<'_>,
-    body: Bytes,
-    protocol: ClientProtocol,
-    recorder: &mut Recorder,
-) -> Result<NextStep, LocalReply> {
-    let prepared = scan::read_one(&worker.shared, context, &body)?;
-    recorder.renamed(&prepared);
-    // Another decision, and another node, begin with the call as it was sent.
-    let headers = context.headers.clone();
-    prepare::replace_headers(context, sent, &prepared);
-    context.is_prepared = true;
-    context.has_new_arguments = sent.arguments != prepared.arguments;
-    let next = decide(worker, context, &prepared, &body, protocol, recorder).await;
-    (
-        context.headers,
-        context.is_prepared,
-        context.has_new_arguments,
-    ) = (headers, false, false);
-    next
 }
 
 /// What follows a decision: the server's reply, another node's, or the gateway's own.
@@ -480,103 +493,4 @@ pub fn reject(
         shared.audit.count_rejection(rejection);
     }
     identify::respond_to(context, reply)
-}
-
-/// Forwards the message and relays the reply. If the client leaves before the reply begins, the exchange goes on without it
-/// for as long as the server works. `on_unsent` is called if the server has certainly not executed it.
-fn exchange<F: FnOnce() + 'static>(
-    worker: &Rc<Worker>,
-    admitted: Admitted,
-    recorder: Box<Recorder>,
-    on_unsent: F,
-) -> impl Future<Output = Attempt> + use<F> {
-    let (left, own) = (admitted.client_left(), worker.clone());
-    let exchanging = move || async move {
-        match forward(&own, admitted, recorder).await {
-            (Forwarded::Reply(reply), exchange) => Ok(relay(reply, exchange).await),
-            (Forwarded::Local(reply), exchange) => {
-                if !exchange.terms.sent {
-                    on_unsent();
-                }
-                if !exchange.terms.is_abandoned() {
-                    return Ok(exchange.respond_locally(reply));
-                }
-                exchange.end_abandoned();
-                Ok(respond(reply))
-            }
-            (Forwarded::Cancelled, mut exchange) => {
-                on_unsent();
-                let response = hold::cancelled();
-                exchange.recorder.status(response.status.as_u16(), 0);
-                exchange.end_abandoned();
-                Ok(response)
-            }
-            (Forwarded::NotExecuted, mut exchange) => {
-                on_unsent();
-                exchange.recorder.returned();
-                Err(NotExecuted {
-                    recorder: exchange.recorder,
-                    id: exchange.terms.id,
-                })
-            }
-        }
-    };
-    Outliving {
-        exchanging: Some(boxed(exchanging).into()),
-        left,
-        worker: worker.clone(),
-    }
-}
-
-/// A future that a task of the worker takes over when it is dropped before its end.
-struct Outliving<F: Future<Output = Attempt> + 'static> {
-    exchanging: Option<Pin<Box<F>>>,
-    left: ClientLeft,
-    worker: Rc<Worker>,
-}
-
-impl<F: Future<Output = Attempt>> Future for Outliving<F> {
-    type Output = Attempt;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(exchanging) = &mut self.exchanging else {
-            return Poll::Pending;
-        };
-        let polled = exchanging.as_mut().poll(cx);
-        if polled.is_ready() {
-            self.exchanging = None;
-        }
-        polled
-    }
-}
-
-impl<F: Future<Output = Attempt> + 'static> Drop for Outliving<F> {
-    fn drop(&mut self) {
-        if let Some(exchanging) = self.exchanging.take() {
-            self.hand_over(exchanging);
-        }
-    }
-}
-
-impl<F: Future<Output = Attempt> + 'static> Outliving<F> {
-    #[cold]
-    #[inline(never)]
-    fn hand_over(&self, exchanging: Pin<Box<F>>) {
-        self.left.set();
-        let drain = &self.worker.shared.drain;
-        if drain.phase() >= Phase::Stopping {
-            return;
-        }
-        let mut phases = drain.subscribe();
-        spawn_local(async move {
-            let to_its_end = async {
-                // The body sees to the rest of the reply: dropped, it reads on by itself.
-                drop(exchanging.await);
-            };
-            tokio::select! {
-                () = to_its_end => {}
-                () = Drain::reached(&mut phases, Phase::Stopping) => {}
-            }
-        });
-    }
 }

@@ -101,8 +101,6 @@ pub fn identify(
 
         clearance: None,
         facts: None,
-        is_prepared: false,
-        has_new_arguments: false,
     });
     account::bind(&mut context);
     Ok(context)

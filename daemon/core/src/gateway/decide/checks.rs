@@ -1,6 +1,6 @@
 //! Acts on the verdict about a message: takes its permits and reserves its quota.
 
-use super::step_up;
+use super::{prepare::Prepared, step_up};
 use crate::{
     base::{
         bounds::Bound,
@@ -43,6 +43,7 @@ pub struct Checks<'a> {
     pub era: Era,
     pub view: &'a View,
     pub binding: &'a Binding,
+    pub prepared: Option<&'a Prepared>,
     /// It continues a call that is charged and in flight.
     pub is_resumed: bool,
     /// The server asks its own questions of 2026-07-28. Those of a Legacy server are the bridge's, which keeps the call open.

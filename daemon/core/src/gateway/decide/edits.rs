@@ -5,7 +5,7 @@ use crate::{
     auth::credentials::stand_in,
     base::view::Binding,
     gateway::{
-        exchange::Terms,
+        exchange::{CallResources, Decision},
         request::{error::LocalReply, record::Recorder},
         route::Target,
     },
@@ -18,6 +18,7 @@ use proto::{
         bridge::{self, LogLevel},
         merged::Naming,
     },
+    policy::Policy,
     scan::{self, Body, Envelope, Refusal, Sender, splice},
     tagged_id::{restored, tagged},
 };
@@ -56,14 +57,14 @@ impl<'a> Edits<'a> {
 
     /// Leaves out what the caller may not ask of the server. `counts_calls`: a limit on calls in flight applies.
     #[inline]
-    pub fn narrow(&mut self, terms: &Terms, binding: &Binding, counts_calls: bool) {
+    pub fn narrow(&mut self, era: Era, binding: &Binding, counts_calls: bool) {
         if !binding.server.roots {
             self.apply(splice::without_roots);
         }
         if self.original.request_state {
             self.apply(stand_in::without_answer);
         }
-        if let (Era::Modern, Some(policy)) = (terms.era, &binding.policy) {
+        if let (Era::Modern, Some(policy)) = (era, &binding.policy) {
             self.apply(|message, bounds| admit::narrowed(message, policy, counts_calls, bounds));
         }
     }
@@ -89,12 +90,13 @@ impl<'a> Edits<'a> {
 
     /// Makes a Legacy request a Modern one. This must be the last edit, since it may leave out the second scan.
     #[inline(never)]
-    pub fn translate(&mut self, terms: &Terms) {
-        let session = terms.session.as_ref();
+    pub fn translate(&mut self, decision: &Decision, policy: Option<&Policy>) {
+        let session = decision.session.as_ref();
         let none = Capabilities::default();
         let capabilities = session.map_or(&none, |session| &session.capabilities);
-        let level =
-            session.map(|session| outgoing::log_level(terms, session).unwrap_or(LogLevel::INFO));
+        let level = session.map(|session| {
+            outgoing::log_level(decision, policy, session).unwrap_or(LogLevel::INFO)
+        });
         self.apply(|message, bounds| {
             Some(bridge::translated_request(
                 message,
@@ -107,19 +109,31 @@ impl<'a> Edits<'a> {
 
     /// Notes a request on its session's own connection. At an HTTP server with sessions it gets an id that no other one of the
     /// session has, and its cancellation gets that id.
-    pub fn keep_ids_apart(&mut self, terms: &mut Terms, has_server_session: bool) {
-        let Some(session) = &terms.session else {
+    pub fn keep_ids_apart(
+        &mut self,
+        decision: &Decision,
+        resources: &mut CallResources,
+        has_server_session: bool,
+    ) {
+        let Some(session) = &decision.session else {
             return;
         };
-        let shared = &terms.shared;
+        let shared = decision.shared();
         let requests = &shared.sessions.requests;
-        let server = terms.caller.is_member.then(|| terms.caller.server.clone());
+        let server = decision
+            .caller
+            .is_member
+            .then(|| decision.caller.server.clone());
         if let Some(id) = self.original.request_id() {
-            terms.in_session = match has_server_session {
+            resources.in_session = match has_server_session {
                 true => Some(requests.begin(session, id, server, shared.peers.are_possible())),
                 false => server.map(|server| requests.begin_untagged(session, id, server)),
             };
-            if let Some(tag) = terms.in_session.as_ref().and_then(|request| request.tag) {
+            if let Some(tag) = resources
+                .in_session
+                .as_ref()
+                .and_then(|request| request.tag)
+            {
                 let id = tagged(id, tag);
                 self.apply(|message, bounds| {
                     Some(splice::with_id_and_token(

@@ -2,9 +2,9 @@
 //! connection must know of its client.
 
 use crate::{
-    base::clock,
+    base::{clock, view::Binding},
     gateway::{
-        exchange::{Continuation, ExchangeKind, Outgoing, Terms, rounds::Rounds},
+        exchange::{CallResources, Continuation, Decision, Outgoing, rounds::Rounds},
         request::{
             access::Caller,
             error::{self, LocalReply},
@@ -18,16 +18,17 @@ use crate::{
     },
 };
 use proto::{
-    generation::OWN_STREAM,
+    generation::{Generation, OWN_STREAM},
     http1::{FieldName, Fields},
     mcp::{
         self, Capabilities, Era, MODERN,
         bridge::{self, LogLevel},
         params::{self, ParamHeader},
     },
+    policy::Policy,
     scan::{self, Envelope, Sender, Value},
 };
-use std::{rc::Rc, sync::Arc};
+use std::rc::Rc;
 
 /// The request that stands for a session's own stream on a shared connection.
 pub const LISTEN: &str = "subscriptions/listen";
@@ -35,7 +36,8 @@ pub const LISTEN: &str = "subscriptions/listen";
 /// What `forward` does with a call. Without a `message`, the client opens its session's stream.
 #[inline]
 pub fn of(
-    terms: &mut Terms,
+    (decision, policy): (&Rc<Decision>, Option<&Policy>),
+    resources: &mut CallResources,
     target: Target,
     mut call: Call,
     protocol: &ClientProtocol,
@@ -56,21 +58,21 @@ pub fn of(
         first_call,
         ..
     } = server_route;
-    terms.permits.extend(permit);
-    terms.first_call = first_call.filter(|_| terms.calls_tool);
-    if let Some(message) = message.filter(|_| terms.is_translated) {
+    resources.permits.extend(permit);
+    resources.first_call = first_call.filter(|_| decision.calls_tool);
+    if let Some(message) = message.filter(|_| decision.path.is_translated) {
         make_modern(&mut call.headers, message);
         if bridge::may_ask(message.method) {
             let rounds = Rounds::new(link.clone(), call.clone());
-            terms.continuation = Some(Continuation::Rounds(rounds).into());
+            resources.continuation = Some(Continuation::Rounds(rounds).into());
         }
     }
     let connection = match link {
         ServerLink::Direct(connection) => connection,
-        ServerLink::Bridge(bridge) if terms.is_translated => {
+        ServerLink::Bridge(bridge) if decision.path.is_translated => {
             let requester = Requester {
                 method: message.map_or(LISTEN, |message| message.method).into(),
-                ..translated_requester(terms)()
+                ..translated_requester(decision)()
             };
             return Outgoing::Bridged(Box::new((bridge, call, requester)));
         }
@@ -78,23 +80,13 @@ pub fn of(
             if message.is_none() {
                 call.body = mcp::request("0", LISTEN, &bridge::all_list_changes()).into();
             }
-            let requester = requester(terms, protocol, message);
+            let requester = requester(decision, policy, protocol, message);
             return Outgoing::Bridged(Box::new((bridge, call, requester)));
         }
     };
-    if let (Some(session), Some((server, _)), false) =
-        (&terms.session, &terms.caller.upstream, terms.is_translated)
-    {
-        // The client has negotiated its version with the gateway, and the server may have chosen another.
-        if let Some(version) = version {
-            call.headers.insert(FieldName::McpProtocolVersion, version);
-        }
-        terms.client = Some(Client::new(
-            connection.clone(),
-            version.unwrap_or(session.version),
-            server,
-        ));
-        terms.names_in_requests = true;
+    // The client has negotiated its version with the gateway, and the server may have chosen another.
+    if let Some(version) = version.filter(|_| decision.path.client.is_some()) {
+        call.headers.insert(FieldName::McpProtocolVersion, version);
     }
     match message {
         Some(_) => Outgoing::Call(connection, call),
@@ -102,27 +94,47 @@ pub fn of(
     }
 }
 
-/// Gives a GET the server's own id of the client's last event. If a lost session has sent that event, the session's own stream
-/// begins afresh, and the stream of a call is refused.
+/// The session's own connection, if a message goes over it as it is.
+#[inline]
+pub fn client(
+    target: &Target,
+    caller: &Caller,
+    session: Option<&Session>,
+    is_translated: bool,
+) -> Option<Client> {
+    let session = session.filter(|_| !is_translated)?;
+    let Target::Server(ServerRoute {
+        link: ServerLink::Direct(connection),
+        version,
+        ..
+    }) = target
+    else {
+        return None;
+    };
+    let (server, _) = caller.upstream.as_ref()?;
+    let version = version.unwrap_or(session.version);
+    Some(Client::new(connection.clone(), version, server))
+}
+
+/// Gives a GET the server's own id of the client's last event, and returns whether it is for the
+/// session's own stream. If a lost session has sent that event, the session's own stream begins
+/// afresh, and the stream of a call is refused.
 pub fn resume(
-    terms: &mut Terms,
+    generation: Option<Generation>,
     last_event: Option<&str>,
     headers: &mut Fields,
-) -> Result<(), LocalReply> {
-    let last_event = last_event.filter(|id| !id.is_empty());
-    terms.is_own_stream = last_event.is_none_or(|id| id.starts_with(OWN_STREAM));
-    let Some(id) = last_event.map(|id| id.strip_prefix(OWN_STREAM).unwrap_or(id)) else {
-        return Ok(());
+) -> Result<bool, LocalReply> {
+    let Some(last_event) = last_event.filter(|id| !id.is_empty()) else {
+        return Ok(true);
     };
-    match terms
-        .generation
-        .map_or(Some(id), |generation| generation.own_event(id))
-    {
+    let is_own_stream = last_event.starts_with(OWN_STREAM);
+    let id = last_event.strip_prefix(OWN_STREAM).unwrap_or(last_event);
+    match generation.map_or(Some(id), |generation| generation.own_event(id)) {
         Some(own) => headers.insert(FieldName::LastEventId, own),
-        None if terms.is_own_stream => headers.remove(FieldName::LastEventId),
+        None if is_own_stream => headers.remove(FieldName::LastEventId),
         None => return Err(error::STREAM_LOST.reply(None)),
     }
-    Ok(())
+    Ok(is_own_stream)
 }
 
 #[inline(never)]
@@ -139,11 +151,14 @@ fn make_modern(headers: &mut Fields, request: &Envelope<'_>) {
 }
 
 /// The level from which a session gets log messages where its `logging/setLevel` does not reach the server.
-pub fn log_level(terms: &Terms, session: &Session) -> Option<LogLevel> {
-    let level = terms.shared.sessions.log_level(session)?;
+pub fn log_level(
+    decision: &Decision,
+    policy: Option<&Policy>,
+    session: &Session,
+) -> Option<LogLevel> {
+    let level = decision.shared().sessions.log_level(session)?;
     // At an endpoint for several servers the level was set for all, whatever each one's policy says.
-    let policy = terms.policy.as_ref()?;
-    policy
+    policy?
         .check_method("logging/setLevel")
         .is_ok()
         .then_some(level)
@@ -151,7 +166,8 @@ pub fn log_level(terms: &Terms, session: &Session) -> Option<LogLevel> {
 
 #[cold]
 fn requester(
-    terms: &Terms,
+    decision: &Decision,
+    policy: Option<&Policy>,
     protocol: &ClientProtocol,
     message: Option<&Envelope<'_>>,
 ) -> Requester {
@@ -161,41 +177,33 @@ fn requester(
     let purpose = message
         .filter(is_asked)
         .map(|message| protocol.purpose(message));
-    let policy = terms.policy.as_ref();
     Requester {
         method: message.map_or(LISTEN, |message| message.method).into(),
         era: protocol.era,
         log_level: match &protocol.session {
-            Some(session) => log_level(terms, session),
+            Some(session) => log_level(decision, policy, session),
             None => message.and_then(LogLevel::of),
         },
         may_subscribe: policy
             .is_some_and(|policy| policy.check_method("resources/subscribe").is_ok()),
         session: protocol.session.as_ref().map(|session| session.key),
-        has_tasks: protocol.era == Era::Legacy && terms.caller.is_member,
-        ..plain_requester(
-            &terms.shared,
-            &terms.caller,
-            capabilities,
-            purpose.unwrap_or_default(),
-        )
+        has_tasks: protocol.era == Era::Legacy && decision.caller.is_member,
+        ..plain_requester(decision, capabilities, purpose.unwrap_or_default())
     }
 }
 
 /// A translated request is a Modern one for a shared connection. The exchange keeps its permits and hears of its cancellation.
 #[cold]
-pub fn translated_requester(terms: &Terms) -> impl Fn() -> Requester + use<> {
-    let shared = terms.shared.clone();
-    let caller = terms.caller.clone();
-    let session = terms.session.clone();
+pub fn translated_requester(decision: &Rc<Decision>) -> impl Fn() -> Requester + use<> {
+    let decision = decision.clone();
     move || {
+        let session = &decision.session;
         let capabilities = session.as_ref().map(|session| session.capabilities.clone());
         let purpose = session.iter().flat_map(|session| session.key.to_le_bytes());
         Requester {
             log_level: Some(LogLevel::DEBUG),
             ..plain_requester(
-                &shared,
-                &caller,
+                &decision,
                 capabilities.unwrap_or_default(),
                 purpose.collect(),
             )
@@ -204,14 +212,9 @@ pub fn translated_requester(terms: &Terms) -> impl Fn() -> Requester + use<> {
 }
 
 /// `purpose` is what an answer must have in common with the request: see [`ClientProtocol::purpose`].
-fn plain_requester(
-    shared: &Arc<SharedState>,
-    caller: &Rc<Caller>,
-    capabilities: Capabilities,
-    purpose: Vec<u8>,
-) -> Requester {
-    let shared = shared.clone();
-    let caller = caller.clone();
+fn plain_requester(decision: &Decision, capabilities: Capabilities, purpose: Vec<u8>) -> Requester {
+    let shared = decision.worker.shared.clone();
+    let caller = decision.caller.clone();
     Requester {
         method: "tools/call".into(),
         era: Era::Modern,
@@ -269,7 +272,7 @@ pub fn add_param_headers(
 
 /// Rejects a Modern call whose `Mcp-Param-*` headers are wrong, in the place of a server that does not get them.
 pub fn check_param_headers(
-    terms: &Terms,
+    decision: &Decision,
     call: &Envelope<'_>,
     headers: &Fields,
 ) -> Result<(), LocalReply> {
@@ -279,7 +282,7 @@ pub fn check_param_headers(
             "The header {name} is missing or differs from its argument"
         ))
     };
-    match with_declared(&terms.shared, &terms.caller, call, wrong).flatten() {
+    match with_declared(decision.shared(), &decision.caller, call, wrong).flatten() {
         None => Ok(()),
         Some(why) => Err(error::PARAM_HEADER.explain(call.id, &why)),
     }
@@ -311,14 +314,15 @@ pub async fn learn_tools(
 }
 
 /// Whether the catalog needs the reply, for the types that a policy checks or for the `Mcp-Param-*` headers.
-pub fn notes_tools(terms: &Terms, target: &Target) -> bool {
-    matches!(terms.kind, ExchangeKind::List)
-        && (terms
-            .policy
-            .as_ref()
-            .is_some_and(|policy| policy.reads_arguments() || policy.names_tools())
-            || terms.is_translated
-            || terms.caller.is_member
-            || terms.shared.sole_client.is_some()
-            || target.direct().is_none())
+pub fn notes_tools(
+    shared: &SharedState,
+    caller: &Caller,
+    binding: &Binding,
+    direct: Option<&Connection>,
+) -> bool {
+    let policy = binding.policy.as_ref();
+    policy.is_some_and(|policy| policy.reads_arguments() || policy.names_tools())
+        || caller.is_member
+        || shared.tenancy().notes_every_list
+        || direct.is_none()
 }

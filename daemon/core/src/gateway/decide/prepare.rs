@@ -1,149 +1,191 @@
 //! Before a call is routed it gets its tool's own name, and the arguments that masks and `set` leave. Every later stage sees only
 //! the result, so conditions, limits, approvers and the server all read the same call.
 //!
-//! Nothing is denied here, since a hidden tool must be denied as that and no other way. What this stage objects to is kept in the
-//! request's [`Facts`](crate::gateway::request::context::Facts), for `rules` to act on.
+//! Nothing is denied here, since a hidden tool must be denied as that and no other way. What this
+//! stage objects to is part of the [`Prepared`] that it returns, for `rules` to act on.
 
-use crate::gateway::request::{context::RequestContext, record::Recorder, state::SharedState};
+use crate::{
+    base::{turns, view::Person},
+    gateway::request::{
+        access::Caller, context::RequestContext, record::Recorder, state::SharedState,
+    },
+};
 use bytes::Bytes;
 use proto::{
     admit::target_of,
-    http1::FieldName,
+    http1::{FieldName, Fields},
     mask::is_written_back,
     mcp::{self, bridge::with_params},
-    policy::{Code, Denial, PreparedArguments, Target, TargetKind},
+    policy::{Code, Denial, Policy, PreparedArguments, Target, TargetKind},
     scan::Envelope,
 };
+use std::sync::Arc;
+use tokio::sync::oneshot;
 
 const WRITTEN_BACK: &str = "The arguments contain a placeholder of a masked value, or the sentence of a result that was cut. The gateway put \
     that text there, and writing it back would destroy the real content. Change only the parts that you have read in full";
+const UNCHECKED: &str = "The arguments could not be checked because of an internal error";
 /// How often a `wrap` reports its calls. It cannot know how long the marks of the user's other ones last.
 const SOLE_CLIENT_REPORT_MS: u64 = 5_000;
 
-/// What becomes of a call.
+/// What rules have made of a call.
 #[derive(Default)]
-pub struct Preparation {
+pub struct Prepared {
     /// `None`: the message stays as it is.
-    pub body: Option<Vec<u8>>,
-    pub arguments: PreparedArguments,
-    /// Why it must not be forwarded, in any mode of its policy.
+    pub body: Option<Bytes>,
+    pub has_new_arguments: bool,
+    /// Why the call must not be forwarded, in any mode of its policy.
     pub refusal: Option<Denial<'static>>,
+    /// Why its policy denies it.
+    pub denial: Option<Denial<'static>>,
+    /// What the masks and `set` have done, for the record.
+    arguments: PreparedArguments,
 }
 
-/// Prepares a message, and notes that in its record. Returns its new body, if it has one.
+/// Notes that the caller is at work, and returns whether [`message`] has anything to do.
 #[inline(never)]
-pub fn message(
-    shared: &SharedState,
-    context: &mut RequestContext,
-    message: &Envelope<'_>,
-    recorder: &mut Recorder,
-) -> Option<Bytes> {
-    let target = target_of(message)?;
+pub fn is_needed(shared: &SharedState, context: &RequestContext, message: &Envelope<'_>) -> bool {
+    if target_of(message).is_none() {
+        return false;
+    }
     note_activity(shared, context);
-    let placeholder = written_back(shared, context, message);
-    if placeholder.is_none() && context.facts.is_none() && !context.view.rules.edits_calls {
-        return None;
-    }
-    let Preparation {
-        body,
-        arguments,
-        refusal,
-    } = preparation(context, message, target);
-    let refusal = refusal.or(placeholder);
-    if arguments.has_find_in_names {
-        recorder.forget_argument_keys();
-    }
-    if !arguments.found.is_empty() || !arguments.fixed.is_empty() {
-        let notes = recorder.notes();
-        (notes.found_in_args, notes.set) = (arguments.found, arguments.fixed);
-    }
-    if context.facts.is_some() || refusal.is_some() || arguments.denial.is_some() {
-        let facts = context.facts.get_or_insert_default();
-        (facts.refusal, facts.denial) = (refusal, arguments.denial);
-    }
-    Some(context.caller.bytes.counted(body?.into()))
+    context.view.rules.edits_calls || written_back(shared, context, message).is_some()
 }
 
-pub fn preparation(
+/// Prepares the message that was scanned from `body`.
+pub async fn message(
+    shared: &SharedState,
     context: &RequestContext,
     message: &Envelope<'_>,
-    called: Target<'_>,
-) -> Preparation {
+    body: &Bytes,
+) -> Prepared {
+    let mut prepared = edited(shared, context, message, body).await;
+    prepared.refusal = (prepared.refusal).or_else(|| written_back(shared, context, message));
+    prepared
+}
+
+async fn edited(
+    shared: &SharedState,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+    body: &Bytes,
+) -> Prepared {
     let caller = &context.caller;
-    let Some(binding) = caller.grant.servers.get(&caller.server) else {
-        return Preparation::default();
+    let refused = |code, rule, why: String| Prepared {
+        refusal: Some(Denial::new(code, rule, why)),
+        ..Prepared::default()
     };
-    let overrides = binding
-        .server
-        .rules
-        .overrides
-        .as_ref()
-        .filter(|_| called.kind == TargetKind::Tool);
-    let name = match overrides.map_or(Ok(called.name), |overrides| overrides.own_name(called.name))
-    {
-        Ok(name) => name,
+    let (Some(called), Some(binding)) =
+        (target_of(message), caller.grant.servers.get(&caller.server))
+    else {
+        return Prepared::default();
+    };
+    let overrides = binding.server.rules.overrides.as_ref();
+    let overrides = overrides.filter(|_| called.kind == TargetKind::Tool);
+    let own_name = overrides.map_or(Ok(called.name), |all| all.own_name(called.name));
+    let target = match own_name {
+        Ok(name) => Target { name, ..called },
         Err(shown) => {
-            let refusal = Denial::new(
-                Code::Hidden,
-                "(renamed)",
-                format!("This tool is called \"{shown}\" here"),
-            );
-            return Preparation {
-                refusal: Some(refusal),
-                ..Preparation::default()
-            };
+            let why = format!("This tool is called \"{shown}\" here");
+            return refused(Code::Hidden, "(renamed)", why);
         }
     };
-    let edited = binding
-        .policy
-        .as_ref()
-        .filter(|policy| policy.uses.edits_arguments)
-        .map(|policy| {
-            let claims = caller
-                .person
-                .as_ref()
-                .filter(|_| policy.uses.reads_claims)
-                .map(|person| person.claims());
-            policy.prepare(
-                Target { name, ..called },
-                message.arguments,
-                claims.as_ref(),
-            )
+    let mut arguments = PreparedArguments::default();
+    if let Some(policy) = (binding.policy.as_ref()).filter(|policy| policy.uses.edits_arguments) {
+        let sent = message.arguments.unwrap_or_default();
+        let has_turns = shared.tenancy().takes_turns;
+        arguments = if has_turns && sent.len() > turns::ASIDE_BYTES {
+            match aside(policy, caller, target, body.slice_ref(sent)).await {
+                Ok(arguments) => arguments,
+                Err(_) => return refused(Code::Mask, "(gateway)", UNCHECKED.to_owned()),
+            }
+        } else {
+            if has_turns && turns::is_much(sent.len()) {
+                let _ = turns::take(&caller.grant.id, sent.len()).await;
+            }
+            with_rules(policy, caller.person.as_deref(), target, message.arguments)
+        };
+    }
+    let new_arguments = arguments.arguments.take();
+    let has_new_arguments =
+        (new_arguments.as_deref()).is_some_and(|new| Some(new) != message.arguments);
+    let body = (target.name != called.name || new_arguments.is_some()).then(|| {
+        let edited = with_params(message.raw, |params| {
+            params.set_text("name", target.name);
+            if let Some(arguments) = new_arguments {
+                params.set("arguments", arguments);
+            }
         });
-    let mut arguments = edited.unwrap_or_default();
-    let body = (name != called.name || arguments.arguments.is_some()).then(|| {
-        with_params(message.raw, |params| {
-            params.set_text("name", name);
-            arguments
-                .arguments
-                .take()
-                .into_iter()
-                .for_each(|arguments| params.set("arguments", arguments));
-        })
+        caller.bytes.counted(edited.into())
     });
-    Preparation {
+    Prepared {
         body,
-        arguments,
+        has_new_arguments,
         refusal: None,
+        denial: arguments.denial.take(),
+        arguments,
     }
 }
 
-/// Makes the header that repeats a call's name agree with its new body, and removes those that repeat its old arguments. `decide`
-/// makes these anew.
-pub fn replace_headers(context: &mut RequestContext, sent: &Envelope<'_>, prepared: &Envelope<'_>) {
-    if let Some(name) = prepared
-        .name
-        .as_deref()
-        .filter(|_| context.headers.contains(FieldName::McpName))
-    {
-        context
-            .headers
-            .insert(FieldName::McpName, &mcp::encode_header(name));
+/// The arguments after the masks and `set`.
+fn with_rules(
+    policy: &Policy,
+    person: Option<&Person>,
+    target: Target<'_>,
+    arguments: Option<&[u8]>,
+) -> PreparedArguments {
+    let person = person.filter(|_| policy.uses.reads_claims);
+    policy.prepare(
+        target,
+        arguments,
+        person.map(|person| person.claims()).as_ref(),
+    )
+}
+
+/// Runs [`with_rules`] on another thread, so that the calls of other grants go on meanwhile.
+#[cold]
+fn aside(
+    policy: &Arc<Policy>,
+    caller: &Caller,
+    target: Target<'_>,
+    arguments: Bytes,
+) -> oneshot::Receiver<PreparedArguments> {
+    let policy = policy.clone();
+    let person = caller.person.clone();
+    let kind = target.kind;
+    let name = target.name.to_owned();
+    turns::aside(&caller.grant.id, move || {
+        let target = Target { kind, name: &name };
+        with_rules(&policy, person.as_deref(), target, Some(&arguments))
+    })
+}
+
+impl Prepared {
+    pub fn note_in(&mut self, recorder: &mut Recorder) {
+        let arguments = std::mem::take(&mut self.arguments);
+        if arguments.has_find_in_names {
+            recorder.forget_argument_keys();
+        }
+        if !arguments.found.is_empty() || !arguments.fixed.is_empty() {
+            let notes = recorder.notes();
+            notes.found_in_args = arguments.found;
+            notes.set = arguments.fixed;
+        }
     }
-    if sent.arguments != prepared.arguments && prepared.meta_version.is_some() {
-        context
-            .headers
-            .retain(|field| !field.name().starts_with("mcp-param-"));
+
+    /// Makes the header that repeats a call's name agree with its new body, and removes those that
+    /// repeat its old arguments. `decide` makes these anew.
+    #[cold]
+    pub fn replace_headers(&self, call: &Envelope<'_>, headers: &mut Fields) {
+        if self.body.is_some()
+            && headers.contains(FieldName::McpName)
+            && let Some(name) = &call.name
+        {
+            headers.insert(FieldName::McpName, &mcp::encode_header(name));
+        }
+        if self.has_new_arguments && call.meta_version.is_some() {
+            headers.retain(|field| !field.name().starts_with("mcp-param-"));
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::rules::pin_reader;
 use crate::{
     base::view::{PinMode, Server},
-    gateway::exchange::{Exchange, Terms},
+    gateway::exchange::{Decision, Exchange, ReplyProgress},
 };
 use proto::{
     admit::named_tasks,
@@ -12,15 +12,24 @@ use proto::{
 };
 use std::sync::Arc;
 
-/// The rules for the reply to a request of this kind, under the policy that the terms have.
+/// Gives an exchange the rules for the reply to a request of this kind, under the policy that it has.
 #[inline(never)]
-pub fn of(terms: &Terms, server: &Server, response: ResponseKind) -> Option<Box<ReplyRules>> {
-    let policy = terms.policy.as_deref().filter(|policy| policy.uses.any);
+pub fn apply(
+    decision: &Decision,
+    progress: &mut ReplyProgress,
+    server: &Server,
+    response: ResponseKind,
+) {
+    let pins =
+        (server.rules.pin == PinMode::Enforce).then(|| decision.shared().pins.of(&server.name));
+    progress.pins_revision = pins.as_ref().map(|pins| pins.revision());
+    progress.rules = None;
+    let policy = progress.policy.as_deref().filter(|policy| policy.uses.any);
     let is_call = matches!(response, ResponseKind::Of(..));
-    let is_enforced = server.rules.pin == PinMode::Enforce;
     let is_watched = server.rules.is_pinned() && response == ResponseKind::Definitions;
-    if policy.is_none() && !is_watched && !is_enforced && (is_call || !server.rules.are_active()) {
-        return None;
+    if policy.is_none() && !is_watched && pins.is_none() && (is_call || !server.rules.are_active())
+    {
+        return;
     }
     let mut rules = ReplyRules::new(response, policy);
     rules.credentials = server.rules.credentials.clone();
@@ -28,44 +37,55 @@ pub fn of(terms: &Terms, server: &Server, response: ResponseKind) -> Option<Box<
         rules.overrides.clone_from(&server.rules.overrides);
         rules.notes_definitions = is_watched;
     }
-    if is_enforced {
-        rules.pins = Some(terms.shared.pins.of(&server.name));
+    if let Some(pins) = pins {
+        rules.pins = Some(pins);
     }
-    Some(rules.into())
+    progress.rules = Some(rules.into());
 }
 
 /// Remembers the tool of a call that has become a task, for [`narrow_to_task`].
-pub fn note_task(terms: &Terms, task: &str) {
-    if let Some(rules) = &terms.rules
+pub fn note_task(exchange: &Exchange, task: &str) {
+    let Exchange {
+        decision, progress, ..
+    } = exchange;
+    if let Some(rules) = &progress.rules
         && let ResponseKind::Of(_, tool) = &rules.response
-        && terms.calls_tool
-        && terms
-            .policy
-            .as_ref()
-            .is_some_and(|policy| policy.uses.screens_results())
+        && decision.calls_tool
+        && (progress.policy.as_ref()).is_some_and(|policy| policy.uses.screens_results())
     {
-        let session = terms.session.as_ref().map(|session| session.key);
-        terms
-            .claims()
-            .note_task_tool(session, &terms.task_name(task), tool.clone());
+        let task = decision.task_name(task);
+        (decision.claims()).note_task_tool(decision.session_key(), &task, tool.clone());
     }
 }
 
 /// Gives the result of a task the rules of its own tool. While that is not known, it keeps those of all tools.
-pub async fn narrow_to_task(terms: &mut Terms, server: &Server, request: &Envelope<'_>) {
-    let session = terms.session.as_ref().map(|session| session.key);
-    if terms.rules.as_ref().is_some_and(|rules| rules.screens())
+pub async fn narrow_to_task(
+    decision: &Decision,
+    progress: &mut ReplyProgress,
+    server: &Server,
+    request: &Envelope<'_>,
+) {
+    if progress.rules.as_ref().is_some_and(|rules| rules.screens())
         && let [Some(task)] = &named_tasks(request)[..]
-        && let Some(tool) = terms.claims().task_tool(session, task).await
+        && let Some(tool) = decision
+            .claims()
+            .task_tool(decision.session_key(), task)
+            .await
     {
-        terms.rules = of(terms, server, ResponseKind::OfTask(tool.into()));
+        apply(
+            decision,
+            progress,
+            server,
+            ResponseKind::OfTask(tool.into()),
+        );
     }
 }
 
 /// Adds the tokens and keys that the server has been sent for this caller. They are fetched after the decision.
 #[inline(never)]
-pub fn add_presented(terms: &mut Terms) {
-    let (Some(rules), Some((server, _))) = (&mut terms.rules, &terms.caller.upstream) else {
+pub fn add_presented(exchange: &mut Exchange) {
+    let upstream = &exchange.decision.caller.upstream;
+    let (Some(rules), Some((server, _))) = (&mut exchange.progress.rules, upstream) else {
         return;
     };
     let Some(target) = server
@@ -89,13 +109,9 @@ pub fn add_presented(terms: &mut Terms) {
 
 #[inline(never)]
 pub fn note(mut findings: Findings, exchange: &mut Exchange) {
-    let Terms {
-        shared,
-        caller,
-        policy,
-        rules,
-        ..
-    } = &*exchange.terms;
+    let shared = exchange.decision.shared();
+    let caller = &exchange.decision.caller;
+    let ReplyProgress { policy, rules, .. } = &*exchange.progress;
     if findings.has_list_changed {
         shared.pins.of(&caller.server).outdate_lists();
     }

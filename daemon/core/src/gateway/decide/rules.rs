@@ -91,15 +91,15 @@ impl<'a> Checks<'a> {
             return Ok(verdict);
         };
         let target = subject.target();
-        if let Some(denial) = facts
-            .refusal
-            .clone()
+        if let Some(denial) = (self.prepared)
+            .and_then(|prepared| prepared.refusal.clone())
             .filter(|_| target.is_some())
             .map_or_else(|| self.pinned(target, facts), |refusal| Ok(Some(refusal)))?
         {
             return Ok(Verdict::Deny(denial));
         }
-        let denial = match (facts.denial.clone(), target) {
+        let masked = self.prepared.and_then(|prepared| prepared.denial.clone());
+        let denial = match (masked, target) {
             (_, None) => None,
             (Some(denial), Some(_)) if !policy.is_shadow() => Some(denial),
             (recorded, Some(target)) => self
@@ -302,14 +302,11 @@ impl<'a> Checks<'a> {
                 || caller.grant.id.to_string(),
                 |person| person.subject.to_string(),
             ),
-            server: match self.shared.sole_client {
-                Some(_) => policy
-                    .name
-                    .rsplit('/')
-                    .next()
-                    .unwrap_or_default()
-                    .to_owned(),
-                None => caller.server.to_string(),
+            server: if self.shared.tenancy().names_server_by_policy {
+                let file = policy.name.rsplit('/').next();
+                file.unwrap_or_default().to_owned()
+            } else {
+                caller.server.to_string()
             },
             target: recorder.target_name().to_owned(),
             request: request.to_string(),

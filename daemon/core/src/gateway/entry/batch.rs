@@ -74,7 +74,7 @@ pub async fn run(
             context.take_permit();
             let recorder = match recorder.take() {
                 Some(first) => first,
-                None => Recorder::begin(&worker.shared, &mut context, &Method::POST).await,
+                None => Recorder::begin(&worker, &mut context, &Method::POST).await,
             };
             let reply = merge::run(&worker, &mut context, Request::Message(piece), recorder).await;
             if let Some(id) = &id {

@@ -5,6 +5,9 @@
 //! their messages, and each keeps its turn until its message is on its way or needs a person.
 //! The replies become lines again by way of `one_stream`.
 
+mod order;
+mod remarks;
+
 use super::one_stream::{self, INTERNAL_ERROR, ReplyPart, ReplyReader, in_session};
 use crate::{
     base::{
@@ -17,50 +20,36 @@ use crate::{
         merge,
         reply::body::flatten,
         request::{
-            account,
-            context::RequestContext,
-            record::Recorder,
-            sole_client::{RequestReport, SoleClient},
+            account, context::RequestContext, record::Recorder, sole_client::SoleClient,
             state::Worker,
         },
     },
-    net::http_client::REQUEST_WRITTEN,
     servers::{
         sessions::Session,
-        upstream::{
-            ErrorKind, client, duplex::message::RequestKey, http::credentials, messages::add_header,
-        },
+        upstream::{client, duplex::message::RequestKey, messages::add_header},
     },
 };
 use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::Method;
 use proto::{
     http1::{FieldName, Fields},
     mcp::{self, Capabilities, Violation},
-    scan::{self, Body, Envelope, IdSearch, Kind, Object, Sender, loose},
+    scan::{self, Body, Envelope, IdSearch, Sender, loose},
 };
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,
-    future::pending,
     pin::pin,
     rc::Rc,
     sync::Arc,
-    time::Duration,
 };
 use tokio::{
-    sync::{Mutex, MutexGuard, Notify, Semaphore, mpsc, watch},
+    sync::{Mutex, Semaphore, mpsc, watch},
     task::{self, AbortHandle},
-    time::{sleep, timeout},
+    time::sleep,
 };
 
 const INVALID_REQUEST: i64 = -32600;
-/// HTTP confirms a request only by its reply, and waiting for that would make calls sequential. So
-/// the next message follows when the reply begins, or this long after the request was written.
-const HEAD_START: Duration = Duration::from_millis(50);
-/// How long a message waits for its turn at a URL. Otherwise, while the server cannot be reached,
-/// each message would wait until all those before it have given up, one after the other.
-const TURN_WAIT: Duration = Duration::from_secs(60);
 
 pub struct LineFront {
     worker: Rc<Worker>,
@@ -361,7 +350,7 @@ impl LineFront {
             .iter()
             .for_each(|field| context.headers.append(field));
         account::bind(&mut context);
-        let recorder = Recorder::begin(&self.worker.shared, &mut context, &Method::POST).await;
+        let recorder = Recorder::begin(&self.worker, &mut context, &Method::POST).await;
         let Some(report) = recorder.report().cloned() else {
             return;
         };
@@ -407,100 +396,6 @@ impl LineFront {
         }
         self.print(response).await;
         reader.finish().await;
-    }
-
-    async fn wait_for_turn(&self) -> Option<MutexGuard<'_, ()>> {
-        match self.client.command {
-            Some(_) => Some(self.turn.lock().await),
-            None => timeout(TURN_WAIT, self.turn.lock()).await.ok(),
-        }
-    }
-
-    /// Runs a message up to the beginning of its reply, and passes the turn on as early as it can.
-    async fn in_turn<T>(
-        &self,
-        turn: Option<MutexGuard<'_, ()>>,
-        report: &RequestReport,
-        running: impl Future<Output = T>,
-    ) -> T {
-        let written = Arc::new(Notify::new());
-        let on_its_way = async {
-            // A command and a server of HTTP+SSE get their messages through one queue.
-            let access = || (self.worker).access(&self.caller.caller, &self.caller.view.bounds);
-            if self.client.command.is_some() || access().is_some_and(|at| at.holds_sessions()) {
-                return *report.forwarded.wait().await;
-            }
-            written.notified().await;
-            // The decision may have needed requests of its own, such as a list for the pins.
-            while !report.forwarded.initialized() {
-                written.notified().await;
-            }
-            sleep(HEAD_START).await;
-        };
-        let passing_on = async {
-            tokio::select! {
-                biased;
-                () = on_its_way => {}
-                _ = report.held.wait() => {}
-            }
-            drop(turn);
-            pending().await
-        };
-        tokio::select! {
-            biased;
-            reply = REQUEST_WRITTEN.scope(written.clone(), running) => reply,
-            never = passing_on => never,
-        }
-    }
-
-    /// The response, or else why there is none. A gateway keeps the reason of a failure for its operator, who is the user here.
-    fn explained(
-        &self,
-        response: Result<Vec<u8>, String>,
-        status: StatusCode,
-        report: &RequestReport,
-    ) -> Result<Vec<u8>, String> {
-        // The gateway's own errors can be read, so a response that cannot is the server's.
-        let is_result = |response: &Vec<u8>| {
-            loose::read(response).is_none_or(|reply| reply.kind == Kind::Result)
-        };
-        if let Some(why) = report.take_failure()
-            && !response.as_ref().is_ok_and(is_result)
-        {
-            return Err(why);
-        }
-        let server = self.caller.caller.upstream.as_ref();
-        if let (401 | 403 | 407, Some(target)) = (
-            status.as_u16(),
-            server.and_then(|(server, _)| server.http()),
-        ) {
-            let rejection = credentials::rejection(target, status);
-            if response.is_err() || rejection.kind == ErrorKind::OAuth {
-                return Err(format!("The server cannot be used: {}", rejection.detail));
-            }
-        }
-        response
-    }
-
-    /// Compares the names in the policy with the first list of tools, if that has only one page.
-    fn warn_of_unmatched_names(&self, response: &[u8]) {
-        let response = Object::read(response).unwrap_or_default();
-        let result = response.child("result");
-        if result.get("tools").is_none()
-            || self.has_listed.replace(true)
-            || result.text("nextCursor").is_some()
-        {
-            return;
-        }
-        let caller = &self.caller.caller;
-        let binding = caller.grant.servers.get(&caller.server);
-        let names = self.worker.shared.catalog.names();
-        if let Some(policy) = binding.and_then(|binding| binding.policy.as_ref()) {
-            let names = names.values().flatten().map(String::as_str);
-            let problems = policy.unmatched(&names.collect());
-            let text = proto::policy::report::problems_text(&problems, &policy.name);
-            text.lines().for_each(tell_user);
-        }
     }
 
     async fn print(&self, mut message: Vec<u8>) {

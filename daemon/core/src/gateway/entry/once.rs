@@ -118,7 +118,7 @@ async fn post(
     message: Vec<u8>,
 ) -> (Response<ResponseBody>, RequestId) {
     account::bind(context);
-    let recorder = Recorder::begin(&worker.shared, context, &Method::POST).await;
+    let recorder = Recorder::begin(worker, context, &Method::POST).await;
     let request = recorder.request();
     let _trial = worker.shared.approvals.begin_trial(request);
     let reply = merge::run(worker, context, Request::Message(message.into()), recorder).await;

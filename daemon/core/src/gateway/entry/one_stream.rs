@@ -238,7 +238,7 @@ pub async fn without_body(
     verb: Method,
 ) -> Response<ResponseBody> {
     account::bind(context);
-    let recorder = Recorder::begin(&worker.shared, context, &verb).await;
+    let recorder = Recorder::begin(worker, context, &verb).await;
     merge::run(worker, context, Request::Stream(verb), recorder).await
 }
 

@@ -4,7 +4,7 @@
 //! client may fetch the result through any node. So the ledger has the call's tool, for the record
 //! of that request, and it tells the first node when there is nothing left to cancel.
 
-use super::{Exchange, ExchangeKind, Terms};
+use super::{Decision, Exchange, ExchangeKind};
 use crate::{
     base::{
         clock,
@@ -13,9 +13,7 @@ use crate::{
         tasks::spawn_local,
         view::Stops,
     },
-    gateway::request::{
-        access::Caller, cut::CutWatch, error::LocalReply, state::SharedState, stopped,
-    },
+    gateway::request::{access::Caller, cut::CutWatch, error::LocalReply, state::Worker, stopped},
     servers::{
         sessions::{Claims, ServerLink},
         upstream::{Context, Error, client::Client, duplex::message::cancel},
@@ -34,7 +32,6 @@ use proto::{
 use std::{
     future::poll_fn,
     rc::Rc,
-    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::time::{sleep, timeout};
@@ -78,43 +75,40 @@ impl TaskRole {
 }
 
 /// The name of a task in the ledger. A session's own process may number its tasks as another does.
-fn task_claim(terms: &Terms, task: &str) -> Vec<u8> {
-    let is_own = terms
-        .client
-        .as_ref()
-        .is_some_and(|client| client.connection.is_held());
-    let session = terms.session.as_ref().filter(|_| is_own);
-    format!("task {} {task}", session.map_or(0, |session| session.key)).into()
+fn task_claim(decision: &Decision, task: &str) -> Vec<u8> {
+    let client = decision.path.client.as_ref();
+    let is_own = client.is_some_and(|client| client.connection.is_held());
+    let session = decision.session_key().filter(|_| is_own);
+    format!("task {} {task}", session.unwrap_or(0)).into()
 }
 
 /// The name of a polled call in the ledger, by the client's id of its request.
-fn request_claim(terms: &Terms, id: &[u8]) -> Vec<u8> {
+fn request_claim(decision: &Decision, id: &[u8]) -> Vec<u8> {
     let id = Value::new(id)
         .as_str()
         .unwrap_or_else(|| String::from_utf8_lossy(id));
-    format!(
-        "request {} {id}",
-        terms.session.as_ref().map_or(0, |session| session.key)
-    )
-    .into()
+    format!("request {} {id}", decision.session_key().unwrap_or(0)).into()
 }
 
 /// Denies the state and the result of a task whose tool a stop has cut.
 pub async fn check_stops(
-    terms: &Terms,
+    decision: &Decision,
     stops: &Stops,
     request: RequestId,
 ) -> Result<(), LocalReply> {
-    if let TaskRole::AsksState(task) | TaskRole::AsksResult(task) = &terms.task
+    if let TaskRole::AsksState(task) | TaskRole::AsksResult(task) = &decision.task
         && stops.in_force(0).any(|stop| stop.cuts)
-        && let Some(tool) = terms.claims().detached_tool(&task_claim(terms, task)).await
+        && let Some(tool) = decision
+            .claims()
+            .detached_tool(&task_claim(decision, task))
+            .await
     {
         stopped::check_task(
-            &terms.shared,
+            decision.shared(),
             stops,
-            &terms.caller,
+            &decision.caller,
             &tool,
-            terms.id.as_deref(),
+            decision.id.as_deref(),
             request,
         )?;
     }
@@ -125,8 +119,8 @@ impl Exchange {
     /// Acts on a reply that begins a task, or that tells how an earlier call has ended.
     #[inline(never)]
     pub fn note_detached(&mut self, reading: &Reading) {
-        let terms = &*self.terms;
-        match (&terms.task, &reading.conclusion) {
+        let decision = &*self.decision;
+        match (&decision.task, &reading.conclusion) {
             (TaskRole::MayBegin, _) => {
                 if let Some(Sequel::Task(task)) = &reading.sequel {
                     self.follow_task(task);
@@ -136,35 +130,35 @@ impl Exchange {
                 if let Some((outcome, kind)) = reading.answer {
                     // An error may be about this request, while the task runs on.
                     self.conclude(
-                        task_claim(terms, task),
+                        task_claim(decision, task),
                         result_label(outcome, kind),
                         kind == Kind::Result,
                     );
                 }
             }
             (TaskRole::AsksState(task), Some(end)) => {
-                self.conclude(task_claim(terms, task), end.result, true)
+                self.conclude(task_claim(decision, task), end.result, true)
             }
-            (TaskRole::None, Some(end)) if matches!(terms.kind, ExchangeKind::Stream) => {
-                self.conclude(request_claim(terms, &end.id), end.result, true)
+            (TaskRole::None, Some(end)) if matches!(decision.kind, ExchangeKind::Stream { .. }) => {
+                self.conclude(request_claim(decision, &end.id), end.result, true)
             }
             (TaskRole::AsksState(_) | TaskRole::None, _) => {}
         }
     }
 
     fn conclude(&mut self, claim: Vec<u8>, result: &'static str, is_over: bool) {
-        let shared = &self.terms.shared;
+        let shared = self.decision.shared();
         let permits = shared
             .in_flight
             .conclusions_of_grants
-            .of(&self.terms.caller.grant.id);
+            .of(&self.decision.caller.grant.id);
         let (Some(permit), None) = (
             permits.try_take(shared.bounds().calls_grant),
             &shared.sole_client,
         ) else {
             return;
         };
-        let claims = self.terms.claims();
+        let claims = self.decision.claims();
         let tool = spawn_local(async move {
             let tool = claims.detached_tool(&claim).await?;
             if is_over {
@@ -177,8 +171,12 @@ impl Exchange {
     }
 
     fn follow_task(&self, task: &str) {
-        let terms = &*self.terms;
-        let client = match (&terms.client, &terms.link, &terms.caller.upstream) {
+        let decision = &*self.decision;
+        let client = match (
+            &decision.path.client,
+            &self.resources.link,
+            &decision.caller.upstream,
+        ) {
             (Some(client), ..) => client.clone(),
             (None, Some(ServerLink::Bridge(bridge)), _) => bridge.client.clone(),
             (None, Some(ServerLink::Direct(connection)), Some((server, _))) => {
@@ -186,7 +184,7 @@ impl Exchange {
             }
             (None, ..) => return,
         };
-        let claim = task_claim(terms, &terms.task_name(task));
+        let claim = task_claim(decision, &decision.task_name(task));
         self.follow(
             client,
             ServerHandle::Task(task.into()),
@@ -196,27 +194,32 @@ impl Exchange {
     }
 
     pub(super) fn follow_polled_call(&self) {
-        let terms = &*self.terms;
-        if let (Some(client), Some(id)) = (&terms.client, &terms.id) {
-            let tag = terms.in_session.as_ref().and_then(|request| request.tag);
+        let decision = &*self.decision;
+        if let (Some(client), Some(id)) = (&decision.path.client, &decision.id) {
+            let tag = self
+                .resources
+                .in_session
+                .as_ref()
+                .and_then(|request| request.tag);
             let sent_id = tag.map_or_else(|| id.to_vec(), |tag| tagged(id, tag));
             self.follow(
                 client.clone(),
                 ServerHandle::Request(sent_id),
-                request_claim(terms, id),
-                terms.latest,
+                request_claim(decision, id),
+                decision.latest,
             );
         }
     }
 
     fn follow(&self, client: Client, handle: ServerHandle, claim: Vec<u8>, until: Instant) {
-        let Terms { shared, caller, .. } = &*self.terms;
+        let shared = self.decision.shared();
+        let caller = &self.decision.caller;
         let record = self.recorder.record();
         // A sole client has no operator who could cut its calls.
         let (Some(tool), None) = (&record.tool, &shared.sole_client) else {
             return;
         };
-        let claims = self.terms.claims();
+        let claims = self.decision.claims();
         claims.note_detached(&claim, tool);
         let of_grant = shared.in_flight.detached_of_grants.of(&caller.grant.id);
         let permits = of_grant
@@ -227,10 +230,10 @@ impl Exchange {
             return;
         };
         let call = DetachedCall {
-            shared: shared.clone(),
+            worker: self.decision.worker.clone(),
             caller: caller.clone(),
-            cut: self.terms.cut.another(),
-            context: self.terms.context(),
+            cut: self.progress.cut.another(),
+            context: self.decision.context(),
             record: record.clone(),
             _permits: permits,
             client,
@@ -250,7 +253,7 @@ enum ServerHandle {
 }
 
 struct DetachedCall {
-    shared: Arc<SharedState>,
+    worker: Rc<Worker>,
     caller: Rc<Caller>,
     cut: CutWatch,
     client: Client,
@@ -265,11 +268,11 @@ struct DetachedCall {
 
 impl DetachedCall {
     async fn run(mut self, until: Instant) {
-        let mut phases = self.shared.drain.subscribe();
+        let mut phases = self.worker.shared.drain.subscribe();
         let mut pause = LOOK_PAUSE_FIRST;
         while self.cut.cause().is_none() {
             tokio::select! {
-                () = poll_fn(|cx| self.cut.poll(cx, &self.shared, &self.caller)) => {}
+                _ = poll_fn(|cx| self.cut.poll(cx, &self.worker.shared, &self.caller)) => {}
                 () = sleep(pause) => pause = LOOK_PAUSE_MAX.min(2 * pause),
                 () = Drain::reached(&mut phases, Phase::Stopping) => return,
             }
@@ -339,6 +342,6 @@ impl DetachedCall {
         if let Some(cause) = self.cut.cause() {
             cause.note_in(&mut record);
         }
-        self.shared.audit.clone().write_late(&record);
+        self.worker.shared.audit.clone().write_late(&record);
     }
 }

@@ -283,8 +283,7 @@ pub async fn record_denials(
         let Some(mut context) = members.context_at(&binding.server.name) else {
             continue;
         };
-        let mut recorder =
-            Recorder::begin(&members.worker.shared, &mut context, &Method::POST).await;
+        let mut recorder = Recorder::begin(members.worker, &mut context, &Method::POST).await;
         recorder.message(request, members.context.batch_index);
         recorder.protocol(era, members.client.session.as_ref());
         if let Some(policy) = &binding.policy {

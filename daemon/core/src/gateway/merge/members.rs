@@ -258,7 +258,7 @@ impl<'a> Members<'a> {
             Request::Message(_) => Method::POST,
             Request::Stream(verb) => verb.clone(),
         };
-        let recorder = Recorder::begin(&self.worker.shared, &mut context, &verb).await;
+        let recorder = Recorder::begin(self.worker, &mut context, &verb).await;
         Box::pin(call::run(self.worker, &mut context, request, recorder)).await
     }
 

@@ -4,7 +4,7 @@ mod delivery;
 mod json;
 
 pub use delivery::{Delivery, Recipient};
-pub use json::{Interruption, JsonBody, Passing};
+pub use json::{JsonBody, Passing};
 
 use super::stream::KEEP_ALIVE;
 use crate::{

@@ -4,7 +4,8 @@ use crate::{
     base::{clock, turns},
     gateway::{
         decide::{outgoing, reply_rules},
-        exchange::{Continuation, Exchange, Terms, detached::TaskRole},
+        exchange::{Continuation, Decision, Exchange, detached::TaskRole},
+        request::life::CallState,
     },
     rules::approvals::GrantSeal,
     servers::upstream::Body,
@@ -31,27 +32,28 @@ const LOG: &str = "daemon::gateway::inspect";
 /// refund made.
 #[inline]
 pub fn read(reader: &mut Reader, piece: Bytes, is_last: bool, exchange: &mut Exchange) -> Reading {
-    if exchange.terms.rules.is_some() {
-        reply_rules::add_presented(&mut exchange.terms);
+    if exchange.progress.rules.is_some() {
+        reply_rules::add_presented(exchange);
     }
     let mut reading = reader.push(piece, is_last, &exchange.awaited());
     act_on(&mut reading, reader, exchange);
     reading
 }
 
-/// Whether the rules search so many bytes only when it is their grant's turn. A sole client has nobody to share with, and its
-/// process ends as soon as the last line of its command has been read.
+/// Whether the rules search so many bytes only when it is their grant's turn.
 #[inline]
-pub fn needs_turn(terms: &Terms, bytes: usize) -> bool {
-    terms.rules.is_some() && turns::is_much(bytes) && terms.shared.sole_client.is_none()
+pub fn needs_turn(exchange: &Exchange, bytes: usize) -> bool {
+    exchange.progress.rules.is_some()
+        && turns::is_much(bytes)
+        && exchange.decision.tenancy().takes_turns
 }
 
 /// Whether a message of so many bytes is too long even for a turn.
 #[inline]
-pub fn takes_long(terms: &Terms, bytes: usize) -> bool {
+pub fn takes_long(exchange: &Exchange, bytes: usize) -> bool {
     bytes > turns::ASIDE_BYTES
-        && needs_turn(terms, bytes)
-        && terms.rules.as_ref().is_some_and(|rules| rules.screens())
+        && needs_turn(exchange, bytes)
+        && (exchange.progress.rules.as_ref()).is_some_and(|rules| rules.screens())
 }
 
 /// [`read`] on another thread, which has the reader until this is ready.
@@ -68,16 +70,22 @@ impl ReadAside {
         is_last: bool,
         exchange: &mut Exchange,
     ) -> Self {
-        reply_rules::add_presented(&mut exchange.terms);
+        reply_rules::add_presented(exchange);
         let mut reader = std::mem::replace(reader, Reader::json(Buffering::Whole));
-        let (terms, awaited) = (&exchange.terms, exchange.awaited());
-        let (id, policy, rules) = (terms.id.clone(), terms.policy.clone(), terms.rules.clone());
-        let (server, bounds) = (terms.caller.server.clone(), terms.scan);
+        let Exchange {
+            decision, progress, ..
+        } = &*exchange;
+        let awaited = exchange.awaited();
+        let id = decision.id.clone();
+        let policy = progress.policy.as_ref().map(|policy| policy.arc().clone());
+        let rules = progress.rules.clone();
+        let server = decision.caller.server.clone();
+        let bounds = decision.scan;
         let naming = awaited.naming.map(|naming| Naming {
             server: "",
             ..naming
         });
-        let read = turns::aside(&terms.caller.grant.id, move || {
+        let read = turns::aside(&decision.caller.grant.id, move || {
             // The closure captures only those members of `awaited` that borrow nothing.
             let awaited = Awaited {
                 id: id.as_deref(),
@@ -111,7 +119,7 @@ impl ReadAside {
             Ok(read) => (*reader, reading) = read,
             Err(_) => reading.refusal = Some("an internal error while it was masked".into()),
         }
-        exchange.terms.excuse_wait(self.began);
+        exchange.excuse_wait(self.began);
         act_on(&mut reading, reader, exchange);
         Poll::Ready(reading)
     }
@@ -125,15 +133,17 @@ fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
     if reading.is_attributed {
         exchange.settle_by_status();
     }
-    let terms = &mut *exchange.terms;
-    terms.resumable |= reading.is_resumable;
+    if let CallState::Answering { is_resumable } = &mut exchange.progress.state {
+        *is_resumable |= reading.is_resumable;
+    }
     if reading.has_progress {
-        terms.renew_deadline();
+        exchange.renew_deadline();
     }
     if let Some((outcome, kind)) = reading.answer {
-        terms.answered = true;
-        terms.in_session = None;
-        exchange.recorder.result(outcome, kind, terms.sent);
+        exchange.progress.state = CallState::Answered;
+        exchange.resources.in_session = None;
+        let reaches_server = exchange.decision.path.reaches_server;
+        exchange.recorder.result(outcome, kind, reaches_server);
     }
     let is_plain = reading.sequel.is_none()
         && reading.question.is_none()
@@ -142,17 +152,18 @@ fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
         && reading.questions_opened == 0
         && reading.left_out == 0
         && reading.conclusion.is_none()
-        && !matches!(terms.task, TaskRole::AsksResult(_));
+        && !matches!(exchange.decision.task, TaskRole::AsksResult(_));
     if !is_plain {
         exchange.note_detached(reading);
-        note(reader, reading, &mut exchange.terms);
+        note(reader, reading, exchange);
     }
 }
 
 #[inline(never)]
-fn note(reader: &Reader, reading: &mut Reading, terms: &mut Terms) {
-    let shared = terms.shared.clone();
-    let caller = terms.caller.clone();
+fn note(reader: &Reader, reading: &mut Reading, exchange: &mut Exchange) {
+    let decision = exchange.decision.clone();
+    let shared = decision.shared();
+    let caller = &decision.caller;
     if reading.left_out > 0 {
         let server = &caller.server;
         tracing::warn!(target: LOG, %server, tools = reading.left_out, "tools are left out of a list: they cannot be read strictly");
@@ -168,36 +179,36 @@ fn note(reader: &Reader, reading: &mut Reading, terms: &mut Terms) {
         claims.note_links(std::mem::take(&mut reading.links), caller.server.clone());
     }
     if reading.questions_opened > 0 {
-        terms.renew_deadline();
+        exchange.renew_deadline();
     }
-    if let Some(session) = terms
+    if let Some(session) = decision
         .session
         .as_ref()
         .filter(|_| reading.questions_opened != 0)
     {
-        terms
+        decision
             .claims()
             .note_open_questions(session.key, reading.questions_opened);
     }
     if let Some(Sequel::Task(task)) = &reading.sequel {
-        reply_rules::note_task(terms, task);
+        reply_rules::note_task(exchange, task);
     }
-    match (&reading.sequel, terms.paid) {
-        (Some(Sequel::Task(task)), _) if terms.shares_tasks => {
-            terms.claims().note_task(&terms.task_name(task))
+    match (&reading.sequel, decision.paid) {
+        (Some(Sequel::Task(task)), _) if decision.path.shares_tasks => {
+            decision.claims().note_task(&decision.task_name(task))
         }
-        (Some(Sequel::Question), Some(paid)) => terms.claims().note_question(paid),
+        (Some(Sequel::Question), Some(paid)) => decision.claims().note_question(paid),
         _ => {}
     }
     let Some(mut question) = reading.question.take() else {
         return;
     };
-    if let Some(rounds) = terms.rounds() {
+    if let Some(rounds) = exchange.resources.rounds() {
         rounds.question = Some(question);
         return;
     }
-    if let Some(Continuation::Approved(call)) = terms.continuation.as_deref() {
-        question = with_approval(question, call, terms);
+    if let Some(Continuation::Approved(call)) = exchange.resources.continuation.as_deref() {
+        question = with_approval(question, call, &decision);
     }
     reading.passed = [&reading.passed[..], &reader.framed(question)]
         .concat()
@@ -206,17 +217,17 @@ fn note(reader: &Reader, reading: &mut Reading, terms: &mut Terms) {
 
 /// The question of an approved call, with the server's state inside one of the gateway. With that state the client can answer
 /// once, on any node, without a second approval.
-fn with_approval(question: Vec<u8>, call: &ForwardedCall, terms: &Terms) -> Vec<u8> {
+fn with_approval(question: Vec<u8>, call: &ForwardedCall, decision: &Decision) -> Vec<u8> {
     let claim = u128::from_le_bytes(clock::random());
     let unix_ms = clock::now().unix_ms;
     let seal = GrantSeal {
-        sealer: &terms.shared.sealer,
-        grant: &terms.caller.grant.id,
+        sealer: &decision.shared().sealer,
+        grant: &decision.caller.grant.id,
     };
     let Some(sealed) = call.with_sequel(&question, claim, &seal, unix_ms) else {
         return question;
     };
-    terms.claims().note_question(PaidCall {
+    decision.claims().note_question(PaidCall {
         price: claim,
         unix_ms,
         rounds: 0,
@@ -226,9 +237,9 @@ fn with_approval(question: Vec<u8>, call: &ForwardedCall, terms: &Terms) -> Vec<
 
 /// The body that takes the place of the present one, if that has asked a Legacy client for input.
 #[inline]
-pub fn next_round(terms: &mut Terms) -> Option<Body> {
-    terms.rounds()?.question.as_ref()?;
-    let requester = outgoing::translated_requester(terms);
-    let context = terms.context();
-    terms.rounds()?.next(Rc::new(requester), context)
+pub fn next_round(exchange: &mut Exchange) -> Option<Body> {
+    let rounds = exchange.resources.rounds()?;
+    rounds.question.as_ref()?;
+    let requester = outgoing::translated_requester(&exchange.decision);
+    rounds.next(Rc::new(requester), exchange.decision.context())
 }

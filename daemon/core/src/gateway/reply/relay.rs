@@ -2,7 +2,7 @@
 //! decides what the head says, and when it is sent.
 
 use super::{
-    body::{Interruption, Passing, Recipient, ResponseBody, event_stream, respond},
+    body::{Passing, Recipient, ResponseBody, event_stream, respond},
     inspect, stream,
 };
 use crate::{
@@ -10,7 +10,9 @@ use crate::{
         exchange::{Exchange, ExchangeKind},
         request::{
             error::{self, LocalReply, Rejection},
-            headers, unconnected,
+            headers,
+            life::Ending,
+            unconnected,
         },
     },
     net::http_io::Response,
@@ -53,21 +55,22 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     {
         exchange.settle_by_status();
     }
-    // The credentials of a sole client are its own, so it may hear what the server says of them.
-    if refuses_credentials && exchange.terms.shared.sole_client.is_none() {
-        let server = exchange.terms.caller.upstream.as_ref();
+    if refuses_credentials && exchange.decision.tenancy().hides_credential_errors {
+        let server = exchange.decision.caller.upstream.as_ref();
         let row = match server.map(|(server, _)| credentials::kind(server)) {
             Some(ErrorKind::OAuth) => error::OAUTH,
             _ => error::CREDENTIALS,
         };
         return reject(exchange, row);
     }
-    let terms = &exchange.terms;
-    if matches!(terms.kind, ExchangeKind::Other) && status.is_success() && !body.is_end() {
+    if matches!(exchange.decision.kind, ExchangeKind::Other)
+        && status.is_success()
+        && !body.is_end()
+    {
         // Nobody waits for a body here, and it may be a surplus reply to another request.
         body.close();
         exchange.recorder.status(202, status.as_u16());
-        exchange.finish(Bytes::new());
+        exchange.finish();
         return response(
             StatusCode::ACCEPTED,
             Fields::default(),
@@ -92,7 +95,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     };
     let is_stream = events && status.is_success();
     let mut head = headers::down(&theirs, is_stream);
-    if let Some(id) = &terms.session_id {
+    if let Some(id) = &exchange.progress.session_id {
         head.insert(FieldName::McpSessionId, id);
     }
     if is_stream {
@@ -109,9 +112,9 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     if !status.is_success() {
         status = failure_for_client(status, &mut head, &mut exchange);
     }
-    if body.is_end() && !exchange.terms.is_translated {
+    if body.is_end() && !exchange.decision.path.is_translated {
         // HTTP would not read a body that was announced to be empty.
-        exchange.finish(Bytes::new());
+        exchange.finish();
         return response(status, head, ResponseBody::full(Bytes::new()));
     }
 
@@ -124,7 +127,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         }
         Poll::Pending => match poll_fn(|cx| passing.poll_watched(cx)).await {
             Ok(first) => first,
-            Err(interruption) => return interrupted(passing.exchange, interruption),
+            Err(ending) => return passing.exchange.interrupted(ending),
         },
     };
     match first.transpose() {
@@ -133,14 +136,14 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         }
         Ok(whole) => {
             let mut exchange = passing.exchange;
-            if let Some(round) = inspect::next_round(&mut exchange.terms) {
+            if let Some(round) = inspect::next_round(&mut exchange) {
                 return event_stream(self::events(round, None, exchange));
             }
             let mut body = ResponseBody::Full(whole);
             if !body.is_short() {
                 body = Recipient::of(&mut exchange).deliver(body);
             }
-            exchange.end_whole();
+            exchange.finish();
             response(status, head, body)
         }
         Err(_)
@@ -152,16 +155,14 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
             exchange.recorder.failed(error::REPLY.label, "complete");
             head.insert(FieldName::ContentType, "application/json");
             let error = mcp::error(
-                exchange.terms.id.as_deref(),
+                exchange.decision.id.as_deref(),
                 -32603,
                 error::REPLY.message,
                 None,
             );
-            response(
-                status,
-                head,
-                ResponseBody::full(exchange.finish(error.into())),
-            )
+            exchange.recorder.sent(error.len());
+            exchange.finish();
+            response(status, head, ResponseBody::full(error))
         }
         Err(detail) => refuse(passing.exchange, &detail),
     }
@@ -172,8 +173,8 @@ impl Exchange {
     /// errors. So while the server cannot be reached, that stream is opened and ended at once, and they keep coming back.
     #[cold]
     pub fn respond_locally(self, reply: LocalReply) -> Response<ResponseBody> {
-        let is_retried = self.terms.is_own_stream
-            && !self.terms.caller.is_member
+        let is_retried = self.decision.is_own_stream()
+            && !self.decision.caller.is_member
             && reply.label == "upstream_connect";
         let reply = self.reject(reply);
         match is_retried {
@@ -181,11 +182,25 @@ impl Exchange {
             false => respond(reply),
         }
     }
+
+    /// Ends a call before the head of its reply has gone to the client, which gets an error.
+    #[cold]
+    pub fn interrupted(mut self, ending: Ending) -> Response<ResponseBody> {
+        self.end(ending);
+        if let Ending::Cut(cause) = ending {
+            let reply = self.cut_reply(cause);
+            respond(self.reject(reply))
+        } else if ending == Ending::Deadline {
+            reject(self, error::TIMEOUT)
+        } else {
+            respond(error::CLIENT_LEFT.reply(None))
+        }
+    }
 }
 
 /// Whether the reply is refused should its id come last. Its head then waits for the id, so that an error can take its place.
 fn may_be_too_long(passing: &Passing) -> bool {
-    let bytes_max = passing.exchange.terms.reply_bytes as u64;
+    let bytes_max = passing.exchange.decision.bounds.reply_bytes as u64;
     passing
         .body
         .remaining()
@@ -193,7 +208,8 @@ fn may_be_too_long(passing: &Passing) -> bool {
 }
 
 fn events(body: Body, decoder: Option<Decoder>, mut exchange: Exchange) -> ResponseBody {
-    let phases = exchange.terms.shared.drain.subscribe();
+    exchange.begin_reply();
+    let phases = exchange.decision.shared().drain.subscribe();
     Recipient::of(&mut exchange).deliver(ResponseBody::relayed(phases, None, |out| {
         stream::run(body, decoder, exchange, out)
     }))
@@ -207,12 +223,17 @@ fn failure_for_client(
     head: &mut Fields,
     exchange: &mut Exchange,
 ) -> StatusCode {
-    let terms = &exchange.terms;
-    if terms.is_translated {
+    let decision = &exchange.decision;
+    if decision.path.is_translated {
         head.insert(FieldName::ContentType, "application/json");
     }
-    let is_foreign = terms.era == Era::Legacy && terms.client.is_none() && terms.sent;
-    let is_request = matches!(terms.kind, ExchangeKind::Request | ExchangeKind::List);
+    let is_foreign = decision.era == Era::Legacy
+        && decision.path.client.is_none()
+        && decision.path.reaches_server;
+    let is_request = matches!(
+        decision.kind,
+        ExchangeKind::Request | ExchangeKind::List { .. }
+    );
     if !(is_foreign && is_request && may_be_mismatch(status)) {
         return status;
     }
@@ -223,34 +244,19 @@ fn failure_for_client(
 }
 
 #[cold]
-fn interrupted(mut exchange: Exchange, interruption: Interruption) -> Response<ResponseBody> {
-    match interruption {
-        Interruption::ClientLeft => {
-            exchange.end_abandoned();
-            respond(error::CLIENT_LEFT.reply(None))
-        }
-        Interruption::Cut => {
-            let reply = exchange.cut();
-            respond(exchange.reject(reply))
-        }
-        Interruption::Deadline => {
-            exchange.time_out();
-            reject(exchange, error::TIMEOUT)
-        }
-    }
-}
-
-#[cold]
 fn reject(exchange: Exchange, row: Rejection) -> Response<ResponseBody> {
-    let reply = row.reply(exchange.terms.id.as_deref());
-    let reply = unconnected::blame(&exchange.terms.caller, reply);
+    let reply = row.reply(exchange.decision.id.as_deref());
+    let reply = unconnected::blame(&exchange.decision.caller, reply);
     respond(exchange.reject(reply))
 }
 
 /// The server's reply cannot be checked: it is not passed on.
 #[cold]
 fn refuse(mut exchange: Exchange, detail: &str) -> Response<ResponseBody> {
-    let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
+    let (request, server) = (
+        exchange.recorder.request(),
+        &exchange.decision.caller.server,
+    );
     tracing::warn!(target: LOG, %request, %server, detail, "a server's reply was refused");
     exchange.recorder.explain(error::REPLY.label, detail);
     let Some(withheld) = exchange.withheld(detail) else {

@@ -4,7 +4,9 @@ use super::error::{self, LocalReply, Rejection};
 use crate::{
     auth::identity::Person,
     base::{
+        bounds::Bounds,
         budget::ByteShare,
+        local_arc::LastArc,
         metrics::ServerMetrics,
         permit::Permits,
         seal,
@@ -22,6 +24,7 @@ use proto::{
     http1::{FieldName, Fields},
     id::{GrantId, ServerName},
     identity::TOKEN_BYTES_MAX,
+    policy::Policy,
 };
 use std::{
     cell::RefCell,
@@ -71,6 +74,8 @@ pub struct Recent {
     /// At an endpoint for several servers: the same caller at those that were chosen last.
     members: RefCell<Vec<Rc<Caller>>>,
     pub slot_key: LastKey,
+    pub policy: LastArc<Policy>,
+    pub bounds: LastArc<Bounds>,
 }
 
 #[derive(Debug)]

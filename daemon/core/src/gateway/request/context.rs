@@ -6,10 +6,7 @@ use crate::{
     rules::deciders::Answer,
 };
 use bytes::Bytes;
-use proto::{
-    held::Clearance, http1::Fields, id::NodeId, marks, mcp::DefinitionKind, policy::Denial,
-    time::Now,
-};
+use proto::{held::Clearance, http1::Fields, id::NodeId, marks, mcp::DefinitionKind, time::Now};
 use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
 /// The two addresses of a client's connection.
@@ -54,17 +51,11 @@ pub struct RequestContext {
     pub clearance: Option<Box<Clearance>>,
     /// `None`: nothing had to be found out.
     pub facts: Option<Box<Facts>>,
-    /// The message that is decided about has come from `prepare`, and whether that has changed its arguments.
-    pub is_prepared: bool,
-    pub has_new_arguments: bool,
 }
 
 /// What has been found out for the decision about a call.
 #[derive(Default)]
 pub struct Facts {
-    /// Why `prepare` objects to the call in any mode of its policy, and why its policy does.
-    pub refusal: Option<Denial<'static>>,
-    pub denial: Option<Denial<'static>>,
     pub marks: Option<Result<marks::Page, String>>,
     /// The node has tried to bring its copy of the server's pins up to date.
     pub pins: Option<Result<(), String>>,
@@ -122,8 +113,6 @@ impl RequestContext {
 
             clearance: None,
             facts: None,
-            is_prepared: false,
-            has_new_arguments: false,
         })
     }
 

@@ -131,15 +131,20 @@ impl CutWatch {
 
     /// Ready once the call is cut.
     #[inline]
-    pub fn poll(&mut self, cx: &Context<'_>, shared: &SharedState, caller: &Caller) -> Poll<()> {
-        if self.check(shared, caller).is_some() {
-            return Poll::Ready(());
+    pub fn poll(
+        &mut self,
+        cx: &Context<'_>,
+        shared: &SharedState,
+        caller: &Caller,
+    ) -> Poll<CutCause> {
+        if let Some(cause) = self.check(shared, caller) {
+            return Poll::Ready(cause);
         }
         WAITING.with_borrow_mut(|waiting| waiting.register(&mut self.slot, cx.waker()));
         Poll::Pending
     }
 
-    /// Polls something of the server; `None`: the request is cut.
+    /// Polls something of the server, until the request is cut.
     #[inline]
     pub fn unless_cut<T>(
         &mut self,
@@ -147,10 +152,10 @@ impl CutWatch {
         shared: &SharedState,
         caller: &Caller,
         waiting: Pin<&mut impl Future<Output = T>>,
-    ) -> Poll<Option<T>> {
+    ) -> Poll<Result<T, CutCause>> {
         match waiting.poll(cx) {
-            Poll::Ready(done) => Poll::Ready(Some(done)),
-            Poll::Pending => self.poll(cx, shared, caller).map(|()| None),
+            Poll::Ready(done) => Poll::Ready(Ok(done)),
+            Poll::Pending => self.poll(cx, shared, caller).map(Err),
         }
     }
 }

@@ -1,42 +1,37 @@
 //! One audit line and one count for every request whose caller was identified, written when its exchange ends.
 
+mod charges;
 mod end;
-mod receipt;
+mod health;
+mod notes;
 
 pub use end::reject_unidentified;
-pub use receipt::{Receipt, Undelivered};
 
 use super::{
-    access::Caller, context::RequestContext, cut::CutCause, error::LocalReply,
-    sole_client::RequestReport, state::SharedState,
+    access::Caller, context::RequestContext, error::LocalReply, sole_client::RequestReport,
+    state::Worker,
 };
 use crate::{
     audit::{Audit, AuditPermit},
     base::{
-        bounds::Bound,
         clock,
-        drain::Phase,
         heap::{boxed, rarely},
-        metrics::{HTTP_ERROR, ServerMetrics},
-        view::ALL_SERVERS,
     },
     servers::sessions::Session,
     spans::Trace,
-    state::limiter::{Charged, Reservation},
+    state::limiter::Reservation,
 };
 use http::Method;
 use proto::{
-    approval::ApprovalId,
-    audit::{ArgumentKeys, LimitLine, Record, RuleNotes, bounded_tool},
+    audit::{ArgumentKeys, Record, bounded_tool},
     id::RequestId,
-    limit::{Outcome, Settled},
+    limit::Outcome,
     mcp::{Era, MODERN},
-    policy::{Code, Denial, Policy},
-    replies::{Findings, result_label},
+    replies::result_label,
     scan::{Envelope, Kind},
     time::Now,
 };
-use std::{rc::Rc, sync::Arc};
+use std::rc::Rc;
 use tokio::task::JoinHandle;
 
 /// The record of one request in the making. Dropping it writes it: there is no other way to write one, and none not to.
@@ -48,8 +43,9 @@ pub struct Recorder {
     permit: Option<AuditPermit>,
     /// For a record that gets its permit at its end.
     late: Option<Audit>,
-    shared: Arc<SharedState>,
-    server: Arc<ServerMetrics>,
+    worker: Rc<Worker>,
+    /// The caller at the server whose metrics count the request.
+    caller: Rc<Caller>,
     arrived: Now,
     /// The boot clock as it was read last, nanoseconds.
     read_ns: u64,
@@ -64,7 +60,6 @@ pub struct Recorder {
     trace: Option<Box<Trace>>,
     /// Takes the place of the audit trail where the gateway has a sole client.
     report: Option<Rc<RequestReport>>,
-    receipt: Option<Rc<Receipt>>,
     /// Finds the tool of the task or polled call whose end the reply has told.
     concluded_tool: Option<JoinHandle<Option<String>>>,
 }
@@ -72,12 +67,13 @@ pub struct Recorder {
 impl Recorder {
     /// Begins a record, with a permit of the audit trail if one is to be had in time.
     pub async fn begin(
-        shared: &Arc<SharedState>,
+        worker: &Rc<Worker>,
         context: &mut RequestContext,
         verb: &Method,
     ) -> Box<Self> {
+        let shared = &worker.shared;
         let mut permit = shared.audit.try_slot();
-        if permit.is_none() && shared.sole_client.is_none() {
+        if permit.is_none() && shared.tenancy().queues_records {
             permit = rarely(|| shared.audit.slot(context.view.bounds.audit_wait))
                 .await
                 .ok();
@@ -132,8 +128,8 @@ impl Recorder {
             is_passed_on: false,
             permit,
             late: None,
-            shared: shared.clone(),
-            server: caller.metrics.clone(),
+            worker: worker.clone(),
+            caller: caller.clone(),
             arrived,
             read_ns: arrived.boot_ns,
             relayed_ns: None,
@@ -141,7 +137,6 @@ impl Recorder {
             forwarded: false,
             is_resumable: false,
             reservation: None,
-            receipt: None,
             concluded_tool: None,
             report: (shared.sole_client.as_ref()).map(|client| RequestReport::new(client).into()),
             trace: shared.spans.as_ref().map(|spans| {
@@ -197,52 +192,6 @@ impl Recorder {
     pub fn forget_argument_keys(&mut self) {
         self.record.argument_keys = ArgumentKeys::default();
     }
-    /// Notes the resource or the prompt that a request reads.
-    #[cold]
-    fn item(&mut self, message: &Envelope<'_>) {
-        match (message.method, &message.uri, &message.name) {
-            ("resources/read", Some(uri), _) => self.notes().note_resource(uri),
-            ("prompts/get", _, Some(name)) => self.notes().prompt = Some(bounded_tool(name)),
-            _ => {}
-        }
-    }
-    pub fn notes(&mut self) -> &mut RuleNotes {
-        self.record.notes.get_or_insert_default()
-    }
-    /// The tool, resource or prompt, as the record has it.
-    pub fn target_name(&self) -> &str {
-        let item = self
-            .record
-            .notes
-            .as_ref()
-            .and_then(|notes| notes.resource.as_deref().or(notes.prompt.as_deref()));
-        self.record.tool.as_deref().or(item).unwrap_or_default()
-    }
-    /// Notes what masks and `result_max` have done to a part of the reply, or would have done outside shadow mode.
-    pub fn screened(&mut self, findings: Findings, is_shadow: bool) {
-        self.server.found("result", &findings.found);
-        self.notes().found_in_result.extend(&findings.found);
-        if is_shadow {
-            let mask = findings.mask.map(|rule| (Code::Mask, rule));
-            if let Some((code, rule)) = mask
-                .or(findings.cut.map(|(rule, _)| (Code::Rule, rule)))
-                .filter(|_| self.record.decision == "allow")
-            {
-                self.shadow(&Denial::new(code, rule, ""));
-            }
-            return;
-        }
-        if findings.is_withheld {
-            self.server.rule_applied("withheld");
-        }
-        if findings.cut.is_some() {
-            self.server.rule_applied("cut");
-        }
-        let notes = self.notes();
-        notes.mask = notes.mask.take().or(findings.mask);
-        notes.is_withheld |= findings.is_withheld;
-        notes.cut = findings.cut.or(notes.cut.take());
-    }
     /// Notes that the message has got its server's own name.
     pub fn renamed(&mut self, message: &Envelope<'_>) {
         self.record.bytes_in = message.raw.len() as u64;
@@ -267,9 +216,9 @@ impl Recorder {
         }
     }
     /// Notes the server that was chosen at an endpoint for several.
-    pub fn server(&mut self, caller: &Caller) {
+    pub fn server(&mut self, caller: &Rc<Caller>) {
         self.record.server = caller.server.clone();
-        self.server = caller.metrics.clone();
+        self.caller = caller.clone();
         if let Some(trace) = &mut self.trace {
             trace.server(caller.upstream.as_ref().map(|(server, _)| server));
         }
@@ -291,23 +240,8 @@ impl Recorder {
     /// Notes that the request came back from its server, and will be sent again.
     pub fn returned(&mut self) {
         if std::mem::take(&mut self.forwarded) {
-            self.server.call_ended();
+            self.caller.metrics.call_ended();
         }
-    }
-    /// Notes the policy that is evaluated.
-    pub fn policy(&mut self, policy: &Policy) {
-        self.record.policy = Some((policy.name.clone(), policy.revision.clone()));
-    }
-    /// Notes the approval that the call waits for, or spends.
-    pub fn approval(&mut self, id: ApprovalId) {
-        self.record.approval = Some(id);
-    }
-    /// Notes the denial that shadow mode does not enforce.
-    #[cold]
-    pub fn shadow(&mut self, denial: &Denial<'_>) {
-        self.record.decision = "shadow";
-        self.record.code = Some(denial.code.as_str());
-        self.record.rule = Some(denial.rule.to_string());
     }
     /// Notes when the decision was made and returns that time, nanoseconds of the boot clock.
     pub fn decided(&mut self) -> u64 {
@@ -335,7 +269,7 @@ impl Recorder {
         if let Some(report) = &self.report {
             report.note_forwarding(&mut self.record);
         }
-        self.server.call_started();
+        self.caller.metrics.call_started();
     }
     /// The permit of a call whose entry in the journal must be synced before it is sent: one that a person has approved.
     #[inline]
@@ -348,6 +282,7 @@ impl Recorder {
     /// Notes the gateway's own answer, which ends the request.
     pub fn answered(&mut self, reply: &LocalReply) {
         let record = &mut self.record;
+        let is_counted = record.side == Some("upstream");
         record.decision = reply.decision;
         record.code = Some(reply.label).filter(|label| !label.is_empty());
         record.rule = reply.rule.clone();
@@ -356,7 +291,7 @@ impl Recorder {
             (reply.decision == "error" || reply.decision == "refuse").then_some(reply.side);
         record.bytes_out = reply.body.len() as u64;
         record.end = "complete";
-        if reply.decision == "error" && reply.side == "upstream" {
+        if reply.decision == "error" && reply.side == "upstream" && !is_counted {
             self.server_failed(reply.label);
         }
         if let Some(bound) = reply.bound {
@@ -366,40 +301,16 @@ impl Recorder {
             trace.local_error(&reply.body);
         }
     }
-    /// Keeps for operators why the server has failed.
-    pub fn explain(&self, code: &'static str, detail: &str) {
-        self.server.health.explain(code, detail);
-        if let Some(report) = &self.report {
-            report.note_failure(code, detail);
-        }
-        if let Some(bound) = Bound::named_in(detail) {
-            self.refused_by(bound);
-        }
-    }
-
-    #[cold]
-    fn refused_by(&self, bound: Bound) {
-        let server = Some(&*self.record.server).filter(|server| *server != ALL_SERVERS);
-        let grant = Some(&*self.record.grant);
-        self.shared
-            .metrics
-            .bounds
-            .note(bound, grant, server, clock::now().unix_ms);
-    }
-    fn server_failed(&self, code: &'static str) {
-        self.server.upstream_error(code);
-        // A server that has only lost a session is there again.
-        if code != "session_restarted" {
-            self.server.health.failed(code, clock::now().unix_ms);
-        }
-    }
     /// Notes the reply to the request, and settles. `was_sent`: it went to the server or to the bridge.
     #[inline]
     pub fn result(&mut self, outcome: Outcome, kind: Kind, was_sent: bool) {
         self.record.result = Some(result_label(outcome, kind));
         if self.record.tool.is_some() || was_sent && !self.may_be_answered_here() {
             let took_ms = self.read_ns.wrapping_sub(self.arrived.boot_ns) / 1_000_000;
-            self.server.health.succeeded(self.arrived.unix_ms + took_ms);
+            self.caller
+                .metrics
+                .health
+                .succeeded(self.arrived.unix_ms + took_ms);
         }
         if let Some(trace) = self.trace.as_mut().filter(|_| outcome != Outcome::Acted) {
             trace.server_error(match kind {
@@ -416,23 +327,6 @@ impl Recorder {
             self.concluded_tool = Some(tool);
         }
     }
-    /// Whether the bridge may reply without the server, which then says nothing about its health.
-    fn may_be_answered_here(&self) -> bool {
-        let method = self.record.method.as_deref();
-        matches!(method, Some("server/discover" | "subscriptions/listen"))
-    }
-    /// Notes an HTTP error that the client has received from the server, if it means that the server does not work.
-    #[cold]
-    fn relayed_error(&self, status: u16) {
-        let record = &self.record;
-        let must_exist = matches!(record.method.as_deref(), Some("tools/call" | "initialize"));
-        let has_failed = status >= 500 || must_exist && matches!(status, 404 | 405);
-        if has_failed && record.verb == "POST" && record.decision != "error" {
-            self.explain(HTTP_ERROR, &format!("HTTP {status}"));
-            self.server.health.failed(HTTP_ERROR, clock::now().unix_ms);
-            self.server.count_error(record.tool.is_some());
-        }
-    }
     /// Gives the permit back until the end: a stream without an end of its own would keep others from theirs.
     pub fn lend_permit(&mut self, audit: &Audit) {
         if self.permit.take().is_some() {
@@ -442,15 +336,6 @@ impl Recorder {
     /// Leaves the request out of the audit trail: it is counted there instead.
     pub fn write_nothing(&mut self) {
         self.permit = None;
-    }
-    /// Notes an upstream's failure in the middle of its reply.
-    #[cold]
-    pub fn failed(&mut self, code: &'static str, end: &'static str) {
-        self.server_failed(code);
-        self.record.decision = "error";
-        self.record.code = Some(code);
-        self.record.side = Some("upstream");
-        self.record.end = end;
     }
     /// Notes the statuses of a reply.
     pub fn status(&mut self, sent: u16, upstream: u16) {
@@ -465,80 +350,5 @@ impl Recorder {
     /// Counts bytes of the reply.
     pub fn sent(&mut self, bytes: usize) {
         self.record.bytes_out += bytes as u64;
-    }
-    /// The reply came to its proper end.
-    pub fn complete(&mut self) {
-        let left = self.left_ns.is_some();
-        let record = &mut self.record;
-        if record.end == "cancelled" && !left {
-            record.end = "complete";
-        }
-    }
-    /// The client left before the reply was over. What it waited for ends here, whatever the server still does.
-    pub fn client_left(&mut self) {
-        if self.is_cut_by_drain() {
-            return self.cut();
-        }
-        let now_ns = clock::boot_ns();
-        self.left_ns.get_or_insert(now_ns);
-        self.record.end = "cancelled";
-    }
-    /// The end of a drain drops every connection, which to the stages looks as if its client had left.
-    #[cold]
-    fn is_cut_by_drain(&self) -> bool {
-        let is_awaited = self.forwarded && self.left_ns.is_none();
-        is_awaited && self.report.is_none() && self.shared.drain.phase() == Phase::Ended
-    }
-    /// The gateway ended the reply before its answer: a drain, a session or a grant that is over.
-    pub fn cut(&mut self) {
-        self.record.end = "cut";
-    }
-    /// An operator has ended the call.
-    pub fn cut_by(&mut self, cause: CutCause) {
-        cause.note_in(&mut self.record);
-    }
-    /// Keeps the reservation of a forwarded call.
-    pub fn hold(&mut self, reservation: Reservation) {
-        self.reservation = Some(reservation);
-    }
-    /// Takes the permits of limits on calls in flight, which the settlement would release. Those of a sole client go to its
-    /// report instead, since its front knows when the call is over.
-    pub fn take_permits(&mut self) -> Option<Reservation> {
-        let permits = self.reservation.as_mut()?.take_permits();
-        let Some(report) = &self.report else {
-            return Some(permits);
-        };
-        report.keep_permits(permits);
-        None
-    }
-    /// Whether a settlement is still open.
-    pub fn holds(&self) -> bool {
-        self.reservation.is_some()
-    }
-    /// Settles the reservation, once: a second call finds none.
-    pub fn settle(&mut self, outcome: Outcome) {
-        let Some(reservation) = self.reservation.take() else {
-            return;
-        };
-        let lines = reservation.settle(outcome, clock::now);
-        if lines.iter().any(|line| line.settled == Settled::Refunded) {
-            self.server.refunded();
-        }
-        self.record.limits = lines
-            .into_iter()
-            .map(
-                |Charged {
-                     identity,
-                     window,
-                     amount,
-                     settled,
-                 }| LimitLine {
-                    identity,
-                    window,
-                    amount,
-                    settled,
-                },
-            )
-            .collect();
     }
 }

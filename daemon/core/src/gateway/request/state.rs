@@ -4,6 +4,7 @@ use super::{
     access::{Caller, InFlightCounters},
     context::RequestContext,
     sole_client::SoleClient,
+    tenancy::Tenancy,
 };
 use crate::{
     audit::Audit,
@@ -181,6 +182,14 @@ impl SharedState {
             failed_tokens: Attempts::default(),
             rejections: Attempts::default(),
             sole_client: None,
+        }
+    }
+
+    #[inline]
+    pub(in crate::gateway) fn tenancy(&self) -> &'static Tenancy {
+        match self.sole_client {
+            None => &Tenancy::MANY_CLIENTS,
+            Some(_) => &Tenancy::ONE_CLIENT,
         }
     }
 

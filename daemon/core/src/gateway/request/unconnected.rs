@@ -194,8 +194,7 @@ pub async fn answer(
             && listed.is_none_or(|tools| tools.types(CONNECT).is_none())
     };
     let calls_connect = message.method == "tools/call" && message.name.as_deref() == Some(CONNECT);
-    // The server of a sole client may be a gateway, which has the same tool and asks the same question.
-    let was_asked = answered.is_some() && shared.sole_client.is_none();
+    let was_asked = answered.is_some() && !shared.tenancy().may_front_gateway;
     match calls_connect && (was_asked || is_stale()) {
         true => Err(reply(invitation.connected(id, era))),
         false => Ok(()),

@@ -64,9 +64,10 @@ pub fn protocol(
         session(shared, context, id)
     };
     let version = named.iter().flatten().next().map(|session| session.version);
-    let era = match shared.sole_client {
-        None => mcp::check_message(message, &headers::for_rules(&context.headers), version),
-        Some(_) => SoleClient::era(message),
+    let era = if shared.tenancy().checks_versions {
+        mcp::check_message(message, &headers::for_rules(&context.headers), version)
+    } else {
+        SoleClient::era(message)
     };
     let era = era.map_err(|violation| LocalReply::violation(&violation, id))?;
     let session = if era == Era::Legacy { named? } else { None };

@@ -3,16 +3,16 @@
 use super::initialize::initialize;
 use crate::{
     base::{
-        bounds::Bounds,
         heap::{apart, rarely},
         metrics::Stage,
         tasks::spawn_local,
     },
     gateway::{
         decide::{Admitted, outgoing},
-        exchange::{Exchange, Outgoing, Terms, detached::TaskRole, unless_abandoned},
+        exchange::{Decision, Exchange, Outgoing, detached::TaskRole, unless_abandoned},
         request::{
             error::{self, Failure, LocalReply},
+            life::{CallState, Ending},
             record::Recorder,
             state::Worker,
             unconnected,
@@ -35,7 +35,7 @@ use proto::{
     limit::Outcome,
     mcp::{self, Era},
 };
-use std::{future::poll_fn, mem::take, pin::pin, sync::Arc};
+use std::{future::poll_fn, mem::take, pin::pin};
 use tokio::{
     sync::{mpsc, watch},
     time::sleep_until,
@@ -47,6 +47,8 @@ const LOG: &str = "daemon::gateway::forward";
 pub enum Forwarded {
     Reply(Reply),
     Local(LocalReply),
+    /// The call was cut, or its client has left, before the reply began.
+    Interrupted(Ending),
     /// Nothing was executed, and the message has another route now.
     NotExecuted,
     /// Its client has cancelled it before it was sent.
@@ -62,39 +64,47 @@ pub async fn forward(
     let mut exchange = admitted.begin(recorder);
     let began_ns = exchange.recorder.read_ns();
     exchange.recorder.forwarding();
-    let bounds = worker.shared.bounds();
-    let (left, after) = (exchange.terms.left.clone(), exchange.terms.after_client());
-    let (mut cut, caller) = (take(&mut exchange.terms.cut), exchange.terms.caller.clone());
+    let decision = exchange.decision.clone();
+    let left = exchange.progress.left.clone();
+    let after = exchange.after_client();
+    let mut cut = take(&mut exchange.progress.cut);
+    let mut may_have_arrived = false;
     let sent = {
         let mut sending = pin!(async {
             if let Some(permit) = exchange.recorder.permit_to_sync()
                 && rarely(|| permit.sync()).await.is_err()
             {
-                return Err(error::AUDIT.reply(exchange.terms.id.as_deref()).into());
+                return Err(error::AUDIT.reply(decision.id.as_deref()).into());
             }
-            match exchange.terms.may_be_asked || exchange.terms.is_translated {
-                true => apart(|| send_watched(worker, &mut exchange, &bounds)).await,
-                false => send(worker, &mut exchange, &bounds).await,
+            if decision.path.may_be_asked || decision.path.is_translated {
+                apart(|| send_watched(&decision, &mut exchange, &mut may_have_arrived)).await
+            } else {
+                send(&decision, &mut exchange, &mut may_have_arrived).await
             }
         });
-        let sending = poll_fn(|cx| cut.unless_cut(cx, &worker.shared, &caller, sending.as_mut()));
+        let caller = &decision.caller;
+        let sending = poll_fn(|cx| cut.unless_cut(cx, &worker.shared, caller, sending.as_mut()));
         unless_abandoned(&left, after, pin!(sending)).await
     };
-    exchange.terms.cut = cut;
+    exchange.progress.cut = cut;
+    if may_have_arrived || matches!(sent, Some(Ok(Ok(_)))) {
+        exchange.progress.state = CallState::Sent;
+    }
     let took_ns = exchange.recorder.replied().saturating_sub(began_ns);
     worker.shared.metrics.stage(Stage::Forward, took_ns);
     let forwarded = match sent {
-        Some(Some(Ok(reply))) => Forwarded::Reply(reply),
-        Some(Some(Err(failure))) => settle(failure, &mut exchange),
-        Some(None) => Forwarded::Local(exchange.cut()),
-        None => Forwarded::Local(error::CLIENT_LEFT.reply(None)),
+        Some(Ok(Ok(reply))) => Forwarded::Reply(reply),
+        Some(Ok(Err(failure))) => settle(failure, &mut exchange),
+        Some(Err(cause)) => Forwarded::Interrupted(Ending::Cut(cause)),
+        None => Forwarded::Interrupted(exchange.leaving()),
     };
     (forwarded, exchange)
 }
 
 #[cold]
 fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
-    let id = exchange.terms.id.clone();
+    let id = exchange.decision.id.clone();
+    let mut is_late = false;
     let (outcome, forwarded) = match failure {
         Failure::Cancelled => (Outcome::Unsent, Forwarded::Cancelled),
         Failure::Mismatch => (Outcome::Rejected, Forwarded::NotExecuted),
@@ -104,58 +114,64 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
         }
         Failure::Server(error)
             if error.kind == ErrorKind::NotConnected
-                && unconnected::must_connect(&exchange.terms.caller) =>
+                && unconnected::must_connect(&exchange.decision.caller) =>
         {
             (error.outcome(), Forwarded::NotExecuted)
         }
         Failure::Server(error) => {
-            if error.kind == ErrorKind::Timeout && !error.unsent {
-                exchange.time_out();
-            }
-            let (request, server) = (exchange.recorder.request(), &exchange.terms.caller.server);
+            is_late = error.kind == ErrorKind::Timeout && !error.unsent;
+            let (request, server) = (
+                exchange.recorder.request(),
+                &exchange.decision.caller.server,
+            );
             tracing::info!(target: LOG, %request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
             exchange.recorder.explain(error.kind.label(), &error.detail);
             (
                 error.outcome(),
                 Forwarded::Local(unconnected::blame(
-                    &exchange.terms.caller,
+                    &exchange.decision.caller,
                     LocalReply::upstream(&error, id.as_deref()),
                 )),
             )
         }
     };
-    exchange.terms.sent = outcome != Outcome::Unsent;
+    // The failure knows better than the connection whether anything has arrived.
+    exchange.progress.state = if outcome == Outcome::Unsent {
+        CallState::Admitted
+    } else {
+        CallState::Sent
+    };
+    if is_late {
+        exchange.end(Ending::Deadline);
+    }
     exchange.recorder.settle(outcome);
     forwarded
 }
 
 /// Sends a request that its client can cancel here, or whose deadline moves while its user is asked something.
 async fn send_watched(
-    worker: &Worker,
+    decision: &Decision,
     exchange: &mut Exchange,
-    bounds: &Arc<Bounds>,
+    may_have_arrived: &mut bool,
 ) -> Result<Reply, Failure> {
-    let terms = &*exchange.terms;
-    let caller = terms.caller.clone();
-    let clock = terms.question_clock();
-    let mut deadline = terms.deadline;
-    let cancellation = OptionFuture::from(terms.cancellation());
-    let expiry = terms.may_be_asked.then_some(async {
+    let mut deadline = exchange.progress.deadline;
+    let cancellation = OptionFuture::from(decision.cancellation());
+    let expiry = decision.path.may_be_asked.then_some(async {
         loop {
             sleep_until(deadline.into()).await;
-            deadline = Box::pin(clock?.extended(&worker.shared, &caller)).await?;
+            deadline = Box::pin(decision.extended_deadline()).await?;
         }
     });
     let sent = tokio::select! {
-    biased;
-    sent = send(worker, exchange, bounds) => Some(sent),
-    Some(()) = cancellation => Some(Ok(cancelled())),
-    Some(None::<()>) = OptionFuture::from(expiry) => None,
+        biased;
+        sent = send(decision, exchange, may_have_arrived) => Some(sent),
+        Some(()) = cancellation => Some(Ok(cancelled())),
+        Some(None::<()>) = OptionFuture::from(expiry) => None,
     };
-    exchange.terms.deadline = deadline;
+    exchange.progress.deadline = deadline;
     let late = Error {
         kind: ErrorKind::Timeout,
-        unsent: !exchange.terms.sent,
+        unsent: !*may_have_arrived,
         detail: String::new(),
     };
     sent.unwrap_or_else(|| {
@@ -177,12 +193,13 @@ fn cancelled() -> Reply {
 }
 
 async fn send(
-    worker: &Worker,
+    decision: &Decision,
     exchange: &mut Exchange,
-    bounds: &Arc<Bounds>,
+    may_have_arrived: &mut bool,
 ) -> Result<Reply, Failure> {
-    let terms = &mut *exchange.terms;
-    if let Some(slot) = terms.first_call.take()
+    let worker = &decision.worker;
+    let bounds = decision.bounds.arc();
+    if let Some(slot) = exchange.resources.first_call.take()
         && !rarely(|| {
             worker
                 .shared
@@ -191,26 +208,22 @@ async fn send(
         })
         .await
     {
-        return Err(LocalReply::restarted(terms.id.as_deref(), terms.era).into());
+        return Err(LocalReply::restarted(decision.id.as_deref(), decision.era).into());
     }
-    if let (Some(session), Some(id)) = (&terms.session, &terms.id)
+    if let (Some(session), Some(id)) = (&decision.session, &decision.id)
         && worker
             .shared
             .sessions
             .cancellations
-            .has(session.key, id, terms.began_ns)
+            .has(session.key, id, decision.began_ns)
     {
         return Err(Failure::Cancelled);
     }
     let upstreams = &worker.upstreams;
-    let may_begin_task = matches!(terms.task, TaskRole::MayBegin);
-    if terms.session.is_some() || terms.is_translated || may_begin_task {
-        terms.http = Some(upstreams.http.clone());
-    }
-    let (connection, reply) = match terms.outgoing.take() {
+    let (connection, reply) = match exchange.resources.outgoing.take() {
         Some(Outgoing::Call(connection, call)) => {
             let reply = connection
-                .call(upstreams, call, bounds, &mut terms.sent)
+                .call(upstreams, call, bounds, may_have_arrived)
                 .await?;
             (connection, reply)
         }
@@ -218,17 +231,19 @@ async fn send(
             let reply = rarely(|| connection.stream(upstreams, headers, bounds)).await?;
             (connection, reply)
         }
-        other => return rarely(|| send_otherwise(worker, exchange, other, bounds)).await,
+        other => {
+            return rarely(|| send_otherwise(decision, exchange, other, may_have_arrived)).await;
+        }
     };
     let status = reply.status;
     if (may_be_mismatch(status)
-        || terms.session.is_none() && terms.id.is_some() && may_be_sse(status))
-        && rarely(|| is_mismatch(worker, terms, &connection, status, bounds)).await
+        || decision.session.is_none() && decision.id.is_some() && may_be_sse(status))
+        && rarely(|| is_mismatch(decision, &connection, status)).await
     {
         return Err(Failure::Mismatch);
     }
-    if may_begin_task {
-        terms.link = Some(ServerLink::Direct(connection));
+    if matches!(decision.task, TaskRole::MayBegin) {
+        exchange.resources.link = Some(ServerLink::Direct(connection));
     }
     Ok(reply)
 }
@@ -237,24 +252,18 @@ async fn send(
 const PROBE_WAIT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Whether the server has rejected the request because of its session or its era. That is remembered for the next route.
-async fn is_mismatch(
-    worker: &Worker,
-    terms: &Terms,
-    connection: &Connection,
-    status: StatusCode,
-    bounds: &Arc<Bounds>,
-) -> bool {
-    let Some(access) = worker.access(&terms.caller, bounds) else {
+async fn is_mismatch(decision: &Decision, connection: &Connection, status: StatusCode) -> bool {
+    let worker = &decision.worker;
+    let Some(access) = worker.access(&decision.caller, decision.bounds.arc()) else {
         return false;
     };
-    if worker.shared.sole_client.is_some() && terms.session.is_none() {
-        // The client hears the rejection, and tries another era itself.
+    if !decision.tenancy().changes_era && decision.session.is_none() {
         return false;
     }
-    let (Some(session), Some(client)) = (&terms.session, &terms.client) else {
+    let (Some(session), Some(client)) = (&decision.session, &decision.path.client) else {
         if !may_be_mismatch(status) {
             // This status may come from a tool that has run, unless the URL is that of a stream of HTTP+SSE.
-            let has_answered = terms.caller.metrics.health.read().0.is_some();
+            let has_answered = decision.caller.metrics.health.read().0.is_some();
             let is_unknown = !has_answered && access.profile.learned().is_none();
             if is_unknown && connection.finds_transport() && status != StatusCode::PAYLOAD_TOO_LARGE
             {
@@ -268,12 +277,12 @@ async fn is_mismatch(
         let learned = access.profile.learned();
         let is_mismatch = learned.is_some_and(|learned| learned.rejects_modern == Some(status));
         if !is_mismatch
-            && terms.is_translated
-            && terms.calls_tool
+            && decision.path.is_translated
+            && decision.calls_tool
             && status == StatusCode::BAD_REQUEST
         {
             // The tool may need other `Mcp-Param-*` headers now.
-            outgoing::learn_tools(worker, &terms.caller, connection, &access.context()).await;
+            outgoing::learn_tools(worker, &decision.caller, connection, &access.context()).await;
         }
         return is_mismatch;
     };
@@ -291,32 +300,38 @@ async fn is_mismatch(
 
 /// For everything that does not go to a server over a connection of its own.
 async fn send_otherwise(
-    worker: &Worker,
+    decision: &Decision,
     exchange: &mut Exchange,
     outgoing: Option<Outgoing>,
-    bounds: &Arc<Bounds>,
+    may_have_arrived: &mut bool,
 ) -> Result<Reply, Failure> {
+    let Decision {
+        worker,
+        caller,
+        id,
+        bounds,
+        ..
+    } = decision;
     let shared = &worker.shared;
-    let terms = &mut *exchange.terms;
-    let caller = terms.caller.clone();
-    let id = terms.id.clone();
     let internal = || Failure::from(error::INTERNAL.reply(id.as_deref()));
-    let access = worker.access(&caller, bounds).ok_or_else(internal)?;
+    let access = worker.access(caller, bounds.arc()).ok_or_else(internal)?;
     match outgoing.ok_or_else(internal)? {
         Outgoing::Bridged(bridged) => {
             let (bridge, call, mut requester) = *bridged;
-            if !terms.is_translated && !terms.kind.is_endless() {
+            if !decision.path.is_translated && !decision.kind.is_endless() {
                 // The server may work for longer than this exchange lasts, which ends when a Modern client is asked something.
-                requester.permits =
-                    Box::new((take(&mut terms.permits), exchange.recorder.take_permits()));
+                requester.permits = Box::new((
+                    take(&mut exchange.resources.permits),
+                    exchange.recorder.take_permits(),
+                ));
             }
-            if matches!(terms.task, TaskRole::MayBegin) {
-                terms.link = Some(ServerLink::Bridge(bridge.clone()));
+            if matches!(decision.task, TaskRole::MayBegin) {
+                exchange.resources.link = Some(ServerLink::Bridge(bridge.clone()));
             }
-            terms.sent = true;
+            *may_have_arrived = true;
             Ok(bridge.call(call, requester, access.context()).await?)
         }
-        Outgoing::Answer(key, call) if terms.era == Era::Modern => {
+        Outgoing::Answer(key, call) if decision.era == Era::Modern => {
             let resumed = shared.waiting.resume(key, call, &access.context()).await;
             Ok(resumed.ok_or_else(|| error::REQUEST_STATE.reply(id.as_deref()))??)
         }
@@ -325,10 +340,10 @@ async fn send_otherwise(
             Ok(acknowledge(None))
         }
         Outgoing::Own(OwnMessage::AwaitConnection, request) => {
-            unconnected::changes(shared, &caller, request.as_deref()).ok_or_else(internal)
+            unconnected::changes(shared, caller, request.as_deref()).ok_or_else(internal)
         }
         Outgoing::Own(OwnMessage::AwaitRoom, _) => {
-            let session = terms.session.as_ref().ok_or_else(internal)?;
+            let session = decision.session.as_ref().ok_or_else(internal)?;
             let connections = shared.sessions.connections(session);
             let still_waits = shared
                 .sessions
@@ -336,7 +351,7 @@ async fn send_otherwise(
             Ok(empty_stream(still_waits.then_some(connections)))
         }
         Outgoing::Own(message, _) => {
-            match (message, &terms.session) {
+            match (message, &decision.session) {
                 (OwnMessage::Cancel(id), Some(session)) => shared.waiting.cancel(session.key, &id),
                 (OwnMessage::SetLevel(level), Some(session)) => {
                     shared
@@ -351,10 +366,10 @@ async fn send_otherwise(
         Outgoing::Initialize(call) => {
             let began_ns = Some(exchange.recorder.arrived_ns());
             let access = Access { began_ns, ..access };
-            rarely(|| initialize(shared, &access, terms, call)).await
+            rarely(|| initialize(shared, &access, decision, &mut exchange.progress, call)).await
         }
         Outgoing::End(server_route) => {
-            let upstream = rarely(|| end(&access, terms, server_route)).await;
+            let upstream = rarely(|| end(&access, decision, server_route)).await;
             exchange
                 .recorder
                 .status(0, upstream.map_or(0, |status| status.as_u16()));
@@ -389,12 +404,12 @@ fn empty_stream(connections: Option<watch::Receiver<()>>) -> Reply {
 /// The session ends here, whatever its server replies.
 async fn end(
     access: &Access<'_>,
-    terms: &Terms,
+    decision: &Decision,
     server_route: Option<ServerRoute>,
 ) -> Option<StatusCode> {
-    let session = terms.session.as_ref()?;
-    terms
-        .shared
+    let session = decision.session.as_ref()?;
+    decision
+        .shared()
         .sessions
         .end(ConnectionOwner::Session(session), access)
         .await;

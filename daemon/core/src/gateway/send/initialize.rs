@@ -3,7 +3,7 @@
 use crate::{
     base::{clock, view::State},
     gateway::{
-        exchange::Terms,
+        exchange::{Decision, ReplyProgress},
         request::{
             error::{self, Failure},
             state::SharedState,
@@ -27,22 +27,23 @@ use proto::{
 };
 use tokio::time::timeout_at;
 
-/// Gives the terms the session's id, unless the server refuses.
+/// Gives the reply the session's id, unless the server refuses.
 pub async fn initialize(
     shared: &SharedState,
     access: &Access<'_>,
-    terms: &mut Terms,
+    decision: &Decision,
+    progress: &mut ReplyProgress,
     call: Call,
 ) -> Result<Reply, Failure> {
-    let (id, profile) = (terms.id.clone(), access.profile);
+    let (id, profile) = (decision.id.clone(), access.profile);
     let id = id.as_deref();
-    let mut session = terms
+    let mut session = decision
         .session
-        .take()
+        .clone()
         .ok_or_else(|| error::INTERNAL.reply(id))?;
     let is_shared =
         access.server.state == State::None || access.holds_sessions() && profile.is_modern();
-    if terms
+    if progress
         .policy
         .as_ref()
         .is_some_and(|policy| policy.limits_sessions())
@@ -52,9 +53,9 @@ pub async fn initialize(
             .count_new(access.grant, &access.server.name, access.bounds);
         counted.map_err(|unavailable| Failure::of(unavailable, id))?;
     }
-    let reply = if Box::pin(unconnected::is_absent(shared, &terms.caller)).await {
+    let reply = if Box::pin(unconnected::is_absent(shared, &decision.caller)).await {
         // This is the gateway's description, which no pin is for.
-        terms.rules = None;
+        progress.rules = None;
         let result = unconnected::description(shared)
             .initialized(session.version)
             .to_string();
@@ -65,7 +66,7 @@ pub async fn initialize(
     } else if is_shared {
         describe(shared, access, &session, id).await?
     } else {
-        let (was_sse, deadline) = (profile.is_sse(), terms.deadline.into());
+        let (was_sse, deadline) = (profile.is_sse(), progress.deadline.into());
         let greeting = Box::pin(greet(shared, access, &mut session, call, id));
         let tried = timeout_at(deadline, greeting).await;
         let tried = tried.map_err(|_| error::TIMEOUT.reply(id))?;
@@ -100,7 +101,7 @@ pub async fn initialize(
             refused => return refused,
         }
     };
-    terms.session_id = Some(session.seal(shared.holder(&terms.caller, clock::now())));
+    progress.session_id = Some(session.seal(shared.holder(&decision.caller, clock::now())));
     Ok(reply)
 }
 
@@ -116,7 +117,7 @@ async fn greet(
     let finds_transport = Connection::direct(access.server, None)
         .is_some_and(|connection| connection.finds_transport());
     let may_try_sse =
-        shared.sole_client.is_some() && finds_transport && access.profile.learned().is_none();
+        !shared.tenancy().probes_transport && finds_transport && access.profile.learned().is_none();
     let again = may_try_sse.then(|| call.clone());
     let tried = at_server(shared, access, session, (call, access.profile.is_sse()), id).await;
     let is_misplaced = match &tried {

@@ -13,12 +13,12 @@ use crate::{
         timer::DeadlineTimer,
     },
     gateway::{
-        exchange::Exchange,
+        exchange::{Exchange, Receipt},
         request::{
             access::Caller,
             cut::CutWatch,
-            record::{Receipt, Undelivered},
-            state::{Cut, SharedState},
+            life::Ending,
+            state::{Cut, Worker},
         },
     },
 };
@@ -28,7 +28,6 @@ use std::{
     future::poll_fn,
     pin::pin,
     rc::Rc,
-    sync::Arc,
     task::{Context, Poll, Waker, ready},
     time::{Duration, Instant},
 };
@@ -42,7 +41,7 @@ const SLICES_IN_TURN: u8 = 4;
 
 /// Whom a reply is for, and what ends its delivery.
 pub struct Recipient {
-    shared: Arc<SharedState>,
+    worker: Rc<Worker>,
     caller: Rc<Caller>,
     cut: CutWatch,
     latest: Option<Instant>,
@@ -51,22 +50,21 @@ pub struct Recipient {
 
 impl Recipient {
     pub fn of(exchange: &mut Exchange) -> Self {
-        let terms = &exchange.terms;
         Self {
-            shared: terms.shared.clone(),
-            caller: terms.caller.clone(),
-            cut: terms.cut.another(),
-            latest: Some(terms.latest),
-            receipt: Some(exchange.recorder.receipt()),
+            worker: exchange.decision.worker.clone(),
+            caller: exchange.decision.caller.clone(),
+            cut: exchange.progress.cut.another(),
+            latest: Some(exchange.decision.latest),
+            receipt: Some(exchange.receipt()),
         }
     }
 
-    /// For a reply that is not that of one exchange, to a caller whom this view has identified.
-    pub fn new(shared: &Arc<SharedState>, caller: Rc<Caller>, revision: u64) -> Self {
+    /// For a reply that is not that of one exchange.
+    pub fn new(worker: &Rc<Worker>, caller: Rc<Caller>, cut: CutWatch) -> Self {
         Self {
-            shared: shared.clone(),
+            worker: worker.clone(),
             caller,
-            cut: CutWatch::new(revision, None),
+            cut,
             latest: None,
             receipt: None,
         }
@@ -88,10 +86,10 @@ impl Recipient {
         })
     }
 
-    fn cut(&mut self) -> Option<Undelivered> {
+    fn cut(&mut self) -> Option<Ending> {
         self.cut
-            .check(&self.shared, &self.caller)
-            .map(Undelivered::Cut)
+            .check(&self.worker.shared, &self.caller)
+            .map(Ending::Cut)
     }
 }
 
@@ -236,7 +234,7 @@ impl Transfer {
     }
 
     /// Ready when the client is waited for no longer.
-    fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<Undelivered> {
+    fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<Ending> {
         let recipient = &mut self.recipient;
         let keeps_memory = !self.rest.is_empty() || !self.body.is_passing_through();
         let now = clock::instant();
@@ -252,16 +250,16 @@ impl Transfer {
                 return Poll::Ready(why);
             }
             if recipient.latest.is_some_and(|latest| now >= latest) {
-                return Poll::Ready(Undelivered::Unread);
+                return Poll::Ready(Ending::Unread);
             }
             if now - stall.began >= GIVE_WAY_AFTER
                 && let Some(unread) = &stall.unread
-                && let Some(budget) = unread.blocks(&recipient.shared.bounds())
+                && let Some(budget) = unread.blocks(&recipient.worker.shared.bounds())
             {
                 let grant = recipient.caller.grant.name();
-                let refusals = &recipient.shared.metrics.bounds;
+                let refusals = &recipient.worker.shared.metrics.bounds;
                 refusals.note(budget.bound(), Some(grant), None, clock::now().unix_ms);
-                return Poll::Ready(Undelivered::Unread);
+                return Poll::Ready(Ending::Unread);
             }
         }
     }
@@ -274,9 +272,9 @@ impl Transfer {
         self.rest.is_empty() && self.body.is_end()
     }
 
-    fn fail(&self, why: Undelivered) {
+    fn fail(&self, why: Ending) {
         if let Some(receipt) = &self.recipient.receipt {
-            receipt.failure.update(|first| first.or(Some(why)));
+            receipt.fail(why);
         }
     }
 }
@@ -284,7 +282,7 @@ impl Transfer {
 impl Drop for Transfer {
     fn drop(&mut self) {
         if self.has_unsent() {
-            self.fail(Undelivered::ClientLeft);
+            self.fail(Ending::ClientLeft);
         }
         self.watcher.iter().for_each(Waker::wake_by_ref);
     }

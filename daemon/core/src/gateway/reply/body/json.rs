@@ -14,7 +14,7 @@ use crate::{
     gateway::{
         exchange::{AfterClient, Exchange},
         reply::inspect::{self, ReadAside},
-        request::state::Cut,
+        request::{error, life::Ending, state::Cut},
     },
     servers::upstream::{
         Body,
@@ -70,19 +70,12 @@ enum Pause {
     Aside(ReadAside),
 }
 
-/// Why a reply is not waited for any longer.
-pub enum Interruption {
-    ClientLeft,
-    Cut,
-    Deadline,
-}
-
 /// The next piece of a reply, or why it is refused. `None` is its proper end.
 pub type Piece = Option<Result<Bytes, String>>;
 
 impl JsonBody {
     pub(super) fn deadline(&self) -> Option<Instant> {
-        Some(self.passing.as_ref()?.exchange.terms.deadline)
+        Some(self.passing.as_ref()?.exchange.progress.deadline)
     }
 
     pub(super) fn is_end(&self) -> bool {
@@ -95,28 +88,23 @@ impl JsonBody {
         };
         let polled = ready!(passing.poll_watched(cx));
         self.is_passing_through = !passing.was_counted;
-        let exchange = &mut passing.exchange;
-        match polled.map(Option::transpose) {
+        let ending = match polled.map(Option::transpose) {
             Ok(Ok(piece)) => {
                 let is_over = piece.is_none() || passing.body.is_end();
                 if let Some(passing) = self.passing.take_if(|_| is_over) {
-                    passing.exchange.end_whole();
+                    passing.exchange.finish();
                 }
                 return Poll::Ready(piece.map(Ok));
             }
             Ok(Err(detail)) => {
-                let recorder = &mut exchange.recorder;
+                let recorder = &passing.exchange.recorder;
                 tracing::info!(target: LOG, request = %recorder.request(), detail, "a reply was cut");
-                recorder.explain("upstream_protocol", &detail);
-                recorder.failed("upstream_protocol", "cut");
+                recorder.explain(error::PROTOCOL.label, &detail);
+                Ending::Broken(error::PROTOCOL.label)
             }
-            Err(Interruption::ClientLeft) => exchange.recorder.client_left(),
-            Err(Interruption::Cut) => drop(exchange.cut()),
-            Err(Interruption::Deadline) => {
-                exchange.recorder.failed("upstream_timeout", "timeout");
-                exchange.time_out();
-            }
-        }
+            Err(ending) => ending,
+        };
+        passing.exchange.end(ending);
         self.passing = None;
         Poll::Ready(Some(Err(Cut)))
     }
@@ -127,19 +115,16 @@ impl Drop for JsonBody {
         let Some(mut passing) = self.passing.take() else {
             return;
         };
-        passing.exchange.recorder.client_left();
-        let terms = &passing.exchange.terms;
-        terms.left.set();
-        if terms.shared.drain.phase() >= Phase::Stopping {
-            return;
-        }
-        match terms.after_client() {
-            AfterClient::GoesOn => drop(spawn_local(passing.read_on())),
-            AfterClient::Cancelled => {
-                drop(passing.body);
-                passing.exchange.end_abandoned();
-            }
-            AfterClient::Over => {}
+        let exchange = &mut passing.exchange;
+        exchange.recorder.client_left();
+        exchange.progress.left.set();
+        if exchange.after_client() == AfterClient::GoesOn
+            && exchange.decision.shared().drain.phase() < Phase::Stopping
+        {
+            spawn_local(passing.read_on());
+        } else {
+            drop(passing.body);
+            passing.exchange.end(passing.exchange.leaving());
         }
     }
 }
@@ -169,12 +154,12 @@ impl Passing {
     /// The body for the client, which begins with `first` if the reader has let that pass already.
     #[inline]
     pub fn into_body(mut self, first: Option<Bytes>) -> ResponseBody {
-        let terms = &self.exchange.terms;
+        self.exchange.begin_reply();
         // The reader changes the length only of what it has not let pass yet: an id is shorter without its tag.
         let length = match &first {
             Some(first) => self.body.remaining().map(|rest| rest + first.len() as u64),
             None => (self.body.remaining())
-                .filter(|_| !terms.has_tags())
+                .filter(|_| !self.exchange.has_tags())
                 .map(|rest| rest + self.reader.withheld_bytes() as u64),
         };
         self.first = first;
@@ -186,12 +171,12 @@ impl Passing {
     }
 
     /// Like [`Self::poll`], unless something ends the call first.
-    pub fn poll_watched(&mut self, cx: &mut Context<'_>) -> Poll<Result<Piece, Interruption>> {
-        if self.exchange.terms.is_abandoned() {
-            return Poll::Ready(Err(Interruption::ClientLeft));
+    pub fn poll_watched(&mut self, cx: &mut Context<'_>) -> Poll<Result<Piece, Ending>> {
+        if self.exchange.is_abandoned() {
+            return Poll::Ready(Err(self.exchange.leaving()));
         }
-        if self.exchange.terms.poll_cut(cx).is_ready() {
-            return Poll::Ready(Err(Interruption::Cut));
+        if let Poll::Ready(cause) = self.exchange.poll_cut(cx) {
+            return Poll::Ready(Err(Ending::Cut(cause)));
         }
         if let Some(first) = self.first.take() {
             return Poll::Ready(Ok(Some(Ok(first))));
@@ -202,9 +187,9 @@ impl Passing {
         if self.pause.is_some() {
             return Poll::Pending;
         }
-        let deadline = self.exchange.terms.deadline;
+        let deadline = self.exchange.progress.deadline;
         ready!(self.body.poll_deadline(cx, deadline, &mut self.timer));
-        Poll::Ready(Err(Interruption::Deadline))
+        Poll::Ready(Err(Ending::Deadline))
     }
 
     /// The next piece, or why the reply must end here.
@@ -242,7 +227,7 @@ impl Passing {
                 return Poll::Ready(Ok((last, true)));
             }
             if let Some(since) = self.held_up_at.take() {
-                self.exchange.terms.excuse_wait(since);
+                self.exchange.excuse_wait(since);
             }
             let received = match self.decoder.as_deref_mut() {
                 Some((_, undecoded)) if !undecoded.is_empty() => {
@@ -267,21 +252,23 @@ impl Passing {
             let Self {
                 reader, exchange, ..
             } = self;
-            let (terms, bytes) = (&exchange.terms, piece.len() + reader.withheld_bytes());
-            if !is_last && inspect::needs_turn(terms, bytes) {
-                self.pause = Some(Pause::Turn(turns::take(&terms.caller.grant.id, bytes)).into());
+            let decision = &exchange.decision;
+            let bytes = piece.len() + reader.withheld_bytes();
+            if !is_last && inspect::needs_turn(exchange, bytes) {
+                self.pause =
+                    Some(Pause::Turn(turns::take(&decision.caller.grant.id, bytes)).into());
                 self.held_up_at = Some(clock::instant());
             }
-            let goes_aside = is_last && inspect::takes_long(terms, bytes) && {
+            let goes_aside = is_last && inspect::takes_long(exchange, bytes) && {
                 let held = self
                     .withheld
-                    .get_or_insert_with(|| terms.caller.bytes.hold());
+                    .get_or_insert_with(|| decision.caller.bytes.hold());
                 // One piece exceeds the bound by little. An assembled reply is whole, and is read at
                 // once if it has no memory to wait in.
                 if !self.body.is_assembled() {
                     held.count(bytes);
                 }
-                held.set(bytes, &terms.shared.bounds()).is_ok()
+                held.set(bytes, &decision.shared().bounds()).is_ok()
             };
             if !goes_aside {
                 return Poll::Ready(Ok((
@@ -316,17 +303,17 @@ impl Passing {
     /// Counts what the reader holds back.
     #[inline(never)]
     fn hold(&mut self, bytes: usize) {
-        let terms = &self.exchange.terms;
+        let decision = &self.exchange.decision;
         let mut held = self
             .withheld
             .take()
-            .unwrap_or_else(|| terms.caller.bytes.hold());
-        let bounds = terms.shared.bounds();
+            .unwrap_or_else(|| decision.caller.bytes.hold());
+        let bounds = decision.shared().bounds();
         if held.try_grow(bytes, &bounds).is_ok() {
             self.withheld = Some(held);
             return;
         }
-        let until = terms.latest;
+        let until = decision.latest;
         let room = async move { held.wait_for(bytes, &bounds, until).await.map(|()| held) };
         self.pause = Some(Pause::Room(room.boxed_local()).into());
         self.held_up_at = Some(clock::instant());
@@ -352,10 +339,7 @@ impl Passing {
     /// Decodes a part of the piece, and keeps the rest for later. The decoder ends with the body.
     #[cold]
     fn decode(&mut self, mut piece: Bytes, is_last: bool) -> Result<Bytes, String> {
-        let room = self
-            .exchange
-            .terms
-            .reply_bytes
+        let room = (self.exchange.decision.bounds.reply_bytes)
             .saturating_sub(self.reader.withheld_bytes());
         let mut decoded = Vec::new();
         if let Some((decoder, undecoded)) = self.decoder.as_deref_mut() {
@@ -366,31 +350,32 @@ impl Passing {
             done.0.finish(&mut decoded)?;
         }
         if decoded.len() > WAITING_BYTES_MAX {
-            let terms = &self.exchange.terms;
+            let decision = &self.exchange.decision;
             let held = self
                 .withheld
-                .get_or_insert_with(|| terms.caller.bytes.hold());
+                .get_or_insert_with(|| decision.caller.bytes.hold());
             let bytes = self.reader.withheld_bytes() + decoded.len();
-            held.set(bytes, &terms.shared.bounds()).map_err(no_memory)?;
+            held.set(bytes, &decision.shared().bounds())
+                .map_err(no_memory)?;
         }
         Ok(decoded.into())
     }
 
     /// The client has left and the server goes on: the exchange lasts until the reply is over.
     async fn read_on(mut self) {
-        let mut phases = self.exchange.terms.shared.drain.subscribe();
-        loop {
+        let mut phases = self.exchange.decision.shared().drain.subscribe();
+        let ending = loop {
             let polled = tokio::select! {
                 polled = poll_fn(|cx| self.poll_watched(cx)) => polled,
-                () = Drain::reached(&mut phases, Phase::Stopping) => return,
+                () = Drain::reached(&mut phases, Phase::Stopping) => Ok(None),
             };
             match polled {
                 Ok(Some(Ok(_))) => {}
-                Ok(_) | Err(Interruption::ClientLeft) => return,
-                Err(Interruption::Cut) => return drop(self.exchange.cut()),
-                Err(Interruption::Deadline) => return self.exchange.time_out(),
+                Ok(Some(Err(_)) | None) => break Ending::ClientLeft,
+                Err(ending) => break ending,
             }
-        }
+        };
+        self.exchange.end(ending);
     }
 }
 

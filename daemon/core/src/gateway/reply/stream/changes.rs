@@ -4,7 +4,7 @@ use crate::{
     base::clock,
     gateway::{
         decide::reply_rules,
-        exchange::{ExchangeKind, Terms},
+        exchange::{Decision, Exchange, ExchangeKind},
     },
     servers::upstream::messages::event,
 };
@@ -13,24 +13,24 @@ use proto::{
     replies::{ReplyRules, ResponseKind},
 };
 
-fn subscription_id(terms: &Terms) -> String {
-    let id = terms.id.as_deref().map(String::from_utf8_lossy);
+fn subscription_id(decision: &Decision) -> String {
+    let id = decision.id.as_deref().map(String::from_utf8_lossy);
     let id = id.unwrap_or_default();
     format!(r#""_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}"#)
 }
 
 /// The result that ends a subscription in order (MCP 2026-07-28, subscriptions, "Graceful Closure").
-pub fn graceful_end(terms: &Terms) -> Vec<u8> {
-    let id = terms.id.as_deref().map(String::from_utf8_lossy);
-    let (id, meta) = (id.unwrap_or_default(), subscription_id(terms));
+pub fn graceful_end(decision: &Decision) -> Vec<u8> {
+    let id = decision.id.as_deref().map(String::from_utf8_lossy);
+    let (id, meta) = (id.unwrap_or_default(), subscription_id(decision));
     let result = format!(r#"{{"resultType":"complete",{meta}}}"#);
     event(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#).as_bytes())
 }
 
 /// The events with which a session's own stream begins after the session was renewed.
-pub fn renewal(terms: &Terms) -> Option<Vec<u8>> {
-    let (server, _) = terms.caller.upstream.as_ref()?;
-    let due = (terms.shared.sessions).take_renewal(terms.session.as_ref()?, server.scope());
+pub fn renewal(decision: &Decision) -> Option<Vec<u8>> {
+    let (server, _) = decision.caller.upstream.as_ref()?;
+    let due = (decision.shared().sessions).take_renewal(decision.session.as_ref()?, server.scope());
     (!due.is_empty()).then(|| due.iter().flat_map(|message| event(message)).collect())
 }
 
@@ -42,51 +42,57 @@ pub enum Reevaluation {
     ListChanged(Vec<u8>),
 }
 
-pub fn reevaluate_if_stale(terms: &mut Terms) -> Reevaluation {
+pub fn reevaluate_if_stale(exchange: &mut Exchange) -> Reevaluation {
+    let decision = &*exchange.decision;
     // A token expires without a new view, and no event may follow that.
     let has_expired = || {
-        let at_ms = terms.shared.freshness.expiry_ms(clock::now());
-        let view = terms.shared.views.load();
+        let at_ms = decision.shared().freshness.expiry_ms(clock::now());
+        let view = decision.shared().views.load();
         view.is_some_and(|view| {
-            view.authorize(&terms.caller.credential, &terms.caller.server, at_ms)
+            view.authorize(&decision.caller.credential, &decision.caller.server, at_ms)
                 .is_err()
         })
     };
-    match terms.shared.views.is_active(terms.view) && !(terms.kind.is_endless() && has_expired()) {
+    match decision.shared().views.is_active(exchange.progress.view)
+        && !(decision.kind.is_endless() && has_expired())
+    {
         true => Reevaluation::Same,
-        false => reevaluate(terms),
+        false => reevaluate(exchange),
     }
 }
 
 /// By the active view: is the stream's grant still good, and do its lists look different now?
-pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
-    let Some(view) = terms.shared.views.load() else {
+pub fn reevaluate(exchange: &mut Exchange) -> Reevaluation {
+    let Exchange {
+        decision, progress, ..
+    } = exchange;
+    let Some(view) = decision.shared().views.load() else {
         return Reevaluation::Same;
     };
-    terms.view = view.revision;
-    if view.stops.is_some() && terms.cut.is_stopped(&terms.shared, &terms.caller) {
+    progress.view = view.revision;
+    if view.stops.is_some() && progress.cut.is_stopped(decision.shared(), &decision.caller) {
         return Reevaluation::Cut;
     }
     let now = clock::now();
-    let freshness = &terms.shared.freshness;
-    let at_ms = match terms.kind.is_endless() {
+    let freshness = &decision.shared().freshness;
+    let at_ms = match decision.kind.is_endless() {
         true => freshness.expiry_ms(now),
-        false => terms.caller.finishing_ms(freshness.expiry_ms(now)),
+        false => decision.caller.finishing_ms(freshness.expiry_ms(now)),
     };
-    terms
-        .shared
-        .check_token_again(&view, terms.caller.person.as_ref(), at_ms);
-    let caller = terms.caller.clone();
+    decision
+        .shared()
+        .check_token_again(&view, decision.caller.person.as_ref(), at_ms);
+    let caller = &decision.caller;
     let (credential, server) = (&caller.credential, &caller.server);
     let Ok((grant, binding)) = view.authorize(credential, server, at_ms) else {
         return Reevaluation::Gone;
     };
     // A reply that was paid for is still relayed; a stream without an end is not.
     let is_stale = freshness.is_stale_for(grant.revocable_in(), now);
-    let mut began_at = terms.caller.upstream.iter();
+    let mut began_at = decision.caller.upstream.iter();
     let has_moved =
         began_at.any(|(server, _)| !server.transport.same_peer(&binding.server.transport));
-    if terms.kind.is_endless() && (is_stale || has_moved) {
+    if decision.kind.is_endless() && (is_stale || has_moved) {
         return Reevaluation::Gone;
     }
     let list = |policy: Option<&Policy>| policy.map(Policy::list_revision);
@@ -95,17 +101,19 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
             .filter(|policy| policy.uses.has_sections)
             .map(|policy| policy.revision.clone())
     };
-    let has_other_items = revision(terms.policy.as_deref()) != revision(binding.policy.as_deref());
-    let mut changed = list(terms.policy.as_deref()) != list(binding.policy.as_deref());
-    terms.policy.clone_from(&binding.policy);
-    let earlier = terms.rules.take();
-    let response = match (&earlier, &terms.kind) {
+    let has_other_items =
+        revision(progress.policy.as_deref()) != revision(binding.policy.as_deref());
+    let mut changed = list(progress.policy.as_deref()) != list(binding.policy.as_deref());
+    progress.policy = (binding.policy.as_ref()).map(|policy| caller.recent.policy.of(policy));
+    let earlier = progress.rules.take();
+    let response = match (&earlier, &decision.kind) {
         (Some(rules), _) => rules.response.clone(),
-        (None, ExchangeKind::Initialize | ExchangeKind::List) => ResponseKind::Definitions,
+        (None, ExchangeKind::Initialize | ExchangeKind::List { .. }) => ResponseKind::Definitions,
         (None, _) => ResponseKind::Unknown,
     };
-    terms.rules = reply_rules::of(terms, &binding.server, response);
-    if let (Some(rules), Some((began_at, _))) = (&mut terms.rules, &caller.upstream)
+    let pins_revision = progress.pins_revision;
+    reply_rules::apply(decision, progress, &binding.server, response);
+    if let (Some(rules), Some((began_at, _))) = (&mut progress.rules, &caller.upstream)
         && rules.credentials != began_at.rules.credentials
     {
         // After a rotation the server can still repeat the secrets that this call began with.
@@ -118,22 +126,20 @@ pub fn reevaluate(terms: &mut Terms) -> Reevaluation {
             (rules.overrides.clone(), rules.pins.is_some())
         })
     };
-    let pins_revision = terms.pins_revision;
-    terms.note_pins(&binding.server);
-    changed |= edits(&earlier) != edits(&terms.rules) || pins_revision != terms.pins_revision;
-    let params = match &terms.kind {
-        ExchangeKind::Stream => String::new(),
+    changed |= edits(&earlier) != edits(&progress.rules) || pins_revision != progress.pins_revision;
+    let params = match &decision.kind {
+        ExchangeKind::Stream { .. } => String::new(),
         ExchangeKind::Listen { tools: true } => {
-            format!(r#","params":{{{}}}"#, subscription_id(terms))
+            format!(r#","params":{{{}}}"#, subscription_id(decision))
         }
         ExchangeKind::Listen { tools: false }
         | ExchangeKind::Initialize
-        | ExchangeKind::List
+        | ExchangeKind::List { .. }
         | ExchangeKind::Close
         | ExchangeKind::Request
         | ExchangeKind::Other => return Reevaluation::Same,
     };
-    let has_other_items = has_other_items && matches!(terms.kind, ExchangeKind::Stream);
+    let has_other_items = has_other_items && matches!(decision.kind, ExchangeKind::Stream { .. });
     let lists = [
         ("tools", changed),
         ("prompts", has_other_items),

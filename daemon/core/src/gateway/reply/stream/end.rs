@@ -1,45 +1,130 @@
-//! How an event stream has ended.
+//! How an event stream ends, and what its client hears of that.
 
+use super::LOG;
 use crate::{
-    gateway::{exchange::Terms, request::error},
-    servers::upstream::{Error, ErrorKind},
+    base::bounds::Bound,
+    gateway::{
+        exchange::Exchange,
+        request::{
+            cut::CutCause,
+            error,
+            life::{CallState, Ending},
+            state::EventSender,
+        },
+    },
+    servers::upstream::{Error, ErrorKind, messages::event},
 };
+use proto::mcp;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// For the event that ends a stream, where the client may not be reading.
+pub(super) const FINAL_EVENT_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) const DRAINED: &str = "The gateway stopped before the answer";
+pub(super) const GONE: &str = "The grant or its access to this server ended before the answer: the call may have been executed";
 
 pub(super) enum End {
     Complete,
     Left,
     /// The client has cancelled the call with a message of its own. The protocol has no reply to that.
     Cancelled,
-    /// The gateway ended a call that had no answer yet, and why.
-    Stopped(&'static str),
-    /// A stop has cut a call that had no answer yet.
-    Cut,
-    /// Label, how the reply ended, and detail for the log.
-    Failed(&'static str, &'static str, String),
+    /// The gateway ends the stream, and gives its client this reason.
+    Closed(&'static str),
+    Cut(CutCause),
+    TooLate,
+    /// The code for the record, and the detail for the log.
+    Broken(&'static str, String),
+    /// The client has got a response in the place of one that rules could not check.
+    Withheld(String),
 }
 
 impl End {
-    /// The gateway's own end of a stream: only a call that waits for its answer is cut by it.
-    pub(super) fn early(terms: &Terms, why: &'static str) -> Self {
-        Self::Stopped(why).if_waiting(terms)
-    }
-    pub(super) fn if_waiting(self, terms: &Terms) -> Self {
-        match terms.kind.is_endless() || terms.answered || terms.id.is_none() {
-            true => Self::Complete,
-            false => self,
-        }
-    }
     /// A session that the gateway has ended is no failure of its server.
-    pub(super) fn of_error(terms: &Terms, error: Error) -> Self {
-        match error.kind == ErrorKind::SessionEnded {
-            true => Self::early(terms, error::SESSION_ENDED.message),
-            false => Self::Failed(error.kind.label(), "cut", error.detail),
+    pub(super) fn of_error(error: Error) -> Self {
+        if error.kind == ErrorKind::SessionEnded {
+            Self::Closed(error::SESSION_ENDED.message)
+        } else if error.kind == ErrorKind::Timeout {
+            Self::TooLate
+        } else {
+            Self::Broken(error.kind.label(), error.detail)
         }
     }
-    pub(super) fn too_late() -> Self {
-        Self::Failed(error::TIMEOUT.label, "timeout", "deadline passed".into())
-    }
+
     pub(super) fn broken(detail: String) -> Self {
-        Self::Failed(error::PROTOCOL.label, "cut", detail)
+        Self::Broken(error::PROTOCOL.label, detail)
+    }
+
+    pub(super) fn is_failure(&self) -> bool {
+        matches!(self, Self::TooLate | Self::Broken(..) | Self::Withheld(_))
+    }
+
+    /// Ends the exchange. A client that still waits gets an error in the place of its response,
+    /// unless it can request the rest of the stream.
+    pub(super) async fn conclude(self, mut exchange: Exchange, out: EventSender) {
+        let decision = exchange.decision.clone();
+        let state = exchange.progress.state;
+        let id = decision.id.as_deref().filter(|_| !state.is_answered());
+        let is_awaited = id.is_some() && !decision.kind.is_endless();
+        let error = |why: &str| id.map(|id| mcp::error(Some(id), -32603, why, None));
+        let (ending, last) = match self {
+            Self::Left => (exchange.leaving(), None),
+            Self::Complete => (Ending::Replied, None),
+            Self::Cancelled | Self::Closed(_) | Self::Cut(_) if !is_awaited => {
+                (Ending::Replied, None)
+            }
+            Self::Cancelled if decision.path.is_translated => (Ending::Abandoned, None),
+            Self::Cancelled => (Ending::ClientLeft, None),
+            Self::Cut(cause) => {
+                let reply = exchange.cut_reply(cause);
+                (Ending::Cut(cause), Some(reply.body.into()))
+            }
+            Self::Closed(why) => {
+                let cause = (exchange.progress.cut).check(decision.shared(), &decision.caller);
+                let last = error(why).filter(|_| !state.is_resumable());
+                (cause.map_or(Ending::Closed, Ending::Cut), last)
+            }
+            Self::TooLate => {
+                explain(&exchange, error::TIMEOUT.label, "deadline passed");
+                (Ending::Deadline, error(error::TIMEOUT.message))
+            }
+            Self::Withheld(detail) => {
+                explain(&exchange, error::REPLY.label, &detail);
+                exchange.recorder.failed(error::REPLY.label, "complete");
+                (Ending::Replied, None)
+            }
+            Self::Broken(code, detail) => {
+                explain(&exchange, code, &detail);
+                // An event that is too large would be so again on a resumed stream.
+                if state.is_resumable() && Bound::named_in(&detail).is_some() {
+                    exchange.progress.state = CallState::Answering {
+                        is_resumable: false,
+                    };
+                }
+                let last = error(why_broken(&detail));
+                let can_resume = exchange.progress.state.is_resumable();
+                (Ending::Broken(code), last.filter(|_| !can_resume))
+            }
+        };
+        exchange.end(ending);
+        if let Some(last) = last {
+            let _ = timeout(FINAL_EVENT_WAIT, out.send(Ok(event(&last).into()))).await;
+        }
+        exchange.await_delivery();
+    }
+}
+
+fn explain(exchange: &Exchange, code: &'static str, detail: &str) {
+    let request = exchange.recorder.request();
+    let server = &exchange.decision.caller.server;
+    tracing::info!(target: LOG, %request, %server, code, detail, "event stream ended early");
+    exchange.recorder.explain(code, detail);
+}
+
+fn why_broken(detail: &str) -> &'static str {
+    if detail.contains("bounds.reply_bytes") {
+        "The server did answer, but with more than the gateway's bounds.reply_bytes"
+    } else {
+        "The server behind the gateway broke off, or sent a reply that was refused"
     }
 }

@@ -4,7 +4,9 @@ use super::Recorder;
 use crate::{
     audit::{Audit, AuditPermit},
     base::{clock, drain::Phase, metrics::Stage, tasks::spawn},
-    gateway::request::{context::ConnectionInfo, error::LocalReply, state::SharedState},
+    gateway::request::{
+        context::ConnectionInfo, error::LocalReply, life::Ending, state::SharedState,
+    },
 };
 use futures_util::FutureExt;
 use proto::{
@@ -37,6 +39,62 @@ pub fn reject_unidentified(
     shared.audit.count_rejection(rejection);
 }
 
+impl Recorder {
+    /// Notes how the call has ended, and whose doing that was.
+    #[inline]
+    pub fn ended(&mut self, ending: Ending) {
+        match ending {
+            Ending::Replied => self.complete(),
+            Ending::Delivered => {}
+            Ending::ClientLeft | Ending::Abandoned => self.client_left(),
+            Ending::Unread => {
+                self.record.decision = "error";
+                self.record.side = Some("downstream");
+                self.record.code = Some("unread");
+                self.cut();
+            }
+            Ending::Cut(cause) => cause.note_in(&mut self.record),
+            Ending::Closed => self.cut(),
+            Ending::Deadline => self.failed("upstream_timeout", "timeout"),
+            Ending::Broken(code) => self.failed(code, "cut"),
+        }
+    }
+    /// Notes an upstream's failure in the middle of its reply.
+    #[cold]
+    pub fn failed(&mut self, code: &'static str, end: &'static str) {
+        self.server_failed(code);
+        self.record.decision = "error";
+        self.record.code = Some(code);
+        self.record.side = Some("upstream");
+        self.record.end = end;
+    }
+    /// The reply came to its proper end.
+    pub fn complete(&mut self) {
+        if self.record.end == "cancelled" && self.left_ns.is_none() {
+            self.record.end = "complete";
+        }
+    }
+    /// The client left before the reply was over. What it waited for ends here, whatever the server still does.
+    pub fn client_left(&mut self) {
+        if self.is_cut_by_drain() {
+            return self.cut();
+        }
+        let now_ns = clock::boot_ns();
+        self.left_ns.get_or_insert(now_ns);
+        self.record.end = "cancelled";
+    }
+    /// The end of a drain drops every connection, which to the stages looks as if its client had left.
+    #[cold]
+    fn is_cut_by_drain(&self) -> bool {
+        let is_awaited = self.forwarded && self.left_ns.is_none();
+        is_awaited && self.report.is_none() && self.worker.shared.drain.phase() == Phase::Ended
+    }
+    /// The gateway ended the reply before its answer: a drain, a session or a grant that is over.
+    pub fn cut(&mut self) {
+        self.record.end = "cut";
+    }
+}
+
 impl Drop for Recorder {
     fn drop(&mut self) {
         self.settle(if self.forwarded {
@@ -44,9 +102,6 @@ impl Drop for Recorder {
         } else {
             Outcome::Unsent
         });
-        if let Some(receipt) = self.receipt.take() {
-            self.note_receipt(&receipt);
-        }
         if self.is_passed_on {
             return;
         }
@@ -74,20 +129,21 @@ impl Drop for Recorder {
         let now_ns = self.left_ns.unwrap_or_else(clock::boot_ns);
         record.latency_us = now_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
         if self.forwarded {
-            self.server.call_ended();
+            self.caller.metrics.call_ended();
         }
         if let Some(relayed_ns) = self.relayed_ns {
-            self.shared
+            self.worker
+                .shared
                 .metrics
                 .stage(Stage::Relay, now_ns.saturating_sub(relayed_ns));
         }
         if let Some(notes) = &record.notes {
-            self.server.found("args", &notes.found_in_args);
+            self.caller.metrics.found("args", &notes.found_in_args);
             if self.forwarded && !notes.set.is_empty() {
-                self.server.rule_applied("set");
+                self.caller.metrics.rule_applied("set");
             }
         }
-        self.server.finished(
+        self.caller.metrics.finished(
             record.decision,
             record.code.unwrap_or("none"),
             record.latency_us,
@@ -117,13 +173,13 @@ impl Recorder {
         let mut line = UnwrittenLine {
             record: self.record.clone(),
             permit: self.permit.take(),
-            audit: self.shared.audit.clone(),
+            audit: self.worker.shared.audit.clone(),
         };
         let writing = async move {
             line.record.tool = tool.await.ok().flatten();
             drop(line);
         };
-        if self.shared.drain.phase() < Phase::Ended {
+        if self.worker.shared.drain.phase() < Phase::Ended {
             spawn(writing);
         } else {
             writing.now_or_never();

@@ -1,0 +1,121 @@
+//! One attempt at the server, which goes on without its client if the server does.
+
+use super::{Attempt, NotExecuted, hold};
+use crate::{
+    base::{
+        drain::{Drain, Phase},
+        heap::boxed,
+        tasks::spawn_local,
+    },
+    gateway::{
+        decide::Admitted,
+        exchange::ClientLeft,
+        reply::relay::relay,
+        request::{
+            life::{CallState, Ending},
+            record::Recorder,
+            state::Worker,
+        },
+        send::forward::{Forwarded, forward},
+    },
+};
+use std::{
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll},
+};
+
+/// Forwards the message and relays the reply. If the client leaves before the reply begins, the exchange goes on without it
+/// for as long as the server works. `on_unsent` is called if the server has certainly not executed it.
+pub(super) fn exchange<F: FnOnce() + 'static>(
+    worker: &Rc<Worker>,
+    admitted: Admitted,
+    recorder: Box<Recorder>,
+    on_unsent: F,
+) -> impl Future<Output = Attempt> + use<F> {
+    let (left, own) = (admitted.client_left(), worker.clone());
+    let exchanging = move || async move {
+        let (forwarded, mut exchange) = forward(&own, admitted, recorder).await;
+        if exchange.progress.state == CallState::Admitted
+            || matches!(forwarded, Forwarded::NotExecuted)
+        {
+            on_unsent();
+        }
+        match forwarded {
+            Forwarded::Reply(reply) => Ok(relay(reply, exchange).await),
+            Forwarded::Local(reply) => Ok(exchange.respond_locally(reply)),
+            Forwarded::Interrupted(ending) => Ok(exchange.interrupted(ending)),
+            Forwarded::Cancelled => {
+                let response = hold::cancelled();
+                exchange.recorder.status(response.status.as_u16(), 0);
+                exchange.end(Ending::ClientLeft);
+                Ok(response)
+            }
+            Forwarded::NotExecuted => {
+                exchange.recorder.returned();
+                Err(NotExecuted {
+                    recorder: exchange.recorder,
+                    id: exchange.decision.id.clone(),
+                })
+            }
+        }
+    };
+    Outliving {
+        exchanging: Some(boxed(exchanging).into()),
+        left,
+        worker: worker.clone(),
+    }
+}
+
+/// A future that a task of the worker takes over when it is dropped before its end.
+struct Outliving<F: Future<Output = Attempt> + 'static> {
+    exchanging: Option<Pin<Box<F>>>,
+    left: ClientLeft,
+    worker: Rc<Worker>,
+}
+
+impl<F: Future<Output = Attempt>> Future for Outliving<F> {
+    type Output = Attempt;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Some(exchanging) = &mut self.exchanging else {
+            return Poll::Pending;
+        };
+        let polled = exchanging.as_mut().poll(cx);
+        if polled.is_ready() {
+            self.exchanging = None;
+        }
+        polled
+    }
+}
+
+impl<F: Future<Output = Attempt> + 'static> Drop for Outliving<F> {
+    fn drop(&mut self) {
+        if let Some(exchanging) = self.exchanging.take() {
+            self.hand_over(exchanging);
+        }
+    }
+}
+
+impl<F: Future<Output = Attempt> + 'static> Outliving<F> {
+    #[cold]
+    #[inline(never)]
+    fn hand_over(&self, exchanging: Pin<Box<F>>) {
+        self.left.set();
+        let drain = &self.worker.shared.drain;
+        if drain.phase() >= Phase::Stopping {
+            return;
+        }
+        let mut phases = drain.subscribe();
+        spawn_local(async move {
+            let to_its_end = async {
+                // The body sees to the rest of the reply: dropped, it reads on by itself.
+                drop(exchanging.await);
+            };
+            tokio::select! {
+                () = to_its_end => {}
+                () = Drain::reached(&mut phases, Phase::Stopping) => {}
+            }
+        });
+    }
+}

@@ -1,0 +1,67 @@
+//! What a call holds while its server works.
+
+use super::rounds::Rounds;
+use crate::{
+    base::permit::Permit,
+    gateway::route::OwnMessage,
+    servers::{
+        sessions::{RequestInFlight, ServerLink, ServerRoute, Slot, Unavailable},
+        upstream::{
+            Call, Connection,
+            bridge::{Bridge, Requester},
+        },
+    },
+};
+use bytes::Bytes;
+use proto::{held::ForwardedCall, http1::Fields};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub struct CallResources {
+    /// What the server is sent, until it is.
+    pub outgoing: Option<Outgoing>,
+    /// See [`ServerRoute::first_call`].
+    pub first_call: Option<Arc<Slot>>,
+    /// What follows if a Modern server asks for input.
+    pub continuation: Option<Box<Continuation>>,
+    /// Where a call that may become a task was sent.
+    pub link: Option<ServerLink>,
+    /// The id of a request on its session's own connection, until it is answered.
+    pub in_session: Option<RequestInFlight>,
+    pub permits: SmallVec<[Permit; 4]>,
+}
+
+/// What `forward` does with a message.
+pub enum Outgoing {
+    Call(Connection, Call),
+    /// Opens the session's stream.
+    Stream(Connection, Fields),
+    Bridged(Box<(Arc<Bridge>, Call, Requester)>),
+    /// Begins a session.
+    Initialize(Call),
+    /// Ends a session, which may be lost already.
+    End(Option<ServerRoute>),
+    /// Brings an answer to the call that waits under this key.
+    Answer(u128, Call),
+    /// The gateway deals with this message itself.
+    Own(OwnMessage, Option<Bytes>),
+    Unavailable(Box<Unavailable>),
+}
+
+/// What the gateway does with a Modern server's request for input.
+pub enum Continuation {
+    /// It asks a Legacy client, and repeats the request with the answers.
+    Rounds(Rounds),
+    /// It gives a Modern client the means to answer once without another approval.
+    Approved(ForwardedCall),
+}
+
+impl CallResources {
+    pub fn rounds(&mut self) -> Option<&mut Rounds> {
+        match self.continuation.as_deref_mut()? {
+            Continuation::Rounds(rounds) => Some(rounds),
+            Continuation::Approved(_) => None,
+        }
+    }
+}

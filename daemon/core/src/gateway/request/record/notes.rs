@@ -1,0 +1,74 @@
+//! What a record says of the policy and its rules.
+
+use super::Recorder;
+use proto::{
+    approval::ApprovalId,
+    audit::{RuleNotes, bounded_tool},
+    policy::{Code, Denial, Policy},
+    replies::Findings,
+    scan::Envelope,
+};
+
+impl Recorder {
+    /// Notes the resource or the prompt that a request reads.
+    #[cold]
+    pub(super) fn item(&mut self, message: &Envelope<'_>) {
+        match (message.method, &message.uri, &message.name) {
+            ("resources/read", Some(uri), _) => self.notes().note_resource(uri),
+            ("prompts/get", _, Some(name)) => self.notes().prompt = Some(bounded_tool(name)),
+            _ => {}
+        }
+    }
+    pub fn notes(&mut self) -> &mut RuleNotes {
+        self.record.notes.get_or_insert_default()
+    }
+    /// The tool, resource or prompt, as the record has it.
+    pub fn target_name(&self) -> &str {
+        let item = self
+            .record
+            .notes
+            .as_ref()
+            .and_then(|notes| notes.resource.as_deref().or(notes.prompt.as_deref()));
+        self.record.tool.as_deref().or(item).unwrap_or_default()
+    }
+    /// Notes what masks and `result_max` have done to a part of the reply, or would have done outside shadow mode.
+    pub fn screened(&mut self, findings: Findings, is_shadow: bool) {
+        self.caller.metrics.found("result", &findings.found);
+        self.notes().found_in_result.extend(&findings.found);
+        if is_shadow {
+            let mask = findings.mask.map(|rule| (Code::Mask, rule));
+            if let Some((code, rule)) = mask
+                .or(findings.cut.map(|(rule, _)| (Code::Rule, rule)))
+                .filter(|_| self.record.decision == "allow")
+            {
+                self.shadow(&Denial::new(code, rule, ""));
+            }
+            return;
+        }
+        if findings.is_withheld {
+            self.caller.metrics.rule_applied("withheld");
+        }
+        if findings.cut.is_some() {
+            self.caller.metrics.rule_applied("cut");
+        }
+        let notes = self.notes();
+        notes.mask = notes.mask.take().or(findings.mask);
+        notes.is_withheld |= findings.is_withheld;
+        notes.cut = findings.cut.or(notes.cut.take());
+    }
+    /// Notes the policy that is evaluated.
+    pub fn policy(&mut self, policy: &Policy) {
+        self.record.policy = Some((policy.name.clone(), policy.revision.clone()));
+    }
+    /// Notes the approval that the call waits for, or spends.
+    pub fn approval(&mut self, id: ApprovalId) {
+        self.record.approval = Some(id);
+    }
+    /// Notes the denial that shadow mode does not enforce.
+    #[cold]
+    pub fn shadow(&mut self, denial: &Denial<'_>) {
+        self.record.decision = "shadow";
+        self.record.code = Some(denial.code.as_str());
+        self.record.rule = Some(denial.rule.to_string());
+    }
+}
