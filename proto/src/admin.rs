@@ -204,6 +204,8 @@ calls! {
     Viewer Get "/v1/stops" stop::GetStops => stop::Stops;
     /// Waits until this node has the stops of a version of the control plane.
     Viewer Get "/v1/stops/await" stop::AwaitStops => members::Done;
+    /// Names the calls that this node has just cut, and that may run on at their servers.
+    Viewer Get "/v1/stops/uncancelled" stop::GetUncancelled => stop::Uncancelled;
     /// Stops a grant, a tool, a server or all calls, on every node.
     Operator Post "/v1/stops/put" stop::PutStop => stop::Confirmed;
     /// Ends a stop.

@@ -1,6 +1,6 @@
 //! Asks every node whether a revocation or a rotation is active there.
 
-use super::{AdminState, departures, error::AdminError, fleet};
+use super::{AdminState, departures, error::AdminError, fleet, uncancelled};
 use crate::view::{AdminPerson, View};
 use http::StatusCode;
 use proto::{
@@ -48,11 +48,13 @@ pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -
             format!("on {}, {remark}", nodes.join(", "))
         }
     });
-    let nodes = Confirmed {
+    let mut nodes = Confirmed {
         remarks: remarks.collect(),
         confirmed: all.replies.into_iter().map(|(node, _)| node).collect(),
         unheard: [all.unheard, strays].concat(),
     };
+    let uncancelled = uncancelled::remark(state, &nodes.confirmed).await;
+    nodes.remarks.extend(uncancelled);
     Written {
         nodes: Some(nodes),
         ..written

@@ -29,9 +29,19 @@ pub(super) async fn ask<C: AdminCall>(
     request: &C,
     patience: Duration,
 ) -> Replies<C::Reply> {
+    ask_among(state, |_| true, request, patience).await
+}
+
+/// Asks those of the other nodes whose names `is_asked` accepts.
+pub(super) async fn ask_among<C: AdminCall>(
+    state: &AdminState,
+    is_asked: impl Fn(&str) -> bool,
+    request: &C,
+    patience: Duration,
+) -> Replies<C::Reply> {
     let until = clock::tokio_instant() + patience;
     let mut members = state.cluster.members().await;
-    members.retain(|member| member.node != state.cluster.node());
+    members.retain(|member| member.node != state.cluster.node() && is_asked(&member.name));
     members.sort_by(|one, other| one.name.cmp(&other.name));
     let asked = stream::iter(members).map(|member| async move {
         let reply = timeout_at(until, ask_one(state, &member, request)).await;

@@ -50,6 +50,7 @@ mod show;
 mod stop;
 mod tls;
 mod trail;
+mod uncancelled;
 mod warnings;
 
 pub use accounts::Account;

@@ -198,6 +198,7 @@ handlers! { state, caller, body;
 
     admin::stop::GetStops as _ => admin::stop::Stops { stops: stop::list(state) };
     admin::stop::AwaitStops as request => stop::wait(state, request.version).await?;
+    admin::stop::GetUncancelled as _ => super::uncancelled::here(state).await;
     admin::stop::PutStop as request => stop::stop(state, caller, request).await?;
     admin::stop::Resume as request => stop::resume(state, caller, request).await?;
 

@@ -106,12 +106,13 @@ pub(super) async fn stop(
         })
     });
     let name = target.to_string();
-    let (version, remarks) = audited(state, caller, "stop", Some(&name), change).await?;
+    let (version, mut remarks) = audited(state, caller, "stop", Some(&name), change).await?;
     let mut confirmed = confirm(state, version).await;
     if request.cut {
         confirmed
             .unheard
             .extend(super::departures::draining(state).await);
+        remarks.extend(super::uncancelled::remark(state, &confirmed.confirmed).await);
     }
     delete_ended(state, caller);
     Ok(Confirmed {

@@ -277,3 +277,42 @@ fn wrap_announces_a_renewed_session_and_repeats_only_what_its_policy_has_allowed
     assert!(lines.contains("tools/list_changed"), "{lines}");
     assert_eq!(rollout.lock().unwrap().received, r#"{"uri":"a:b"}"#);
 }
+
+#[test]
+fn a_session_goes_on_when_its_server_has_come_to_speak_only_the_modern_era() {
+    for endpoint in ["s", ""] {
+        let is_upgraded = Arc::new(Mutex::new(false));
+        let is_modern = is_upgraded.clone();
+        let server = scripted::Scripted::start(move |_, message, stream| {
+            let is_modern = *is_modern.lock().unwrap();
+            let version = &message["params"]["_meta"]["io.modelcontextprotocol/protocolVersion"];
+            let result = match message["method"].as_str().unwrap_or_default() {
+                _ if is_modern == version.is_null() => {
+                    return scripted::reply(stream, "400 Bad Request", "text/plain", "");
+                }
+                "initialize" => {
+                    json!({ "protocolVersion": "2025-11-25", "capabilities": { "tools": {} } })
+                }
+                "server/discover" => {
+                    json!({ "supportedVersions": ["2026-07-28"], "capabilities": { "tools": {} } })
+                }
+                "tools/list" => tools(["era"]),
+                _ => json!({ "content": [{ "type": "text", "text": is_modern.to_string() }] }),
+            };
+            let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
+            let kind = "application/json\r\nmcp-session-id: one";
+            scripted::reply(stream, "200 OK", kind, response.to_string());
+        });
+        let url = format!("http://{}/mcp", server.address);
+        let (gate, token) = gate(&json!({ "s": { "url": url } }), "");
+        let mut client = gate.client(endpoint, &token);
+        client.initialize("2025-11-25");
+        let tool = if endpoint.is_empty() { "s_era" } else { "era" };
+        let call = || client.legacy_call(tool, json!({})).text();
+        assert!(call().contains("false"));
+        *is_upgraded.lock().unwrap() = true;
+        for reply in [call(), call()] {
+            assert!(reply.contains("true"), "at {endpoint:?}: {reply}");
+        }
+    }
+}

@@ -21,6 +21,10 @@ fn a_grants_listener_takes_no_process_from_its_own_session() {
     gate.audit(1, |line| {
         line["method"] == "subscriptions/listen" && line["status"] == 429
     });
+    assert_eq!(
+        gate.log().matches("a stream gets no notifications").count(),
+        1
+    );
     assert_eq!(process(&caller, "who", json!({})), pid);
 }
 

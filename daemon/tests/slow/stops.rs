@@ -118,3 +118,41 @@ fn a_node_without_a_leader_starts_with_its_stops_and_can_be_told_to_deny_everyth
         assert_eq!(echo(clients[0].gate(), &other), None);
     }
 }
+
+#[test]
+fn a_cut_cancels_a_task_once_wherever_it_began_and_was_asked_for() {
+    let cancelled = std::sync::Arc::new(AtomicUsize::new(0));
+    let counted = cancelled.clone();
+    let server = played::played(false, move |asked| {
+        let task = json!({ "taskId": "job", "status": "working" });
+        match asked.method {
+            "tools/call" => asked.result(json!({ "task": task })),
+            "tasks/cancel" => {
+                counted.fetch_add(1, SeqCst);
+                asked.result(json!({ "taskId": "job", "status": "cancelled" }));
+            }
+            _ => asked.result(task),
+        }
+    });
+    let token = new_token();
+    let files = calls::config(&json!({ "s": server.entry() }), &json!({}), &[&token]);
+    let nodes = nodes::four_patient(&files);
+    let mut client = nodes[3].gate().client("s", &token);
+    client.initialize("2025-11-25");
+    client.legacy("tools/call", json!({ "name": "migrate", "task": {} }));
+    for node in &nodes[1..] {
+        eventually("the task is known there", || {
+            let state = nodes::at(node, &client).legacy("tasks/get", json!({ "taskId": "job" }));
+            state.text().contains("working")
+        });
+    }
+    let stop = ["stop", "tool", "s/migrate", "--cut", "--reason", "Drill"];
+    ask(nodes[0].gate(), &stop);
+    let cuts = || {
+        let trails = (nodes.iter()).map(|node| node.gate().audit(0, |line| line["end"] == "cut"));
+        trails.flatten().count()
+    };
+    eventually("a node has cancelled it", || cuts() > 0);
+    pause(Duration::from_secs(1));
+    assert_eq!([cancelled.load(SeqCst), cuts()], [1, 1]);
+}

@@ -66,6 +66,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("base/settings", &[]),
     ("base/bounds", &[]),
     ("base/tasks", &[]),
+    ("base/local_arc", &[]),
     ("base/heap", &[]),
     ("base/sys", &[]),
 ];

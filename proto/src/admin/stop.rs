@@ -55,6 +55,23 @@ pub struct AwaitStops {
     pub version: u64,
 }
 
+/// Asks a node after a cut or a revocation; it waits up to a second for the answers of servers.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct GetUncancelled {}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Uncancelled {
+    pub tools: Vec<UncancelledCalls>,
+}
+
+/// Tasks and polled calls of one tool that were cut, and whose server has not accepted that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UncancelledCalls {
+    pub server: String,
+    pub tool: String,
+    pub calls: u64,
+}
+
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetStops {}
 

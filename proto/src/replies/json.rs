@@ -64,6 +64,14 @@ impl JsonReader {
                 reading.passed = piece;
                 return Ok(());
             }
+            // Some servers keep a slow reply alive with spaces before it.
+            Self::NotBegun(buffering)
+                if !is_last && awaited.status == 200 && piece.trim_ascii_start().is_empty() =>
+            {
+                *self = Self::NotBegun(buffering);
+                reading.passed = piece;
+                return Ok(());
+            }
             Self::NotBegun(buffering) => {
                 // Most replies come in one piece, and are read as fast as a request is.
                 let may_be_whole = awaited.status < 300

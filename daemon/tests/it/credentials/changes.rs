@@ -93,6 +93,23 @@ fn disconnecting_all_revokes_and_what_a_deleted_server_leaves_is_listed() {
 }
 
 #[test]
+fn a_disconnection_ends_the_streams_of_its_account() {
+    let hosted = Hosted::start(&[]);
+    let office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
+    office.connect_person("s");
+    let wanted = json!({ "notifications": { "toolsListChanged": true } });
+    let request = support::Client::modern_body("subscriptions/listen", wanted).to_string();
+    let headers = [
+        ("MCP-Protocol-Version", "2026-07-28"),
+        ("Mcp-Method", "subscriptions/listen"),
+    ];
+    let mut stream = support::calls::Open::new(&office.client("s"), "POST", &headers, &request);
+    assert_eq!(stream.next()["method"], "notifications/tools/list_changed");
+    office.run("server disconnect s --all").unwrap();
+    support::eventually("the stream ends", || stream.data().is_none());
+}
+
+#[test]
 fn one_command_seals_idle_credentials_with_a_new_key() {
     const NEXT: &str = "the next key, which is long enough too";
     let hosted = Hosted::start(&[]);

@@ -3,15 +3,39 @@
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use support::{
+    approver::Approver,
     calls::{EVENTS, config},
     operator::done,
-    played::played,
-    setups::files::create,
+    played::{Played, played},
+    setups::{files::create, wrap::Home},
     *,
 };
 
-/// A gateway before a server whose tasks are named after their tools, and have failed when they are
-/// asked for. It does not cancel `stubborn`.
+/// A server whose tasks are named after their tools, and the tasks that it has cancelled. `slow`
+/// works on, and the others have failed when they are asked for. It does not cancel `stubborn`.
+fn server_with_tasks() -> (Played, Arc<Mutex<Vec<Value>>>) {
+    let cancelled = Arc::<Mutex<Vec<Value>>>::default();
+    let noted = cancelled.clone();
+    let server = played(false, move |asked| {
+        let task = asked.params["taskId"].clone();
+        match asked.method {
+            "tools/call" => asked
+                .result(json!({ "task": { "taskId": asked.params["name"], "status": "working" } })),
+            "tasks/get" if task == "slow" => {
+                asked.result(json!({ "taskId": task, "status": "working" }));
+            }
+            "tasks/get" => asked.result(json!({ "taskId": task, "status": "failed" })),
+            "tasks/cancel" if task != "stubborn" => {
+                noted.lock().unwrap().push(task.clone());
+                asked.result(json!({ "taskId": task, "status": "cancelled" }));
+            }
+            _ => asked.error(-32602),
+        }
+    });
+    (server, cancelled)
+}
+
+/// A gateway before that server, and a client that has begun tasks.
 struct Tasks {
     gate: Gate,
     client: Client,
@@ -20,22 +44,7 @@ struct Tasks {
 
 impl Tasks {
     fn begin(tools: &[&str]) -> Self {
-        let cancelled = Arc::<Mutex<Vec<Value>>>::default();
-        let noted = cancelled.clone();
-        let server = played(false, move |asked| {
-            let task = asked.params["taskId"].clone();
-            match asked.method {
-                "tools/call" => asked.result(
-                    json!({ "task": { "taskId": asked.params["name"], "status": "working" } }),
-                ),
-                "tasks/get" => asked.result(json!({ "taskId": task, "status": "failed" })),
-                "tasks/cancel" if task != "stubborn" => {
-                    noted.lock().unwrap().push(task.clone());
-                    asked.result(json!({ "taskId": task, "status": "cancelled" }));
-                }
-                _ => asked.error(-32602),
-            }
-        });
+        let (server, cancelled) = server_with_tasks();
         let gate = Gate::start(&config(&json!({ "s": server.entry() }), &json!({}), &[]));
         let mut client = create(&gate, "agent");
         client.initialize("2025-11-25");
@@ -81,10 +90,15 @@ fn a_client_can_cancel_its_task_during_a_stop() {
 
 #[test]
 fn a_task_that_a_cut_cannot_cancel_is_named_and_its_result_is_denied() {
+    let _simulation = Simulation::start();
     let tasks = Tasks::begin(&["stubborn", "other"]);
-    done(
+    let said = done(
         &tasks.gate,
         &["stop", "tool", "s/stubborn", "--cut", "--reason", "Drill"],
+    );
+    assert!(
+        said.contains("may run on") && said.contains("s/stubborn (1)") && !said.contains("other"),
+        "{said}"
     );
     let line = &tasks.gate.audit(1, |line| line["end"] == "cut")[0];
     assert!(
@@ -97,6 +111,69 @@ fn a_task_that_a_cut_cannot_cancel_is_named_and_its_result_is_denied() {
     assert!(tasks.ask("tasks/result", "stubborn").contains("Drill"));
     assert!(tasks.ask("tasks/get", "other").contains("failed"));
     assert!(tasks.cancelled.lock().unwrap().is_empty());
+}
+
+#[test]
+fn a_revocation_names_the_tasks_that_may_run_on_and_no_others() {
+    let _simulation = Simulation::start();
+    let tasks = Tasks::begin(&["stubborn", "other"]);
+    let said = told(&ask(&tasks.gate, &["grant", "revoke", "agent"]));
+    assert!(
+        said.contains("s/stubborn (1)") && !said.contains("s/other"),
+        "{said}"
+    );
+}
+
+#[test]
+fn after_a_restart_a_task_is_cut_once_its_client_has_asked_for_it_again() {
+    let _simulation = Simulation::start();
+    let mut tasks = Tasks::begin(&["slow"]);
+    pause(std::time::Duration::from_secs(1));
+    tasks.gate = tasks.gate.restart(rustix::process::Signal::TERM);
+    tasks.client.address = tasks.gate.address;
+    eventually("the grant is served", || {
+        tasks.ask("tasks/get", "slow").contains("working")
+    });
+    tasks.ask("tasks/get", "slow");
+    done(
+        &tasks.gate,
+        &["stop", "tool", "s/slow", "--cut", "--reason", "Drill"],
+    );
+    let line = &tasks.gate.audit(1, |line| line["end"] == "cut")[0];
+    assert_eq!(line["tool"], "slow");
+    assert_eq!(*tasks.cancelled.lock().unwrap(), ["slow"]);
+}
+
+#[test]
+fn wrap_records_a_failed_task_under_its_tool() {
+    let (server, _) = server_with_tasks();
+    let home = Home::with(&json!({ "migrate": {} }));
+    let url = server.entry()["url"].as_str().unwrap().to_owned();
+    let mut wrap = home
+        .wrap(&["--state", "state", "--upstream", &url])
+        .initialized();
+    wrap.request("tools/call", &json!({ "name": "migrate", "task": {} }));
+    wrap.request("tasks/get", &json!({ "taskId": "migrate" }));
+    wrap.finish();
+    let failed = home.output(&["audit", "--state", "state", "--failed"]);
+    assert!(failed.contains("migrate"), "{failed}");
+}
+
+#[test]
+fn a_cut_ends_a_call_that_waits_for_its_approval() {
+    let _simulation = Simulation::start();
+    let server = upstream();
+    let token = new_token();
+    let servers = json!({ "s": { "url": server.url() } });
+    let files = config(&servers, &json!({ "echo": { "approve": [{}] } }), &[&token]);
+    let gate = Gate::start(&(files + "approvals: { hold: 50s }\n"));
+    let call = gate.client("s", &token).begin_call("echo", json!({}));
+    Approver::at(&gate).asked("");
+    done(
+        &gate,
+        &["stop", "tool", "s/echo", "--cut", "--reason", "Drill"],
+    );
+    assert_eq!(call.reply().denial().as_deref(), Some("stopped"));
 }
 
 #[test]

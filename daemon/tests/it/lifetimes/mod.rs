@@ -6,9 +6,11 @@
 //! the first of them.
 
 mod agent;
+mod carried;
 mod examples;
 mod plan;
 mod server;
+mod spaces;
 
 use agent::Agent;
 use plan::{Call, Disturbance, GRANTS, Plan, Reading};

@@ -262,10 +262,16 @@ fn a_servers_missing_or_empty_secret_file_keeps_no_revocation_from_loading() {
 }
 
 #[test]
-fn a_failed_test_of_a_command_that_runs_only_once_names_the_running_process() {
+fn a_failed_start_of_a_command_that_runs_only_once_names_the_running_process() {
     let world = World::start();
     let pid = who(&session(&world.gate, "s", &world.token));
     world.write("locked", "");
     let text = told(&ask(&world.gate, &["server", "test", "s"]));
     assert!(text.contains(&format!("process {pid}")), "{text}");
+    let mut next = world.gate.client("s", &world.token);
+    assert_eq!(next.initialize("2025-11-25").status, 502);
+    eventually("the log names the process", || {
+        let log = world.gate.log();
+        log.contains(&format!("its process {pid} is in the way"))
+    });
 }

@@ -168,6 +168,9 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         Some((_, token)) => drop(form.insert("bearer".into(), token.into())),
         None => {}
     }
+    if header("mcp-method") == "subscriptions/listen" {
+        return announce_changes(stream);
+    }
     let (status, more, body) = state
         .lock()
         .unwrap()
@@ -185,6 +188,20 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         body.len()
     );
     stream.write_all(reply.as_bytes()).ok()
+}
+
+/// A stream that stays open whatever becomes of the token that has opened it.
+fn announce_changes(mut stream: &TcpStream) -> Option<()> {
+    let changed = json!({ "jsonrpc": "2.0", "method": "notifications/tools/list_changed" });
+    write!(
+        stream,
+        "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n"
+    )
+    .ok()?;
+    loop {
+        write!(stream, "data: {changed}\n\n").ok()?;
+        pause(Duration::from_millis(100));
+    }
 }
 
 pub fn plain(status: u16, body: Value) -> Answer {

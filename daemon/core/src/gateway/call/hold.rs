@@ -15,12 +15,12 @@ use crate::{
         decide::{self, Admitted, checks::MissingFact, prepare},
         reply::body::{ResponseBody, event_stream},
         request::{
-            access::Caller,
             context::RequestContext,
             error::{self, LocalReply},
             record::Recorder,
             scan,
             state::{SharedState, Worker},
+            stopped,
         },
         route::{self, ClientProtocol},
     },
@@ -307,12 +307,10 @@ impl HeldRequest {
         };
         let session = self.protocol.session.as_ref().map(|session| session.key);
         self.is_waiting.set(true);
+        let cut_short = self.cut_short(context);
         let settled = tokio::select! { biased;
             () = shared.waiting.cancellation(session, &self.id) => return Err(Step::Reply(cancelled())),
-            rejection = lost_access(&shared, &context.caller) => {
-                let reply = rejection.reply(Some(&self.id));
-                return Err(Step::Reply(self.reply(context, None, reply)));
-            }
+            reply = cut_short => return Err(Step::Reply(self.reply(context, None, reply))),
             settled = waiter.settle(call, &mut self.progress, patience) => settled,
         };
         self.is_waiting.set(false);
@@ -365,6 +363,35 @@ impl HeldRequest {
             }
             None => self.tell(context, approval, &notice, call.hides_rule),
         }))
+    }
+
+    /// The tool by its server's own name.
+    fn tool(&self) -> Option<&str> {
+        self.recorder.as_ref()?.record().tool.as_deref()
+    }
+
+    /// Resolves with the reply once a view has taken the caller's access away, or a stop cuts the call.
+    fn cut_short(&self, context: &RequestContext) -> impl Future<Output = LocalReply> + use<> {
+        let worker = self.worker.clone();
+        let caller = context.caller.clone();
+        let tool = self.tool().map(str::to_owned);
+        let id = self.id.clone();
+        let era = self.protocol.era;
+        let request = (self.recorder.as_ref()).map_or_else(clock::request_id, |own| own.request());
+        let mut views = worker.shared.views.subscribe();
+        async move {
+            let shared = &worker.shared;
+            while views.changed().await.is_ok() {
+                if let Err(rejection) = decide::check_access(shared, &caller) {
+                    return rejection.reply(Some(&id));
+                }
+                let call = (tool.as_deref(), &id[..], era);
+                if let Err(denial) = stopped::check_held(shared, &caller, call, request) {
+                    return denial;
+                }
+            }
+            std::future::pending().await
+        }
     }
 
     fn overloaded(&mut self, context: &RequestContext, why: &str) -> Response<ResponseBody> {
@@ -436,19 +463,6 @@ async fn send(
         yes.release().await;
     }
     attempt
-}
-
-/// Returns once a view has taken the caller's access away.
-async fn lost_access(shared: &SharedState, caller: &Caller) -> error::Rejection {
-    let mut views = shared.views.subscribe();
-    loop {
-        if views.changed().await.is_err() {
-            return std::future::pending().await;
-        }
-        if let Err(rejection) = decide::check_access(shared, caller) {
-            return rejection;
-        }
-    }
 }
 
 /// Takes the claim of a server's question to an approved call. Of all nodes that try, one gets it.

@@ -22,7 +22,6 @@ use crate::{
     },
     net::http_io::Response,
 };
-use bytes::Bytes;
 use std::sync::Arc;
 use tokio::time::sleep;
 
@@ -54,7 +53,7 @@ pub fn open<F: Future<Output = ()> + 'static>(
                 && !stopped::cuts(&shared, &caller, None)
             {
                 // Load balancers send the head on only with the first bytes of the body.
-                let _ = out.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
+                let _ = out.try_send(Ok(": keep-alive\n\n".into()));
                 let _ = tokio::time::timeout(KEEP_ALIVE, views.changed()).await;
             }
         };

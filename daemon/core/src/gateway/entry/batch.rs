@@ -1,6 +1,6 @@
 //! Batches (2025-03-26 alone): every message is decided about and forwarded by itself, in order; the replies are one stream.
 
-use super::one_stream::{ReplyReader, send_reply};
+use super::one_stream::send_reply;
 use crate::{
     base::tasks::spawn_local,
     gateway::{
@@ -78,7 +78,7 @@ pub async fn run(
             };
             let reply = merge::run(&worker, &mut context, Request::Message(piece), recorder).await;
             if let Some(id) = &id {
-                send_reply(ReplyReader::new(&worker, caller, id, reply), &out).await;
+                send_reply(&worker, caller, id, reply, &out).await;
             }
         }
     };
@@ -90,7 +90,7 @@ pub async fn run(
     spawn_local(async move {
         let mut work = pin!(work);
         while timeout(KEEP_ALIVE, &mut work).await.is_err() {
-            let _ = comments.try_send(Ok(Bytes::from_static(b": keep-alive\n\n")));
+            let _ = comments.try_send(Ok(": keep-alive\n\n".into()));
         }
     });
     event_stream(events)

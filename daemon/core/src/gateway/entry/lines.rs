@@ -18,7 +18,6 @@ use crate::{
         caller::identify,
         decide::outgoing,
         merge,
-        reply::body::flatten,
         request::{
             account, context::RequestContext, record::Recorder, sole_client::SoleClient,
             state::Worker,
@@ -26,7 +25,11 @@ use crate::{
     },
     servers::{
         sessions::Session,
-        upstream::{client, duplex::message::RequestKey, messages::add_header},
+        upstream::{
+            client,
+            duplex::message::RequestKey,
+            messages::{add_header, flatten},
+        },
     },
 };
 use bytes::Bytes;

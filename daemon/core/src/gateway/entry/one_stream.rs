@@ -199,8 +199,16 @@ fn is_final(status: StatusCode) -> bool {
 }
 
 /// Sends the messages of a reply as events.
-pub async fn send_reply(mut reader: ReplyReader<'_>, out: &EventSender) {
-    let context = reader.context;
+pub async fn send_reply(
+    worker: &Rc<Worker>,
+    context: &RequestContext,
+    id: &[u8],
+    mut reply: Response<ResponseBody>,
+    out: &EventSender,
+) {
+    let recipient = reply.body.take_recipient();
+    let send = |message| send_event(message, recipient.as_ref(), context, out);
+    let mut reader = ReplyReader::new(worker, context, id, reply);
     let response = loop {
         let part = tokio::select! {
             biased;
@@ -208,7 +216,7 @@ pub async fn send_reply(mut reader: ReplyReader<'_>, out: &EventSender) {
             () = out.closed() => return,
         };
         match part {
-            ReplyPart::Message(message) => send_event(message, context, out).await,
+            ReplyPart::Message(message) => send(message).await,
             ReplyPart::Response(response) => break response,
             ReplyPart::Failure(why) => {
                 break mcp::error(Some(reader.id), INTERNAL_ERROR, &why, None);
@@ -216,7 +224,7 @@ pub async fn send_reply(mut reader: ReplyReader<'_>, out: &EventSender) {
             ReplyPart::Cancelled => return,
         };
     };
-    send_event(response, context, out).await;
+    send(response).await;
     reader.finish().await;
 }
 

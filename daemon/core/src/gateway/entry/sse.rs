@@ -1,7 +1,7 @@
 //! Clients over HTTP+SSE (2024-11-05). Each has one event stream, on which all replies arrive. The node that has the stream
 //! keeps the session id for it, and treats its messages like those of any session.
 
-use super::one_stream::{self, ReplyReader, SessionWatch};
+use super::one_stream::{self, SessionWatch};
 use crate::{
     base::{
         clock,
@@ -43,7 +43,7 @@ impl Connected {
     /// Passes on what the server sends outside of requests.
     async fn listen(self, out: EventSender) {
         let send = async |message| {
-            send_event(message, &self.context, &out).await;
+            send_event(message, None, &self.context, &out).await;
         };
         one_stream::listen(&self.worker, &self.context, self.session.clone(), send).await;
     }
@@ -222,8 +222,7 @@ pub async fn post(
         if let Some(id) = reply.headers.get(FieldName::McpSessionId) {
             client.session.send_replace(Some(id.into()));
         }
-        let reader = ReplyReader::new(&worker, &caller, &id, reply);
-        one_stream::send_reply(reader, &client.out).await;
+        one_stream::send_reply(&worker, &caller, &id, reply, &client.out).await;
         drop(permit);
     });
     respond(LocalReply::own(None, ""))

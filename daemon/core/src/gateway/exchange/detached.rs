@@ -1,27 +1,20 @@
 //! Calls that run on after their request: as a task, or behind a stream that is polled.
 //!
-//! The node that has sent such a call keeps a [`DetachedCall`], which cancels it at a cut. Its
-//! client may fetch the result through any node. So the ledger has the call's tool, for the record
-//! of that request, and it tells the first node when there is nothing left to cancel.
+//! The node that has sent such a call keeps a `DetachedCall`, which cancels it at a cut. So does
+//! every node at which a client asks for the state of a task, because the first one may be gone.
+//! The client may fetch the result through any node. So the ledger has the call's tool, for the
+//! record of that request, and it tells those nodes when there is nothing left for them to cancel.
+
+mod watch;
 
 use super::{Decision, Exchange, ExchangeKind};
 use crate::{
-    base::{
-        clock,
-        drain::{Drain, Phase},
-        permit::Permit,
-        tasks::spawn_local,
-        view::Stops,
-    },
-    gateway::request::{access::Caller, cut::CutWatch, error::LocalReply, state::Worker, stopped},
-    servers::{
-        sessions::{Claims, ServerLink},
-        upstream::{Context, Error, client::Client, duplex::message::cancel},
-    },
+    base::{clock, tasks::spawn_local, view::Stops},
+    gateway::request::{error::LocalReply, record::ConcludedTool, stopped},
+    servers::{sessions::ServerLink, upstream::client::Client},
 };
 use proto::{
     admit::named_tasks,
-    audit::Record,
     id::RequestId,
     location::LOCATIONS_OWNER_MAX,
     mcp::MODERN,
@@ -29,12 +22,8 @@ use proto::{
     scan::{Envelope, Kind, Value, reply::Sequel},
     tagged_id::tagged,
 };
-use std::{
-    future::poll_fn,
-    rc::Rc,
-    time::{Duration, Instant},
-};
-use tokio::time::{sleep, timeout};
+use std::time::{Duration, Instant};
+use watch::{DetachedCall, ServerHandle};
 
 const LOG: &str = "daemon::gateway::forward";
 
@@ -44,10 +33,6 @@ const DETACHED_MAX: usize = 65_536;
 const CLAIM_BYTES_MAX: usize = 4 << 10;
 /// How long a task is followed whose end no client fetches.
 const TASK_LIFE: Duration = Duration::from_hours(24);
-/// The ledger is asked whether a call has ended after pauses that double from the first to the last.
-const LOOK_PAUSE_FIRST: Duration = Duration::from_secs(5);
-const LOOK_PAUSE_MAX: Duration = Duration::from_mins(10);
-const CANCEL_WAIT: Duration = Duration::from_secs(10);
 
 /// What a request has to do with a task, whose id is the one that the client knows.
 pub enum TaskRole {
@@ -139,10 +124,15 @@ impl Exchange {
             (TaskRole::AsksState(task), Some(end)) => {
                 self.conclude(task_claim(decision, task), end.result, true)
             }
+            (TaskRole::AsksState(task), None) => {
+                if let Some((_, Kind::Result)) = reading.answer {
+                    self.follow_known_task(task);
+                }
+            }
             (TaskRole::None, Some(end)) if matches!(decision.kind, ExchangeKind::Stream { .. }) => {
                 self.conclude(request_claim(decision, &end.id), end.result, true)
             }
-            (TaskRole::AsksState(_) | TaskRole::None, _) => {}
+            (TaskRole::None, _) => {}
         }
     }
 
@@ -152,14 +142,12 @@ impl Exchange {
             .in_flight
             .conclusions_of_grants
             .of(&self.decision.caller.grant.id);
-        let (Some(permit), None) = (
-            permits.try_take(shared.bounds().calls_grant),
-            &shared.sole_client,
-        ) else {
+        let Some(permit) = permits.try_take(shared.bounds().calls_grant) else {
             return;
         };
         let claims = self.decision.claims();
-        let tool = spawn_local(async move {
+        let known = shared.sessions.detached.tool_of(&claims, &claim);
+        let lookup = spawn_local(async move {
             let tool = claims.detached_tool(&claim).await?;
             if is_over {
                 claims.conclude(&claim).await;
@@ -167,7 +155,24 @@ impl Exchange {
             drop(permit);
             Some(tool)
         });
-        self.recorder.concluded(result, tool);
+        match known {
+            Some(tool) => self.recorder.concluded(result, ConcludedTool::Known(tool)),
+            None if shared.tenancy().queues_records => {
+                (self.recorder).concluded(result, ConcludedTool::InLedger(lookup));
+            }
+            None => {}
+        }
+    }
+
+    /// Follows a task that still runs, unless this node does so already.
+    fn follow_known_task(&self, name: &str) {
+        let decision = &*self.decision;
+        let detached = &decision.shared().sessions.detached;
+        if !detached.has(&decision.claims(), &task_claim(decision, name))
+            && let Some(task) = name.strip_prefix(&decision.task_name(""))
+        {
+            self.follow_task(task);
+        }
     }
 
     fn follow_task(&self, task: &str) {
@@ -215,12 +220,12 @@ impl Exchange {
         let shared = self.decision.shared();
         let caller = &self.decision.caller;
         let record = self.recorder.record();
-        // A sole client has no operator who could cut its calls.
-        let (Some(tool), None) = (&record.tool, &shared.sole_client) else {
-            return;
-        };
         let claims = self.decision.claims();
-        claims.note_detached(&claim, tool);
+        if let Some(tool) = &record.tool {
+            claims.note_detached(&claim, tool);
+        } else if matches!(handle, ServerHandle::Request(_)) {
+            return;
+        }
         let of_grant = shared.in_flight.detached_of_grants.of(&caller.grant.id);
         let permits = of_grant
             .try_take(LOCATIONS_OWNER_MAX)
@@ -232,7 +237,8 @@ impl Exchange {
         let call = DetachedCall {
             worker: self.decision.worker.clone(),
             caller: caller.clone(),
-            cut: self.progress.cut.another(),
+            view: self.progress.view,
+            registration: (shared.sessions.detached).register(&claims, &claim, record.tool.clone()),
             context: self.decision.context(),
             record: record.clone(),
             _permits: permits,
@@ -242,106 +248,5 @@ impl Exchange {
             claim,
         };
         spawn_local(call.run(until));
-    }
-}
-
-/// The id by which the server knows a detached call.
-enum ServerHandle {
-    Task(String),
-    /// JSON text.
-    Request(Vec<u8>),
-}
-
-struct DetachedCall {
-    worker: Rc<Worker>,
-    caller: Rc<Caller>,
-    cut: CutWatch,
-    client: Client,
-    context: Context,
-    handle: ServerHandle,
-    claims: Claims,
-    claim: Vec<u8>,
-    /// That of the request which began the call.
-    record: Record,
-    _permits: (Permit, Permit),
-}
-
-impl DetachedCall {
-    async fn run(mut self, until: Instant) {
-        let mut phases = self.worker.shared.drain.subscribe();
-        let mut pause = LOOK_PAUSE_FIRST;
-        while self.cut.cause().is_none() {
-            tokio::select! {
-                _ = poll_fn(|cx| self.cut.poll(cx, &self.worker.shared, &self.caller)) => {}
-                () = sleep(pause) => pause = LOOK_PAUSE_MAX.min(2 * pause),
-                () = Drain::reached(&mut phases, Phase::Stopping) => return,
-            }
-            if clock::instant() >= until
-                || self.client.connection.has_ended()
-                || Box::pin(self.claims.is_concluded(&self.claim)).await
-            {
-                return;
-            }
-        }
-        let told = timeout(CANCEL_WAIT, Box::pin(self.cancel())).await;
-        self.record_cut(told.unwrap_or_else(|_| Err(Error::broken("no response in time"))));
-    }
-
-    async fn cancel(&self) -> Result<(), Error> {
-        let Self {
-            client, context, ..
-        } = self;
-        match &self.handle {
-            ServerHandle::Task(task) => client.cancel_task(task, context).await,
-            // The id could be that of another grant's request.
-            ServerHandle::Request(_) if !client.has_state() => {
-                Err(Error::broken("the server has no session"))
-            }
-            ServerHandle::Request(id) => {
-                let notice = client.call(&cancel(id, "stopped"), context)?;
-                let status = client.send(notice, context).await?.status;
-                status
-                    .is_success()
-                    .then_some(())
-                    .ok_or_else(|| Error::broken(format!("the server answered {status}")))
-            }
-        }
-    }
-
-    /// Gives the cancellation a line of its own, under the call's tool.
-    fn record_cut(self, told: Result<(), Error>) {
-        if let Err(Error { detail, .. }) = &told {
-            let Record {
-                request,
-                server,
-                tool,
-                ..
-            } = &self.record;
-            tracing::warn!(target: LOG, %request, %server, tool, detail, "a call that was cut may run on: its server has not accepted the cancellation");
-        }
-        let method = match self.handle {
-            ServerHandle::Task(_) => "tasks/cancel",
-            ServerHandle::Request(_) => "notifications/cancelled",
-        };
-        let mut record = Record {
-            request: clock::request_id(),
-            unix_ms: clock::now().unix_ms,
-            method: Some(method.into()),
-            result: Some(if told.is_ok() { "ok" } else { "failure" }),
-            rule: None,
-            approval: None,
-            status: 0,
-            upstream_status: None,
-            decide_us: 0,
-            bytes_in: 0,
-            bytes_out: 0,
-            limits: Vec::new(),
-            notes: None,
-            ..self.record
-        };
-        if let Some(cause) = self.cut.cause() {
-            cause.note_in(&mut record);
-        }
-        self.worker.shared.audit.clone().write_late(&record);
     }
 }

@@ -8,9 +8,8 @@ use crate::{
         tasks::spawn_local,
     },
     gateway::request::{
-        cut::CutCause,
         error::{self, LocalReply},
-        life::{Duty, Ending},
+        life::{CutCause, Duty, Ending},
         stopped,
     },
     servers::{
@@ -18,6 +17,7 @@ use crate::{
         upstream::duplex::{CANCEL_GRACE, message::cancel},
     },
 };
+use bytes::Bytes;
 use proto::{limit::Outcome, policy::Code, tagged_id::tagged};
 use std::{mem::take, time::Instant};
 use tokio::time::timeout;
@@ -73,6 +73,23 @@ impl Exchange {
         match cause {
             CutCause::Stop => stopped::cut_reply(id, decision.calls_tool, decision.era, request),
             CutCause::Revocation => error::SESSION_ENDED.reply(id),
+        }
+    }
+
+    /// The response that tells a client of this ending, unless that client is gone.
+    #[cold]
+    pub fn error_for(&self, ending: Ending) -> Option<Bytes> {
+        let id = Some(self.decision.id.as_deref()?);
+        match ending {
+            Ending::Cut(cause) => Some(self.cut_reply(cause).body),
+            Ending::Deadline => Some(error::TIMEOUT.reply(id).body),
+            Ending::Broken(_) => Some(error::PROTOCOL.reply(id).body),
+            Ending::Replied
+            | Ending::Delivered
+            | Ending::ClientLeft
+            | Ending::Abandoned
+            | Ending::Unread
+            | Ending::Closed => None,
         }
     }
 

@@ -19,7 +19,10 @@ pub use progress::{AfterClient, ClientLeft, ReplyProgress, unless_abandoned};
 pub use receipt::Receipt;
 pub use resources::{CallResources, Continuation, Outgoing};
 
-use super::request::{cut::CutCause, life::CallState, record::Recorder};
+use super::request::{
+    life::{CallState, CutCause},
+    record::Recorder,
+};
 use crate::base::{clock, drain::Phase};
 use detached::TaskRole;
 use proto::{
@@ -138,7 +141,7 @@ impl Exchange {
             status: self.recorder.upstream_status(),
             has_tags: self.has_tags(),
             notes_sequel: decision.path.shares_tasks
-                || self.resources.link.is_some()
+                || matches!(decision.task, TaskRole::MayBegin) && self.resources.link.is_some()
                 || decision.paid.is_some()
                 || rules.is_some(),
             notes_tools: matches!(decision.kind, ExchangeKind::List { is_noted: true }),

@@ -25,7 +25,7 @@ pub struct CallResources {
     pub first_call: Option<Arc<Slot>>,
     /// What follows if a Modern server asks for input.
     pub continuation: Option<Box<Continuation>>,
-    /// Where a call that may become a task was sent.
+    /// Where a request was sent that may begin a task, or that asks about one.
     pub link: Option<ServerLink>,
     /// The id of a request on its session's own connection, until it is answered.
     pub in_session: Option<RequestInFlight>,

@@ -390,7 +390,12 @@ impl Subscription {
             sse::write_event(&mut event, self.cursor.borrow().line().as_bytes(), &message);
             let _ = self
                 .out
-                .send(Ok(members.context.caller.bytes.counted(event.into())))
+                .send(Ok(members
+                    .context
+                    .caller
+                    .bytes
+                    .counted(event.into())
+                    .into()))
                 .await;
         }
     }

@@ -8,16 +8,17 @@ pub use json::{JsonBody, Passing};
 
 use super::stream::KEEP_ALIVE;
 use crate::{
-    base::{drain::Phase, tasks::spawn_local},
+    base::{budget::UNCOUNTED_BYTES, drain::Phase, tasks::spawn_local},
     gateway::request::{
         context::RequestContext,
         error::{self, LocalReply},
-        state::{Cut, EventSender},
+        life::Ending,
+        state::{Cut, EventSender, QueuedEvent},
     },
     net::http_io::Response,
     servers::upstream::{
         Error,
-        messages::{Messages, event},
+        messages::{Messages, event, flatten},
     },
 };
 use bytes::Bytes;
@@ -30,7 +31,7 @@ use std::{
 };
 use tokio::sync::{
     mpsc::{self, Receiver},
-    watch,
+    oneshot, watch,
 };
 
 const CHALLENGE: &str = "Bearer realm=\"tollgate\"";
@@ -52,7 +53,9 @@ pub enum ResponseBody {
 }
 
 pub struct EventsBody {
-    queue: Receiver<Result<Bytes, Cut>>,
+    queue: Receiver<Result<QueuedEvent, Cut>>,
+    /// That of the event that was taken last.
+    report: Option<oneshot::Sender<Ending>>,
     length: Option<u64>,
     /// What fills the queue, unless other tasks do. The task that writes to the client runs it, so that no other has to be
     /// woken for an event.
@@ -69,14 +72,18 @@ impl EventsBody {
         if self.queue.is_empty() {
             self.drive(cx);
         }
-        match self.relay {
+        let polled = match self.relay {
             // The relay has registered what this task waits for.
             Some(_) => self
                 .queue
                 .try_recv()
                 .map_or(Poll::Pending, |item| Poll::Ready(Some(item))),
             None => self.queue.poll_recv(cx),
-        }
+        };
+        polled.map_ok(|event| {
+            self.report = event.report;
+            event.bytes
+        })
     }
 
     /// Gives the relay a task of its own, unless the worker is ending.
@@ -107,6 +114,7 @@ impl ResponseBody {
             sender,
             Self::Events(EventsBody {
                 queue,
+                report: None,
                 length: None,
                 relay: None,
             }),
@@ -121,6 +129,7 @@ impl ResponseBody {
         let (sender, queue) = mpsc::channel(EVENTS);
         Self::Events(EventsBody {
             queue,
+            report: None,
             length,
             relay: Some((Box::pin(relay(sender)), phases)),
         })
@@ -148,6 +157,22 @@ impl ResponseBody {
             Self::Events(events) => !events.queue.is_empty(),
             Self::Json(_) | Self::Delivery(_) => false,
         }
+    }
+    /// Whom to tell how the delivery of the last piece ends.
+    fn take_report(&mut self) -> Option<oneshot::Sender<Ending>> {
+        match self {
+            Self::Events(events) => events.report.take(),
+            Self::Full(_) | Self::Json(_) | Self::Delivery(_) => None,
+        }
+    }
+    /// Takes a reply out of its delivery, because the gateway reads it. It must not have been polled.
+    pub fn take_recipient(&mut self) -> Option<Recipient> {
+        let Self::Delivery(delivery) = self else {
+            return None;
+        };
+        let (body, recipient) = delivery.take_apart()?;
+        *self = body;
+        Some(recipient)
     }
     /// Whether its last piece is known to have been taken.
     fn is_end(&self) -> bool {
@@ -234,13 +259,14 @@ pub fn event_stream(events: ResponseBody) -> Response<ResponseBody> {
 /// The messages of a reply that the gateway reads in the place of the client.
 pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Messages {
     let (mut body, bounds) = (reply.body, &context.view.bounds);
-    if let ResponseBody::Delivery(delivery) = body {
-        body = delivery.into_body();
-    }
+    body.take_recipient();
     body.detach();
     let chunks = futures_util::stream::poll_fn(move |cx| {
-        body.poll_data(cx)
-            .map_err(|Cut| Error::broken(error::PROTOCOL.message))
+        let polled = body.poll_data(cx);
+        if let Some(report) = body.take_report() {
+            let _ = report.send(Ending::Delivered);
+        }
+        polled.map_err(|Cut| Error::broken(error::PROTOCOL.message))
     });
     Messages::new(
         &reply.headers,
@@ -250,34 +276,33 @@ pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Mess
     )
 }
 
-/// Replaces the line breaks of a message, which are white space between tokens. Some clients read only one line of an event,
-/// and Python ends a line at a carriage return, where it would find a second message inside the one that was checked.
-pub fn flatten(message: &mut [u8]) {
-    for byte in message {
-        *byte = if matches!(byte, b'\n' | b'\r') {
-            b' '
-        } else {
-            *byte
-        };
-    }
-}
-
-/// Sends a message as an event, and returns whether the client is still there.
-pub async fn send_event(mut message: Vec<u8>, context: &RequestContext, out: &EventSender) -> bool {
+/// Sends a message as an event, and returns whether the client is still there. The `recipient` of
+/// the reply that it comes from follows the delivery of a long one.
+pub async fn send_event(
+    mut message: Vec<u8>,
+    recipient: Option<&Recipient>,
+    context: &RequestContext,
+    out: &EventSender,
+) -> bool {
     flatten(&mut message);
-    let event = context.caller.bytes.counted(event(&message).into());
-    out.send(Ok(event)).await.is_ok()
+    let bytes = context.caller.bytes.counted(event(&message).into());
+    drop(message);
+    let recipient = recipient.filter(|_| bytes.len() > UNCOUNTED_BYTES);
+    let report = recipient.map(Recipient::follow_elsewhere);
+    out.send(Ok(QueuedEvent { bytes, report })).await.is_ok()
 }
 
 /// Sends the messages of the reply to the request with this id as events, on a stream that carries others too.
 pub async fn pipe(
-    reply: Response<ResponseBody>,
+    mut reply: Response<ResponseBody>,
     id: &[u8],
     context: &RequestContext,
     out: &EventSender,
 ) {
-    let (status, mut messages) = (reply.status, messages(reply, context));
-    let send = |message| send_event(message, context, out);
+    let recipient = reply.body.take_recipient();
+    let status = reply.status;
+    let mut messages = messages(reply, context);
+    let send = |message| send_event(message, recipient.as_ref(), context, out);
     if status != StatusCode::OK {
         // The client sees no status, and the body may be anything.
         let body = messages.response().await.ok().flatten().unwrap_or_default();
@@ -302,10 +327,7 @@ pub async fn pipe(
                 }
                 false
             }
-            Err(_) => out
-                .send(Ok(Bytes::from_static(b": keep-alive\n\n")))
-                .await
-                .is_ok(),
+            Err(_) => out.send(Ok(": keep-alive\n\n".into())).await.is_ok(),
         };
         if !goes_on {
             return;

@@ -152,7 +152,10 @@ fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
         && reading.questions_opened == 0
         && reading.left_out == 0
         && reading.conclusion.is_none()
-        && !matches!(exchange.decision.task, TaskRole::AsksResult(_));
+        && !matches!(
+            exchange.decision.task,
+            TaskRole::AsksResult(_) | TaskRole::AsksState(_)
+        );
     if !is_plain {
         exchange.note_detached(reading);
         note(reader, reading, exchange);

@@ -3,7 +3,8 @@
 
 use super::{
     body::{Passing, Recipient, ResponseBody, event_stream, respond},
-    inspect, stream,
+    inspect,
+    stream::{self, Framing},
 };
 use crate::{
     gateway::{
@@ -101,7 +102,11 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     if is_stream {
         head.insert(FieldName::XAccelBuffering, "no");
         head.insert(FieldName::CacheControl, "no-cache");
-        return response(status, head, self::events(body, decoder, exchange));
+        return response(
+            status,
+            head,
+            self::events(body, Framing::Events(decoder), exchange),
+        );
     }
     if decoder.is_some() {
         // The bound on what is held also bounds what a small body may decode to.
@@ -119,8 +124,9 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
     }
 
     // What came together with the head is checked before anything is sent, so that an error can take its place.
+    let is_encoded = decoder.is_some();
     let mut passing = Passing::new(body, decoder, buffering, exchange);
-    let first = match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
+    let mut first = match poll_fn(|cx| Poll::Ready(passing.poll(cx))).await {
         Poll::Ready(first) => first,
         Poll::Pending if buffering == Buffering::UntilId && !may_be_too_long(&passing) => {
             return response(status, head, passing.into_body(None));
@@ -130,6 +136,19 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
             Err(ending) => return passing.exchange.interrupted(ending),
         },
     };
+    // The response may turn out to be a question, which only an event stream can bring the client.
+    while !passing.has_begun
+        && matches!(first, Some(Ok(_)))
+        && passing.exchange.resources.rounds().is_some()
+    {
+        if !is_encoded {
+            return event_stream(self::events(passing.body, Framing::Json, passing.exchange));
+        }
+        first = match poll_fn(|cx| passing.poll_watched(cx)).await {
+            Ok(next) => next,
+            Err(ending) => return passing.exchange.interrupted(ending),
+        };
+    }
     match first.transpose() {
         Ok(Some(first)) if !passing.body.is_end() => {
             response(status, head, passing.into_body(Some(first)))
@@ -137,7 +156,7 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         Ok(whole) => {
             let mut exchange = passing.exchange;
             if let Some(round) = inspect::next_round(&mut exchange) {
-                return event_stream(self::events(round, None, exchange));
+                return event_stream(self::events(round, Framing::Events(None), exchange));
             }
             let mut body = ResponseBody::Full(whole);
             if !body.is_short() {
@@ -207,11 +226,11 @@ fn may_be_too_long(passing: &Passing) -> bool {
         .is_some_and(|rest| rest > bytes_max)
 }
 
-fn events(body: Body, decoder: Option<Decoder>, mut exchange: Exchange) -> ResponseBody {
+fn events(body: Body, framing: Framing, mut exchange: Exchange) -> ResponseBody {
     exchange.begin_reply();
     let phases = exchange.decision.shared().drain.subscribe();
     Recipient::of(&mut exchange).deliver(ResponseBody::relayed(phases, None, |out| {
-        stream::run(body, decoder, exchange, out)
+        stream::run(body, framing, exchange, out)
     }))
 }
 

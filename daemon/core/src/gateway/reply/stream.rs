@@ -2,8 +2,11 @@
 
 mod changes;
 mod end;
+mod framing;
 mod interrupts;
 mod waits;
+
+pub use framing::Framing;
 
 use super::inspect::{self, ReadAside};
 use crate::{
@@ -15,12 +18,15 @@ use crate::{
     },
     gateway::{
         exchange::{Exchange, ExchangeKind},
-        request::{cut::CutCause, life::CallState, state::EventSender},
+        request::{
+            life::{CallState, CutCause},
+            state::EventSender,
+        },
     },
-    servers::upstream::{Body, Error, decode::Decoder, messages::event},
+    servers::upstream::{Body, Error, messages::event},
 };
 use bytes::Bytes;
-use changes::{Reevaluation, graceful_end, reevaluate, reevaluate_if_stale};
+use changes::{Reevaluation, graceful_end, is_disconnected, reevaluate, reevaluate_if_stale};
 use end::{DRAINED, End, FINAL_EVENT_WAIT, GONE};
 use interrupts::{Interrupt, Interrupts};
 use proto::replies::{Reader, Reading};
@@ -49,12 +55,12 @@ const COMPRESSED_SLICE_BYTES: usize = 512;
 const EVENTS_AS_ONE_READ: usize = 4;
 
 /// Relays an event stream to its end, whichever it is.
-pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: EventSender) {
+pub async fn run(body: Body, framing: Framing, exchange: Exchange, out: EventSender) {
     let mut relay = Relay {
         reader: Reader::events(&exchange.awaited()),
         body,
         unfinished: exchange.decision.caller.bytes.hold(),
-        decoder,
+        framing,
         exchange,
         out,
     };
@@ -78,7 +84,7 @@ pub async fn run(body: Body, decoder: Option<Decoder>, exchange: Exchange, out: 
 struct Relay {
     exchange: Exchange,
     out: EventSender,
-    decoder: Option<Decoder>,
+    framing: Framing,
     body: Body,
     reader: Reader,
     /// For the event that is not complete yet.
@@ -142,6 +148,9 @@ impl Relay {
                 }
                 // A grant expires without a new view, so the check is made at both.
                 Interrupt::NewView | Interrupt::KeepAlive => {
+                    if is_disconnected(exchange).await {
+                        return End::Complete;
+                    }
                     let comment = matches!(interrupt, Interrupt::KeepAlive)
                         .then_some(Bytes::from_static(b": keep-alive\n\n"));
                     let event = match consequence(reevaluate(exchange)) {
@@ -188,9 +197,11 @@ impl Relay {
 
     /// Checks what a piece of the stream completes, and sends it on: all of it at once.
     async fn pass(&mut self, chunk: Option<Result<Bytes, Error>>) -> Result<(), End> {
-        let chunk = match chunk {
-            Some(Ok(chunk)) => chunk,
-            Some(Err(error)) => return Err(End::of_error(error)),
+        let chunk = match self
+            .framing
+            .frame(chunk.transpose().map_err(End::of_error)?)
+        {
+            Some(chunk) => chunk,
             None => {
                 // What is left in the splitter is no event (WHATWG HTML, "Server-sent events").
                 let state = self.exchange.progress.state;
@@ -208,7 +219,7 @@ impl Relay {
                 );
             }
         };
-        let slice_bytes = match self.decoder {
+        let slice_bytes = match self.framing.decoder() {
             Some(_) => COMPRESSED_SLICE_BYTES,
             // Whole messages that are in memory already must not wait for room as unfinished ones.
             None if self.body.is_assembled() => usize::MAX,
@@ -221,7 +232,7 @@ impl Relay {
             }
             if let Some(round) = inspect::next_round(&mut self.exchange) {
                 self.body = round;
-                self.decoder = None;
+                self.framing = Framing::Events(None);
                 self.reader = Reader::events(&self.exchange.awaited());
                 break;
             }
@@ -234,10 +245,13 @@ impl Relay {
         if is_late(&mut self.exchange, self.body.is_assembled()).await {
             return Err(End::TooLate);
         }
+        if is_disconnected(&self.exchange).await {
+            return Err(End::Complete);
+        }
         if let Some(event) = follow_view(&mut self.exchange)? {
             self.send(event).await?;
         }
-        if let Some(decoder) = &mut self.decoder {
+        if let Some(decoder) = self.framing.decoder() {
             let mut decoded = Vec::new();
             let room = self.exchange.decision.bounds.reply_bytes;
             decoder
@@ -336,7 +350,7 @@ impl Relay {
             }
             bytes = held.with(bytes);
         }
-        let bytes = match self.out.try_send(Ok(bytes)) {
+        let bytes = match self.out.try_send(Ok(bytes.into())) {
             Ok(()) => {
                 exchange.recorder.sent(length);
                 return Ok(());

@@ -1,6 +1,6 @@
 //! Tells a running call, in whatever state, when a stop or a revocation ends it.
 
-use super::{access::Caller, state::SharedState, stopped::cuts};
+use super::{access::Caller, life::CutCause, state::SharedState, stopped::cuts};
 use crate::base::{
     clock,
     view::{AccessDenied, View},
@@ -13,13 +13,6 @@ use std::{
     sync::Arc,
     task::{Context, Poll, Waker},
 };
-
-/// What has ended a running call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CutCause {
-    Stop,
-    Revocation,
-}
 
 impl CutCause {
     pub fn note_in(self, record: &mut Record) {

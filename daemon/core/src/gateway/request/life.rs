@@ -10,7 +10,12 @@
 //! The stages only move a call to the right, and name the [`Ending`] that they have met.
 //! [`CallState::after`] alone says what follows from that, and `Exchange::end` carries it out.
 
-use super::cut::CutCause;
+/// What an operator has done to end a running call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CutCause {
+    Stop,
+    Revocation,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallState {

@@ -60,8 +60,13 @@ pub struct Recorder {
     trace: Option<Box<Trace>>,
     /// Takes the place of the audit trail where the gateway has a sole client.
     report: Option<Rc<RequestReport>>,
-    /// Finds the tool of the task or polled call whose end the reply has told.
-    concluded_tool: Option<JoinHandle<Option<String>>>,
+    concluded_tool: Option<Box<ConcludedTool>>,
+}
+
+/// The tool of the task or polled call whose end a reply has told.
+pub enum ConcludedTool {
+    Known(String),
+    InLedger(JoinHandle<Option<String>>),
 }
 
 impl Recorder {
@@ -321,10 +326,10 @@ impl Recorder {
         self.settle(outcome);
     }
     /// Notes the result of an earlier call that this reply has brought. A failure is not replaced.
-    pub fn concluded(&mut self, result: &'static str, tool: JoinHandle<Option<String>>) {
+    pub fn concluded(&mut self, result: &'static str, tool: ConcludedTool) {
         if self.concluded_tool.is_none() || self.record.result == Some("ok") {
             self.record.result = Some(result);
-            self.concluded_tool = Some(tool);
+            self.concluded_tool = Some(tool.into());
         }
     }
     /// Gives the permit back until the end: a stream without an end of its own would keep others from theirs.

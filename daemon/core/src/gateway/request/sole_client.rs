@@ -261,7 +261,8 @@ impl RequestReport {
         if record.code == Some("session_restarted") {
             tell_user("the server lost the session; a new one is open");
         }
-        let is_about_tools = matches!(record.method.as_deref(), Some("tools/call" | "tools/list"));
+        let is_about_tools = record.tool.is_some()
+            || matches!(record.method.as_deref(), Some("tools/call" | "tools/list"));
         let trail = self.client.trail.as_ref();
         let Some(trail) = trail.filter(|_| is_denial || is_about_tools || record.notes.is_some())
         else {

@@ -3,6 +3,7 @@
 use super::{
     access::{Caller, InFlightCounters},
     context::RequestContext,
+    life::Ending,
     sole_client::SoleClient,
     tenancy::Tenancy,
 };
@@ -45,7 +46,7 @@ use proto::{
     time::Now,
 };
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
-use tokio::sync::{mpsc::Sender, watch};
+use tokio::sync::{mpsc::Sender, oneshot, watch};
 
 /// Shared by all threads: immutable, atomic, or behind a queue.
 pub struct SharedState {
@@ -90,7 +91,24 @@ pub struct SharedState {
 #[error("the reply was cut")]
 pub struct Cut;
 
-pub type EventSender = Sender<Result<Bytes, Cut>>;
+pub type EventSender = Sender<Result<QueuedEvent, Cut>>;
+
+/// What waits in the queue of a client's stream.
+pub struct QueuedEvent {
+    pub bytes: Bytes,
+    /// Set for a long result whose own exchange waits to hear how its delivery has ended. Dropping
+    /// the receiver ends that delivery.
+    pub report: Option<oneshot::Sender<Ending>>,
+}
+
+impl<T: Into<Bytes>> From<T> for QueuedEvent {
+    fn from(bytes: T) -> Self {
+        Self {
+            bytes: bytes.into(),
+            report: None,
+        }
+    }
+}
 
 /// A client over HTTP+SSE: its stream, and the id of its session once it has one.
 #[derive(Clone)]

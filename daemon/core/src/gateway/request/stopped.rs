@@ -79,6 +79,26 @@ pub fn check_task(
     }
 }
 
+/// Denies a call that waits for a person, if a stop cuts it. Without a `tool` it reads a resource
+/// or a prompt.
+pub fn check_held(
+    shared: &SharedState,
+    caller: &Caller,
+    (tool, id, era): (Option<&str>, &[u8], Era),
+    request: RequestId,
+) -> Result<(), LocalReply> {
+    let stops = shared.views.load().and_then(|view| view.stops.clone());
+    let denial = stops.and_then(|stops| denial(shared, &stops, subject(caller, tool)));
+    let Some(denial) = denial.filter(|_| cuts(shared, caller, tool)) else {
+        return Ok(());
+    };
+    let body = match tool {
+        Some(_) => denial.to_message(id, era, request, false),
+        None => denial.to_error(Some(id), request),
+    };
+    Err(LocalReply::denied(&denial, true, body))
+}
+
 /// Denies the opening of a stream that a stop covers.
 pub fn check_stream(
     shared: &SharedState,

@@ -468,6 +468,10 @@ async fn find(
     else {
         return Ok(Route::Here(Target::Gateway(OwnMessage::Other)));
     };
+    let is_translated_now = || {
+        let session = protocol.session.as_ref();
+        session.is_some_and(|own| protocol::is_translated_now(&worker.shared, &context.caller, own))
+    };
     match found {
         Ok(Whereabouts::Here(mut server_route)) => {
             match message.map(|message| message.method) {
@@ -489,6 +493,11 @@ async fn find(
                 .unwrap_or(Route::Here(Target::Server(server_route))))
         }
         Ok(Whereabouts::Node(node)) => Ok(Route::Node(node, Some(capabilities))),
+        Ok(Whereabouts::Ended) if is_translated_now() => {
+            // A lost session sends the request back for another route.
+            let lost = Error::unsent(ErrorKind::SessionGone, "the server has no sessions now");
+            Ok(Route::Here(Target::Unavailable(Box::new(lost.into()))))
+        }
         Ok(Whereabouts::Ended) => {
             Err(error::SESSION_UNKNOWN.reply(message.and_then(Envelope::request_id)))
         }

@@ -42,9 +42,22 @@ pub fn session(
             .was_withdrawn(caller.owner(), session.began_ms(now.unix_ms))
     };
     let open = || Session::open(sealed, shared.holder(caller, now)).filter(is_of_this_grant);
-    (caller.recent.session(sealed, now.unix_ms, open))
-        .map(Some)
-        .ok_or_else(|| error::SESSION_UNKNOWN.reply(id))
+    let opened = caller.recent.session(sealed, now.unix_ms, open);
+    let mut session = opened.ok_or_else(|| error::SESSION_UNKNOWN.reply(id))?;
+    if is_translated_now(shared, caller, &session) {
+        session.location = None;
+    }
+    Ok(Some(session))
+}
+
+/// Whether the session's server has come to speak only the Modern era. The session then goes on like
+/// one that began at such a server.
+#[inline]
+pub(super) fn is_translated_now(shared: &SharedState, caller: &Caller, session: &Session) -> bool {
+    session.location.is_some()
+        && (caller.upstream.as_ref()).is_some_and(|(_, profile)| profile.is_modern())
+        && shared.tenancy().changes_era
+        && shared.sessions.has_outlived_era(session)
 }
 
 /// Determines the era of a message and opens its session.

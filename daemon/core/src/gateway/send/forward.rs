@@ -9,7 +9,9 @@ use crate::{
     },
     gateway::{
         decide::{Admitted, outgoing},
-        exchange::{Decision, Exchange, Outgoing, detached::TaskRole, unless_abandoned},
+        exchange::{
+            Decision, Exchange, ExchangeKind, Outgoing, detached::TaskRole, unless_abandoned,
+        },
         request::{
             error::{self, Failure, LocalReply},
             life::{CallState, Ending},
@@ -118,7 +120,8 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
         {
             (error.outcome(), Forwarded::NotExecuted)
         }
-        Failure::Server(error) => {
+        Failure::Server(mut error) => {
+            name_running_process(&mut error, &exchange.decision);
             is_late = error.kind == ErrorKind::Timeout && !error.unsent;
             let (request, server) = (
                 exchange.recorder.request(),
@@ -146,6 +149,23 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
     }
     exchange.recorder.settle(outcome);
     forwarded
+}
+
+/// A command that does not start may be one that can run only once, such as `docker run --name`.
+fn name_running_process(error: &mut Error, decision: &Decision) {
+    let upstream = decision.caller.upstream.as_ref();
+    let was_starting =
+        matches!(decision.kind, ExchangeKind::Initialize) || !decision.path.reaches_server;
+    if was_starting
+        && upstream.is_some_and(|(server, _)| server.http().is_none())
+        && let Some(running) = (decision.shared().sessions).running_process(&decision.caller.server)
+    {
+        error.detail += &format!(
+            ". If the command can run only once, its process {} is in the way: \
+             `tollgate sessions end {}` stops it",
+            running.pid, running.session
+        );
+    }
 }
 
 /// Sends a request that its client can cancel here, or whose deadline moves while its user is asked something.
@@ -242,7 +262,7 @@ async fn send(
     {
         return Err(Failure::Mismatch);
     }
-    if matches!(decision.task, TaskRole::MayBegin) {
+    if !matches!(decision.task, TaskRole::None) {
         exchange.resources.link = Some(ServerLink::Direct(connection));
     }
     Ok(reply)
@@ -325,7 +345,7 @@ async fn send_otherwise(
                     exchange.recorder.take_permits(),
                 ));
             }
-            if matches!(decision.task, TaskRole::MayBegin) {
+            if !matches!(decision.task, TaskRole::None) {
                 exchange.resources.link = Some(ServerLink::Bridge(bridge.clone()));
             }
             *may_have_arrived = true;

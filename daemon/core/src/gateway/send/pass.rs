@@ -179,7 +179,11 @@ pub async fn to_node(
                     chunk.map(|chunk| share.counted(chunk)).or_else(&last_event),
                 );
                 // A client that does not read must not keep the stream between the nodes.
-                if timeout(bounds.body_timeout, out.send(chunk)).await.is_err() || is_cut {
+                if timeout(bounds.body_timeout, out.send(chunk.map(Into::into)))
+                    .await
+                    .is_err()
+                    || is_cut
+                {
                     break;
                 }
             }

@@ -29,6 +29,7 @@ const CONCLUDED_LIFE_MS: u64 = 3_600_000;
 /// The first byte of the value for such a call. The name of its tool follows.
 const RUNNING: u8 = b'+';
 const CONCLUDED: u8 = b'-';
+const CUT: u8 = b'!';
 /// How long a link leads to the server that gave it.
 const LINK_LIFE_MS: u64 = 3_600_000;
 /// How long a name stays its server's after it was last confirmed.
@@ -128,6 +129,13 @@ impl Claims {
         });
     }
 
+    /// Lets a later cut try again to cancel a task whose server has refused that.
+    pub(crate) async fn return_cancellation(&self, call: &[u8]) {
+        let running = |value: &[u8]| Some(([&[RUNNING], value.strip_prefix(&[CUT])?].concat(), ()));
+        let noted = self.change(self.key("detached", call), TASK_LIFE_MS, running);
+        let _ = timeout(CLAIM_WAIT, noted).await;
+    }
+
     pub(crate) async fn detached_tool(&self, call: &[u8]) -> Option<String> {
         let key = self.key("detached", call);
         let value = patiently(async || self.peers.location(key).await).await?;
@@ -142,9 +150,28 @@ impl Claims {
         let _ = timeout(CLAIM_WAIT, noted).await;
     }
 
+    /// Takes on the cancellation of a task that several nodes may follow. Returns `false` if the
+    /// task has ended or another node cancels it. Without the ledger, every node does.
+    pub(crate) async fn take_cancellation(&self, call: &[u8]) -> bool {
+        let cut = |value: &[u8]| Some(([&[CUT], value.strip_prefix(&[RUNNING])?].concat(), ()));
+        let taking = async {
+            let taken = self.change(self.key("detached", call), TASK_LIFE_MS, cut);
+            taken.await.is_some() || !self.has_standing(call, &[CONCLUDED, CUT]).await
+        };
+        timeout(CLAIM_WAIT, taking).await.unwrap_or(true)
+    }
+
     pub(crate) async fn is_concluded(&self, call: &[u8]) -> bool {
+        self.has_standing(call, &[CONCLUDED]).await
+    }
+
+    async fn has_standing(&self, call: &[u8], standings: &[u8]) -> bool {
         let value = self.peers.location(self.key("detached", call)).await;
-        value.is_some_and(|value| value.get(STAMP_BYTES) == Some(&CONCLUDED))
+        value.is_some_and(|value| {
+            standings
+                .iter()
+                .any(|own| value.get(STAMP_BYTES) == Some(own))
+        })
     }
 
     /// Notes in the background which server has linked to these URIs.

@@ -5,7 +5,7 @@
 //! node to pass the request to.
 
 use super::{
-    Access, ConnectionOwner, Sessions, Unavailable,
+    Access, ConnectionOwner, Session, Sessions, Unavailable,
     id::{Located, Location, Usage},
     renewal,
     room::ConnectionCost,
@@ -153,6 +153,12 @@ impl Sessions {
     pub fn has_made_room(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> bool {
         let slot = self.slots.get(&owner.key(access));
         slot.is_some_and(|slot| !slot.is_shared && slot.state().has_made_room)
+    }
+
+    /// Whether the session's server has had sessions when it began, and has none now.
+    pub(crate) fn has_outlived_era(&self, session: &Session) -> bool {
+        let slot = self.slots.get(&session.key);
+        slot.is_some_and(|slot| slot.state().has_outlived_era)
     }
 
     /// What `known` says after a look at the ledger, without opening anything.
@@ -316,8 +322,10 @@ impl Sessions {
             return Ok(());
         }
         if version.is_some() && is_modern {
-            // The server has no sessions any more, and the client must learn what it is now.
-            slot.state().set(Located::new(Location::Ended, usage));
+            // The server has no sessions any more.
+            let mut state = slot.state();
+            state.set(Located::new(Location::Ended, usage));
+            state.has_outlived_era = true;
             return Ok(());
         }
         let is_same = take_over(&mut greeted, former.as_ref(), access, &context).await;

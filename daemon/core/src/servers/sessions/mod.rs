@@ -5,6 +5,7 @@
 
 mod cancellations;
 mod claims;
+mod detached;
 mod find;
 mod id;
 mod members;
@@ -15,6 +16,7 @@ mod room;
 mod slot;
 
 pub use claims::Claims;
+pub(crate) use detached::{CutStanding, Registration};
 pub use find::{ServerRoute, Whereabouts};
 pub use id::{Holder, Location, Session, SessionName, Ticket};
 pub use members::LastKey;
@@ -208,6 +210,7 @@ type Account = (Option<GrantId>, ServerName);
 pub struct Sessions {
     pub requests: RequestIds,
     pub cancellations: cancellations::Cancellations,
+    pub detached: detached::DetachedCalls,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -222,6 +225,7 @@ impl Sessions {
         Self {
             requests: RequestIds::default(),
             cancellations: cancellations::Cancellations::default(),
+            detached: Default::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),

@@ -33,6 +33,8 @@ use tokio::{
     time::{sleep, sleep_until, timeout_at},
 };
 
+const LOG: &str = "daemon::sessions::room";
+
 /// How often a session that waits for room looks again.
 const ROOM_POLL: Duration = Duration::from_millis(100);
 /// A session that was used less than this ago is between two requests, and makes room only for one that cannot wait.
@@ -72,6 +74,8 @@ pub(super) struct Occupancy {
     list_turns: DashMap<ServerName, Arc<Semaphore>>,
     /// The commands that were found to have enough spare processes since the last sweep. Thousands of streams may ask.
     crowded: DashSet<ServerName>,
+    /// The streams that have found no room in this minute.
+    silent: Attempts<ServerName>,
 }
 
 impl Occupancy {
@@ -111,6 +115,17 @@ impl Occupancy {
             }
             Transport::Stdio(_) | Transport::Http(_) => error.into(),
         })
+    }
+
+    fn warn_of_silence(&self, server: &ServerName) {
+        if self.silent.count(server, clock::now()) == 1 {
+            tracing::warn!(
+                target: LOG,
+                %server,
+                "a stream gets no notifications of this server until its session makes a request: \
+                 there is no connection to spare for listening"
+            );
+        }
     }
 
     fn list_turns(&self, server: &ServerName) -> Arc<Semaphore> {
@@ -180,7 +195,11 @@ impl Sessions {
         let (opened, room) = match cost {
             ConnectionCost::Nothing => return Ok((open().await?, None)),
             ConnectionCost::Bounded if access.is_listening => {
-                self.open_to_listen(&account, access, open).await?
+                let opened = self.open_to_listen(&account, access, open).await;
+                if let Err(Unavailable::NoSpareRoom) = opened {
+                    self.occupancy.warn_of_silence(&account.1);
+                }
+                opened?
             }
             ConnectionCost::Bounded => self.open_making_room(&account, access, open).await?,
         };

@@ -131,6 +131,8 @@ pub(super) struct SlotState {
     pub(super) has_subscribed: bool,
     /// Its connection was closed for another one, and it has had none since.
     pub(super) has_made_room: bool,
+    /// It has ended because its server has come to speak only the Modern era.
+    pub(super) has_outlived_era: bool,
 }
 
 impl SlotState {
@@ -153,6 +155,7 @@ impl SlotState {
             is_followed: false,
             has_subscribed: false,
             has_made_room: false,
+            has_outlived_era: false,
         }
     }
 

@@ -311,3 +311,15 @@ pub const RESUME_FAILURES_MAX: u32 = 3;
 pub fn may_resume_later(status: http::StatusCode) -> bool {
     !status.is_client_error() || matches!(status.as_u16(), 409 | 429)
 }
+
+/// Replaces the line breaks of a message, which are white space between tokens. Some clients read only one line of an event,
+/// and Python ends a line at a carriage return, where it would find a second message inside the one that was checked.
+pub(crate) fn flatten(message: &mut [u8]) {
+    for byte in message {
+        *byte = if matches!(byte, b'\n' | b'\r') {
+            b' '
+        } else {
+            *byte
+        };
+    }
+}

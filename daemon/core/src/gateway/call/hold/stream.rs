@@ -9,15 +9,14 @@ use crate::{
     },
     gateway::{
         reply::{
-            body::{ResponseBody, event_stream, pipe},
+            body::{Recipient, ResponseBody, event_stream, pipe},
             stream::KEEP_ALIVE,
         },
-        request::{context::RequestContext, state::EventSender},
+        request::{context::RequestContext, cut::CutWatch, state::EventSender},
     },
     net::http_io::Response,
     servers::{sessions::Ticket, upstream::messages::event},
 };
-use bytes::Bytes;
 use proto::{
     held::{HeldCall, Inquiry},
     mcp::{self, bridge::legacy_question},
@@ -45,7 +44,9 @@ impl HeldRequest {
     ) -> Response<ResponseBody> {
         let phases = self.worker.shared.drain.subscribe();
         let (token, is_waiting) = (self.progress_token.clone(), self.is_waiting.clone());
-        event_stream(ResponseBody::relayed(phases, None, |out| async move {
+        let cut = CutWatch::new(context.view.revision, self.tool());
+        let recipient = Recipient::new(&self.worker, context.caller.clone(), cut);
+        let events = ResponseBody::relayed(phases, None, |out| async move {
             let replying = async {
                 let mut step = match first {
                     FirstStep::Wait(held) => self.advance(&mut context, held).await,
@@ -72,7 +73,8 @@ impl HeldRequest {
                 () = pipe(reply, &self.id, &context, &out) => {}
                 () = out.closed() => {}
             }
-        }))
+        });
+        event_stream(recipient.deliver(events))
     }
 
     /// Asks the user of a session, and notes the answer. `Err`: none came.
@@ -106,6 +108,7 @@ impl HeldRequest {
         let answer = tokio::select! {
             biased;
             () = shared.waiting.cancellation(session, &self.id) => return Err(cancelled()),
+            reply = self.cut_short(context) => return Err(self.reply(context, None, reply)),
             answer = asking => Some(answer.message),
             () = sleep(Duration::from_millis(inquiry.life_ms)) => None,
             () = Drain::reached(&mut phases, Phase::Draining) => None,
@@ -135,7 +138,7 @@ async fn keep_alive(out: &EventSender, token: Option<Value>, is_waiting: &Cell<b
                 let params = json!({ "progressToken": token, "progress": f64::from(millionths) / 1e6, "message": "Waiting for approval" });
                 event(&mcp::notification("notifications/progress", &params)).into()
             }
-            None => Bytes::from_static(b": keep-alive\n\n"),
+            None => ": keep-alive\n\n".into(),
         };
         let _ = out.try_send(Ok(sign));
     }

@@ -31,6 +31,7 @@ use std::{
     task::{Context, Poll, Waker, ready},
     time::{Duration, Instant},
 };
+use tokio::sync::oneshot;
 
 /// A client that has read nothing for this long gives way to messages that wait for memory.
 const GIVE_WAY_AFTER: Duration = Duration::from_secs(5);
@@ -77,6 +78,7 @@ impl Recipient {
                 body,
                 recipient: self,
                 rest: Bytes::new(),
+                report: None,
                 slices: 0,
                 awaits_client: true,
                 stall: None,
@@ -86,10 +88,25 @@ impl Recipient {
         })
     }
 
-    fn cut(&mut self) -> Option<Ending> {
-        self.cut
-            .check(&self.worker.shared, &self.caller)
-            .map(Ending::Cut)
+    /// Follows one message of the reply that another stream delivers, which may be on another
+    /// thread. That stream reports through the returned sender, and stops when its receiver is gone.
+    pub(super) fn follow_elsewhere(&self) -> oneshot::Sender<Ending> {
+        let (report, reported) = oneshot::channel();
+        let worker = self.worker.clone();
+        let caller = self.caller.clone();
+        let mut cut = self.cut.another();
+        let receipt = self.receipt.clone();
+        spawn_local(async move {
+            let ending = tokio::select! {
+                biased;
+                ending = reported => ending.unwrap_or(Ending::ClientLeft),
+                cause = poll_fn(|cx| cut.poll(cx, &worker.shared, &caller)) => Ending::Cut(cause),
+            };
+            if let Some(receipt) = receipt.filter(|_| ending != Ending::Delivered) {
+                receipt.fail(ending);
+            }
+        });
+        report
     }
 }
 
@@ -113,6 +130,8 @@ struct Transfer {
     recipient: Recipient,
     /// What the connection has yet to get of a large message.
     rest: Bytes,
+    /// Set while `rest` is a result whose own exchange waits for the end of its delivery.
+    report: Option<oneshot::Sender<Ending>>,
     slices: u8,
     /// The connection has not asked for more since it got the last piece.
     awaits_client: bool,
@@ -176,13 +195,21 @@ impl Delivery {
         }));
     }
 
-    /// The body itself, for the gateway's own reading. It must not have been polled.
-    pub(super) fn into_body(self) -> ResponseBody {
-        let mut body = ResponseBody::Full(None);
-        if let State::Sending(transfer) = &mut *self.state.borrow_mut() {
-            std::mem::swap(&mut body, &mut transfer.body);
-        }
-        body
+    /// Gives up the delivery of a body that has not been polled.
+    pub(super) fn take_apart(&self) -> Option<(ResponseBody, Recipient)> {
+        let State::Sending(mut transfer) = self.state.replace(State::Delivered) else {
+            return None;
+        };
+        let body = std::mem::replace(&mut transfer.body, ResponseBody::Full(None));
+        let own = &mut transfer.recipient;
+        let recipient = Recipient {
+            worker: own.worker.clone(),
+            caller: own.caller.clone(),
+            cut: own.cut.another(),
+            latest: own.latest,
+            receipt: own.receipt.take(),
+        };
+        Some((body, recipient))
     }
 }
 
@@ -210,13 +237,14 @@ impl Transfer {
                 Some(Ok(piece))
                     if piece.len() > UNCOUNTED_BYTES && !self.body.is_passing_through() =>
                 {
-                    self.rest = piece
+                    self.rest = piece;
+                    self.report = self.body.take_report();
                 }
                 // A short piece may be the error that tells the client of a cut.
                 other => return Poll::Ready(other),
             }
         }
-        if let Some(why) = self.recipient.cut() {
+        if let Some(why) = self.cut() {
             self.fail(why);
             return Poll::Ready(Some(Err(Cut)));
         }
@@ -229,38 +257,63 @@ impl Transfer {
         if self.rest.is_empty() {
             // An empty part could keep the whole message in memory.
             self.rest = Bytes::new();
+            self.tell(Ending::Delivered);
         }
         Poll::Ready(Some(Ok(Bytes::copy_from_slice(&slice))))
     }
 
     /// Ready when the client is waited for no longer.
     fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<Ending> {
-        let recipient = &mut self.recipient;
         let keeps_memory = !self.rest.is_empty() || !self.body.is_passing_through();
         let now = clock::instant();
-        let stall = self.stall.get_or_insert_with(|| Stall {
-            began: now,
-            check_at: now + CHECK_PAUSE,
-            unread: keeps_memory.then(|| UnreadReply::new(&recipient.caller.bytes)),
-        });
         loop {
+            let stall = self.stall.get_or_insert_with(|| Stall {
+                began: now,
+                check_at: now + CHECK_PAUSE,
+                unread: keeps_memory.then(|| UnreadReply::new(&self.recipient.caller.bytes)),
+            });
             ready!(self.timer.poll(cx, stall.check_at.into()));
             stall.check_at = clock::instant() + CHECK_PAUSE;
-            if let Some(why) = recipient.cut() {
-                return Poll::Ready(why);
+            if let Some(ending) = self.cut() {
+                return Poll::Ready(ending);
             }
-            if recipient.latest.is_some_and(|latest| now >= latest) {
+            if self.recipient.latest.is_some_and(|latest| now >= latest) || self.gives_way(now) {
                 return Poll::Ready(Ending::Unread);
             }
-            if now - stall.began >= GIVE_WAY_AFTER
-                && let Some(unread) = &stall.unread
-                && let Some(budget) = unread.blocks(&recipient.worker.shared.bounds())
-            {
-                let grant = recipient.caller.grant.name();
-                let refusals = &recipient.worker.shared.metrics.bounds;
-                refusals.note(budget.bound(), Some(grant), None, clock::now().unix_ms);
-                return Poll::Ready(Ending::Unread);
-            }
+        }
+    }
+
+    /// Whether the client has read nothing for so long that others get the memory of its reply.
+    fn gives_way(&self, now: Instant) -> bool {
+        let shared = &self.recipient.worker.shared;
+        if let Some(stall) = &self.stall
+            && now - stall.began >= GIVE_WAY_AFTER
+            && let Some(unread) = &stall.unread
+            && let Some(budget) = unread.blocks(&shared.bounds())
+        {
+            let grant = self.recipient.caller.grant.name();
+            let refusals = &shared.metrics.bounds;
+            refusals.note(budget.bound(), Some(grant), None, clock::now().unix_ms);
+            return true;
+        }
+        false
+    }
+
+    fn cut(&mut self) -> Option<Ending> {
+        let Recipient {
+            worker,
+            caller,
+            cut,
+            ..
+        } = &mut self.recipient;
+        let is_withdrawn = self.report.as_ref().is_some_and(oneshot::Sender::is_closed);
+        let cause = cut.check(&worker.shared, caller).map(Ending::Cut);
+        cause.or(is_withdrawn.then_some(Ending::Closed))
+    }
+
+    fn tell(&mut self, ending: Ending) {
+        if let Some(report) = self.report.take() {
+            let _ = report.send(ending);
         }
     }
 
@@ -272,7 +325,8 @@ impl Transfer {
         self.rest.is_empty() && self.body.is_end()
     }
 
-    fn fail(&self, why: Ending) {
+    fn fail(&mut self, why: Ending) {
+        self.tell(why);
         if let Some(receipt) = &self.recipient.receipt {
             receipt.fail(why);
         }
@@ -281,7 +335,12 @@ impl Transfer {
 
 impl Drop for Transfer {
     fn drop(&mut self) {
-        if self.has_unsent() {
+        // The connection is closed when it has taken nothing for `idle_timeout`.
+        let idle_max = || self.recipient.worker.shared.bounds().idle_timeout;
+        let stall = self.stall.as_ref();
+        if stall.is_some_and(|stall| clock::since(stall.began) + CHECK_PAUSE >= idle_max()) {
+            self.fail(Ending::Unread);
+        } else if self.has_unsent() {
             self.fail(Ending::ClientLeft);
         }
         self.watcher.iter().for_each(Waker::wake_by_ref);

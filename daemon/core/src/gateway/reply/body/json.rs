@@ -57,6 +57,8 @@ pub struct Passing {
     held_up_at: Option<Instant>,
     /// Whether the last piece that has passed is counted in the budget.
     was_counted: bool,
+    /// Whether anything but the spaces before the response has passed.
+    pub has_begun: bool,
     /// For transports without a timer of their own.
     timer: DeadlineTimer,
 }
@@ -88,6 +90,7 @@ impl JsonBody {
         };
         let polled = ready!(passing.poll_watched(cx));
         self.is_passing_through = !passing.was_counted;
+        let mut withheld = None;
         let ending = match polled.map(Option::transpose) {
             Ok(Ok(piece)) => {
                 let is_over = piece.is_none() || passing.body.is_end();
@@ -100,13 +103,19 @@ impl JsonBody {
                 let recorder = &passing.exchange.recorder;
                 tracing::info!(target: LOG, request = %recorder.request(), detail, "a reply was cut");
                 recorder.explain(error::PROTOCOL.label, &detail);
+                withheld = passing.exchange.withheld(&detail);
                 Ending::Broken(error::PROTOCOL.label)
             }
             Err(ending) => ending,
         };
         passing.exchange.end(ending);
+        // An error can still take the place of a response that has not begun.
+        let has_room = !passing.has_begun && self.length.is_none();
+        let error = (withheld.map(Bytes::from))
+            .or_else(|| passing.exchange.error_for(ending))
+            .filter(|_| has_room && passing.exchange.recorder.record().bytes_out > 0);
         self.passing = None;
-        Poll::Ready(Some(Err(Cut)))
+        Poll::Ready(Some(error.ok_or(Cut)))
     }
 }
 
@@ -147,6 +156,7 @@ impl Passing {
             pause: None,
             held_up_at: None,
             was_counted: false,
+            has_begun: false,
             timer: DeadlineTimer::default(),
         }
     }
@@ -157,6 +167,7 @@ impl Passing {
         self.exchange.begin_reply();
         // The reader changes the length only of what it has not let pass yet: an id is shorter without its tag.
         let length = match &first {
+            Some(_) if !self.has_begun => None,
             Some(first) => self.body.remaining().map(|rest| rest + first.len() as u64),
             None => (self.body.remaining())
                 .filter(|_| !self.exchange.has_tags())
@@ -203,6 +214,7 @@ impl Passing {
                 Ok(piece) if piece.is_empty() && is_last => return Poll::Ready(None),
                 Ok(piece) if piece.is_empty() => {}
                 Ok(piece) => {
+                    self.has_begun |= !piece.trim_ascii_start().is_empty();
                     self.exchange.recorder.sent(piece.len());
                     if !is_last {
                         self.held_up_at = Some(clock::instant());

@@ -6,9 +6,8 @@ use crate::{
     gateway::{
         exchange::Exchange,
         request::{
-            cut::CutCause,
             error,
-            life::{CallState, Ending},
+            life::{CallState, CutCause, Ending},
             state::EventSender,
         },
     },

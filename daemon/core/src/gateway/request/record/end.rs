@@ -1,6 +1,6 @@
 //! What is written and counted when a request ends.
 
-use super::Recorder;
+use super::{ConcludedTool, Recorder};
 use crate::{
     audit::{Audit, AuditPermit},
     base::{clock, drain::Phase, metrics::Stage, tasks::spawn},
@@ -154,9 +154,13 @@ impl Drop for Recorder {
         {
             trace.export(record, self.arrived.boot_ns);
         }
-        if let Some(tool) = self.concluded_tool.take() {
-            self.write_with_tool(tool);
-        } else if let Some(permit) = self.permit.take() {
+        if let Some(concluded) = self.concluded_tool.take() {
+            match *concluded {
+                ConcludedTool::Known(tool) => record.tool = Some(tool),
+                ConcludedTool::InLedger(lookup) => return self.write_with_tool(lookup),
+            }
+        }
+        if let Some(permit) = self.permit.take() {
             permit.write(record);
         } else if let Some(audit) = self.late.take() {
             audit.write_late(record);
