@@ -173,7 +173,7 @@ def a_cut_stops_a_task(stage: Stage) -> None:
             raise Failed(f"{name}: the task did not begin")
         if stopped_at:
             stage.output(stage.tollgate, "stop", "all", "--cut", "--reason", "A drill", "-c", f"{stopped_at}.json")
-            # The command does not wait for the server.
+            # The command waits for the server only briefly.
             happens((folder / "ended").exists)
         (folder / "proceed").touch()
         stage.expect(happens((folder / "ended").exists), f"{name}: the task did not end")

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 /// A longer reply is taken for neither a question nor a task, and passes as it comes.
 const SHORT_BYTES_MAX: usize = 4 << 20;
+const SPACES_BYTES_MAX: usize = 4 << 10;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Debug)]
@@ -64,9 +65,8 @@ impl JsonReader {
                 reading.passed = piece;
                 return Ok(());
             }
-            // Some servers keep a slow reply alive with spaces before it.
             Self::NotBegun(buffering)
-                if !is_last && awaited.status == 200 && piece.trim_ascii_start().is_empty() =>
+                if !is_last && awaited.status == 200 && is_sign_of_life(&piece) =>
             {
                 *self = Self::NotBegun(buffering);
                 reading.passed = piece;
@@ -179,6 +179,12 @@ impl JsonReader {
         reading.passed = piece;
         Ok(())
     }
+}
+
+/// Some servers keep a slow reply alive with a few spaces at a time. More of them count towards the
+/// bound on the reply, or a small compressed body could expand without end.
+fn is_sign_of_life(piece: &[u8]) -> bool {
+    piece.len() <= SPACES_BYTES_MAX && piece.trim_ascii_start().is_empty()
 }
 
 fn pass(message: Bytes, treatment: Treatment, reading: &mut Reading) {

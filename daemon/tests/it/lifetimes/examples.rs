@@ -12,7 +12,8 @@ use support::{
 };
 
 /// A server whose tasks are named after their tools, and the tasks that it has cancelled. `slow`
-/// works on, and the others have failed when they are asked for. It does not cancel `stubborn`.
+/// and `stubborn` work on, and the others have failed when they are asked for. It cancels neither
+/// `stubborn` nor `over`.
 fn server_with_tasks() -> (Played, Arc<Mutex<Vec<Value>>>) {
     let cancelled = Arc::<Mutex<Vec<Value>>>::default();
     let noted = cancelled.clone();
@@ -21,11 +22,11 @@ fn server_with_tasks() -> (Played, Arc<Mutex<Vec<Value>>>) {
         match asked.method {
             "tools/call" => asked
                 .result(json!({ "task": { "taskId": asked.params["name"], "status": "working" } })),
-            "tasks/get" if task == "slow" => {
+            "tasks/get" if task == "slow" || task == "stubborn" => {
                 asked.result(json!({ "taskId": task, "status": "working" }));
             }
             "tasks/get" => asked.result(json!({ "taskId": task, "status": "failed" })),
-            "tasks/cancel" if task != "stubborn" => {
+            "tasks/cancel" if task != "stubborn" && task != "over" => {
                 noted.lock().unwrap().push(task.clone());
                 asked.result(json!({ "taskId": task, "status": "cancelled" }));
             }
@@ -116,10 +117,10 @@ fn a_task_that_a_cut_cannot_cancel_is_named_and_its_result_is_denied() {
 #[test]
 fn a_revocation_names_the_tasks_that_may_run_on_and_no_others() {
     let _simulation = Simulation::start();
-    let tasks = Tasks::begin(&["stubborn", "other"]);
+    let tasks = Tasks::begin(&["stubborn", "other", "over"]);
     let said = told(&ask(&tasks.gate, &["grant", "revoke", "agent"]));
     assert!(
-        said.contains("s/stubborn (1)") && !said.contains("s/other"),
+        said.contains("s/stubborn (1)") && !said.contains("s/o"),
         "{said}"
     );
 }

@@ -270,10 +270,12 @@ impl RequestReport {
         };
         record.session = Some(self.client.session.clone());
         let is_cancelled = self.is_cancelled.take().is_some_and(|flag| flag.get());
+        // The front leaves a resumed stream as soon as that has brought the response.
+        let has_ended_call = record.verb == "GET" && record.tool.is_some();
         if is_cancelled && record.decision != "deny" {
             // A command may answer all the same.
             record.end = "cancelled";
-        } else if record.end == "cancelled" && self.is_answered.get() {
+        } else if record.end == "cancelled" && (self.is_answered.get() || has_ended_call) {
             record.end = "complete";
         } else if record.end == "cancelled" && self.client.has_ended.load(Relaxed) {
             record.end = "cut";

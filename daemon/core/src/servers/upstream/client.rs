@@ -377,16 +377,27 @@ impl Client {
         }
     }
 
-    /// Asks the server to cancel a task. An error says why it has not agreed.
+    /// Asks the server to cancel a task. An error says why the task may still run.
     pub(crate) async fn cancel_task(&self, task: &str, context: &Context) -> Result<(), Error> {
         let mut params = json!({ "taskId": task });
         if self.era() == Era::Modern {
             params["_meta"][mcp::META_VERSION] = self.version.into();
             params["_meta"][mcp::META_CAPABILITIES]["extensions"][mcp::TASKS_EXTENSION] = json!({});
         }
-        let request = mcp::request(&clock::message_id().to_string(), "tasks/cancel", &params);
-        self.result("tasks/cancel", &request, context).await??;
-        Ok(())
+        let ask = async |method| {
+            let request = mcp::request(&clock::message_id().to_string(), method, &params);
+            self.result(method, &request, context).await
+        };
+        let Err(declined) = ask("tasks/cancel").await? else {
+            return Ok(());
+        };
+        // A server also declines to cancel a task that has ended.
+        let state = ask("tasks/get").await?.unwrap_or_default();
+        let status = Object::read(&state).and_then(|state| state.text("status"));
+        match status.as_deref() {
+            Some("completed" | "failed" | "cancelled") => Ok(()),
+            _ => Err(declined.into()),
+        }
     }
 
     async fn result(
