@@ -53,7 +53,7 @@ pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -
         confirmed: all.replies.into_iter().map(|(node, _)| node).collect(),
         unheard: [all.unheard, strays].concat(),
     };
-    let uncancelled = uncancelled::remark(state, &nodes.confirmed).await;
+    let uncancelled = uncancelled::remarks(state, &nodes.confirmed).await;
     nodes.remarks.extend(uncancelled);
     Written {
         nodes: Some(nodes),

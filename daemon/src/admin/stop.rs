@@ -112,7 +112,7 @@ pub(super) async fn stop(
         confirmed
             .unheard
             .extend(super::departures::draining(state).await);
-        remarks.extend(super::uncancelled::remark(state, &confirmed.confirmed).await);
+        remarks.extend(super::uncancelled::remarks(state, &confirmed.confirmed).await);
     }
     delete_ended(state, caller);
     Ok(Confirmed {

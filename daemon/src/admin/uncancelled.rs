@@ -2,7 +2,10 @@
 
 use super::{AdminState, fleet};
 use proto::{
-    admin::stop::{GetUncancelled, Uncancelled},
+    admin::{
+        Unheard,
+        stop::{GetUncancelled, Uncancelled},
+    },
     printable,
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -21,22 +24,42 @@ pub(super) async fn here(state: &AdminState) -> Uncancelled {
             sleep(LOOK_PAUSE).await;
         }
     };
-    let _ = timeout(SERVER_WAIT, settled).await;
+    let (_, has_forgotten) = tokio::join!(
+        timeout(SERVER_WAIT, settled),
+        timeout(SERVER_WAIT, state.sessions.may_have_forgotten_calls())
+    );
     Uncancelled {
         tools: detached.uncancelled(),
+        has_forgotten: has_forgotten == Ok(true),
     }
 }
 
-/// Asks the nodes that have confirmed a change, and returns the warning for its operator.
-pub(super) async fn remark(state: &AdminState, confirmed: &[String]) -> Option<String> {
+/// Asks the nodes that have confirmed a change, and returns the warnings for its operator.
+pub(super) async fn remarks(state: &AdminState, confirmed: &[String]) -> Vec<String> {
     let has_confirmed = |node: &str| confirmed.iter().any(|name| name == node);
     let (own, others) = tokio::join!(
         here(state),
         fleet::ask_among(state, has_confirmed, &GetUncancelled {}, 2 * SERVER_WAIT)
     );
-    let others = others.replies.into_iter().map(|(_, reply)| reply);
+    let mut replies = others.replies;
+    replies.push((state.cluster.name().to_owned(), own));
+    let forgetful = replies.iter().filter(|(_, reply)| reply.has_forgotten);
+    let forgotten = forgetful.map(|(node, _)| {
+        format!(
+            "{node} was restarted after it had begun tasks. Those that no client has asked for \
+             since then were not cancelled, and may run on at their servers"
+        )
+    });
+    let unheard = (others.unheard.iter()).map(|Unheard { node, why }| {
+        format!("it is not known whether tasks that {node} has begun run on: {why}")
+    });
+    let remarks = uncancelled(&replies).into_iter().chain(forgotten);
+    remarks.chain(unheard).collect()
+}
+
+fn uncancelled(replies: &[(String, Uncancelled)]) -> Option<String> {
     let mut counts = BTreeMap::<String, u64>::new();
-    for row in others.chain([own]).flat_map(|reply| reply.tools) {
+    for row in replies.iter().flat_map(|(_, reply)| &reply.tools) {
         let tool = format!("{}/{}", row.server, printable::line(&row.tool));
         *counts.entry(tool).or_default() += row.calls;
     }

@@ -297,6 +297,10 @@ fn a_session_goes_on_when_its_server_has_come_to_speak_only_the_modern_era() {
                     json!({ "supportedVersions": ["2026-07-28"], "capabilities": { "tools": {} } })
                 }
                 "tools/list" => tools(["era"]),
+                "subscriptions/listen" => {
+                    let _ = write!(stream, "HTTP/1.1 {}\r\n\r\n", calls::EVENTS);
+                    return hang();
+                }
                 _ => json!({ "content": [{ "type": "text", "text": is_modern.to_string() }] }),
             };
             let response = json!({ "jsonrpc": "2.0", "id": message["id"], "result": result });
@@ -311,6 +315,11 @@ fn a_session_goes_on_when_its_server_has_come_to_speak_only_the_modern_era() {
         let call = || client.legacy_call(tool, json!({})).text();
         assert!(call().contains("false"));
         *is_upgraded.lock().unwrap() = true;
+        if endpoint == "s" {
+            assert!(call().contains(nodes::RESTARTED));
+            let changed = listening(&client).next();
+            assert_eq!(changed["method"], "notifications/tools/list_changed");
+        }
         for reply in [call(), call()] {
             assert!(reply.contains("true"), "at {endpoint:?}: {reply}");
         }

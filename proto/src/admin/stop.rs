@@ -62,6 +62,8 @@ pub struct GetUncancelled {}
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Uncancelled {
     pub tools: Vec<UncancelledCalls>,
+    /// The node has been restarted since it followed tasks or polled calls, within the last day.
+    pub has_forgotten: bool,
 }
 
 /// Tasks and polled calls of one tool that were cut, and whose server has not accepted that.

@@ -93,10 +93,19 @@ fn disconnecting_all_revokes_and_what_a_deleted_server_leaves_is_listed() {
 }
 
 #[test]
-fn a_disconnection_ends_the_streams_of_its_account() {
+fn a_disconnection_ends_the_streams_of_a_persons_account() {
+    disconnect_while_listening("person", Office::connect_person);
+}
+
+#[test]
+fn a_disconnection_ends_the_streams_of_a_shared_account() {
+    disconnect_while_listening("shared", Office::connect_shared);
+}
+
+fn disconnect_while_listening(mode: &str, connect: fn(&Office, &str)) {
     let hosted = Hosted::start(&[]);
-    let office = Office::start(&json!({ "s": hosted.entry("person", &json!({})) }));
-    office.connect_person("s");
+    let office = Office::start(&json!({ "s": hosted.entry(mode, &json!({})) }));
+    connect(&office, "s");
     let wanted = json!({ "notifications": { "toolsListChanged": true } });
     let request = support::Client::modern_body("subscriptions/listen", wanted).to_string();
     let headers = [

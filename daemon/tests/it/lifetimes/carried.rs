@@ -21,9 +21,16 @@ enum Carrier {
     Batch,
     /// The one stream of a client over HTTP+SSE.
     Sse,
+    /// The stream of a held call, inside that of HTTP+SSE.
+    HeldOverSse,
 }
 
-const CARRIERS: [Carrier; 3] = [Carrier::Held, Carrier::Batch, Carrier::Sse];
+const CARRIERS: [Carrier; 4] = [
+    Carrier::Held,
+    Carrier::Batch,
+    Carrier::Sse,
+    Carrier::HeldOverSse,
+];
 
 /// A call whose client has read the beginning of its result.
 struct Download {
@@ -40,7 +47,7 @@ impl Download {
         });
         let token = new_token();
         let rules = match carrier {
-            Carrier::Held => json!({ "export": { "approve": [{}] } }),
+            Carrier::Held | Carrier::HeldOverSse => json!({ "export": { "approve": [{}] } }),
             Carrier::Batch | Carrier::Sse => json!({}),
         };
         let gate = Gate::start(&config(&json!({ "s": server.entry() }), &rules, &[&token]));
@@ -56,13 +63,12 @@ impl Download {
             Carrier::Held => {
                 client.initialize("2025-11-25");
                 send(&client, "POST", &call.to_string());
-                Approver::at(&gate).approve("");
             }
             Carrier::Batch => {
                 client.initialize("2025-03-26");
                 send(&client, "POST", &json!([call]).to_string());
             }
-            Carrier::Sse => {
+            Carrier::Sse | Carrier::HeldOverSse => {
                 client.path = "/mcp/s/sse".into();
                 send(&client, "GET", "");
                 let event = read_through(&mut stream, "endpoint=s");
@@ -71,6 +77,9 @@ impl Download {
                 read_through(&mut stream, "protocolVersion");
                 client.post(call.to_string().as_bytes());
             }
+        }
+        if matches!(carrier, Carrier::Held | Carrier::HeldOverSse) {
+            Approver::at(&gate).approve("");
         }
         stream.read_exact(&mut vec![0; FIRST_BYTES]).unwrap();
         Self { gate, stream }
@@ -141,4 +150,20 @@ fn a_client_that_reads_nothing_until_its_connection_is_closed_is_recorded_as_suc
     pause(daemon::bounds::Bounds::default().idle_timeout);
     let line = record(&download.gate);
     assert!(line["end"] == "cut" && line["code"] == "unread", "{line}");
+}
+
+#[test]
+fn a_result_that_the_end_of_a_drain_cuts_off_is_recorded_as_cut() {
+    for carrier in CARRIERS {
+        let _simulation = Simulation::start();
+        let mut download = Download::begin(carrier);
+        download.gate.signal(rustix::process::Signal::TERM);
+        pause(daemon::bounds::Bounds::default().drain_timeout);
+        download.gate.wait();
+        let line = record(&download.gate);
+        assert!(
+            line["end"] == "cut" && line["side"] == "internal",
+            "{carrier:?}: {line}"
+        );
+    }
 }

@@ -115,14 +115,35 @@ fn a_task_that_a_cut_cannot_cancel_is_named_and_its_result_is_denied() {
 }
 
 #[test]
+fn a_later_cut_names_a_task_that_still_runs_until_the_stop_is_resumed() {
+    let _simulation = Simulation::start();
+    let tasks = Tasks::begin(&["stubborn"]);
+    let cut = |tool| {
+        done(
+            &tasks.gate,
+            &["stop", "tool", tool, "--cut", "--reason", "Drill"],
+        )
+    };
+    cut("s/stubborn");
+    pause(std::time::Duration::from_secs(20));
+    assert!(cut("s/stubborn").contains("s/stubborn (1)"));
+    done(&tasks.gate, &["resume", "tool", "s/stubborn"]);
+    pause(std::time::Duration::from_secs(60));
+    assert!(!cut("s/other").contains("may run on"));
+    assert_eq!(tasks.gate.audit(1, |line| line["end"] == "cut").len(), 1);
+}
+
+#[test]
 fn a_revocation_names_the_tasks_that_may_run_on_and_no_others() {
     let _simulation = Simulation::start();
     let tasks = Tasks::begin(&["stubborn", "other", "over"]);
     let said = told(&ask(&tasks.gate, &["grant", "revoke", "agent"]));
     assert!(
-        said.contains("s/stubborn (1)") && !said.contains("s/o"),
+        said.contains("s/stubborn (1)") && !said.contains("s/o") && !said.contains("restarted"),
         "{said}"
     );
+    let cuts = tasks.gate.audit(2, |line| line["end"] == "cut");
+    assert!(cuts.iter().all(|line| line["tool"] != "over"), "{cuts:?}");
 }
 
 #[test]
@@ -132,6 +153,10 @@ fn after_a_restart_a_task_is_cut_once_its_client_has_asked_for_it_again() {
     pause(std::time::Duration::from_secs(1));
     tasks.gate = tasks.gate.restart(rustix::process::Signal::TERM);
     tasks.client.address = tasks.gate.address;
+    eventually("a cut warns of the restart", || {
+        let cut = ["stop", "tool", "s/other", "--cut", "--reason", "Drill"];
+        told(&ask(&tasks.gate, &cut)).contains("was restarted after it had begun tasks")
+    });
     eventually("the grant is served", || {
         tasks.ask("tasks/get", "slow").contains("working")
     });
@@ -143,6 +168,39 @@ fn after_a_restart_a_task_is_cut_once_its_client_has_asked_for_it_again() {
     let line = &tasks.gate.audit(1, |line| line["end"] == "cut")[0];
     assert_eq!(line["tool"], "slow");
     assert_eq!(*tasks.cancelled.lock().unwrap(), ["slow"]);
+}
+
+#[test]
+fn the_result_of_a_polled_call_is_denied_while_a_stop_cuts_its_tool() {
+    let _simulation = Simulation::start();
+    let call_id = Mutex::new(Value::Null);
+    let server = played(false, move |asked| {
+        let mut id = call_id.lock().unwrap();
+        if asked.method == "tools/call" {
+            *id = asked.message["id"].clone();
+            return asked.raw(EVENTS, "id: 1\ndata:\n\n");
+        }
+        let response = json!({ "jsonrpc": "2.0", "id": *id, "result": { "content": ["ledger"] } });
+        asked.raw(EVENTS, &format!("id: 2\ndata: {response}\n\n"));
+    });
+    let token = new_token();
+    let gate = Gate::start(&config(
+        &json!({ "s": server.entry() }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let first = client.legacy_call("export", json!({})).text();
+    let event = first.lines().find_map(|line| line.strip_prefix("id: "));
+    let poll = || client.request("GET", &[("Last-Event-ID", event.unwrap())], b"");
+    done(
+        &gate,
+        &["stop", "tool", "s/export", "--cut", "--reason", "Drill"],
+    );
+    assert_eq!(poll().denial().as_deref(), Some("stopped"));
+    done(&gate, &["resume", "tool", "s/export"]);
+    assert!(poll().text().contains("ledger"));
 }
 
 #[test]

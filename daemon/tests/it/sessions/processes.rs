@@ -14,6 +14,7 @@ use tempfile::TempDir;
 /// lasts until the file `go` exists and adds the server's secret. The tool `ignore` gets no answer.
 const SERVER: &str = r#"
 [ -e locked ] && exit 1
+while [ -e slow ]; do echo $$ > slow.pid; sleep 0.05; done
 while read -r line; do
   printf '%s\n' "$line" >> "$$.log"
   case $line in
@@ -274,4 +275,21 @@ fn a_failed_start_of_a_command_that_runs_only_once_names_the_running_process() {
         let log = world.gate.log();
         log.contains(&format!("its process {pid} is in the way"))
     });
+}
+
+#[test]
+fn a_process_that_starts_while_its_session_is_deleted_is_ended() {
+    let world = World::start();
+    // The first session takes the process that was started to read the server's instructions.
+    process(&session(&world.gate, "", &world.token), "s_who", json!({}));
+    let client = session(&world.gate, "", &world.token);
+    world.write("slow", "");
+    let caller = client.clone();
+    let call = std::thread::spawn(move || caller.legacy_call("s_who", json!({})));
+    let starting = || fs::read_to_string(world.dir.path().join("slow.pid")).ok();
+    let pid = poll(PATIENCE, || starting()?.trim().parse::<u32>().ok()).unwrap();
+    assert_eq!(client.request("DELETE", &[], b"").status, 204);
+    fs::remove_file(world.dir.path().join("slow")).unwrap();
+    call.join().unwrap();
+    eventually("the process has ended", || !runs(pid));
 }

@@ -283,6 +283,26 @@ impl Credentials {
         .await
     }
 
+    /// Whether what the vault has for this caller was deleted, or replaced after this time. It asks
+    /// no authorization server, and a vault that cannot be read has not changed.
+    pub(crate) async fn has_changed(self: &Arc<Self>, target: &HttpTarget, after_ms: u64) -> bool {
+        let compared = self.run(target, async move |this, target| {
+            let auth = target.auth.clone().unwrap_or_default();
+            let mut has_changed = false;
+            if let Some(holder) = holder(&target).filter(|_| !auth.personal.is_empty()) {
+                let (record, _) = this.place(&target, holder).read().await?;
+                has_changed |= record.keys.is_empty() || record.account_ms() > after_ms;
+            }
+            if let Some(OAuthMode::Shared | OAuthMode::Person) = auth.mode() {
+                let place = this.place(&target, connection_holder(&target));
+                let (record, _) = place.read().await?;
+                has_changed |= record.connection.is_none() || record.account_ms() > after_ms;
+            }
+            Ok(has_changed)
+        });
+        compared.await.unwrap_or(false)
+    }
+
     /// Says who must connect, and how.
     fn unconnected(&self, target: &HttpTarget, why: Option<&str>) -> Problem {
         let why = proto::printable::line(why.unwrap_or("it wants an OAuth sign-in"));

@@ -372,7 +372,7 @@ impl LineFront {
             return report.take_failure().into_iter().for_each(tell_user);
         };
         let status = reply.status;
-        let mut reader = ReplyReader::new(&self.worker, &context, id, reply);
+        let (mut reader, _) = ReplyReader::open(&self.worker, &context, id, reply);
         let response = loop {
             match reader.next().await {
                 ReplyPart::Message(message) => self.print(message).await,

@@ -130,7 +130,7 @@ async fn response(
     context: &RequestContext,
     reply: Response<ResponseBody>,
 ) -> Result<Vec<u8>, String> {
-    let mut reader = ReplyReader::new(worker, context, ID.as_bytes(), reply);
+    let (mut reader, _) = ReplyReader::open(worker, context, ID.as_bytes(), reply);
     let response = loop {
         match reader.next().await {
             ReplyPart::Message(_) => {}

@@ -10,7 +10,7 @@ use crate::{
     gateway::{
         call::Request,
         merge,
-        reply::body::{ResponseBody, messages, send_event},
+        reply::body::{ReplySource, ResponseBody, messages, send_event},
         request::{
             account,
             context::RequestContext,
@@ -83,22 +83,27 @@ pub struct ReplyReader<'a> {
 }
 
 impl<'a> ReplyReader<'a> {
-    pub fn new(
+    pub fn open(
         worker: &'a Rc<Worker>,
         context: &'a RequestContext,
         id: &'a [u8],
         reply: Response<ResponseBody>,
-    ) -> Self {
-        Self {
+    ) -> (Self, ReplySource) {
+        let status = reply.status;
+        let retry_after = reply.headers.get(FieldName::RetryAfter).map(String::from);
+        let is_stream = is_media(&reply.headers, "text/event-stream");
+        let (messages, source) = ReplySource::open(reply, context);
+        let reader = Self {
             worker,
             context,
             id,
-            status: reply.status,
-            retry_after: reply.headers.get(FieldName::RetryAfter).map(String::from),
-            is_stream: is_media(&reply.headers, "text/event-stream"),
-            messages: messages(reply, context),
+            status,
+            retry_after,
+            is_stream,
+            messages,
             resumed_at: None,
-        }
+        };
+        (reader, source)
     }
 
     pub fn was_resumed(&self) -> bool {
@@ -203,12 +208,11 @@ pub async fn send_reply(
     worker: &Rc<Worker>,
     context: &RequestContext,
     id: &[u8],
-    mut reply: Response<ResponseBody>,
+    reply: Response<ResponseBody>,
     out: &EventSender,
 ) {
-    let recipient = reply.body.take_recipient();
-    let send = |message| send_event(message, recipient.as_ref(), context, out);
-    let mut reader = ReplyReader::new(worker, context, id, reply);
+    let (mut reader, source) = ReplyReader::open(worker, context, id, reply);
+    let send = |message| send_event(message, Some(&source), context, out);
     let response = loop {
         let part = tokio::select! {
             biased;

@@ -10,9 +10,15 @@ mod watch;
 use super::{Decision, Exchange, ExchangeKind};
 use crate::{
     base::{clock, tasks::spawn_local, view::Stops},
-    gateway::request::{error::LocalReply, record::ConcludedTool, stopped},
+    gateway::request::{
+        error::LocalReply,
+        life::{CutCause, Ending},
+        record::ConcludedTool,
+        stopped,
+    },
     servers::{sessions::ServerLink, upstream::client::Client},
 };
+use bytes::Bytes;
 use proto::{
     admit::named_tasks,
     id::RequestId,
@@ -136,6 +142,21 @@ impl Exchange {
         }
     }
 
+    /// The response that takes the place of one on a resumed stream, if a stop cuts the tool whose
+    /// call it answers. The exchange ends with that.
+    pub async fn cut_polled_result(&mut self, id: &[u8]) -> Option<Bytes> {
+        let decision = &*self.decision;
+        let shared = decision.shared();
+        let stops = shared.views.load()?.stops.clone()?;
+        stops.in_force(0).find(|stop| stop.cuts)?;
+        let claim = request_claim(decision, id);
+        let tool = decision.claims().detached_tool(&claim).await?;
+        stopped::cuts(shared, &decision.caller, Some(&tool)).then_some(())?;
+        let reply = stopped::cut_reply(Some(id), true, decision.era, self.recorder.request());
+        self.end(Ending::Cut(CutCause::Stop));
+        Some(reply.body)
+    }
+
     fn conclude(&mut self, claim: Vec<u8>, result: &'static str, is_over: bool) {
         let shared = self.decision.shared();
         let permits = shared
@@ -223,6 +244,7 @@ impl Exchange {
         let claims = self.decision.claims();
         if let Some(tool) = &record.tool {
             claims.note_detached(&claim, tool);
+            shared.sessions.note_following();
         } else if matches!(handle, ServerHandle::Request(_)) {
             return;
         }
@@ -237,7 +259,8 @@ impl Exchange {
         let call = DetachedCall {
             worker: self.decision.worker.clone(),
             caller: caller.clone(),
-            view: self.progress.view,
+            is_responsible: record.tool.is_some(),
+            is_refused: false,
             registration: (shared.sessions.detached).register(&claims, &claim, record.tool.clone()),
             context: self.decision.context(),
             record: record.clone(),

@@ -26,16 +26,12 @@ impl Receipt {
     pub(super) fn failure(&self) -> Option<Ending> {
         self.failure.get()
     }
-
-    fn ending(&self) -> Ending {
-        self.failure().unwrap_or(Ending::Delivered)
-    }
 }
 
 impl Drop for Receipt {
     fn drop(&mut self) {
         if let Some((mut exchange, _permit)) = self.waiting.take() {
-            exchange.end(self.ending());
+            exchange.end_delivery(self);
         }
     }
 }
@@ -64,6 +60,13 @@ impl Exchange {
                 return receipt.waiting.set(Some((self, permit)));
             }
         }
-        self.end(receipt.ending());
+        self.end_delivery(receipt);
+    }
+
+    /// A record that names a failure already keeps that one.
+    fn end_delivery(&mut self, receipt: &Receipt) {
+        let has_failed = self.recorder.record().decision == "error";
+        let failure = receipt.failure().filter(|_| !has_failed);
+        self.end(failure.unwrap_or(Ending::Delivered));
     }
 }

@@ -2,29 +2,25 @@
 
 mod delivery;
 mod json;
+mod nested;
 
 pub use delivery::{Delivery, Recipient};
 pub use json::{JsonBody, Passing};
+pub use nested::{ReplySource, messages, pipe, send_event};
 
-use super::stream::KEEP_ALIVE;
 use crate::{
-    base::{budget::UNCOUNTED_BYTES, drain::Phase, tasks::spawn_local},
+    base::{drain::Phase, tasks::spawn_local},
     gateway::request::{
-        context::RequestContext,
-        error::{self, LocalReply},
+        error::LocalReply,
         life::Ending,
         state::{Cut, EventSender, QueuedEvent},
     },
     net::http_io::Response,
-    servers::upstream::{
-        Error,
-        messages::{Messages, event, flatten},
-    },
 };
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
-use proto::{http1::FieldName, mcp, scan::loose};
+use proto::http1::FieldName;
 use std::{
     task::{Context, Poll},
     time::Instant,
@@ -166,7 +162,7 @@ impl ResponseBody {
         }
     }
     /// Takes a reply out of its delivery, because the gateway reads it. It must not have been polled.
-    pub fn take_recipient(&mut self) -> Option<Recipient> {
+    fn take_recipient(&mut self) -> Option<Recipient> {
         let Self::Delivery(delivery) = self else {
             return None;
         };
@@ -254,83 +250,4 @@ pub fn event_stream(events: ResponseBody) -> Response<ResponseBody> {
     headers.insert(FieldName::CacheControl, "no-cache");
     headers.insert(FieldName::XAccelBuffering, "no");
     response
-}
-
-/// The messages of a reply that the gateway reads in the place of the client.
-pub fn messages(reply: Response<ResponseBody>, context: &RequestContext) -> Messages {
-    let (mut body, bounds) = (reply.body, &context.view.bounds);
-    body.take_recipient();
-    body.detach();
-    let chunks = futures_util::stream::poll_fn(move |cx| {
-        let polled = body.poll_data(cx);
-        if let Some(report) = body.take_report() {
-            let _ = report.send(Ending::Delivered);
-        }
-        polled.map_err(|Cut| Error::broken(error::PROTOCOL.message))
-    });
-    Messages::new(
-        &reply.headers,
-        chunks,
-        bounds.reply_bytes,
-        Some((context.caller.bytes.hold(), bounds.clone())),
-    )
-}
-
-/// Sends a message as an event, and returns whether the client is still there. The `recipient` of
-/// the reply that it comes from follows the delivery of a long one.
-pub async fn send_event(
-    mut message: Vec<u8>,
-    recipient: Option<&Recipient>,
-    context: &RequestContext,
-    out: &EventSender,
-) -> bool {
-    flatten(&mut message);
-    let bytes = context.caller.bytes.counted(event(&message).into());
-    drop(message);
-    let recipient = recipient.filter(|_| bytes.len() > UNCOUNTED_BYTES);
-    let report = recipient.map(Recipient::follow_elsewhere);
-    out.send(Ok(QueuedEvent { bytes, report })).await.is_ok()
-}
-
-/// Sends the messages of the reply to the request with this id as events, on a stream that carries others too.
-pub async fn pipe(
-    mut reply: Response<ResponseBody>,
-    id: &[u8],
-    context: &RequestContext,
-    out: &EventSender,
-) {
-    let recipient = reply.body.take_recipient();
-    let status = reply.status;
-    let mut messages = messages(reply, context);
-    let send = |message| send_event(message, recipient.as_ref(), context, out);
-    if status != StatusCode::OK {
-        // The client sees no status, and the body may be anything.
-        let body = messages.response().await.ok().flatten().unwrap_or_default();
-        let error = loose::with_id(&body, id);
-        send(error.unwrap_or_else(|_| mcp::error(Some(id), -32603, &status.to_string(), None)))
-            .await;
-        return;
-    }
-    loop {
-        let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
-            Ok(Ok(Some(message))) => send(message).await,
-            Ok(Err(error)) => {
-                send(mcp::error(Some(id), -32603, &error.detail, None)).await;
-                false
-            }
-            Ok(Ok(None)) => {
-                // A server that has ended its stream to be polled continues after this event.
-                if let Some(last_id) = &messages.resumption.last_id {
-                    let _ = out
-                        .send(Ok(format!("id: {last_id}\ndata:\n\n").into()))
-                        .await;
-                }
-                false
-            }
-            Err(_) => out.send(Ok(": keep-alive\n\n".into())).await.is_ok(),
-        };
-        if !goes_on {
-            return;
-        }
-    }
 }

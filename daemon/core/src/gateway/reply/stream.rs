@@ -1,5 +1,6 @@
 //! Event streams: each event goes on as soon as it is complete, checked by the active view.
 
+mod account;
 mod changes;
 mod end;
 mod framing;
@@ -25,8 +26,9 @@ use crate::{
     },
     servers::upstream::{Body, Error, messages::event},
 };
+use account::AccountWatch;
 use bytes::Bytes;
-use changes::{Reevaluation, graceful_end, is_disconnected, reevaluate, reevaluate_if_stale};
+use changes::{Reevaluation, graceful_end, reevaluate, reevaluate_if_stale};
 use end::{DRAINED, End, FINAL_EVENT_WAIT, GONE};
 use interrupts::{Interrupt, Interrupts};
 use proto::replies::{Reader, Reading};
@@ -61,6 +63,7 @@ pub async fn run(body: Body, framing: Framing, exchange: Exchange, out: EventSen
         body,
         unfinished: exchange.decision.caller.bytes.hold(),
         framing,
+        account: AccountWatch::default(),
         exchange,
         out,
     };
@@ -85,6 +88,7 @@ struct Relay {
     exchange: Exchange,
     out: EventSender,
     framing: Framing,
+    account: AccountWatch,
     body: Body,
     reader: Reader,
     /// For the event that is not complete yet.
@@ -148,7 +152,7 @@ impl Relay {
                 }
                 // A grant expires without a new view, so the check is made at both.
                 Interrupt::NewView | Interrupt::KeepAlive => {
-                    if is_disconnected(exchange).await {
+                    if self.account.is_disconnected(exchange).await {
                         return End::Complete;
                     }
                     let comment = matches!(interrupt, Interrupt::KeepAlive)
@@ -245,7 +249,7 @@ impl Relay {
         if is_late(&mut self.exchange, self.body.is_assembled()).await {
             return Err(End::TooLate);
         }
-        if is_disconnected(&self.exchange).await {
+        if self.account.is_disconnected(&self.exchange).await {
             return Err(End::Complete);
         }
         if let Some(event) = follow_view(&mut self.exchange)? {
@@ -264,11 +268,18 @@ impl Relay {
             passed,
             refusal,
             events,
+            conclusion,
             ..
         } = match inspect::needs_turn(&self.exchange, chunk.len() + self.reader.withheld_bytes()) {
             true => rarely(|| self.read_in_turn(chunk)).await?,
             false => inspect::read(&mut self.reader, chunk, false, &mut self.exchange),
         };
+        if let (Some(end), ExchangeKind::Stream { .. }) = (conclusion, &self.exchange.decision.kind)
+            && let Some(denial) = rarely(|| self.exchange.cut_polled_result(&end.id)).await
+        {
+            self.send(event(&denial).into()).await?;
+            return Err(End::Complete);
+        }
         if !passed.is_empty()
             && let Err(end) = self.send(passed).await
         {

@@ -3,7 +3,7 @@
 /// The stages read these settings, and never ask which kind of gateway they are part of.
 #[derive(Debug)]
 pub struct Tenancy {
-    /// A request waits for a place in the audit queue. Without that, it has a trail of its own.
+    /// A request waits for a place in the audit queue. A sole client's gateway has no such queue.
     pub queues_records: bool,
     /// The gateway checks a message's version. Without that, client and server negotiate it.
     pub checks_versions: bool,
@@ -23,7 +23,8 @@ pub struct Tenancy {
     /// Much work for rules waits for its grant's turn. A sole client has nobody to share with, and
     /// its process ends as soon as the last line of its command has been read.
     pub takes_turns: bool,
-    /// An agent is told the id of its approval. One with a shell on the same machine would use it.
+    /// An agent is told the id of its approval. A sole client is not, because an agent with a shell
+    /// on the same machine could then approve its own call.
     pub names_approvals: bool,
     /// The catalog gets every list of tools, and not only those that a rule needs.
     pub notes_every_list: bool,

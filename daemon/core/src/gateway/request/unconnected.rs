@@ -91,27 +91,6 @@ pub async fn is_absent(shared: &SharedState, caller: &Caller) -> bool {
     }
 }
 
-/// Whether the server is reached with credentials that somebody has connected.
-pub fn has_account(caller: &Caller) -> bool {
-    let target = caller
-        .upstream
-        .as_ref()
-        .and_then(|(server, _)| server.http());
-    target.is_some_and(|target| target.auth.is_some())
-}
-
-/// Whether those credentials were disconnected after this time, or replaced by a new connection.
-pub async fn has_changed(shared: &SharedState, caller: &Caller, after_ms: u64) -> bool {
-    match caller
-        .upstream
-        .as_ref()
-        .and_then(|(server, _)| server.http())
-    {
-        Some(target) => (since_ms(shared, target).await).is_none_or(|since| since > after_ms),
-        None => false,
-    }
-}
-
 /// Refuses a caller who cannot have an account at its server.
 pub fn check(
     shared: &SharedState,

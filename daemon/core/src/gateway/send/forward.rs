@@ -230,6 +230,13 @@ async fn send(
     {
         return Err(LocalReply::restarted(decision.id.as_deref(), decision.era).into());
     }
+    if decision.path.is_translated
+        && decision.calls_tool
+        && !decision.caller.is_member
+        && (decision.session.iter()).any(|session| worker.shared.sessions.take_loss_of_era(session))
+    {
+        return Err(LocalReply::restarted(decision.id.as_deref(), decision.era).into());
+    }
     if let (Some(session), Some(id)) = (&decision.session, &decision.id)
         && worker
             .shared

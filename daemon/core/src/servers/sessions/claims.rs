@@ -15,7 +15,7 @@ use proto::{
     id::{GrantId, ServerName},
     location::{LOCATION_BYTES_MAX, Locate, LocationKey},
 };
-use std::{sync::Arc, time::Duration};
+use std::{cell::Cell, sync::Arc, time::Duration};
 use tokio::{
     sync::Mutex,
     time::{sleep, timeout},
@@ -29,7 +29,6 @@ const CONCLUDED_LIFE_MS: u64 = 3_600_000;
 /// The first byte of the value for such a call. The name of its tool follows.
 const RUNNING: u8 = b'+';
 const CONCLUDED: u8 = b'-';
-const CUT: u8 = b'!';
 /// How long a link leads to the server that gave it.
 const LINK_LIFE_MS: u64 = 3_600_000;
 /// How long a name stays its server's after it was last confirmed.
@@ -68,7 +67,7 @@ pub struct Claims {
 }
 
 impl Claims {
-    fn key(&self, kind: &str, name: &[u8]) -> LocationKey {
+    pub(super) fn key(&self, kind: &str, name: &[u8]) -> LocationKey {
         LocationKey {
             owner: hash(&[self.grant.as_bytes(), kind.as_bytes()]),
             id: hash(&[self.server.as_bytes(), name]),
@@ -129,13 +128,6 @@ impl Claims {
         });
     }
 
-    /// Lets a later cut try again to cancel a task whose server has refused that.
-    pub(crate) async fn return_cancellation(&self, call: &[u8]) {
-        let running = |value: &[u8]| Some(([&[RUNNING], value.strip_prefix(&[CUT])?].concat(), ()));
-        let noted = self.change(self.key("detached", call), TASK_LIFE_MS, running);
-        let _ = timeout(CLAIM_WAIT, noted).await;
-    }
-
     pub(crate) async fn detached_tool(&self, call: &[u8]) -> Option<String> {
         let key = self.key("detached", call);
         let value = patiently(async || self.peers.location(key).await).await?;
@@ -144,34 +136,46 @@ impl Claims {
 
     /// Notes that a client has fetched the result of such a call.
     pub(crate) async fn conclude(&self, call: &[u8]) {
+        self.note_end(call, CONCLUDED_LIFE_MS).await;
+    }
+
+    /// Notes that a cut has ended a task. Its tool stays known, so that a stop can deny its result.
+    pub(crate) async fn conclude_by_cut(&self, call: &[u8]) {
+        self.note_end(call, TASK_LIFE_MS).await;
+    }
+
+    async fn note_end(&self, call: &[u8], life_ms: u64) {
         let concluded =
             |value: &[u8]| Some(([&[CONCLUDED], value.strip_prefix(&[RUNNING])?].concat(), ()));
-        let noted = self.change(self.key("detached", call), CONCLUDED_LIFE_MS, concluded);
+        let noted = self.change(self.key("detached", call), life_ms, concluded);
         let _ = timeout(CLAIM_WAIT, noted).await;
     }
 
-    /// Takes on the cancellation of a task that several nodes may follow. Returns `false` if the
-    /// task has ended or another node cancels it. Without the ledger, every node does.
-    pub(crate) async fn take_cancellation(&self, call: &[u8]) -> bool {
-        let cut = |value: &[u8]| Some(([&[CUT], value.strip_prefix(&[RUNNING])?].concat(), ()));
-        let taking = async {
-            let taken = self.change(self.key("detached", call), TASK_LIFE_MS, cut);
-            taken.await.is_some() || !self.has_standing(call, &[CONCLUDED, CUT]).await
-        };
-        timeout(CLAIM_WAIT, taking).await.unwrap_or(true)
-    }
-
     pub(crate) async fn is_concluded(&self, call: &[u8]) -> bool {
-        self.has_standing(call, &[CONCLUDED]).await
+        let value = self.peers.location(self.key("detached", call)).await;
+        value.is_some_and(|value| value.get(STAMP_BYTES) == Some(&CONCLUDED))
     }
 
-    async fn has_standing(&self, call: &[u8], standings: &[u8]) -> bool {
-        let value = self.peers.location(self.key("detached", call)).await;
-        value.is_some_and(|value| {
-            standings
-                .iter()
-                .any(|own| value.get(STAMP_BYTES) == Some(own))
-        })
+    /// Tells the other nodes that follow a task that this one sees to its cancellation, for so long.
+    /// Returns `false` if another node has said that first, unless this one `insists`. Without the
+    /// ledger, every node cancels.
+    pub(crate) async fn take_cancellation(
+        &self,
+        call: &[u8],
+        lasts: Duration,
+        insists: bool,
+    ) -> bool {
+        let life_ms = lasts.as_millis() as u64;
+        let is_taken = Cell::new(false);
+        let take = |value: &[u8]| {
+            let now_ms = clock::now().unix_ms;
+            let until_ms = value.first_chunk().map_or(0, |ms| u64::from_le_bytes(*ms));
+            is_taken.set(now_ms < until_ms && !insists);
+            (!is_taken.get()).then(|| ((now_ms + life_ms).to_le_bytes().into(), ()))
+        };
+        let taking = self.change(self.key("cancelling", call), life_ms, take);
+        let _ = timeout(CLAIM_WAIT, taking).await;
+        !is_taken.get()
     }
 
     /// Notes in the background which server has linked to these URIs.
@@ -277,8 +281,12 @@ impl Claims {
         Some(Duration::from_millis(since_ms))
     }
 
+    pub(super) async fn read(&self, key: LocationKey) -> Option<Vec<u8>> {
+        Some(self.peers.location(key).await?.get(STAMP_BYTES..)?.into())
+    }
+
     /// Replaces a value by what `change` makes of it. `None`: that has declined, or the ledger did not take it.
-    async fn change<T>(
+    pub(super) async fn change<T>(
         &self,
         key: LocationKey,
         life_ms: u64,

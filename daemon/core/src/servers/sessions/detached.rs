@@ -27,14 +27,14 @@ pub struct DetachedCalls {
 struct Entry {
     /// Tells it from an earlier call that had the same name.
     serial: u64,
-    /// `None`: the ledger is being asked.
+    /// `None`: the ledger has not named it.
     tool: Option<String>,
     standing: CutStanding,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CutStanding {
-    /// Nothing in the view of this revision cuts the call.
+    /// The view of this revision leaves this node nothing to cancel.
     Uncut(u64),
     /// Its server has yet to accept the cancellation.
     Cancelling,
@@ -95,11 +95,10 @@ impl DetachedCalls {
     pub fn uncancelled(&self) -> Vec<UncancelledCalls> {
         let mut counts = BTreeMap::<_, u64>::new();
         for entry in self.entries.iter() {
-            if let (CutStanding::Cancelling | CutStanding::Refused, Some(tool)) =
-                (entry.standing, &entry.tool)
-            {
+            if let CutStanding::Cancelling | CutStanding::Refused = entry.standing {
                 let server = entry.key().1.to_string();
-                *counts.entry((server, tool.clone())).or_default() += 1;
+                let tool = entry.tool.as_deref().unwrap_or("(unknown tool)").to_owned();
+                *counts.entry((server, tool)).or_default() += 1;
             }
         }
         let row = |((server, tool), calls)| UncancelledCalls {
@@ -118,12 +117,6 @@ impl Registration {
 
     pub fn name_tool(&self, tool: &str) {
         self.change(|entry| entry.tool = Some(tool.to_owned()));
-    }
-
-    /// Whether a later call has taken its name.
-    pub fn is_replaced(&self) -> bool {
-        let entry = self.entries.get(&self.key);
-        entry.is_none_or(|entry| entry.serial != self.serial)
     }
 
     fn change(&self, change: impl FnOnce(&mut Entry)) {

@@ -155,10 +155,22 @@ impl Sessions {
         slot.is_some_and(|slot| !slot.is_shared && slot.state().has_made_room)
     }
 
-    /// Whether the session's server has had sessions when it began, and has none now.
+    /// Whether the server had sessions when this session began, and has none now.
     pub(crate) fn has_outlived_era(&self, session: &Session) -> bool {
         let slot = self.slots.get(&session.key);
         slot.is_some_and(|slot| slot.state().has_outlived_era)
+    }
+
+    /// Whether such a session has called a tool before, and its agent has yet to hear of the loss.
+    pub(crate) fn take_loss_of_era(&self, session: &Session) -> bool {
+        self.slots.get(&session.key).is_some_and(|slot| {
+            let mut state = slot.state();
+            let is_untold = state.has_outlived_era && state.usage() == Usage::Restarted;
+            if is_untold {
+                state.set(Located::new(Location::Ended, Usage::Used));
+            }
+            is_untold
+        })
     }
 
     /// What `known` says after a look at the ledger, without opening anything.
@@ -324,13 +336,14 @@ impl Sessions {
         if version.is_some() && is_modern {
             // The server has no sessions any more.
             let mut state = slot.state();
-            state.set(Located::new(Location::Ended, usage));
+            state.set(Located::new(Location::Ended, usage.after_loss()));
             state.has_outlived_era = true;
+            state.is_renewed = true;
+            state.has_lists = has_lists(&greeted);
             return Ok(());
         }
         let is_same = take_over(&mut greeted, former.as_ref(), access, &context).await;
-        let offered = &greeted.description.capabilities;
-        slot.state().has_lists = LIST_CHANGES.map(|(list, ..)| offered[list].is_object());
+        slot.state().has_lists = has_lists(&greeted);
         let client = greeted.client.clone();
         let has_state = client.has_state();
         let usage = match usage {
@@ -444,6 +457,10 @@ pub(super) fn held(
         server: access.server.clone(),
         _room: room,
     }
+}
+
+fn has_lists(greeted: &Greeted) -> [bool; 3] {
+    LIST_CHANGES.map(|(list, ..)| greeted.description.capabilities[list].is_object())
 }
 
 /// Goes on with the former session instead of the new one, if its server still has it.

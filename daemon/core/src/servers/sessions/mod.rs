@@ -7,6 +7,7 @@ mod cancellations;
 mod claims;
 mod detached;
 mod find;
+mod forgotten;
 mod id;
 mod members;
 mod renewal;
@@ -211,6 +212,7 @@ pub struct Sessions {
     pub requests: RequestIds,
     pub cancellations: cancellations::Cancellations,
     pub detached: detached::DetachedCalls,
+    following: forgotten::FollowingNote,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -226,6 +228,7 @@ impl Sessions {
             requests: RequestIds::default(),
             cancellations: cancellations::Cancellations::default(),
             detached: Default::default(),
+            following: Default::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),

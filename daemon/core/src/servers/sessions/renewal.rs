@@ -56,9 +56,10 @@ impl Sessions {
     /// Returns the notifications that the session's stream owes its client after a renewal.
     /// `server` is a [`Server::scope`](crate::base::view::Server::scope).
     pub fn take_renewal(&self, session: &Session, server: &str) -> Vec<Vec<u8>> {
-        let key = match session.location {
-            Some(_) => session.key,
-            None => members::key(session, server),
+        let key = if session.location.is_some() || self.has_outlived_era(session) {
+            session.key
+        } else {
+            members::key(session, server)
         };
         let Some(slot) = self.slots.get(&key) else {
             return Vec::new();

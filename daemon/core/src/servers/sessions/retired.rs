@@ -98,19 +98,21 @@ impl Sessions {
         Some(state.retired.iter().find(has_asked)?.route())
     }
 
-    /// Returns one of the server's processes that take calls, and prefers a silent one.
+    /// Returns one of the server's processes, which may only be finishing its calls, and prefers a
+    /// silent one that still takes calls.
     pub fn running_process(&self, server: &ServerName) -> Option<RunningProcess> {
         let slots = self.slots.iter().filter(|slot| slot.server == *server);
         let running = slots.filter_map(|slot| {
             let state = slot.state();
-            let link = &state.held.as_ref()?.link;
+            let link = &state.held.as_ref().or(state.retired.first())?.link;
             let Connection::Stdio(process) = link.connection() else {
                 return None;
             };
             (!link.has_ended()).then(|| RunningProcess {
                 pid: process.pid(),
                 session: slot.name,
-                is_silent: matches!(link, ServerLink::Bridge(bridge) if bridge.is_silent()),
+                is_silent: state.held.is_some()
+                    && matches!(link, ServerLink::Bridge(bridge) if bridge.is_silent()),
             })
         });
         running.max_by_key(|process| process.is_silent)

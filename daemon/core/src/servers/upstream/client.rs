@@ -377,8 +377,9 @@ impl Client {
         }
     }
 
-    /// Asks the server to cancel a task. An error says why the task may still run.
-    pub(crate) async fn cancel_task(&self, task: &str, context: &Context) -> Result<(), Error> {
+    /// Asks the server to cancel a task, and returns `false` if that had ended already. An error says
+    /// why the task may still run.
+    pub(crate) async fn cancel_task(&self, task: &str, context: &Context) -> Result<bool, Error> {
         let mut params = json!({ "taskId": task });
         if self.era() == Era::Modern {
             params["_meta"][mcp::META_VERSION] = self.version.into();
@@ -388,14 +389,21 @@ impl Client {
             let request = mcp::request(&clock::message_id().to_string(), method, &params);
             self.result(method, &request, context).await
         };
-        let Err(declined) = ask("tasks/cancel").await? else {
-            return Ok(());
+        let status = |state: &[u8]| Some(Object::read(state)?.text("status")?.to_string());
+        let declined = match ask("tasks/cancel").await? {
+            Err(declined) => declined,
+            Ok(state) => {
+                return match status(&state).as_deref() {
+                    Some("working" | "input_required") => Err(Error::broken("it still works")),
+                    Some("completed" | "failed") => Ok(false),
+                    _ => Ok(true),
+                };
+            }
         };
         // A server also declines to cancel a task that has ended.
-        let state = ask("tasks/get").await?.unwrap_or_default();
-        let status = Object::read(&state).and_then(|state| state.text("status"));
-        match status.as_deref() {
-            Some("completed" | "failed" | "cancelled") => Ok(()),
+        match status(&ask("tasks/get").await?.unwrap_or_default()).as_deref() {
+            Some("completed" | "failed") => Ok(false),
+            Some("cancelled") => Ok(true),
             _ => Err(declined.into()),
         }
     }

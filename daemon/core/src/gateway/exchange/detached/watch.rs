@@ -30,8 +30,8 @@ use tokio::time::{sleep, timeout};
 const LOOK_PAUSE_FIRST: Duration = Duration::from_secs(5);
 const LOOK_PAUSE_MAX: Duration = Duration::from_mins(10);
 const CANCEL_WAIT: Duration = Duration::from_secs(10);
-/// A refused cancellation is kept for this long, so that the command which has cut can name it.
-const REFUSAL_KEPT: Duration = Duration::from_secs(5);
+/// A node that has only been asked about a task lets the one that began it go first for this long.
+const HEAD_START: Duration = Duration::from_millis(200);
 
 /// The id by which the server knows a detached call.
 pub(super) enum ServerHandle {
@@ -43,8 +43,10 @@ pub(super) enum ServerHandle {
 pub(super) struct DetachedCall {
     pub worker: Rc<Worker>,
     pub caller: Rc<Caller>,
-    /// The revision of the view that has admitted the request.
-    pub view: u64,
+    /// This node has sent the call, or has taken on its cancellation.
+    pub is_responsible: bool,
+    /// The server has not accepted the cancellation of the cut that is in force.
+    pub is_refused: bool,
     pub client: Client,
     pub context: Context,
     pub handle: ServerHandle,
@@ -59,66 +61,106 @@ pub(super) struct DetachedCall {
 
 impl DetachedCall {
     pub(super) async fn run(mut self, until: Instant) {
-        if self.record.tool.is_none() {
-            let Some(tool) = Box::pin(self.claims.detached_tool(&self.claim)).await else {
-                return;
-            };
+        if self.record.tool.is_none()
+            && let Some(tool) = Box::pin(self.claims.detached_tool(&self.claim)).await
+        {
             self.registration.name_tool(&tool);
             self.record.tool = Some(tool);
         }
-        let ending = self.ending(until).await;
-        if let (Ending::Cut(cause), (_, Duty::Cancel)) = (ending, CallState::Detached.after(ending))
-        {
-            Box::pin(self.cut(cause)).await;
-        }
-    }
-
-    async fn ending(&self, until: Instant) -> Ending {
-        let shared = &self.worker.shared;
-        let mut watch = CutWatch::new(self.view, self.record.tool.as_deref());
-        let mut phases = shared.drain.subscribe();
         let mut pause = LOOK_PAUSE_FIRST;
+        let mut waits_for_cut = true;
         loop {
-            let cut = poll_fn(|cx| {
-                let revision = shared.views.revision();
-                let polled = watch.poll(cx, shared, &self.caller);
-                self.registration.note(if polled.is_ready() {
-                    CutStanding::Cancelling
-                } else {
-                    CutStanding::Uncut(revision)
-                });
-                polled
-            });
-            let cause = tokio::select! {
-                cause = cut => Some(cause),
-                () = sleep(pause) => None,
-                () = Drain::reached(&mut phases, Phase::Stopping) => return Ending::Closed,
-            };
-            if clock::instant() >= until {
-                return Ending::Deadline;
-            }
-            if self.client.connection.has_ended()
-                || self.registration.is_replaced()
-                || Box::pin(self.claims.is_concluded(&self.claim)).await
-            {
-                return Ending::Replied;
-            }
-            if let Some(cause) = cause {
-                return Ending::Cut(cause);
+            let ending = self.next_look(pause, waits_for_cut, until).await;
+            match ending.map(|ending| (ending, CallState::Detached.after(ending).1)) {
+                None => {
+                    self.is_refused = false;
+                    waits_for_cut = true;
+                }
+                Some((Ending::Cut(cause), Duty::Cancel)) => {
+                    if waits_for_cut {
+                        pause = LOOK_PAUSE_FIRST / 2;
+                    }
+                    if Box::pin(self.cut(cause, LOOK_PAUSE_MAX.min(2 * pause))).await {
+                        return;
+                    }
+                    // The attempt is repeated after each pause, for as long as the cut is in force.
+                    waits_for_cut = false;
+                }
+                Some(_) => return,
             }
             pause = LOOK_PAUSE_MAX.min(2 * pause);
         }
     }
 
-    async fn cut(&self, cause: CutCause) {
+    /// Waits for the pause to end, or for a cut before that, and returns what ends the call then.
+    async fn next_look(
+        &self,
+        pause: Duration,
+        waits_for_cut: bool,
+        until: Instant,
+    ) -> Option<Ending> {
+        let shared = &self.worker.shared;
+        // No view has the revision 0, so the first check compares the call with the active one.
+        let mut watch = CutWatch::new(0, self.record.tool.as_deref());
+        let mut phases = shared.drain.subscribe();
+        let cut = poll_fn(|cx| {
+            let revision = shared.views.revision();
+            let polled = watch.poll(cx, shared, &self.caller);
+            self.registration.note(if polled.is_ready() {
+                CutStanding::Cancelling
+            } else {
+                CutStanding::Uncut(revision)
+            });
+            polled
+        });
+        tokio::select! {
+            _ = cut, if waits_for_cut => {}
+            () = sleep(pause) => {}
+            () = Drain::reached(&mut phases, Phase::Stopping) => return Some(Ending::Closed),
+        }
+        if clock::instant() >= until {
+            return Some(Ending::Deadline);
+        }
+        if self.client.connection.has_ended()
+            || Box::pin(self.claims.is_concluded(&self.claim)).await
+        {
+            return Some(Ending::Replied);
+        }
+        watch.check(shared, &self.caller).map(Ending::Cut)
+    }
+
+    /// Cancels the call, unless another node does, and returns whether it has ended. If not, the
+    /// next attempt comes after `pause`.
+    async fn cut(&mut self, cause: CutCause, pause: Duration) -> bool {
         let is_task = matches!(self.handle, ServerHandle::Task(_));
-        if is_task && !self.claims.take_cancellation(&self.claim).await {
-            return;
+        if is_task && self.worker.shared.peers.are_possible() {
+            if !self.is_responsible {
+                sleep(HEAD_START).await;
+            }
+            let lasts = pause + 2 * CANCEL_WAIT;
+            let taking = (self.claims).take_cancellation(&self.claim, lasts, self.is_responsible);
+            self.is_responsible = taking.await;
+            if !self.is_responsible {
+                self.registration.note(CutStanding::Uncut(u64::MAX));
+                return false;
+            }
         }
         let told = timeout(CANCEL_WAIT, self.cancel()).await;
-        let told = told.unwrap_or_else(|_| Err(Error::broken("no response in time")));
-        self.record_cut(cause, told.is_ok());
-        if let Err(Error { detail, .. }) = told {
+        let detail = match told.unwrap_or_else(|_| Err(Error::broken("no response in time"))) {
+            Err(error) => error.detail,
+            Ok(was_running) => {
+                self.registration.note(CutStanding::Uncut(u64::MAX));
+                if was_running {
+                    self.record_cut(cause, true);
+                }
+                if is_task {
+                    self.claims.conclude_by_cut(&self.claim).await;
+                }
+                return true;
+            }
+        };
+        self.registration.note(CutStanding::Refused);
+        if !std::mem::replace(&mut self.is_refused, true) {
             let Record {
                 request,
                 server,
@@ -126,15 +168,13 @@ impl DetachedCall {
                 ..
             } = &self.record;
             tracing::warn!(target: LOG, %request, %server, tool, detail, "a call that was cut may run on: its server has not accepted the cancellation");
-            self.registration.note(CutStanding::Refused);
-            sleep(REFUSAL_KEPT).await;
-            if is_task {
-                self.claims.return_cancellation(&self.claim).await;
-            }
+            self.record_cut(cause, false);
         }
+        false
     }
 
-    async fn cancel(&self) -> Result<(), Error> {
+    /// Returns `false` if the call had ended already.
+    async fn cancel(&self) -> Result<bool, Error> {
         let Self {
             client, context, ..
         } = self;
@@ -149,7 +189,7 @@ impl DetachedCall {
                 let status = client.send(notice, context).await?.status;
                 status
                     .is_success()
-                    .then_some(())
+                    .then_some(true)
                     .ok_or_else(|| Error::broken(format!("the server answered {status}")))
             }
         }

@@ -95,18 +95,41 @@ impl Recipient {
         let worker = self.worker.clone();
         let caller = self.caller.clone();
         let mut cut = self.cut.another();
-        let receipt = self.receipt.clone();
+        let mut awaited = AwaitedReport {
+            reported,
+            ending: None,
+            receipt: self.receipt.clone(),
+        };
         spawn_local(async move {
             let ending = tokio::select! {
                 biased;
-                ending = reported => ending.unwrap_or(Ending::ClientLeft),
-                cause = poll_fn(|cx| cut.poll(cx, &worker.shared, &caller)) => Ending::Cut(cause),
+                ending = &mut awaited.reported => ending.ok(),
+                cause = poll_fn(|cx| cut.poll(cx, &worker.shared, &caller)) => Some(Ending::Cut(cause)),
             };
-            if let Some(receipt) = receipt.filter(|_| ending != Ending::Delivered) {
-                receipt.fail(ending);
-            }
+            awaited.ending = ending;
+            drop(awaited);
         });
         report
+    }
+}
+
+/// It tells the receipt when it is dropped, because the end of a drain drops the task that waits.
+struct AwaitedReport {
+    reported: oneshot::Receiver<Ending>,
+    ending: Option<Ending>,
+    receipt: Option<Rc<Receipt>>,
+}
+
+impl Drop for AwaitedReport {
+    fn drop(&mut self) {
+        let ending = self.ending.or_else(|| self.reported.try_recv().ok());
+        if let Some(receipt) = self
+            .receipt
+            .as_ref()
+            .filter(|_| ending != Some(Ending::Delivered))
+        {
+            receipt.fail(ending.unwrap_or(Ending::ClientLeft));
+        }
     }
 }
 

@@ -1,11 +1,10 @@
 //! What a new view or a shutdown means for an open stream, and the events that tell its client.
 
 use crate::{
-    base::{clock, heap::rarely},
+    base::clock,
     gateway::{
         decide::reply_rules,
         exchange::{Decision, Exchange, ExchangeKind},
-        request::unconnected,
     },
     servers::upstream::messages::event,
 };
@@ -33,19 +32,6 @@ pub fn renewal(decision: &Decision) -> Option<Vec<u8>> {
     let (server, _) = decision.caller.upstream.as_ref()?;
     let due = (decision.shared().sessions).take_renewal(decision.session.as_ref()?, server.scope());
     (!due.is_empty()).then(|| due.iter().flat_map(|message| event(message)).collect())
-}
-
-/// Whether an endless stream has outlived the connection of the account that it was opened with.
-/// Its server need not end it when that account's token is revoked.
-#[inline]
-pub async fn is_disconnected(exchange: &Exchange) -> bool {
-    let decision = &*exchange.decision;
-    let opened_ms = exchange.recorder.record().unix_ms;
-    let has_changed = || unconnected::has_changed(decision.shared(), &decision.caller, opened_ms);
-    decision.kind.is_endless()
-        && decision.path.reaches_server
-        && unconnected::has_account(&decision.caller)
-        && rarely(has_changed).await
 }
 
 pub enum Reevaluation {

@@ -92,6 +92,7 @@ impl Recorder {
     /// The gateway ended the reply before its answer: a drain, a session or a grant that is over.
     pub fn cut(&mut self) {
         self.record.end = "cut";
+        self.record.side.get_or_insert("internal");
     }
 }
 

@@ -1,0 +1,45 @@
+//! Ends an endless stream with the account that it was opened with. Its server need not end it
+//! when that account's token is revoked.
+
+use crate::{
+    base::{clock, heap::rarely, view::HttpTarget},
+    gateway::exchange::Exchange,
+};
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
+
+/// The vault is read at most this often for one stream, and waited for at most this long.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct AccountWatch {
+    looked_at: Option<Instant>,
+}
+
+impl AccountWatch {
+    #[inline]
+    pub(super) async fn is_disconnected(&mut self, exchange: &Exchange) -> bool {
+        let decision = &*exchange.decision;
+        if !decision.kind.is_endless() || !decision.path.reaches_server {
+            return false;
+        }
+        let upstream = decision.caller.upstream.as_ref();
+        match upstream.and_then(|(server, _)| server.http()) {
+            Some(target) if target.auth.iter().any(|auth| auth.is_stored()) => {
+                rarely(|| self.look(exchange, target)).await
+            }
+            Some(_) | None => false,
+        }
+    }
+
+    async fn look(&mut self, exchange: &Exchange, target: &HttpTarget) -> bool {
+        if (self.looked_at).is_some_and(|at| clock::since(at) < LOOK_PAUSE) {
+            return false;
+        }
+        let opened_ms = exchange.recorder.record().unix_ms;
+        let credentials = &exchange.decision.shared().credentials;
+        let has_changed = timeout(LOOK_PAUSE, credentials.has_changed(target, opened_ms)).await;
+        self.looked_at = Some(clock::instant());
+        has_changed.unwrap_or(false)
+    }
+}
