@@ -61,6 +61,18 @@ pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -
     }
 }
 
+/// Adds the warnings of calls that may run on to another change that takes access from a grant.
+pub(super) async fn warn_of_running_calls(
+    state: &AdminState,
+    grant: &str,
+    written: Written,
+) -> Written {
+    let mut written = confirm(state, grant, written).await;
+    let warnings = written.nodes.take().into_iter().flat_map(|all| all.remarks);
+    (written.remarks).extend(warnings.map(|warning| format!("warning: {warning}")));
+    written
+}
+
 pub(super) async fn wait(
     state: &AdminState,
     request: &AwaitControl,

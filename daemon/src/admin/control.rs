@@ -3,7 +3,7 @@
 use super::{
     AdminState,
     compare::{self, PolicyText},
-    confirmation::confirm,
+    confirmation::{confirm, warn_of_running_calls},
     error::{AdminError, bad},
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
@@ -86,6 +86,8 @@ pub(super) async fn delete(
         deleted
             .remarks
             .extend(super::leftovers::of_server(state, before.as_deref(), name).await);
+    } else if kind == Kind::Grant {
+        deleted = warn_of_running_calls(state, name, deleted).await;
     }
     Ok(deleted)
 }
@@ -155,7 +157,11 @@ pub(super) async fn amend(
     let amended = |body: &[u8]| edit::amend(body, &request);
     let change = writer.edit_grant(&request.name, true, amended);
     let target = ("grant.amend", Kind::Grant, &*request.name);
-    written(state, caller, target, change).await
+    let written = written(state, caller, target, change).await?;
+    if request.without.is_empty() {
+        return Ok(written);
+    }
+    Ok(warn_of_running_calls(state, &request.name, written).await)
 }
 
 pub(super) async fn revoke(

@@ -6,6 +6,7 @@ use proto::{
         Unheard,
         stop::{GetUncancelled, Uncancelled},
     },
+    id::NodeId,
     printable,
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -15,6 +16,8 @@ use tokio::time::{sleep, timeout};
 const SERVER_WAIT: Duration = Duration::from_secs(1);
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 const TOOLS_NAMED_MAX: usize = 10;
+const FORGOTTEN: &str = "If this change covers any that no client has asked for since then, they \
+    were not cancelled and may run on at their servers";
 
 pub(super) async fn here(state: &AdminState) -> Uncancelled {
     let detached = &state.sessions.detached;
@@ -37,24 +40,36 @@ pub(super) async fn here(state: &AdminState) -> Uncancelled {
 /// Asks the nodes that have confirmed a change, and returns the warnings for its operator.
 pub(super) async fn remarks(state: &AdminState, confirmed: &[String]) -> Vec<String> {
     let has_confirmed = |node: &str| confirmed.iter().any(|name| name == node);
-    let (own, others) = tokio::join!(
+    let (own, departed, others) = tokio::join!(
         here(state),
+        departed(state),
         fleet::ask_among(state, has_confirmed, &GetUncancelled {}, 2 * SERVER_WAIT)
     );
     let mut replies = others.replies;
     replies.push((state.cluster.name().to_owned(), own));
     let forgetful = replies.iter().filter(|(_, reply)| reply.has_forgotten);
-    let forgotten = forgetful.map(|(node, _)| {
-        format!(
-            "{node} was restarted after it had begun tasks. Those that no client has asked for \
-             since then were not cancelled, and may run on at their servers"
-        )
-    });
+    let forgotten = forgetful
+        .map(|(node, _)| format!("{node} was restarted after it had begun tasks. {FORGOTTEN}"));
     let unheard = (others.unheard.iter()).map(|Unheard { node, why }| {
         format!("it is not known whether tasks that {node} has begun run on: {why}")
     });
-    let remarks = uncancelled(&replies).into_iter().chain(forgotten);
+    let remarks = uncancelled(&replies)
+        .into_iter()
+        .chain(forgotten)
+        .chain(departed);
     remarks.chain(unheard).collect()
+}
+
+/// The warning of nodes that have followed tasks, and are no members any more.
+async fn departed(state: &AdminState) -> Option<String> {
+    let following = timeout(SERVER_WAIT, state.sessions.following_nodes());
+    let following = following.await.ok().filter(|nodes| !nodes.is_empty())?;
+    let members = state.cluster.members().await;
+    let is_member = |node: &NodeId| {
+        *node == state.cluster.node() || members.iter().any(|member| member.node == *node)
+    };
+    (!following.iter().all(is_member))
+        .then(|| format!("a node has left the cluster after it had begun tasks. {FORGOTTEN}"))
 }
 
 fn uncancelled(replies: &[(String, Uncancelled)]) -> Option<String> {

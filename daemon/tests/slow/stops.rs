@@ -136,7 +136,7 @@ fn a_cut_cancels_a_task_once_wherever_it_began_and_was_asked_for() {
     });
     let token = new_token();
     let files = calls::config(&json!({ "s": server.entry() }), &json!({}), &[&token]);
-    let nodes = nodes::four_patient(&files);
+    let mut nodes = nodes::four_patient(&files);
     let mut client = nodes[3].gate().client("s", &token);
     client.initialize("2025-11-25");
     client.legacy("tools/call", json!({ "name": "migrate", "task": {} }));
@@ -155,4 +155,10 @@ fn a_cut_cancels_a_task_once_wherever_it_began_and_was_asked_for() {
     eventually("a node has cancelled it", || cuts() > 0);
     pause(Duration::from_secs(1));
     assert_eq!([cancelled.load(SeqCst), cuts()], [1, 1]);
+
+    nodes[3].kill();
+    eventually("a cut warns of the node that has left", || {
+        ask(nodes[0].gate(), &["cluster", "remove", "d"]);
+        told(&ask(nodes[0].gate(), &stop)).contains("has left the cluster after it had begun tasks")
+    });
 }

@@ -167,3 +167,32 @@ fn a_result_that_the_end_of_a_drain_cuts_off_is_recorded_as_cut() {
         );
     }
 }
+
+#[test]
+fn a_cut_in_the_middle_of_a_servers_json_is_not_blamed_on_that_server() {
+    let _simulation = Simulation::start();
+    let server = played(false, |asked| {
+        let beginning = format!(
+            r#"{{"jsonrpc":"2.0","id":{},"result":"#,
+            asked.message["id"]
+        );
+        asked.raw("200 OK\r\ncontent-type: application/json", &beginning);
+        hang();
+    });
+    let token = new_token();
+    let gate = Gate::start(&config(
+        &json!({ "s": server.entry() }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut client = gate.client("", &token);
+    client.initialize("2025-03-26");
+    let params = json!({ "name": "s_export", "arguments": {} });
+    let call = json!({ "jsonrpc": "2.0", "id": 2, "method": "tools/call", "params": params });
+    let mut batch = calls::Open::new(&client, "POST", &[], &json!([call]).to_string());
+    pause(std::time::Duration::from_secs(5));
+    done(&gate, &["stop", "all", "--cut", "--reason", "Drill"]);
+    let response = batch.next();
+    let why = response["error"]["message"].as_str().unwrap_or_default();
+    assert!(why.starts_with("An operator has ended"), "{response}");
+}

@@ -11,9 +11,10 @@ use support::{
     *,
 };
 
-/// A server whose tasks are named after their tools, and the tasks that it has cancelled. `slow`
-/// and `stubborn` work on, and the others have failed when they are asked for. It cancels neither
-/// `stubborn` nor `over`.
+/// A server whose tasks are named after their tools, and the tasks that it has cancelled.
+///
+/// `slow` and `stubborn` work on, `done` is completed, and the others have failed when they are
+/// asked for. It declines to cancel `stubborn` and `over`.
 fn server_with_tasks() -> (Played, Arc<Mutex<Vec<Value>>>) {
     let cancelled = Arc::<Mutex<Vec<Value>>>::default();
     let noted = cancelled.clone();
@@ -25,6 +26,10 @@ fn server_with_tasks() -> (Played, Arc<Mutex<Vec<Value>>>) {
             "tasks/get" if task == "slow" || task == "stubborn" => {
                 asked.result(json!({ "taskId": task, "status": "working" }));
             }
+            "tasks/get" if task == "done" => {
+                asked.result(json!({ "taskId": task, "status": "completed" }));
+            }
+            "tasks/cancel" if task == "done" => asked.result(json!({})),
             "tasks/get" => asked.result(json!({ "taskId": task, "status": "failed" })),
             "tasks/cancel" if task != "stubborn" && task != "over" => {
                 noted.lock().unwrap().push(task.clone());
@@ -135,15 +140,21 @@ fn a_later_cut_names_a_task_that_still_runs_until_the_stop_is_resumed() {
 
 #[test]
 fn a_revocation_names_the_tasks_that_may_run_on_and_no_others() {
-    let _simulation = Simulation::start();
-    let tasks = Tasks::begin(&["stubborn", "other", "over"]);
-    let said = told(&ask(&tasks.gate, &["grant", "revoke", "agent"]));
-    assert!(
-        said.contains("s/stubborn (1)") && !said.contains("s/o") && !said.contains("restarted"),
-        "{said}"
-    );
-    let cuts = tasks.gate.audit(2, |line| line["end"] == "cut");
-    assert!(cuts.iter().all(|line| line["tool"] != "over"), "{cuts:?}");
+    for verb in ["revoke", "delete"] {
+        let _simulation = Simulation::start();
+        let tasks = Tasks::begin(&["stubborn", "other", "over", "done"]);
+        let said = told(&ask(&tasks.gate, &["grant", verb, "agent"]));
+        assert!(
+            said.contains("s/stubborn (1)") && !said.contains("s/o") && !said.contains("restarted"),
+            "{said}"
+        );
+        let cuts = tasks.gate.audit(2, |line| line["end"] == "cut");
+        assert!(
+            cuts.iter()
+                .all(|line| line["tool"] == "stubborn" || line["tool"] == "other"),
+            "{cuts:?}"
+        );
+    }
 }
 
 #[test]

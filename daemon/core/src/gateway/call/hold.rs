@@ -370,7 +370,8 @@ impl HeldRequest {
         self.recorder.as_ref()?.record().tool.as_deref()
     }
 
-    /// Resolves with the reply once a view has taken the caller's access away, or a stop cuts the call.
+    /// Resolves with the reply once a view has taken the caller's access away, or a stop cuts the
+    /// call.
     fn cut_short(&self, context: &RequestContext) -> impl Future<Output = LocalReply> + use<> {
         let worker = self.worker.clone();
         let caller = context.caller.clone();

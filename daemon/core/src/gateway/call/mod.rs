@@ -227,8 +227,8 @@ pub async fn decide(
     route_and_decide(worker, context, (envelope, body), None, protocol, recorder).await
 }
 
-/// Decides about a call as `prepare` leaves it. A later decision, and another node, begin again with
-/// the call as it was sent.
+/// Decides about a call as `prepare` leaves it. A later decision, and another node, begin again
+/// with the call as it was sent.
 async fn prepare_and_decide(
     worker: &Rc<Worker>,
     context: &mut RequestContext,

@@ -1,8 +1,9 @@
 //! Stage 4: may this caller do this now?
 //!
-//! A message is denied with a [`LocalReply`], or gets a [`Ruling`]: it is [`Admitted`], or something must be known first. This is
-//! the only place that makes an `Admitted`. `checks` acts on the policy's verdict, and
-//! `admitted` makes the parts of the exchange, with `edits` and `outgoing` for what is sent.
+//! A message is denied with a [`LocalReply`], or gets a [`Ruling`]: it is [`Admitted`], or
+//! something must be known first. This is the only place that makes an `Admitted`. `checks` acts on
+//! the policy's verdict, and `admitted` makes the parts of the exchange, with `edits` and
+//! `outgoing` for what is sent.
 
 mod admitted;
 pub mod checks;

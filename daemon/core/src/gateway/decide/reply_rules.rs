@@ -12,7 +12,8 @@ use proto::{
 };
 use std::sync::Arc;
 
-/// Gives an exchange the rules for the reply to a request of this kind, under the policy that it has.
+/// Gives an exchange the rules for the reply to a request of this kind, under the policy that it
+/// has.
 #[inline(never)]
 pub fn apply(
     decision: &Decision,

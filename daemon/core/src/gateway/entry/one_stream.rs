@@ -223,7 +223,7 @@ pub async fn send_reply(
             ReplyPart::Message(message) => send(message).await,
             ReplyPart::Response(response) => break response,
             ReplyPart::Failure(why) => {
-                break mcp::error(Some(reader.id), INTERNAL_ERROR, &why, None);
+                break mcp::error(Some(reader.id), INTERNAL_ERROR, source.cause(&why), None);
             }
             ReplyPart::Cancelled => return,
         };

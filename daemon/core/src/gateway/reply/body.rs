@@ -161,7 +161,8 @@ impl ResponseBody {
             Self::Full(_) | Self::Json(_) | Self::Delivery(_) => None,
         }
     }
-    /// Takes a reply out of its delivery, because the gateway reads it. It must not have been polled.
+    /// Takes a reply out of its delivery, because the gateway reads it. It must not have been
+    /// polled.
     fn take_recipient(&mut self) -> Option<Recipient> {
         let Self::Delivery(delivery) = self else {
             return None;

@@ -13,7 +13,7 @@ use proto::{
 };
 
 /// What a client reads in the place of the reply to a call that was cut.
-const CUT: &str = "An operator has ended this call while it ran: it may have been executed";
+pub const CUT: &str = "An operator has ended this call while it ran: it may have been executed";
 
 /// Denies a message that a stop covers.
 #[inline]

@@ -50,8 +50,8 @@ pub fn session(
     Ok(Some(session))
 }
 
-/// Whether the session's server has come to speak only the Modern era. The session then goes on like
-/// one that began at such a server.
+/// Whether the session's server has come to speak only the Modern era. The session then goes on
+/// like one that began at such a server.
 #[inline]
 pub(super) fn is_translated_now(shared: &SharedState, caller: &Caller, session: &Session) -> bool {
     session.location.is_some()

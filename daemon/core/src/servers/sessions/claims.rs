@@ -156,9 +156,9 @@ impl Claims {
         value.is_some_and(|value| value.get(STAMP_BYTES) == Some(&CONCLUDED))
     }
 
-    /// Tells the other nodes that follow a task that this one sees to its cancellation, for so long.
-    /// Returns `false` if another node has said that first, unless this one `insists`. Without the
-    /// ledger, every node cancels.
+    /// Tells the other nodes that follow a task that this one sees to its cancellation, for so
+    /// long. Returns `false` if another node has said that first, unless this one `insists`.
+    /// Without the ledger, every node cancels.
     pub(crate) async fn take_cancellation(
         &self,
         call: &[u8],

@@ -1,79 +1,114 @@
-//! Lets a node know that it has followed tasks before its last restart, which a cut can then miss.
+//! Tells whether a process that is gone has followed tasks, which a cut can then miss.
 //!
-//! The ledger has one value for each node: which of its processes has last begun to follow a call,
-//! and when. The next process keeps that time when it writes its own.
+//! Each process that follows calls notes that in the ledger now and then. The notes of all nodes
+//! are kept in a few values, so that those of a node that has left can be found.
 
 use super::{Claims, Sessions};
 use crate::base::{clock, tasks::spawn};
+use futures_util::future::join_all;
 use proto::{
-    id::{GrantId, ServerName},
-    location::LocationKey,
+    id::{GrantId, NodeId, ServerName},
+    location::{LOCATION_BYTES_MAX, LocationKey},
 };
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A process writes the value at most this often.
+/// A process renews its note at most this often.
 const NOTE_PAUSE_MS: u64 = 600_000;
-/// No call is followed for longer than this after the value was written.
+/// No call is followed for longer than this after the note was written.
 const LIFE_MS: u64 = 24 * 3_600_000 + NOTE_PAUSE_MS;
+const VALUES: u64 = 16;
+const NOTE_BYTES: usize = 24;
+/// The most notes of one value, beside the stamp that every claim has. The oldest make room.
+const NOTES_MAX: usize = LOCATION_BYTES_MAX / NOTE_BYTES - 1;
 
 #[derive(Debug)]
-pub(super) struct FollowingNote {
-    process: u64,
-    /// When this process has last written it, in milliseconds since 1970.
-    written_ms: AtomicU64,
+pub(super) struct FollowingProcess {
+    id: u64,
+    /// When it has last written its note, in milliseconds since 1970.
+    noted_ms: AtomicU64,
 }
 
-impl Default for FollowingNote {
+impl Default for FollowingProcess {
     fn default() -> Self {
         Self {
-            process: u64::from_le_bytes(clock::random()),
-            written_ms: AtomicU64::new(0),
+            id: u64::from_le_bytes(clock::random()),
+            noted_ms: AtomicU64::new(0),
         }
     }
 }
 
-/// When another process than this one has last written the value; 0 if none has.
-fn earlier_ms(value: &[u8], process: u64) -> u64 {
-    let &[writer, written_ms, earlier_ms] = value.as_chunks().0 else {
-        return 0;
-    };
-    let is_own = u64::from_le_bytes(writer) == process;
-    u64::from_le_bytes(if is_own { earlier_ms } else { written_ms })
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Note {
+    node: u64,
+    process: u64,
+    unix_ms: u64,
+}
+
+/// The notes in a value whose calls may still run.
+fn notes(value: &[u8], now_ms: u64) -> impl Iterator<Item = Note> {
+    let words = value.as_chunks::<8>().0.as_chunks::<3>().0;
+    let notes = words.iter().map(|words| {
+        let [node, process, unix_ms] = words.map(u64::from_le_bytes);
+        Note {
+            node,
+            process,
+            unix_ms,
+        }
+    });
+    notes.filter(move |note| now_ms < note.unix_ms.saturating_add(LIFE_MS))
+}
+
+fn with_note(value: &[u8], new: Note) -> Vec<u8> {
+    let others = notes(value, new.unix_ms).filter(|note| note.process != new.process);
+    let all = Vec::from_iter(others.chain([new]));
+    let kept = &all[all.len().saturating_sub(NOTES_MAX)..];
+    let words = (kept.iter()).flat_map(|note| [note.node, note.process, note.unix_ms]);
+    words.flat_map(u64::to_le_bytes).collect()
 }
 
 impl Sessions {
     /// Notes in the background that this process has begun to follow a call.
     pub(crate) fn note_following(&self) {
-        let FollowingNote {
-            process,
-            written_ms,
-        } = &self.following;
-        let now_ms = clock::now().unix_ms;
-        if now_ms.abs_diff(written_ms.load(Relaxed)) < NOTE_PAUSE_MS {
+        let note = Note {
+            node: self.peers.own().0,
+            process: self.following.id,
+            unix_ms: clock::now().unix_ms,
+        };
+        let noted_ms = &self.following.noted_ms;
+        if note.unix_ms.abs_diff(noted_ms.load(Relaxed)) < NOTE_PAUSE_MS {
             return;
         }
-        written_ms.store(now_ms, Relaxed);
-        let process = *process;
-        let (claims, key) = self.note_of_node();
+        noted_ms.store(note.unix_ms, Relaxed);
+        let (claims, key) = self.value_of(note.node);
         spawn(async move {
-            let renewed = |value: &[u8]| {
-                let parts = [process, now_ms, earlier_ms(value, process)];
-                Some((parts.map(u64::to_le_bytes).concat(), ()))
-            };
+            let renewed = |value: &[u8]| Some((with_note(value, note), ()));
             claims.change(key, LIFE_MS, renewed).await
         });
     }
 
     /// Whether an earlier process of this node has followed calls that may still run.
     pub async fn may_have_forgotten_calls(&self) -> bool {
-        let (claims, key) = self.note_of_node();
-        let value = claims.read(key).await.unwrap_or_default();
-        clock::now().unix_ms < earlier_ms(&value, self.following.process) + LIFE_MS
+        let own = self.peers.own().0;
+        let is_earlier = |note: &Note| note.node == own && note.process != self.following.id;
+        self.notes_beside(own).await.iter().any(is_earlier)
     }
 
-    fn note_of_node(&self) -> (Claims, LocationKey) {
+    /// The nodes that have followed calls which may still run.
+    pub async fn following_nodes(&self) -> Vec<NodeId> {
+        let all = join_all((0..VALUES).map(|node| self.notes_beside(node))).await;
+        all.iter().flatten().map(|note| NodeId(note.node)).collect()
+    }
+
+    /// The notes in the value that has those of this node.
+    async fn notes_beside(&self, node: u64) -> Vec<Note> {
+        let (claims, key) = self.value_of(node);
+        let value = claims.read(key).await.unwrap_or_default();
+        notes(&value, clock::now().unix_ms).collect()
+    }
+
+    fn value_of(&self, node: u64) -> (Claims, LocationKey) {
         let claims = self.claims(&GrantId::new(""), &ServerName::new(""));
-        let key = claims.key("following", &self.peers.own().0.to_le_bytes());
+        let key = claims.key("following", &(node % VALUES).to_le_bytes());
         (claims, key)
     }
 }
@@ -83,12 +118,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_reads_the_time_of_the_last_other_one() {
-        let value = [7_u64, 2_000, 1_000].map(u64::to_le_bytes).concat();
-        let read = [(&value[..], 7), (&value, 8), (&[], 8)];
-        assert_eq!(
-            read.map(|(value, process)| earlier_ms(value, process)),
-            [1_000, 2_000, 0]
-        );
+    fn a_value_has_the_last_note_of_each_process_for_a_day_and_within_its_bound() {
+        let note = |process, unix_ms| Note {
+            node: 1,
+            process,
+            unix_ms,
+        };
+        let add = |value: Vec<u8>, new| with_note(&value, new);
+        let value = [note(7, 1), note(8, 2), note(7, 3)]
+            .into_iter()
+            .fold(Vec::new(), add);
+        assert!(notes(&value, 3).eq([note(8, 2), note(7, 3)]));
+        assert!(notes(&value, LIFE_MS + 2).eq([note(7, 3)]));
+        let full = (0..1_000).map(|process| note(process, 4)).fold(value, add);
+        assert_eq!(full.len(), NOTES_MAX * NOTE_BYTES);
+        assert_eq!(notes(&full, 4).last(), Some(note(999, 4)));
     }
 }

@@ -212,7 +212,7 @@ pub struct Sessions {
     pub requests: RequestIds,
     pub cancellations: cancellations::Cancellations,
     pub detached: detached::DetachedCalls,
-    following: forgotten::FollowingNote,
+    following: forgotten::FollowingProcess,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,

@@ -377,8 +377,8 @@ impl Client {
         }
     }
 
-    /// Asks the server to cancel a task, and returns `false` if that had ended already. An error says
-    /// why the task may still run.
+    /// Asks the server to cancel a task, and returns `false` if that had ended already. An error
+    /// says why the task may still run.
     pub(crate) async fn cancel_task(&self, task: &str, context: &Context) -> Result<bool, Error> {
         let mut params = json!({ "taskId": task });
         if self.era() == Era::Modern {
@@ -396,7 +396,12 @@ impl Client {
                 return match status(&state).as_deref() {
                     Some("working" | "input_required") => Err(Error::broken("it still works")),
                     Some("completed" | "failed") => Ok(false),
-                    _ => Ok(true),
+                    Some(_) => Ok(true),
+                    // In the Modern era the answer is empty, also for a task that has ended.
+                    None => {
+                        let state = ask("tasks/get").await.ok().and_then(Result::ok);
+                        Ok(status(&state.unwrap_or_default()).as_deref() != Some("completed"))
+                    }
                 };
             }
         };

@@ -88,8 +88,14 @@ impl Recipient {
         })
     }
 
+    pub(super) fn is_cut(&self) -> bool {
+        let mut cut = self.cut.another();
+        cut.check(&self.worker.shared, &self.caller).is_some()
+    }
+
     /// Follows one message of the reply that another stream delivers, which may be on another
-    /// thread. That stream reports through the returned sender, and stops when its receiver is gone.
+    /// thread. That stream reports through the returned sender, and stops when its receiver is
+    /// gone.
     pub(super) fn follow_elsewhere(&self) -> oneshot::Sender<Ending> {
         let (report, reported) = oneshot::channel();
         let worker = self.worker.clone();

@@ -13,6 +13,7 @@ use crate::{
             error,
             life::Ending,
             state::{Cut, EventSender, QueuedEvent},
+            stopped,
         },
     },
     net::http_io::Response,
@@ -73,6 +74,15 @@ impl ReplySource {
         (messages, source)
     }
 
+    /// Why the reply has broken off. A cut looks like a failure of the server to its reader.
+    pub fn cause<'a>(&self, failure: &'a str) -> &'a str {
+        if self.recipient.as_ref().is_some_and(Recipient::is_cut) {
+            stopped::CUT
+        } else {
+            failure
+        }
+    }
+
     fn report(&self) -> Option<oneshot::Sender<Ending>> {
         let own = || self.recipient.as_ref().map(Recipient::follow_elsewhere);
         self.inner.0.take().or_else(own)
@@ -121,7 +131,13 @@ pub async fn pipe(
         let goes_on = match tokio::time::timeout(KEEP_ALIVE, messages.next()).await {
             Ok(Ok(Some(message))) => send(message).await,
             Ok(Err(error)) => {
-                send(mcp::error(Some(id), -32603, &error.detail, None)).await;
+                send(mcp::error(
+                    Some(id),
+                    -32603,
+                    source.cause(&error.detail),
+                    None,
+                ))
+                .await;
                 false
             }
             Ok(Ok(None)) => {
