@@ -27,7 +27,7 @@ use proto::replies::{Buffering, Reader, Reading};
 use std::{
     future::poll_fn,
     task::{Context, Poll, ready},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 const LOG: &str = "daemon::gateway::body::json";
@@ -192,6 +192,12 @@ impl Passing {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Ok(Some(Ok(first))));
         }
+        // A server that sends on and on after its response is never waited for below.
+        if self.exchange.progress.state.is_answered()
+            && clock::instant() >= self.exchange.progress.deadline + self.held_up()
+        {
+            return Poll::Ready(Err(Ending::Deadline));
+        }
         if let Poll::Ready(piece) = self.poll(cx) {
             return Poll::Ready(Ok(piece));
         }
@@ -201,6 +207,11 @@ impl Passing {
         let deadline = self.exchange.progress.deadline;
         ready!(self.body.poll_deadline(cx, deadline, &mut self.timer));
         Poll::Ready(Err(Ending::Deadline))
+    }
+
+    /// For how long the server has been waiting for the gateway or the client.
+    fn held_up(&self) -> Duration {
+        self.held_up_at.map(clock::since).unwrap_or_default()
     }
 
     /// The next piece, or why the reply must end here.
@@ -214,7 +225,7 @@ impl Passing {
                 Ok(piece) if piece.is_empty() && is_last => return Poll::Ready(None),
                 Ok(piece) if piece.is_empty() => {}
                 Ok(piece) => {
-                    self.has_begun |= !piece.trim_ascii_start().is_empty();
+                    self.has_begun = self.has_begun || !piece.trim_ascii_start().is_empty();
                     self.exchange.recorder.sent(piece.len());
                     if !is_last {
                         self.held_up_at = Some(clock::instant());
@@ -336,6 +347,12 @@ impl Passing {
     fn passed(&mut self, reading: Reading) -> Result<Bytes, String> {
         if let Some(why) = reading.refusal {
             return Err(why);
+        }
+        let bytes_max = self.exchange.decision.bounds.reply_bytes;
+        if !self.has_begun && self.exchange.recorder.record().bytes_out > bytes_max as u64 {
+            return Err(format!(
+                "nothing but spaces within {bytes_max} bytes (bounds.reply_bytes)"
+            ));
         }
         let withheld = self.reader.withheld_bytes();
         self.was_counted = self.withheld.is_some();
