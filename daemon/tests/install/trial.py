@@ -187,7 +187,8 @@ class Trial:
         self.passes_status_and_signals(tollgate)
         self.runs_the_demo(tollgate)
         version = run(*tollgate, "--version", env=self.env, cwd=self.folder).strip()
-        # Ready binaries may be of another commit.
-        assert ("(" if self.binaries else f"({run('git', 'rev-parse', '--short=10', 'HEAD').strip()}") in version, version
+        # Ready binaries may be of another commit, and unoptimised ones name none.
+        commit = "(" if self.binaries else f"({run('git', 'rev-parse', '--short=10', 'HEAD').strip()}"
+        assert version.startswith("tollgate ") and (self.debug or commit in version), version
         print(version, flush=True)
         return denied_at
