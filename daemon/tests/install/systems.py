@@ -14,12 +14,14 @@ from trial import KEPT, ROOT, need, one, run
 QEMU = ["qemu-aarch64", "-L", "/usr/aarch64-linux-gnu"]
 # The modules of daemon/tests with `wrap`, `connect`, `import` and `serve`.
 PORTABLE = ["wrap::", "import::", "calls::", "commands::", "demo::", "reload::", "service::", "shutdown::", "stdio::"]
-# These need what only Linux has: a drain that keeps new clients out, and users for commands.
+# These need what only Linux has: a drain that keeps new clients out, users for commands, and a limit
+# on memory that leaves reserved address space out.
 LINUX_ONLY = [
     "every_connection_that_was_accepted_gets_its_reply",
     "a_drain_without_privileges_loses_no_connection",
     "a_misspelt_tool_is_found_where_the_servers_are",
     "a_child_runs_as_the_named_user",
+    "a_node_server_with_2_gib_can_fetch_and_is_refused_more",
 ]
 
 

@@ -97,8 +97,13 @@ async fn resource_limits_and_directory_are_the_childs() {
     let script = r#"
 def handle(m):
     limits = dict((l[:25].strip(), l[25:].split()[:2]) for l in open("/proc/self/limits"))
-    reply(m, [limits["Max data size"], limits["Max cpu time"], limits["Max open files"], os.getcwd()])"#;
-    let mut target = target(script);
+    reply(m, [limits["MEMORY"], limits["Max cpu time"], limits["Max open files"], os.getcwd()])"#;
+    let memory = if cfg!(feature = "portable") {
+        "Max address space"
+    } else {
+        "Max data size"
+    };
+    let mut target = target(&script.replace("MEMORY", memory));
     target.rlimits = Rlimits {
         memory_bytes: Some(1 << 30),
         cpu_seconds: Some(7),
