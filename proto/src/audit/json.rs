@@ -21,16 +21,25 @@ impl Value for str {
 /// Whether the bytes are ASCII that JSON takes as it is.
 #[inline]
 pub fn is_plain(text: &[u8]) -> bool {
-    // Most texts are too short for vector instructions.
-    static ESCAPED: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0);
-        while byte < table.len() {
-            table[byte] = must_be_escaped(byte as u8) || byte >= 0x7f;
-            byte += 1;
-        }
-        table
+    let Some(last) = text.last_chunk() else {
+        return !text
+            .iter()
+            .any(|&byte| must_be_escaped(byte) || byte >= 0x7f);
     };
-    !(text.iter()).fold(false, |any, &byte| any | ESCAPED[usize::from(byte)])
+    // Most texts are too short for vector instructions, so this takes eight bytes at a time.
+    let words = text.as_chunks().0.iter();
+    words.fold(unusual_bytes(last), |any, word| any | unusual_bytes(word)) == 0
+}
+
+/// Not zero if one of the bytes needs an escape or is no printable ASCII.
+#[inline]
+fn unusual_bytes(word: &[u8; 8]) -> u64 {
+    const ONES: u64 = u64::MAX / 255;
+    let word = u64::from_le_bytes(*word);
+    // Subtracting sets the high bit of a byte that is too small, and adding one that of 0x7f.
+    let equal_to = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
+    let outside = word | word.wrapping_sub(ONES * 0x20) | word.wrapping_add(ONES);
+    (outside | equal_to(b'"') | equal_to(b'\\')) & (ONES * 0x80)
 }
 
 impl Value for Cow<'_, str> {
@@ -62,9 +71,16 @@ impl Value for IpAddr {
         let IpAddr::V4(address) = self else {
             return write!(out, "\"{self}\"").expect("invariant: memory takes what is written");
         };
+        out.reserve("\"255.255.255.255\"".len());
         for (before, octet) in b"\"...".iter().zip(address.octets()) {
             out.push(*before);
-            out.extend_from_slice(itoa::Buffer::new().format(octet).as_bytes());
+            if octet >= 100 {
+                out.push(b'0' + octet / 100);
+            }
+            if octet >= 10 {
+                out.push(b'0' + octet / 10 % 10);
+            }
+            out.push(b'0' + octet % 10);
         }
         out.push(b'"');
     }
@@ -194,6 +210,20 @@ mod tests {
             let quoted = written(&*text);
             assert_eq!(quoted, serde_json::to_string(&text).unwrap());
             assert_eq!(must_be_escaped(byte), quoted.len() != 3, "{byte}");
+        }
+    }
+
+    #[test]
+    fn a_byte_is_judged_alike_at_every_place_of_a_text() {
+        for byte in 0..=u8::MAX {
+            let expected = !must_be_escaped(byte) && byte < 0x7f;
+            for length in 1..20 {
+                for place in 0..length {
+                    let mut text = vec![b'#'; length];
+                    text[place] = byte;
+                    assert_eq!(is_plain(&text), expected, "{text:?}");
+                }
+            }
         }
     }
 

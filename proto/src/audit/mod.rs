@@ -232,7 +232,7 @@ impl ArgumentKeys {
         let mut list = Vec::new();
         for (key, _) in Value::new(arguments).entries().take(KEYS) {
             if list.is_empty() {
-                list.reserve(Self::BYTES);
+                list = Vec::with_capacity(Self::BYTES);
             }
             list.push(if list.is_empty() { b'[' } else { b',' });
             if key.len() <= KEY_BYTES && json::is_plain(&key) {

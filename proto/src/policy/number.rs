@@ -35,6 +35,33 @@ pub enum NumberError {
 impl Decimal {
     /// Reads a JSON number's text.
     pub fn read(text: &str) -> Result<Self, NumberError> {
+        match Self::read_short(text.as_bytes()) {
+            Some(number) => Ok(number),
+            None => Self::read_any(text),
+        }
+    }
+
+    /// Most numbers in calls are short, positive and without an exponent, and need no check.
+    #[inline]
+    fn read_short(text: &[u8]) -> Option<Self> {
+        if text.len() > DIGITS_MAX as usize || !matches!(text, [b'1'..=b'9', ..]) {
+            return None;
+        }
+        let mut units = 0;
+        let mut exponent = 0;
+        for (at, byte) in text.iter().enumerate() {
+            match byte {
+                b'0'..=b'9' => units = units * 10 + u64::from(byte - b'0'),
+                b'.' if exponent == 0 && at + 1 < text.len() => {
+                    exponent = at as i32 + 1 - text.len() as i32;
+                }
+                _ => return None,
+            }
+        }
+        Some(Self::from_units(units, exponent))
+    }
+
+    fn read_any(text: &str) -> Result<Self, NumberError> {
         let parts = NumberParts::split(text.as_bytes()).ok_or(NumberError::Grammar)?;
         let (mut mantissa, mut digits, mut zeros) = (0u64, 0u32, 0u32);
         let mut last = 0;
@@ -184,6 +211,13 @@ mod tests {
 
     fn number(text: &str) -> Decimal {
         Decimal::read(text).unwrap()
+    }
+
+    proptest! {
+        #[test]
+        fn a_short_number_is_read_as_any_other(text in r"[0-9]{0,16}(\.[0-9]{0,9}){0,2}(e1)?") {
+            prop_assert_eq!(Decimal::read(&text), Decimal::read_any(&text));
+        }
     }
 
     #[test]
