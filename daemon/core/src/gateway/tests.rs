@@ -320,7 +320,7 @@ fn the_futures_of_a_call_stay_small() {
             handle::<Full<Bytes>>(worker, info, cache, head, body)
         }),
         bytes(|(worker, context, body, recorder)| merge::message(worker, context, body, recorder)),
-        bytes(|(worker, admitted, recorder)| send::forward::forward(worker, admitted, recorder)),
+        bytes(|(admitted, recorder)| send::forward::forward(admitted, recorder)),
     ];
     let bounds = [3_800, 5_400, 2_500];
     assert!(

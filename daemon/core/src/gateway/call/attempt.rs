@@ -9,18 +9,17 @@ use crate::{
     },
     gateway::{
         decide::Admitted,
-        exchange::ClientLeft,
+        exchange::Decision,
         reply::relay::relay,
         request::{
             life::{CallState, Ending},
             record::Recorder,
-            state::Worker,
         },
         send::forward::{Forwarded, forward},
     },
 };
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     rc::Rc,
     task::{Context, Poll},
 };
@@ -28,21 +27,21 @@ use std::{
 /// Forwards the message and relays the reply. If the client leaves before the reply begins, the exchange goes on without it
 /// for as long as the server works. `on_unsent` is called if the server has certainly not executed it.
 pub(super) fn exchange<F: FnOnce() + 'static>(
-    worker: &Rc<Worker>,
     admitted: Admitted,
     recorder: Box<Recorder>,
     on_unsent: F,
 ) -> impl Future<Output = Attempt> + use<F> {
-    let (left, own) = (admitted.client_left(), worker.clone());
+    let decision = admitted.decision();
     let exchanging = move || async move {
-        let (forwarded, mut exchange) = forward(&own, admitted, recorder).await;
+        // `pin!` has a future built in its place, where `.await` alone would copy it twice.
+        let (forwarded, mut exchange) = pin!(forward(admitted, recorder)).await;
         if exchange.progress.state == CallState::Admitted
             || matches!(forwarded, Forwarded::NotExecuted)
         {
             on_unsent();
         }
         match forwarded {
-            Forwarded::Reply(reply) => Ok(relay(reply, exchange).await),
+            Forwarded::Reply(reply) => Ok(pin!(relay(reply, exchange)).await),
             Forwarded::Local(reply) => Ok(exchange.respond_locally(reply)),
             Forwarded::Interrupted(ending) => Ok(exchange.interrupted(ending)),
             Forwarded::Cancelled => {
@@ -62,16 +61,14 @@ pub(super) fn exchange<F: FnOnce() + 'static>(
     };
     Outliving {
         exchanging: Some(boxed(exchanging).into()),
-        left,
-        worker: worker.clone(),
+        decision,
     }
 }
 
 /// A future that a task of the worker takes over when it is dropped before its end.
 struct Outliving<F: Future<Output = Attempt> + 'static> {
     exchanging: Option<Pin<Box<F>>>,
-    left: ClientLeft,
-    worker: Rc<Worker>,
+    decision: Rc<Decision>,
 }
 
 impl<F: Future<Output = Attempt>> Future for Outliving<F> {
@@ -101,8 +98,8 @@ impl<F: Future<Output = Attempt> + 'static> Outliving<F> {
     #[cold]
     #[inline(never)]
     fn hand_over(&self, exchanging: Pin<Box<F>>) {
-        self.left.set();
-        let drain = &self.worker.shared.drain;
+        self.decision.left.set();
+        let drain = &self.decision.shared().drain;
         if drain.phase() >= Phase::Stopping {
             return;
         }

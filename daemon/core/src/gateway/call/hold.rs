@@ -245,9 +245,7 @@ impl HeldRequest {
                         admitted.approved(call.forwarded(&self.progress));
                     }
                     match self.take_recorder() {
-                        Some(recorder) => {
-                            Box::pin(send(&worker, admitted, recorder, yes.flatten())).await
-                        }
+                        Some(recorder) => Box::pin(send(admitted, recorder, yes.flatten())).await,
                         None => break,
                     }
                 }
@@ -446,7 +444,6 @@ impl HeldRequest {
 
 /// Forwards a call, and gives its approval back if the server has certainly not executed it.
 async fn send(
-    worker: &Rc<Worker>,
     admitted: Admitted,
     recorder: Box<Recorder>,
     mut yes: Option<SpentApprovals>,
@@ -459,7 +456,7 @@ async fn send(
         yes.iter_mut().for_each(|yes| yes.may_be_sent = false);
         slot.set(yes);
     };
-    let attempt = exchange(worker, admitted, recorder, on_unsent).await;
+    let attempt = exchange(admitted, recorder, on_unsent).await;
     if let Some(yes) = unused.take() {
         yes.release().await;
     }

@@ -368,12 +368,10 @@ pub async fn finish(
     loop {
         let attempt = match (next, &kept) {
             (Ok(NextStep::Forward(admitted)), _) if is_large => {
-                let attempt = exchange(worker, admitted, recorder, || ());
+                let attempt = exchange(admitted, recorder, || ());
                 apart(|| forgetting(&mut kept, attempt)).await
             }
-            (Ok(NextStep::Forward(admitted)), _) => {
-                exchange(worker, admitted, recorder, || ()).await
-            }
+            (Ok(NextStep::Forward(admitted)), _) => exchange(admitted, recorder, || ()).await,
             (Ok(NextStep::Pass(to)), Some(request)) => {
                 rarely(|| pass_on(worker, context, request, *to, recorder)).await
             }

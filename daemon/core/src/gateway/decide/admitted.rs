@@ -47,8 +47,8 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    pub fn client_left(&self) -> ClientLeft {
-        self.progress.left.clone()
+    pub fn decision(&self) -> Rc<Decision> {
+        self.decision.clone()
     }
 
     /// Lets the client answer a question of the server without a second approval.
@@ -124,6 +124,7 @@ impl Admitted {
             scan: view.bounds.scan(),
             timeout: binding.server.timeout,
             latest,
+            left: ClientLeft::default(),
         });
         let tool = envelope.name.as_deref().filter(|_| calls_tool);
         let cut = match decision.id {
@@ -201,6 +202,7 @@ impl Admitted {
             scan: view.bounds.scan(),
             timeout: binding.server.timeout,
             latest,
+            left: ClientLeft::default(),
         });
         let mut admitted = Self::new(decision, (binding, view), cut, deadline);
         admitted.resources.permits.extend(permit);

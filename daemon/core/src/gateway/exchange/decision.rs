@@ -1,6 +1,6 @@
 //! What was decided about a message. It does not change once the message is admitted.
 
-use super::detached::TaskRole;
+use super::{ClientLeft, detached::TaskRole};
 use crate::{
     base::{bounds::Bounds, clock, local_arc::LocalArc},
     gateway::request::{
@@ -48,6 +48,9 @@ pub struct Decision {
     pub timeout: Duration,
     /// Progress moves the deadline up to this time.
     pub latest: Instant,
+    /// No part of what was decided. It is kept here because the client's side of the call and the
+    /// server's side share the decision anyway.
+    pub left: ClientLeft,
 }
 
 /// How a message reaches its server.

@@ -98,7 +98,7 @@ impl Exchange {
     #[inline]
     fn cause_of(&self, ending: Ending) -> Ending {
         let has_left = matches!(ending, Ending::ClientLeft | Ending::Abandoned)
-            || ending == Ending::Replied && self.progress.left.get();
+            || ending == Ending::Replied && self.decision.left.get();
         if !has_left {
             return ending;
         }

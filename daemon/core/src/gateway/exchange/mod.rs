@@ -103,13 +103,13 @@ impl Exchange {
 
     /// Whether the client has left and the server is to stop.
     pub fn is_abandoned(&self) -> bool {
-        self.progress.left.get() && self.after_client() != AfterClient::GoesOn
+        self.decision.left.get() && self.after_client() != AfterClient::GoesOn
     }
 
     /// The phase of a shutdown that ends this exchange. Endless streams, and calls that nobody
     /// waits for, end first.
     pub fn last_phase(&self) -> Phase {
-        if self.decision.kind.is_endless() || self.progress.left.get() {
+        if self.decision.kind.is_endless() || self.decision.left.get() {
             Phase::Stopping
         } else {
             Phase::Ended

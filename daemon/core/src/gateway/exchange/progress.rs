@@ -11,7 +11,6 @@ use std::{cell::Cell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc, task::Poll, 
 pub struct ReplyProgress {
     pub state: CallState,
     pub deadline: Instant,
-    pub left: ClientLeft,
     pub cut: CutWatch,
     /// The revision of the view that the next three are from. A stream follows each new view.
     pub view: u64,
@@ -36,7 +35,6 @@ impl ReplyProgress {
         Self {
             state: CallState::Admitted,
             deadline,
-            left: ClientLeft::default(),
             cut,
             view,
             policy,
@@ -49,8 +47,8 @@ impl ReplyProgress {
 }
 
 /// Set when the client has left before the reply was over.
-#[derive(Clone, Debug, Default)]
-pub struct ClientLeft(Rc<Cell<bool>>);
+#[derive(Debug, Default)]
+pub struct ClientLeft(Cell<bool>);
 
 impl ClientLeft {
     pub fn set(&self) {

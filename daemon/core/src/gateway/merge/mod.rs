@@ -48,7 +48,7 @@ use proto::{
     mcp::{self, Capabilities, Era},
     scan::{Envelope, Object},
 };
-use std::rc::Rc;
+use std::{pin::pin, rc::Rc};
 
 /// What the gateway does with a message that is for no single server.
 enum OwnAnswer {
@@ -169,7 +169,11 @@ pub async fn message(
     let unrouted = match choose::server(&members, &message, &body, &protocol).await {
         Ok(Some(chosen)) => {
             drop(message);
-            return single::send(worker, context, chosen, (body, held), protocol, recorder).await;
+            let body = (body, held);
+            return pin!(single::send(
+                worker, context, chosen, body, protocol, recorder
+            ))
+            .await;
         }
         unrouted => unrouted.map(drop),
     };

@@ -131,7 +131,7 @@ impl Relay {
             let exchange = &mut self.exchange;
             match interrupt {
                 Interrupt::Left => {
-                    exchange.progress.left.set();
+                    exchange.decision.left.set();
                     if exchange.is_abandoned() {
                         return End::Left;
                     }
@@ -343,7 +343,7 @@ impl Relay {
     /// Sends on, unless the client has left. The delivery decides how long a client may not read.
     async fn send(&mut self, mut bytes: Bytes) -> Result<(), End> {
         let exchange = &mut self.exchange;
-        if exchange.progress.left.get() {
+        if exchange.decision.left.get() {
             return Ok(());
         }
         let length = bytes.len();
@@ -381,7 +381,7 @@ impl Relay {
             Ok(Err(_)) => Ok(()),
             // A client that does not read has left.
             Err(_) => {
-                exchange.progress.left.set();
+                exchange.decision.left.set();
                 match exchange.is_abandoned() {
                     true => Err(End::Left),
                     false => Ok(()),

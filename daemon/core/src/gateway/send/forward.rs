@@ -16,7 +16,6 @@ use crate::{
             error::{self, Failure, LocalReply},
             life::{CallState, Ending},
             record::Recorder,
-            state::Worker,
             unconnected,
         },
         route::OwnMessage,
@@ -58,16 +57,12 @@ pub enum Forwarded {
 }
 
 /// Sends the message and waits for the beginning of the reply.
-pub async fn forward(
-    worker: &Worker,
-    admitted: Admitted,
-    recorder: Box<Recorder>,
-) -> (Forwarded, Exchange) {
+pub async fn forward(admitted: Admitted, recorder: Box<Recorder>) -> (Forwarded, Exchange) {
     let mut exchange = admitted.begin(recorder);
     let began_ns = exchange.recorder.read_ns();
     exchange.recorder.forwarding();
     let decision = exchange.decision.clone();
-    let left = exchange.progress.left.clone();
+    let shared = decision.shared();
     let after = exchange.after_client();
     let mut cut = take(&mut exchange.progress.cut);
     let mut may_have_arrived = false;
@@ -85,15 +80,15 @@ pub async fn forward(
             }
         });
         let caller = &decision.caller;
-        let sending = poll_fn(|cx| cut.unless_cut(cx, &worker.shared, caller, sending.as_mut()));
-        unless_abandoned(&left, after, pin!(sending)).await
+        let sending = poll_fn(|cx| cut.unless_cut(cx, shared, caller, sending.as_mut()));
+        unless_abandoned(&decision.left, after, pin!(sending)).await
     };
     exchange.progress.cut = cut;
     if may_have_arrived || matches!(sent, Some(Ok(Ok(_)))) {
         exchange.progress.state = CallState::Sent;
     }
     let took_ns = exchange.recorder.replied().saturating_sub(began_ns);
-    worker.shared.metrics.stage(Stage::Forward, took_ns);
+    shared.metrics.stage(Stage::Forward, took_ns);
     let forwarded = match sent {
         Some(Ok(Ok(reply))) => Forwarded::Reply(reply),
         Some(Ok(Err(failure))) => settle(failure, &mut exchange),

@@ -126,7 +126,7 @@ impl Drop for JsonBody {
         };
         let exchange = &mut passing.exchange;
         exchange.recorder.client_left();
-        exchange.progress.left.set();
+        exchange.decision.left.set();
         if exchange.after_client() == AfterClient::GoesOn
             && exchange.decision.shared().drain.phase() < Phase::Stopping
         {
