@@ -1,15 +1,22 @@
-"""What masks find in public data: false alarms in GitHub's example replies, and recall in Presidio's labelled sentences."""
+"""What masks find in public data: false alarms in GitHub's example replies and in source code, and recall in Presidio's labelled sentences."""
 
 import json
 import re
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import peers
 from harness import Client, Json, Stage, allowing, structured, text_of, tool
 
 EXAMPLES = 530
 # The first has a private key, and the others have a token of GitHub's.
-EXAMPLES_WITH_CREDENTIALS = {"integration-from-manifest", "authorization-with-user", "installation-token", "scope-token"}
+EXAMPLES_WITH_CREDENTIALS = {"integration-from-manifest", "authorization-with-user", "installation-token", "scope-token",
+                             "authentication-token", "authentication-token-2"}
+SOURCE_SUFFIXES = {".rs", ".md", ".toml", ".c", ".h", ".cc", ".py", ".js", ".sh", ".yml", ".yaml", ".html", ".proto"}
+BYTES_FOR_EACH_ALARM = 2_000_000
+# Tests and docs have samples of these, which are no false alarms.
+SAMPLE_CREDENTIAL = re.compile(r"PRIVATE KEY|eyJ[\w-]+\.")
 LABELS = {"card": "CREDIT_CARD", "iban": "IBAN_CODE", "ssn": "US_SSN", "email": "EMAIL_ADDRESS", "ip": "IP_ADDRESS"}
 RECALL_MIN = 0.97
 PLACEHOLDER = re.compile(r"\[masked \w+ [0-9a-f]{4}\]")
@@ -42,6 +49,32 @@ def example_replies_stay_untouched(stage: Stage) -> None:
             stage.expect(touched <= allowed[kind], f"{kind} touches {sorted(touched - allowed[kind])}")
         # Without any find, a mask that does nothing would pass.
         stage.expect(touched or kind not in ("secrets", "email"), f"{kind} finds nothing")
+
+
+def source_of_dependencies_is_seldom_touched(stage: Stage) -> None:
+    listed = subprocess.run(["cargo", "metadata", "--locked", "--format-version", "1"], cwd=peers.HERE, capture_output=True, check=True)
+    folders = [Path(package["manifest_path"]).parent for package in json.loads(listed.stdout)["packages"] if package["source"]]
+    paths = [path for folder in folders for path in folder.rglob("*") if path.suffix in SOURCE_SUFFIXES and path.is_file()]
+    results: list[Json] = [{}]
+    client = masking_client(stage, ["secrets"], results)
+    size = samples = 0
+    alarms = list[str]()
+    for path in paths:
+        text = path.read_text(errors="replace")
+        size += len(text.encode())
+        results[0] = {"content": [{"type": "text", "text": text}]}
+        pieces = PLACEHOLDER.split(text_of(client.call("secrets", number=0)))
+        at = len(pieces[0])
+        for piece in pieces[1:]:
+            end = text.index(piece, at + 1) if piece else len(text)
+            if SAMPLE_CREDENTIAL.search(text[at:end]):
+                samples += 1
+            else:
+                alarms.append(f"{path.name}: {text[max(at - 20, 0):end]!r:.70}")
+            at = end + len(piece)
+    stage.report(f"{size / 1e6:.0f} MB in {len(paths)} files: {samples} sample keys and JWTs, and {len(alarms)} other finds")
+    stage.expect(samples, "no sample key is found")
+    stage.expect(len(alarms) * BYTES_FOR_EACH_ALARM <= size, f"these are too many: {alarms}")
 
 
 def masked_spans(original: str, masked: str) -> Iterator[range]:

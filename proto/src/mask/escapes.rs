@@ -136,6 +136,15 @@ pub(super) fn ends_word(text: &[u8], at: usize) -> bool {
     !text.get(at).is_some_and(u8::is_ascii_alphanumeric)
 }
 
+/// Whether a token may have this byte.
+pub(super) fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'`' | b'\\' | b'<' | b'>')
+}
+
+pub(super) fn is_base64(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=')
+}
+
 /// The end of the run of bytes from `from` that `belongs` accepts.
 #[inline]
 pub(super) fn run_end(text: &[u8], from: usize, belongs: impl Fn(u8) -> bool) -> usize {

@@ -5,9 +5,10 @@ use super::{
     placeholder,
     rule::{Mask, MaskAction},
     search::{Search, Unsearchable},
+    secrets::{self, Sighting},
 };
 use crate::limit::HashKey;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The masks that cover one message.
 #[derive(Clone, Copy, Debug)]
@@ -124,4 +125,25 @@ impl<'a> Masker<'a> {
         }
         Ok(masked)
     }
+}
+
+/// Where a short text, such as a command line or a URL, has secrets as it is written. The places
+/// are in order, and do not overlap.
+pub fn secrets_in(text: &str) -> Vec<Range<usize>> {
+    let mut all = Vec::new();
+    secrets::search(text.as_bytes(), &[], |sighting| match sighting {
+        Sighting::Shaped(range) | Sighting::Revealed(range) | Sighting::Needed(range) => {
+            all.push(text.floor_char_boundary(range.start)..text.ceil_char_boundary(range.end));
+        }
+        Sighting::Given(_) | Sighting::Keyword(_) | Sighting::Heading(_) => {}
+    });
+    all.sort_by_key(|range| range.start);
+    all.dedup_by(|next, kept| {
+        let overlaps = next.start <= kept.end;
+        if overlaps {
+            kept.end = kept.end.max(next.end);
+        }
+        overlaps
+    });
+    all
 }

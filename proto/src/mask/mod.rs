@@ -10,33 +10,44 @@
 //!
 //! A file imports only files below it in this list (a test checks it):
 //!
-//! - `schema`: which promises of an `outputSchema` would a masked result break?
-//! - `masker`: what do the rules make of the finds?
-//! - `search`: where in a message are they, through every level of escapes?
-//! - `place`: which members belong to the protocol?
-//! - `secrets`, `passwords`, `formats`, `keywords`, `personal`: where in a text are secrets and personal data?
-//! - `rule`, `pattern`: what does a policy ask for?
-//! - `placeholder`: what does the agent read instead?
-//! - `colours`, `escapes`: what does this text say once its escapes are decoded?
+//! - `schema`: which promises of an `outputSchema` would a masked result break? - `masker`: what do
+//! the rules make of the finds? - `search`: where in a message are they, through every level of
+//! escapes? - `place`: which members belong to the protocol? - `secrets`, `assignments`,
+//! `authorization`, `private_keys`, `passwords`, `formats`, `keywords`, `personal`: where in a text
+//! are secrets and personal data? - `links`: which tokens must pass? - `tables`, `lines`: which
+//! value belongs to which name? - `secret_names`, `randomness`: what is a secret? - `rule`,
+//! `pattern`: what does a policy ask for? - `placeholder`: what does the agent read instead? -
+//! `markup`, `colours`, `escapes`: what does this text say once its escapes are decoded?
 
+mod assignments;
+mod authorization;
 mod colours;
 mod escapes;
 mod formats;
 mod keywords;
+mod lines;
+mod links;
+mod markup;
 mod masker;
 mod passwords;
 mod pattern;
 mod personal;
 mod place;
 mod placeholder;
+mod private_keys;
+mod randomness;
 mod rule;
 mod schema;
 mod search;
+mod secret_names;
 mod secrets;
+mod tables;
 
 pub use formats::{TokenFormat, token_formats};
-pub use masker::{FindCounts, Masked, Masker};
+pub use masker::{FindCounts, Masked, Masker, secrets_in};
 pub use pattern::NamedPattern;
 pub use placeholder::{cut_sentence, is_written_back, without_partial_placeholder};
+pub use randomness::looks_generated;
 pub use rule::{DataKind, Mask, MaskAction, MaskSide};
 pub use search::Unsearchable;
+pub use secret_names::{is_secret_setting, names_secret};

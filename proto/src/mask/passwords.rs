@@ -1,6 +1,9 @@
 //! Finds the password in a URL, a connection string or a line of an environment. The tests are those of `secrets`.
 
-use super::escapes::{run_end, run_start};
+use super::{
+    escapes::{run_end, run_start},
+    randomness::looks_generated,
+};
 use memchr::memmem;
 use std::ops::Range;
 
@@ -9,12 +12,31 @@ pub(super) const LEAD_BYTES_MAX: usize = 256;
 /// Most bytes of a private key, and of a header's or a password's value.
 pub(super) const VALUE_BYTES_MAX: usize = 16 << 10;
 
+/// How the keys of passwords end, and what follows them.
+const KEYS: [(&str, &str); 8] = [
+    ("assword", "="),
+    ("Password", " ="),
+    ("ASSWORD", "="),
+    ("pwd", "="),
+    ("Pwd", "="),
+    ("PWD", "="),
+    ("AccountKey", "="),
+    ("SharedAccessKey", "="),
+];
+
 /// Whether a value only shows where a secret would stand, as in `${PASSWORD}` or `****`.
 pub(super) fn is_template(value: &[u8]) -> bool {
     let is_name = |name: &[u8]| name.iter().all(|byte| matches!(byte, b'A'..=b'Z' | b'_'));
     match value {
-        [] | [b'{' | b'<' | b'[', ..] | [b'$' | b'%' | b'#', b'{' | b'(', ..] | b"%s" | b"?" => {
-            true
+        [] | [b'$' | b'%' | b'#', b'{' | b'(', ..] | b"%s" | b"?" => true,
+        // A generated password may begin with a bracket too.
+        [b'{' | b'<' | b'[', rest @ ..] => {
+            let is_closed = matches!(rest, [.., b'}' | b'>' | b']']);
+            let is_expression = is_closed && !rest.iter().any(u8::is_ascii_digit);
+            let inner = &rest[..rest.len() - usize::from(is_closed)];
+            is_expression
+                || inner.iter().any(|byte| b"'\"".contains(byte))
+                || !looks_generated(inner)
         }
         [b'$', name @ ..] => is_name(name),
         _ => value
@@ -23,12 +45,57 @@ pub(super) fn is_template(value: &[u8]) -> bool {
     }
 }
 
-pub(super) fn is_in_authority(byte: u8) -> bool {
+fn is_in_authority(byte: u8) -> bool {
     byte > b' ' && !matches!(byte, b'/' | b'"')
 }
 
+pub(super) fn passwords_of_urls(text: &[u8], mut found: impl FnMut(Range<usize>)) {
+    let mut end = 0;
+    while let Some(at) = memchr::memchr(b'@', &text[end..]) {
+        let at = end + at;
+        let start = run_start(text, at, VALUE_BYTES_MAX, is_in_authority);
+        let earlier = std::mem::replace(&mut end, run_end(text, at, is_in_authority));
+        let password = password_of_url(text, start..end);
+        password
+            .or_else(|| password_with_slash(text, earlier..start, at))
+            .map(&mut found);
+    }
+}
+
+/// People paste a password with a slash into a URL as it is, and some drivers accept that. The
+/// scheme is in `before`, which ends at the last slash before the `@`.
+fn password_with_slash(text: &[u8], before: Range<usize>, at: usize) -> Option<Range<usize>> {
+    if !text[..before.end].ends_with(b"/") {
+        return None;
+    }
+    let is_in_url = |byte: u8| byte > b' ' && byte != b'"';
+    let url = run_start(
+        text,
+        before.end,
+        before.len().min(LEAD_BYTES_MAX),
+        is_in_url,
+    );
+    let scheme_end = url + memmem::rfind(&text[url..before.end], b"://")?;
+    let user = scheme_end + 3..run_end(text, scheme_end + 3, |b| is_in_authority(b) && b != b':');
+    let password = text.get(user.end..at)?.strip_prefix(b":")?;
+    let digits = run_end(password, 0, |byte| byte.is_ascii_digit());
+    let is_web = [&b"http"[..], b"https"]
+        .iter()
+        .any(|web| text[..scheme_end].ends_with(web));
+    let is_port = digits > 0 && password.get(digits) == Some(&b'/') && (is_web || digits > 1);
+    let is_secret = !is_port && !is_template(password) && looks_generated(password);
+    (is_secret && user.len() != 1 && is_user(&text[user.clone()])).then_some(user.end + 1..at)
+}
+
+/// A regular expression for URLs, or a line of CSV, has these signs where a user's name would be.
+fn is_user(name: &[u8]) -> bool {
+    name.starts_with(b"$(")
+        || name.starts_with(b"%(")
+        || !name.iter().any(|b| b",()?|^".contains(b))
+}
+
 /// The password in `scheme://user:password@host`. It may contain an `@` itself.
-pub(super) fn password_of_url(text: &[u8], authority: Range<usize>) -> Option<Range<usize>> {
+fn password_of_url(text: &[u8], authority: Range<usize>) -> Option<Range<usize>> {
     let start = authority.start;
     // Oracle's drivers write `jdbc:oracle:thin:user/password@host`.
     if text[..start].ends_with(b"/")
@@ -50,11 +117,22 @@ pub(super) fn password_of_url(text: &[u8], authority: Range<usize>) -> Option<Ra
     let password = start + memchr::memchr(b':', &text[start..at])? + 1..at;
     // An image is named as `docker://name:tag@sha256:…`.
     let is_tag = text[at..].starts_with(b"@sha256:");
-    (!is_tag && !is_template(&text[password.clone()])).then_some(password)
+    let digits = run_end(text, password.start, |byte| byte.is_ascii_digit());
+    let is_port =
+        digits > password.start && text[digits] == b',' && !looks_generated(&text[digits..at]);
+    let has_user = !text[..start].ends_with(b"://") || is_user(&text[start..password.start - 1]);
+    (has_user && !is_tag && !is_port && !is_template(&text[password.clone()])).then_some(password)
 }
 
-/// The value of a password in a connection string, or in a line of an environment.
-pub(super) fn password(text: &[u8], keyword: Range<usize>) -> Option<Range<usize>> {
+/// The value of a password in a connection string, or in a line of an environment, whatever it
+/// looks like. Its key ends at `name_end`.
+pub(super) fn password(text: &[u8], name_end: usize) -> Option<Range<usize>> {
+    text.get(name_end).filter(|next| b"= ".contains(next))?;
+    let keyword = KEYS.iter().find_map(|(name, sign)| {
+        (text[..name_end].ends_with(name.as_bytes())
+            && text[name_end..].starts_with(sign.as_bytes()))
+        .then(|| name_end - name.len()..name_end + sign.len())
+    })?;
     let text = &text[..text.len().min(keyword.end + VALUE_BYTES_MAX)];
     let key = run_start(text, keyword.start, 64, |byte| {
         byte.is_ascii_alphanumeric() || byte == b'_'

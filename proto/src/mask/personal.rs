@@ -54,21 +54,28 @@ pub(super) fn search(text: &[u8], kinds: DataKinds, mut found: impl FnMut(DataKi
     while at < text.len() {
         let start = next_digit(text, at);
         let digits = start..run_end(text, start, |byte| byte.is_ascii_digit());
-        if ends_colour_code(text, digits.end + 1) {
-            at = digits.end + 1;
+        at = digits.end;
+        match text.get(at) {
+            // Most numbers are short, and end at a comma or a quote.
+            Some(b',' | b'"' | b'\\' | b'/' | b'}') if digits.len() < 10 => continue,
+            Some(b'm' | b'K') if ends_colour_code(text, at + 1) => {
+                at += 1;
+                continue;
+            }
+            Some(byte) if byte.is_ascii_alphabetic() => at = end_of_word(text, at),
+            _ => {}
+        }
+        // What follows an escape of a URL is searched when the text is decoded.
+        if digits.is_empty() || is_in_escape(text, &digits) {
             continue;
         }
-        at = run_end(text, digits.end, |byte| byte.is_ascii_alphanumeric());
-        // Most numbers are short, and end at a comma or a quote.
-        let is_plain = digits.len() < 10
-            && matches!(
-                text.get(digits.end),
-                Some(b',' | b'"' | b'\\' | b'/' | b'}')
-            );
-        if digits.is_empty() || is_plain {
-            continue;
-        }
-        if let Some((kind, range)) = datum(text, digits, kinds) {
+        if let Some((kind, range)) = datum(text, digits.clone(), at, kinds) {
+            // A diff's sign makes a card look like a telephone number, whose mask may be weaker.
+            if kind == Phone && kinds.has(Card) {
+                card(text, digits)
+                    .into_iter()
+                    .for_each(|range| found(Card, range));
+            }
             at = at.max(range.end);
             found(kind, range);
         }
@@ -77,7 +84,12 @@ pub(super) fn search(text: &[u8], kinds: DataKinds, mut found: impl FnMut(DataKi
 
 /// What these digits are the first of. Their number and their neighbours rule out most kinds, which saves calling the finders.
 #[inline]
-fn datum(text: &[u8], digits: Range<usize>, kinds: DataKinds) -> Option<(DataKind, Range<usize>)> {
+fn datum(
+    text: &[u8],
+    digits: Range<usize>,
+    word_end: usize,
+    kinds: DataKinds,
+) -> Option<(DataKind, Range<usize>)> {
     type Finder = fn(&[u8], Range<usize>) -> Option<Range<usize>>;
     let byte = |at: usize| text.get(at).copied().unwrap_or_default();
     let (before, length, behind) = (
@@ -90,10 +102,48 @@ fn datum(text: &[u8], digits: Range<usize>, kinds: DataKinds) -> Option<(DataKin
     };
     find(before.is_ascii_alphabetic(), Iban, iban)
         .or_else(|| find(before == b'+' || length == 3, Phone, phone))
-        .or_else(|| find(length == 4 || length >= 12, Card, card))
+        .or_else(|| {
+            find(
+                length == 4 && byte(digits.end + 3).is_ascii_digit() || length >= 12,
+                Card,
+                card,
+            )
+        })
         .or_else(|| find(length == 3, Ssn, ssn))
         .or_else(|| find(behind == b'.', Ip, ipv4))
-        .or_else(|| find(is_in_ipv6(before) || is_in_ipv6(behind), Ip, ipv6))
+        .or_else(|| find(may_be_in_ipv6(text, digits.start..word_end), Ip, ipv6))
+}
+
+/// Hashes and ids are long words, so this looks each byte up.
+fn end_of_word(text: &[u8], at: usize) -> usize {
+    static IS_ALPHANUMERIC: [bool; 256] = {
+        let mut table = [false; 256];
+        let mut byte = 0;
+        while byte < table.len() {
+            table[byte] = (byte as u8).is_ascii_alphanumeric();
+            byte += 1;
+        }
+        table
+    };
+    run_end(text, at, |byte| IS_ALPHANUMERIC[usize::from(byte)])
+}
+
+fn is_in_escape(text: &[u8], digits: &Range<usize>) -> bool {
+    text[..digits.start].ends_with(b"%")
+        && matches!(text[digits.start..], [b'0'..=b'7', second, ..] if second.is_ascii_hexdigit())
+}
+
+/// Whether a word, from its first digit on, can end a group of an address.
+#[inline]
+fn may_be_in_ipv6(text: &[u8], word: Range<usize>) -> bool {
+    let has_colon = || {
+        text[..word.start]
+            .iter()
+            .rev()
+            .take(4)
+            .any(|byte| *byte == b':')
+    };
+    word.len() <= 4 && (text.get(word.end) == Some(&b':') || has_colon())
 }
 
 fn is_in_ipv6(byte: u8) -> bool {
@@ -200,8 +250,10 @@ fn has_issuer(digits: &[u8]) -> bool {
         604 | 5018 | 5020 | 5038 | 5600..=5899 | 6304 | 6390 | 6759 | 6761..=6763 => {
             matches!(length, 12 | 16..=19)
         }
-        // Mir, JCB, Discover, UnionPay and others
-        2200..=2204 | 3500..=3599 | 6000..=6599 | 8100..=8199 => matches!(length, 16..=19),
+        // UnionPay
+        6200..=6299 | 8100..=8199 => matches!(length, 14..=19),
+        // Mir, JCB, Verve, Elo, Discover, and the rest of Maestro
+        2200..=2204 | 3500..=3599 | 5000..=5099 | 5900..=6999 => matches!(length, 16..=19),
         _ => false,
     }
 }

@@ -1,6 +1,9 @@
 //! The texts that take the place of what was masked or cut, and how they are recognised when an agent sends them back.
 
-use super::escapes::{self, run_end};
+use super::{
+    escapes::{self, run_end},
+    markup::Unescaped,
+};
 use memchr::memmem::Finder;
 use siphasher::sip::SipHasher24;
 use std::sync::LazyLock;
@@ -58,16 +61,25 @@ pub fn is_written_back(json: &[u8]) -> bool {
         if has_own_text(&text) {
             return true;
         }
-        if escapes::hiding(&text).next().is_none() {
+        if escapes::hiding(&text).next().is_some() {
+            text = escapes::decoded(&text).into();
+        } else if let Some(plain) = has_word(&text).then(|| Unescaped::of(&text)).flatten() {
+            text = plain.text.into();
+        } else {
             break;
         }
-        text = escapes::decoded(&text).into();
     }
     false
 }
 
+static PLACEHOLDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(WORD));
+
+/// Encoders of URLs and of HTML leave letters as they are.
+fn has_word(text: &[u8]) -> bool {
+    PLACEHOLDER.find(text).is_some()
+}
+
 fn has_own_text(text: &[u8]) -> bool {
-    static PLACEHOLDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(WORD));
     static CUT: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(CUT_OPENING));
     let is_whole = |at: usize| match &text[at + WORD.len()..] {
         [b' ', rest @ ..] if text[..at].ends_with(b"[") => {
@@ -106,6 +118,7 @@ mod tests {
             r"\\[masked card 3f2a\\]",
             r"\u005bmasked secret 0000]",
             r"\\u005bmasked my-id 0000]",
+            "https://h/?t=%5Bmasked%20secret%2063ef%5D",
             &cut,
         ] {
             assert!(is_written_back(text.as_bytes()), "{text}");

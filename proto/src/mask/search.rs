@@ -3,24 +3,34 @@
 //! A text is first searched as it is written, in one pass. Most texts have nothing, and are done then. Otherwise that pass only
 //! says where to look: in JSON each string with a sighting is decoded and searched as a text of its own, and in prose the whole
 //! text is decoded once more. The positions of the finds are then led back through each level to the written bytes.
+//!
+//! `json` walks the members of JSON, and `fields` finds the values of the names that a mask lists.
+//! A value that only its name has revealed may stand elsewhere without it, so a message that has
+//! one is searched a second time, with `repeated`.
+
+mod fields;
+mod json;
+mod repeated;
 
 use super::{
+    assignments,
     colours::{ESCAPE, Uncoloured},
-    escapes::{self, WrittenPositions, closing_quote, run_end, run_start},
+    escapes::{self, WrittenPositions},
+    markup::{self, Unescaped},
     personal,
     place::Place,
     placeholder::{self, LEVELS_MAX},
-    rule::{DataKind, DataKinds, Mask, MaskAction},
+    rule::{DataKind, DataKinds, Mask, MaskAction, MaskSide},
+    secret_names::SecretName,
     secrets::{self, Sighting},
+    tables,
 };
-use crate::names::fold;
+use repeated::RepeatedValues;
 use serde::de::IgnoredAny;
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
 /// Most finds in one message.
 pub(super) const FINDS_MAX: usize = 1_000_000;
-/// Longest key of a member that is recognised in prose, bytes.
-const KEY_BYTES_MAX: usize = 128;
 
 /// Why a message cannot be searched. It must not pass then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +64,12 @@ pub(super) struct Search<'m> {
     key: &'m [u8; 16],
     kinds: DataKinds,
     has_fields: bool,
+    /// `fields` reaches lines and tables too. It does not in arguments, where it may deny a call.
+    reads_files: bool,
     has_patterns: bool,
+    /// The string that is being searched is the value of a member such as `next_page_token`.
+    is_in_position: bool,
+    repeated: RepeatedValues<'m>,
     /// A field that is only recorded is searched for further ones, so each level of nesting reads its bytes again.
     field_bytes_left: usize,
     finds: Vec<Find<'m>>,
@@ -71,13 +86,35 @@ impl Sightings {
         self.0[at / 64] |= 1 << (at / 8 % 8);
     }
 
+    #[inline]
     fn has(&self, range: &Range<usize>) -> bool {
         let is_set = |bit: usize| {
             self.0
                 .get(bit / 8)
                 .is_some_and(|byte| byte & 1 << (bit % 8) != 0)
         };
-        (range.start / 8..=range.end / 8).any(is_set)
+        // Nearly all bytes are zero, and most strings touch one or two.
+        let bytes =
+            (self.0.get(range.start / 64..).unwrap_or_default().iter()).take(range.len() / 64 + 2);
+        bytes.fold(0, |any, byte| any | byte) != 0 && (range.start / 8..=range.end / 8).any(is_set)
+    }
+}
+
+/// What the search of a text as it is written tells the search of its decoded form.
+#[derive(Default)]
+struct Hints {
+    has_keyword: bool,
+    /// The tokens of signed links. Decoding may put spaces into a link, which hide what it is.
+    needed: Vec<Range<usize>>,
+}
+
+impl Hints {
+    fn without_needed<'t>(&self, text: &'t [u8]) -> Cow<'t, [u8]> {
+        let mut text = Cow::Borrowed(text);
+        for range in &self.needed {
+            text.to_mut()[range.clone()].fill(b'x');
+        }
+        text
     }
 }
 
@@ -93,6 +130,10 @@ impl<'m> Search<'m> {
             key,
             kinds: DataKinds::of(masks.iter().flat_map(|mask| &mask.find)),
             has_fields: masks.iter().any(|mask| !mask.fields.is_empty()),
+            reads_files: (masks.iter())
+                .any(|mask| !mask.fields.is_empty() && mask.side == MaskSide::Result),
+            is_in_position: false,
+            repeated: RepeatedValues::default(),
             has_patterns: masks.iter().any(|mask| !mask.patterns.is_empty()),
             field_bytes_left: 0,
             finds: Vec::new(),
@@ -109,31 +150,68 @@ impl<'m> Search<'m> {
             if self.field_bytes_left == 0 {
                 return Err(Unsearchable::TooDeep);
             }
+            if self.repeated.begin_search()? {
+                self.repetitions(json, place)?;
+            }
         }
         Ok(self.finds)
     }
 
-    fn detect(&self, text: &[u8], mut found: impl FnMut(Option<DataKind>, Range<usize>)) {
-        if self.kinds.has(DataKind::Secrets) {
-            secrets::search(text, self.credentials, |sighting| match sighting {
-                Sighting::Secret(range) => found(Some(DataKind::Secrets), range),
-                Sighting::Keyword(at) => found(None, at..at),
-            });
+    /// Searches the message again, for nothing but the values that it may repeat.
+    fn repetitions(&mut self, json: &[u8], place: Place) -> Result<(), Unsearchable> {
+        self.kinds = DataKinds::default();
+        self.has_fields = false;
+        self.reads_files = false;
+        self.has_patterns = false;
+        let acting = self
+            .finds
+            .partition_point(|find| find.mask.action != MaskAction::Record);
+        let is_open = |at: usize| {
+            let next = self.finds[..acting].partition_point(|find| find.range.end <= at);
+            self.finds[..acting]
+                .get(next)
+                .is_none_or(|find| at < find.range.start)
+        };
+        let mut may_repeat = self.repeated.needs_escapes();
+        self.repeated
+            .search(json, |_, _, range| may_repeat |= is_open(range.start));
+        if may_repeat
+            || escapes::hiding(json)
+                .chain(markup::hiding(json))
+                .any(is_open)
+        {
+            self.json(json, place, &self.sight(json), 0)?;
+            self.settle(0)?;
         }
-        personal::search(text, self.kinds, |kind, range| found(Some(kind), range));
+        Ok(())
     }
 
     /// A find in the written bytes may run over several strings, each of which is searched again.
     fn sight(&self, json: &[u8]) -> Sightings {
         let mut sightings = Sightings(Vec::new());
-        self.detect(json, |_, range| {
+        let mut note = |range: Range<usize>| {
             (range.start..=range.end)
                 .step_by(8)
                 .chain([range.end])
                 .for_each(|at| sightings.note(at))
-        });
-        if self.kinds != DataKinds::default() {
-            escapes::hiding(json).for_each(|at| sightings.note(at));
+        };
+        if self.kinds.has(DataKind::Secrets) {
+            secrets::search(json, self.credentials, |sighting| match sighting {
+                Sighting::Shaped(range)
+                | Sighting::Given(range)
+                | Sighting::Revealed(range)
+                | Sighting::Needed(range) => note(range),
+                Sighting::Keyword(at) | Sighting::Heading(at) => note(at..at),
+            });
+        }
+        personal::search(json, self.kinds, |_, range| note(range));
+        self.repeated.search(json, |_, _, range| note(range));
+        if self.repeated.needs_escapes() {
+            memchr::memchr_iter(b'\\', json).for_each(|at| note(at..at));
+        }
+        if self.kinds != DataKinds::default() || self.repeated.is_searched() {
+            let hiding = escapes::hiding(json).chain(markup::hiding(json));
+            hiding.for_each(|at| sightings.note(at));
         }
         sightings
     }
@@ -151,6 +229,16 @@ impl<'m> Search<'m> {
             .iter()
             .filter(|mask| covers(mask) && !mask.excepts(value));
         let mask = covering.rev().max_by_key(|mask| mask.action)?;
+        self.push(label, mask, value, range)
+    }
+
+    fn push(
+        &mut self,
+        label: &'m str,
+        mask: &'m Mask,
+        value: &[u8],
+        range: Range<usize>,
+    ) -> Option<&mut Find<'m>> {
         if self.finds.len() > FINDS_MAX {
             return None;
         }
@@ -164,156 +252,6 @@ impl<'m> Search<'m> {
             is_in_key: false,
         });
         self.finds.last_mut()
-    }
-
-    /// Searches valid JSON. `level` is how often the text was decoded.
-    fn json(
-        &mut self,
-        json: &[u8],
-        root: Place,
-        sightings: &Sightings,
-        level: u8,
-    ) -> Result<(), Unsearchable> {
-        let first = self.finds.len();
-        let mut containers: Vec<Place> = Vec::new();
-        let (mut place, mut at) = (root, 0);
-        let mut is_authorization = false;
-        // HTTP archives write a header as `{"name": "Authorization", "value": …}`.
-        let mut last_value: &[u8] = b"";
-        while let Some(byte) = json.get(at) {
-            match byte {
-                b'{' | b'[' => {
-                    // Whatever stands where the protocol has an id or base64 is a server's own data.
-                    place = if place == Place::Kept {
-                        Place::Data
-                    } else {
-                        place
-                    };
-                    containers.push(place);
-                    at += 1;
-                }
-                b'}' | b']' => {
-                    containers.pop();
-                    at += 1;
-                }
-                b',' => {
-                    place = containers.last().copied().unwrap_or(root);
-                    at += 1;
-                }
-                b'"' => {
-                    let content = at + 1..closing_quote(json, at + 1, b'"');
-                    at = run_end(json, content.end + 1, |byte| byte.is_ascii_whitespace());
-                    if json.get(at) == Some(&b':') {
-                        at = run_end(json, at + 1, |byte| byte.is_ascii_whitespace());
-                        let key = decoded(&json[content.clone()]);
-                        is_authorization =
-                            names_credential(if *key == *b"value" { last_value } else { &key })
-                                && self.kinds.has(DataKind::Secrets);
-                        let defined = place.member(&key);
-                        place = defined.unwrap_or(Place::Data);
-                        if defined.is_none() {
-                            let before = self.finds.len();
-                            self.string(json, content, sightings, level)?;
-                            self.finds[before..]
-                                .iter_mut()
-                                .for_each(|find| find.is_in_key = true);
-                            at = self.field(json, &key, at, level).unwrap_or(at);
-                        }
-                    } else if place != Place::Kept {
-                        // A header may also be a pair, as in `["Authorization", "Bearer …"]`. A list of names has no spaces.
-                        is_authorization |= last_value.eq_ignore_ascii_case(b"authorization")
-                            && json[..content.start - 1].trim_ascii_end().ends_with(b",")
-                            && json[content.clone()].contains(&b' ')
-                            && self.kinds.has(DataKind::Secrets);
-                        last_value = &json[content.clone()];
-                        let before = self.finds.len();
-                        self.string(json, content.clone(), sightings, level)?;
-                        if std::mem::take(&mut is_authorization) {
-                            self.header_value(json, content);
-                        }
-                        self.finds[before..]
-                            .iter_mut()
-                            .for_each(|find| find.is_in_uri = place == Place::Uri);
-                    }
-                }
-                b'-' | b'0'..=b'9' => {
-                    let number = at..value_end(json, at);
-                    at = number.end;
-                    if matches!(place, Place::Data | Place::ErrorData)
-                        && (self.has_patterns || sightings.has(&number))
-                    {
-                        self.number(json, number, level)?;
-                    }
-                }
-                _ => at += 1,
-            }
-        }
-        self.settle(first)
-    }
-
-    fn string(
-        &mut self,
-        json: &[u8],
-        content: Range<usize>,
-        sightings: &Sightings,
-        level: u8,
-    ) -> Result<(), Unsearchable> {
-        let written = &json[content.clone()];
-        let may_have_field = || self.has_fields && memchr::memchr2(b':', b'\\', written).is_some();
-        if !(self.has_patterns || sightings.has(&content) || may_have_field()) {
-            return Ok(());
-        }
-        let first = self.finds.len();
-        self.text(&decoded(written), level + 1)?;
-        self.lead_back(first, written, content.start);
-        Ok(())
-    }
-
-    fn header_value(&mut self, json: &[u8], content: Range<usize>) {
-        let (written, first) = (&json[content.clone()], self.finds.len());
-        let value = decoded(written);
-        if let Some(range) = secrets::header_credential(&value, 0) {
-            self.note_kind(DataKind::Secrets, &value, range);
-            self.lead_back(first, written, content.start);
-        }
-    }
-
-    /// A number with a find becomes a string as a whole.
-    fn number(&mut self, json: &[u8], number: Range<usize>, level: u8) -> Result<(), Unsearchable> {
-        let first = self.finds.len();
-        self.prose(&json[number.clone()], level)?;
-        for find in &mut self.finds[first..] {
-            find.range = number.clone();
-            find.quote_level = Some(level);
-        }
-        Ok(())
-    }
-
-    /// Notes the value at `at` if a mask names its key. Returns the end of a value that needs no further search.
-    fn field(&mut self, text: &[u8], key: &[u8], at: usize, level: u8) -> Option<usize> {
-        if !self.has_fields || self.field_bytes_left == 0 {
-            return None;
-        }
-        let key = fold(key);
-        let key = String::from_utf8_lossy(&key);
-        if !self.masks.iter().any(|mask| mask.has_field(&key)) {
-            return None;
-        }
-        let end = value_end(text, at);
-        self.field_bytes_left = self.field_bytes_left.saturating_sub(end - at);
-        let (range, quote_level) = match text.get(at)? {
-            quote @ (b'"' | b'\'') => (at + 1..closing_quote(text, at + 1, *quote), None),
-            _ => (at..end, Some(level)),
-        };
-        let value = decoded(&text[range.clone()]);
-        if value.is_empty() || quote_level.is_some() && matches!(&*value, b"null" | b"None") {
-            return None;
-        }
-        let strongest = self.masks.iter().map(|mask| mask.action).max();
-        let find = self.note("field", &value, range, |mask| mask.has_field(&key))?;
-        find.quote_level = quote_level;
-        // A stronger mask may cover something inside the value.
-        (Some(find.mask.action) == strongest).then_some(end)
     }
 
     /// Searches a decoded string.
@@ -338,7 +276,7 @@ impl<'m> Search<'m> {
                 return self.json(text, Place::Data, &sightings, level);
             }
         }
-        self.prose(text, level)
+        self.prose(text, level, LEVELS_MAX)
     }
 
     /// Whether a text has a credential that is JSON itself, such as a service account's key. No single string contains that.
@@ -355,20 +293,11 @@ impl<'m> Search<'m> {
                 .any(|credential| memchr::memmem::find(text, credential.as_bytes()).is_some())
     }
 
-    fn prose(&mut self, text: &[u8], level: u8) -> Result<(), Unsearchable> {
+    /// Searches a text that is no JSON. It is decoded `rounds` more times at most.
+    fn prose(&mut self, text: &[u8], level: u8, rounds: u8) -> Result<(), Unsearchable> {
         let first = self.finds.len();
-        let (mut finds, mut has_keyword) = (Vec::new(), false);
-        self.detect(text, |kind, range| match kind {
-            Some(kind) if finds.len() <= FINDS_MAX => finds.push((kind, range)),
-            Some(_) | None => has_keyword = true,
-        });
-        if finds.len() > FINDS_MAX {
-            return Err(Unsearchable::TooManyFinds);
-        }
-        for (kind, range) in finds {
-            self.note_kind(kind, text, range);
-        }
-        let masks = self.masks;
+        let hints = self.data_in_prose(text);
+        let masks = if self.has_patterns { self.masks } else { &[] };
         for mask in masks {
             for pattern in &mask.patterns {
                 let note = |range: Range<usize>| {
@@ -388,48 +317,111 @@ impl<'m> Search<'m> {
         self.settle(first)?;
         if let Some(plain) = Uncoloured::of(text) {
             let first_plain = self.finds.len();
-            self.prose(&plain.text, level)?;
+            self.prose(&plain.text, level, rounds)?;
             for find in &mut self.finds[first_plain..] {
                 find.range = plain.in_coloured(&find.range);
             }
             return self.settle(first);
         }
-        // Prose may quote JSON, with its escapes.
-        let looks_further = has_keyword
+        if rounds > 0 {
+            self.behind_escapes(&hints.without_needed(text), &hints, level, rounds - 1)?;
+            self.settle(first)?;
+        }
+        Ok(())
+    }
+
+    /// Notes the kinds of data, and the repeated values, that a text has as it is written.
+    fn data_in_prose(&mut self, text: &[u8]) -> Hints {
+        let mut hints = Hints::default();
+        let mut has_heading = false;
+        if self.kinds.has(DataKind::Secrets) {
+            let is_position = self.is_in_position && secrets::is_jwt(text);
+            secrets::search(text, self.credentials, |sighting| match sighting {
+                Sighting::Shaped(range) if is_position && range.len() == text.len() => {}
+                Sighting::Shaped(range) | Sighting::Given(range) => {
+                    self.note_kind(DataKind::Secrets, text, range);
+                }
+                Sighting::Revealed(range) => self.note_revealed(text, range),
+                Sighting::Needed(range) => hints.needed.push(range),
+                Sighting::Keyword(_) => hints.has_keyword = true,
+                Sighting::Heading(_) => has_heading = true,
+            });
+        }
+        if has_heading {
+            let is_secret = |heading: &[u8]| SecretName::of(heading).is_some();
+            tables::cells_in_lines(text, is_secret, |heading, cell| {
+                let kind = SecretName::of(heading).map(SecretName::needing_generated_value);
+                self.named_secret(kind, text, cell);
+            });
+        }
+        personal::search(text, self.kinds, |kind, range| {
+            self.note_kind(kind, text, range);
+        });
+        if self.repeated.is_searched() {
+            let repeated = std::mem::take(&mut self.repeated);
+            repeated.search(text, |label, mask, range| {
+                self.push(label, mask, &text[range.clone()], range);
+            });
+            self.repeated = repeated;
+        }
+        hints
+    }
+
+    /// Prose may quote JSON, with its escapes, and may have those of other formats. Each round
+    /// decodes only one of the two kinds, which keeps the time linear.
+    fn behind_escapes(
+        &mut self,
+        text: &[u8],
+        hints: &Hints,
+        level: u8,
+        rounds: u8,
+    ) -> Result<(), Unsearchable> {
+        let first = self.finds.len();
+        let has_markup = markup::hiding(text).next().is_some();
+        let looks_further = hints.has_keyword
+            || has_markup
             || self.has_fields
             || self.has_patterns
+            || self.repeated.needs_escapes()
             || escapes::hiding(text).next().is_some();
         if looks_further && level < LEVELS_MAX {
             let inner = decoded(text);
             if inner.len() < text.len() {
-                let first_inner = self.finds.len();
-                self.prose(&inner, level + 1)?;
-                self.lead_back(first_inner, text, 0);
-                self.settle(first)?;
+                self.prose(&inner, level + 1, rounds)?;
+                self.lead_back(first, text, 0);
+                return Ok(());
+            }
+        }
+        if let Some(plain) = has_markup.then(|| Unescaped::of(text)).flatten() {
+            self.prose(&plain.text, level, rounds)?;
+            for find in &mut self.finds[first..] {
+                find.range = plain.in_written(&find.range);
             }
         }
         Ok(())
     }
 
-    /// Finds members such as `"password": "…"` in a text that is no JSON as a whole, also with Python's quotes.
-    fn fields_in_prose(&mut self, text: &[u8], level: u8) {
-        let mut done = 0;
-        for colon in memchr::memchr_iter(b':', text) {
-            let end = run_start(text, colon, 4, |byte| byte == b' ');
-            let Some(quote @ (b'"' | b'\'')) = text[..end].last().filter(|_| colon >= done) else {
-                continue;
-            };
-            let start = run_start(text, end - 1, KEY_BYTES_MAX, |byte| byte != *quote);
-            if text[..start].ends_with(&[*quote]) {
-                let at = value_start(text, colon + 1);
-                done = self
-                    .field(text, &decoded(&text[start..end - 1]), at, level)
-                    .unwrap_or(done);
-            }
+    /// Notes the secret in the value of a member or a cell, if its name says that it has one.
+    fn named_secret(&mut self, kind: Option<SecretName>, text: &[u8], value: Range<usize>) {
+        let secret = kind.and_then(|kind| assignments::in_value(&text[value.clone()], kind));
+        if let Some(secret) = secret {
+            self.note_revealed(text, value.start + secret.start..value.start + secret.end);
         }
     }
 
-    fn note_kind(&mut self, kind: DataKind, text: &[u8], range: Range<usize>) {
+    fn note_revealed(&mut self, text: &[u8], range: Range<usize>) {
+        if let Some(find) = self.note_kind(DataKind::Secrets, text, range) {
+            let find = find.clone();
+            self.repeated.add(&text[find.range.clone()], &find);
+        }
+    }
+
+    fn note_kind(
+        &mut self,
+        kind: DataKind,
+        text: &[u8],
+        range: Range<usize>,
+    ) -> Option<&mut Find<'m>> {
         // A find that reaches a bound of its length may end inside a character, whose rest would be no UTF-8.
         let is_inside = |at: &usize| matches!(text.get(*at), Some(0x80..0xc0));
         let before = (1..=range.start)
@@ -441,7 +433,7 @@ impl<'m> Search<'m> {
         let range = range.start - before..range.end + behind;
         self.note(kind.label(), &text[range.clone()], range, |mask| {
             mask.find.contains(&kind)
-        });
+        })
     }
 
     /// Turns the positions of the finds from `first` on, which are in the decoded text, into those of the text around `written`.
@@ -499,48 +491,4 @@ fn decoded(written: &[u8]) -> Cow<'_, [u8]> {
         Some(_) => escapes::decoded(written).into(),
         None => written.into(),
     }
-}
-
-fn names_credential(key: &[u8]) -> bool {
-    ["authorization", "secretaccesskey", "secret_access_key"]
-        .iter()
-        .any(|word| ends_with_word(key, word.as_bytes()))
-}
-
-fn ends_with_word(key: &[u8], word: &[u8]) -> bool {
-    key.len() >= word.len() && key[key.len() - word.len()..].eq_ignore_ascii_case(word)
-}
-
-/// Where a value begins in prose. On a new line it may follow that line's number and a tab.
-fn value_start(text: &[u8], from: usize) -> usize {
-    let start = run_end(text, from, |byte| byte.is_ascii_whitespace());
-    let number_end = run_end(text, start, |byte| byte.is_ascii_digit());
-    match text[from..start].contains(&b'\n') && text.get(number_end) == Some(&b'\t') {
-        true => run_end(text, number_end, |byte| byte.is_ascii_whitespace()),
-        false => start,
-    }
-}
-
-/// The end of the value that begins at `at`; the text's length if it is cut off.
-fn value_end(text: &[u8], mut at: usize) -> usize {
-    let mut depth = 0_usize;
-    while let Some(byte) = text.get(at) {
-        at = match byte {
-            quote @ (b'"' | b'\'') => closing_quote(text, at + 1, *quote) + 1,
-            b'{' | b'[' => {
-                depth += 1;
-                at + 1
-            }
-            b'}' | b']' if depth > 0 => {
-                depth -= 1;
-                at + 1
-            }
-            _ if depth > 0 => at + 1,
-            _ => run_end(text, at, |byte| byte > b' ' && !b",}]".contains(&byte)),
-        };
-        if depth == 0 {
-            break;
-        }
-    }
-    at.min(text.len())
 }

@@ -1,13 +1,19 @@
-//! Finds secrets in a text: vendors' tokens, private keys, passwords in URLs and connection strings, and the values of
-//! `Authorization` headers. One pass looks for keywords, and only a keyword starts a closer look.
+//! Finds secrets in a text: vendors' tokens, private keys, passwords in URLs and connection
+//! strings, the values of `Authorization` headers, and generated values behind the name of a
+//! secret. One pass looks for keywords, and only a keyword starts a closer look.
 
 use super::{
-    escapes::{begins_word, ends_word, run_end, run_start},
+    assignments,
+    authorization::authorization,
+    escapes::{begins_word, ends_word, is_base64, is_in_word, run_end, run_start},
     formats::token_formats,
     keywords::KeywordTable,
-    passwords::{
-        LEAD_BYTES_MAX, VALUE_BYTES_MAX, is_in_authority, is_template, password, password_of_url,
-    },
+    lines::{is_in_name, name_start},
+    links::{self, Links},
+    passwords::{LEAD_BYTES_MAX, is_template, password, passwords_of_urls},
+    private_keys,
+    secret_names::{NAME_BYTES_MAX, SecretName},
+    tables,
 };
 use memchr::memmem;
 use regex_automata::Input;
@@ -19,39 +25,52 @@ const WORD_BYTES_MAX: usize = 8;
 
 /// What a search of secrets has come upon.
 pub(super) enum Sighting {
-    Secret(Range<usize>),
+    /// A secret that is known by its shape.
+    Shaped(Range<usize>),
+    /// A credential that the gateway gave the server.
+    Given(Range<usize>),
+    /// A secret that only its surroundings reveal, so the same value may pass unseen elsewhere.
+    Revealed(Range<usize>),
+    /// A token that a signed link or the next page of a list needs.
+    Needed(Range<usize>),
     /// A keyword whose value may be hidden by escapes, or stand in the next string of JSON.
     Keyword(usize),
+    /// The name of a secret that may be the heading of a column.
+    Heading(usize),
 }
 
 #[derive(Clone, Copy)]
 enum Keyword {
     /// Of the format with this index.
     Token(usize),
+    /// Likewise, and the token begins with it.
+    Prefix(usize),
     PrivateKey,
+    EncodedPrivateKey,
     Authorization,
-    Password,
+    /// A part of a word that may name a secret.
+    Name,
+    ShortOption,
     SecretAccessKey,
 }
 
 static KEYWORDS: LazyLock<KeywordTable<Keyword>> = LazyLock::new(|| {
     let formats = token_formats().iter().enumerate();
     let tokens = formats.flat_map(|(index, format)| {
-        format
-            .keywords
-            .split(' ')
-            .map(move |text| (text, Keyword::Token(index)))
+        format.keywords.split(' ').map(move |text| {
+            let is_prefix = format.pattern.starts_with(text);
+            (
+                text,
+                if is_prefix {
+                    Keyword::Prefix(index)
+                } else {
+                    Keyword::Token(index)
+                },
+            )
+        })
     });
-    let passwords = [
-        "assword=",
-        "Password =",
-        "ASSWORD=",
-        "pwd=",
-        "Pwd=",
-        "PWD=",
-        "AccountKey=",
-        "SharedAccessKey=",
-    ];
+    let names = "pass Pass PASS pwd Pwd PWD _pw _PW ecret ECRET oken OKEN key Key KEY auth Auth AUTH \
+                 redential REDENTIAL ookie _PAT _SALT";
     let keywords = tokens
         .chain([("PRIVATE KEY", Keyword::PrivateKey)])
         .chain(["uthorization", "UTHORIZATION"].map(|text| (text, Keyword::Authorization)))
@@ -59,7 +78,9 @@ static KEYWORDS: LazyLock<KeywordTable<Keyword>> = LazyLock::new(|| {
             ["ECRET_ACCESS_KEY", "ecret_access_key", "ecretAccessKey"]
                 .map(|text| (text, Keyword::SecretAccessKey)),
         )
-        .chain(passwords.map(|text| (text, Keyword::Password)));
+        .chain(private_keys::ENCODED_LABELS.map(|text| (text, Keyword::EncodedPrivateKey)))
+        .chain([" -p", " -a", " -u"].map(|text| (text, Keyword::ShortOption)))
+        .chain(names.split(' ').map(|text| (text, Keyword::Name)));
     KeywordTable::new(keywords)
 });
 
@@ -73,39 +94,136 @@ pub(super) fn search(text: &[u8], credentials: &[Box<str>], mut found: impl FnMu
             let end = start + credential.len();
             if credential.len() > WORD_BYTES_MAX || begins_word(text, start) && ends_word(text, end)
             {
-                found(Sighting::Secret(start..end));
+                found(Sighting::Given(start..end));
             }
         }
     }
-    let mut authority_end = 0;
-    while let Some(at) = memchr::memchr(b'@', &text[authority_end..]) {
-        let at = authority_end + at;
-        authority_end = run_end(text, at, is_in_authority);
-        let start = run_start(text, at, VALUE_BYTES_MAX, is_in_authority);
-        if let Some(range) = password_of_url(text, start..authority_end) {
-            found(Sighting::Secret(range));
-        }
-    }
-    let mut word = Word::default();
-    // A value is not searched for further values, which keeps the time linear.
-    let mut value_end = 0;
-    KEYWORDS.search(text, &mut |keyword, hit| {
+    passwords_of_urls(text, |range| found(Sighting::Revealed(range)));
+    let mut search = KeywordSearch {
+        text,
+        found: &mut found,
+        word: Word::default(),
+        links: Links::default(),
+        value_end: 0,
+        name_end: 0,
+        key_end: 0,
+    };
+    KEYWORDS.search(text, &mut |keyword, hit| search.look(keyword, hit));
+}
+
+/// The closer looks at the keywords of one text, which come in order.
+struct KeywordSearch<'s> {
+    text: &'s [u8],
+    found: &'s mut dyn FnMut(Sighting),
+    word: Word,
+    links: Links,
+    /// A value is not searched for further values, which keeps the time linear.
+    value_end: usize,
+    /// The end of the last name, which may have several keywords.
+    name_end: usize,
+    /// What precedes this has been searched for a private key.
+    key_end: usize,
+}
+
+impl KeywordSearch<'_> {
+    fn look(&mut self, keyword: Keyword, hit: Range<usize>) {
+        let text = self.text;
         let value = match keyword {
-            Keyword::Token(format) => return word.search(text, hit, format, &mut found),
-            _ if hit.start < value_end => None,
-            Keyword::PrivateKey => private_key(text, hit.clone()),
+            Keyword::Prefix(_) if !begins_word(text, hit.start) => return,
+            Keyword::Token(format) | Keyword::Prefix(format) => return self.token(hit, format),
+            Keyword::PrivateKey => return self.key(hit, private_keys::in_pem),
+            Keyword::EncodedPrivateKey => return self.key(hit, private_keys::in_base64),
+            _ if hit.start < self.value_end => return,
+            Keyword::Name => return self.name(hit),
             Keyword::Authorization => authorization(text, hit.end),
             Keyword::SecretAccessKey => secret_access_key(text, hit.end),
-            Keyword::Password => password(text, hit.clone()),
+            Keyword::ShortOption => assignments::of_short_option(text, hit.clone()),
         };
-        found(Sighting::Keyword(hit.start));
-        if let Some(value) = value {
-            value_end = value.end;
-            if !is_template(&text[value.clone()]) {
-                found(Sighting::Secret(value));
+        (self.found)(Sighting::Keyword(hit.start));
+        self.reveal(value);
+    }
+
+    fn token(&mut self, keyword: Range<usize>, format: usize) {
+        let text = self.text;
+        self.word.search(text, keyword, format, &mut |token| {
+            let is_needed = self.links.needs(text, token.start)
+                || is_jwt(&text[token.clone()]) && links::is_position(text, token.start);
+            (self.found)(if is_needed {
+                Sighting::Needed(token)
+            } else {
+                Sighting::Shaped(token)
+            });
+        });
+    }
+
+    fn key(&mut self, keyword: Range<usize>, finder: private_keys::Finder) {
+        (self.found)(Sighting::Keyword(keyword.start));
+        if keyword.start >= self.key_end {
+            let key = finder(self.text, self.key_end, keyword.clone());
+            self.key_end = key.as_ref().map_or(keyword.end, |key| key.end);
+            key.map(Sighting::Shaped).map(&mut self.found);
+        }
+    }
+
+    fn name(&mut self, keyword: Range<usize>) {
+        let text = self.text;
+        // Most keywords are in the middle of a word, as in `author`. These letters may go on.
+        let next = text.get(keyword.end).copied().unwrap_or_default();
+        if keyword.start < self.name_end || next.is_ascii_lowercase() && !b"swp".contains(&next) {
+            return;
+        }
+        let near = &text[..text.len().min(keyword.start + NAME_BYTES_MAX)];
+        let end = run_end(near, keyword.end, is_in_name);
+        if text.get(end).copied().is_some_and(is_in_name) {
+            return;
+        }
+        self.name_end = end;
+        let name = name_start(text, end)..end;
+        if let Some(value) = password(text, end) {
+            (self.found)(Sighting::Keyword(keyword.start));
+            return self.reveal(Some(value));
+        }
+        if assignments::is_member_without_secret(text, &name) {
+            return;
+        }
+        let Some(kind) = SecretName::of(&text[with_word_before(text, &name)]) else {
+            return;
+        };
+        if assignments::may_have_value(text, &name, kind) {
+            (self.found)(Sighting::Keyword(keyword.start));
+            if tables::may_be_heading(text, &name) {
+                (self.found)(Sighting::Heading(keyword.start));
             }
         }
-    });
+        self.reveal(assignments::value_of(text, &name, kind));
+    }
+
+    fn reveal(&mut self, value: Option<Range<usize>>) {
+        let Some(value) = value else {
+            return;
+        };
+        self.value_end = value.end;
+        if self.links.needs(self.text, value.start) {
+            (self.found)(Sighting::Needed(value));
+        } else if !is_template(&self.text[value.clone()]) {
+            (self.found)(Sighting::Revealed(value));
+        }
+    }
+}
+
+pub(super) fn is_jwt(token: &[u8]) -> bool {
+    token.starts_with(b"eyJ")
+}
+
+/// In prose a name has spaces, as in `API key` and `page token`.
+fn with_word_before(text: &[u8], name: &Range<usize>) -> Range<usize> {
+    let is_one_word = text[name.clone()].iter().all(u8::is_ascii_alphabetic);
+    match text[..name.start] {
+        [.., b'A'..=b'Z' | b'a'..=b'z', b' '] if is_one_word && name.len() <= 5 => {
+            name_start(text, name.start - 1)..name.end
+        }
+        _ => name.clone(),
+    }
 }
 
 /// The run of characters around a keyword that a token could consist of. Each format searches it once.
@@ -121,7 +239,7 @@ impl Word {
         text: &[u8],
         keyword: Range<usize>,
         format: usize,
-        found: &mut impl FnMut(Sighting),
+        found: &mut impl FnMut(Range<usize>),
     ) {
         if keyword.end > self.end {
             self.end = run_end(text, keyword.end, is_in_word);
@@ -141,7 +259,7 @@ impl Word {
         while let Some(token) = regex.search(&input) {
             let is_token = begins_word(text, token.start()) && ends_word(text, token.end());
             if is_token {
-                found(Sighting::Secret(token.range()));
+                found(token.range());
             }
             input.set_start(match is_token || retries.next().is_none() {
                 true => token.end(),
@@ -151,192 +269,11 @@ impl Word {
     }
 }
 
-fn is_in_word(byte: u8) -> bool {
-    byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'`' | b'\\' | b'<' | b'>')
-}
-
-fn is_base64(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/' | b'=')
-}
-
 /// The secret half of an access key of AWS has no prefix, so it is found by its name, which ends at `from`.
 fn secret_access_key(text: &[u8], from: usize) -> Option<Range<usize>> {
     let near = &text[..text.len().min(from + 64)];
     let start = run_end(near, from, |byte| b"\"' =:".contains(&byte));
     Some(start..run_end(near, start, is_base64)).filter(|key| start > from && key.len() == 40)
-}
-
-/// The end of the lines from `from` on that end in Base64. `grep` and editors put a name or a number before each line of a key.
-fn end_of_prefixed_lines(text: &[u8], from: usize) -> Option<usize> {
-    let line_end = |from: usize| run_end(text, from, |byte| !matches!(byte, b'\r' | b'\n'));
-    let next = |end: &usize| {
-        let start = run_end(text, *end, |byte| matches!(byte, b'\r' | b'\n'));
-        let end = line_end(start);
-        (end >= start + 32 && text[end - 32..end].iter().copied().all(is_base64)).then_some(end)
-    };
-    std::iter::successors(next(&line_end(from)), next).last()
-}
-
-/// A block in PEM's form, or as much of it as the text has.
-fn private_key(text: &[u8], keyword: Range<usize>) -> Option<Range<usize>> {
-    const DASHES: &[u8] = b"-----";
-    let is_in_label = |byte: u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ');
-    let label = run_start(text, keyword.start, 32, is_in_label);
-    let label_end = run_end(
-        &text[..text.len().min(keyword.end + 8)],
-        keyword.end,
-        is_in_label,
-    );
-    if !(text[..label].ends_with(DASHES)
-        && text[label..].starts_with(b"BEGIN")
-        && text[label_end..].starts_with(DASHES))
-    {
-        return None;
-    }
-    let body = label_end + DASHES.len();
-    let text = &text[..text.len().min(body + VALUE_BYTES_MAX)];
-    let next = memmem::find(&text[body..], DASHES).map_or(text.len(), |at| body + at);
-    let end = match text[next..].starts_with(b"-----END") {
-        true => run_end(
-            text,
-            run_end(text, next + DASHES.len(), is_in_label),
-            |byte| byte == b'-',
-        ),
-        false => {
-            let end = run_end(text, body, |byte| {
-                is_base64(byte) || byte.is_ascii_whitespace() || byte == b'\\'
-            });
-            // Prose may follow a key that was cut off, so the key ends with its last long line.
-            let lines = text[body..end].split_inclusive(|byte| !is_base64(*byte));
-            let ends = lines.scan(body, |end, line| {
-                *end += line.len();
-                Some((line.len() >= 16).then(|| *end - usize::from(!is_base64(text[*end - 1]))))
-            });
-            ends.flatten()
-                .last()
-                .max(end_of_prefixed_lines(&text[..next], body))?
-        }
-    };
-    let mut lines = text[body..end].split(|byte| !is_base64(*byte));
-    lines
-        .any(|line| line.len() >= 32)
-        .then_some(label - DASHES.len()..end)
-}
-
-/// The credential behind the name of the header, which ends at `from`.
-fn authorization(text: &[u8], from: usize) -> Option<Range<usize>> {
-    let near = &text[..text.len().min(from + 16)];
-    let colon = run_end(near, from, |byte| {
-        matches!(byte, b'"' | b'\'' | b']' | b' ')
-    });
-    let is_padding = |byte| matches!(byte, b'"' | b'\'' | b'[' | b'>' | b' ' | b'\t');
-    let start = match text.get(colon)? {
-        b':' | b'=' | b',' => run_end(near, colon + 1, is_padding),
-        // nginx and Apache write the quoted value behind a space.
-        _ if matches!(text[from..colon], [b' ', .., b'"' | b'\'']) => colon,
-        _ => return None,
-    };
-    // Python prints bytes as `b'…'`.
-    let is_bytes = matches!(text[start..], [b'b', b'"' | b'\'', ..]);
-    header_credential(text, start + if is_bytes { 2 } else { 0 })
-}
-
-/// The credential in a value of `Authorization` that begins at `from`. Its scheme stays.
-pub(super) fn header_credential(text: &[u8], from: usize) -> Option<Range<usize>> {
-    const SCHEMES: [&str; 12] = [
-        "sharedkey",
-        "basic",
-        "ssws",
-        "dpop",
-        "bearer",
-        "token",
-        "apikey",
-        "api-key",
-        "bot",
-        "negotiate",
-        "ntlm",
-        "oauth",
-    ];
-    let text = &text[..text.len().min(from + VALUE_BYTES_MAX)];
-    let first = from..token_end(text, from);
-    let has_scheme = SCHEMES
-        .iter()
-        .any(|scheme| text[first.clone()].eq_ignore_ascii_case(scheme.as_bytes()));
-    let second = run_end(text, first.end, |byte| byte == b' ');
-    if let Some(value) = secret_parameter(text, second).filter(|_| second > first.end) {
-        return Some(value);
-    }
-    let second = second..token_end(text, second);
-    let has = |range: &Range<usize>, class: fn(&u8) -> bool| text[range.clone()].iter().any(class);
-    let is_random = |range: &Range<usize>| {
-        let is_time = range.len() <= 32
-            && matches!(
-                text[range.clone()],
-                [_, _, _, _, b'-', _, _, b'-', _, _, b'T', ..]
-            );
-        !is_time
-            && range.len() >= 16
-            && has(range, u8::is_ascii_digit)
-            && has(range, u8::is_ascii_alphabetic)
-    };
-    // Neither a word nor the name of a variable is a credential.
-    let is_no_name = has(&second, u8::is_ascii_digit)
-        || second.len() >= 24
-        || has(&second, u8::is_ascii_lowercase)
-            && text[second.clone()]
-                .iter()
-                .skip(1)
-                .any(u8::is_ascii_uppercase);
-    if has_scheme && second.len() >= 6 && is_no_name {
-        return Some(second);
-    }
-    // Code calls a function here, and prose has no scheme before a reference.
-    let is_call = |range: &Range<usize>| range.len() <= 64 && text.get(range.end) == Some(&b'(');
-    let is_prose = first.len() <= 5
-        && second.len() < 24
-        && text[first.clone()].iter().all(u8::is_ascii_lowercase);
-    let found = [first, second]
-        .into_iter()
-        .find(|range| is_random(range) && !is_call(range));
-    found.filter(|_| !is_prose)
-}
-
-/// The first token or signature in a list such as `Credential=…, Signature=…` or `oauth_nonce="…", oauth_token="…"`.
-fn secret_parameter(text: &[u8], mut at: usize) -> Option<Range<usize>> {
-    let near = &text[..text.len().min(at + 2 * LEAD_BYTES_MAX)];
-    while at < near.len() {
-        let name = at..run_end(near, at, |byte| byte.is_ascii_alphabetic() || byte == b'_');
-        let rest = near[name.end..].strip_prefix(b"=")?;
-        let start = name.end + 1 + usize::from(rest.starts_with(b"\""));
-        let belongs = |byte: u8| is_in_word(byte) && byte != b',';
-        if text[name.clone()].ends_with(b"token") || text[name] == *b"Signature" {
-            return Some(start..run_end(text, start, belongs)).filter(|value| value.len() >= 6);
-        }
-        at = run_end(near, run_end(near, start, belongs), |byte| {
-            b"\", ".contains(&byte)
-        });
-    }
-    None
-}
-
-/// The end of a scheme or a credential in a header's value.
-fn token_end(text: &[u8], from: usize) -> usize {
-    let mut at = from;
-    loop {
-        at = run_end(text, at, |byte| {
-            byte.is_ascii_alphanumeric() || b"-._~+/|".contains(&byte)
-        });
-        // The next header ends this one. Otherwise a run of them would be read again from each.
-        let is_header = [b"uthorization", b"UTHORIZATION"]
-            .iter()
-            .any(|name| text[from..at].ends_with(*name));
-        if is_header
-            || !matches!(text[at..], [b'=', ..] | [b':', b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'+', ..])
-        {
-            return at;
-        }
-        at += 1;
-    }
 }
 
 #[cfg(test)]
@@ -346,10 +283,13 @@ mod tests {
     fn secrets(text: &str) -> Vec<&str> {
         let mut all = Vec::new();
         search(text.as_bytes(), &["hunter2".into()], |sighting| {
-            if let Sighting::Secret(range) = sighting {
+            if let Sighting::Shaped(range) | Sighting::Given(range) | Sighting::Revealed(range) =
+                sighting
+            {
                 all.push(&text[range]);
             }
         });
+        all.dedup();
         all
     }
 
@@ -433,18 +373,113 @@ mod tests {
         }
     }
 
+    const GENERATED: &str = "q8Zr3LkT0vXw7NbY2mHc";
+
     #[test]
-    fn a_private_key_is_found_whole_or_cut_off() {
-        let begin = format!(
-            "-----BEGIN RSA {}-----\n{}\n{}",
-            "PRIVATE KEY",
-            "QUJD".repeat(16),
-            "REVG".repeat(16)
-        );
-        let whole = format!("{begin}\nQQ==\n-----END RSA {}-----", "PRIVATE KEY");
-        assert_eq!(secrets(&format!("key: {whole}\nmore")), [&whole]);
-        assert_eq!(secrets(&format!("{begin}\n\nand so on")), [&begin]);
-        let grepped = begin.replace('\n', "\nkey.pem-");
-        assert_eq!(secrets(&format!("key.pem:{grepped}\nmore")), [&grepped]);
+    fn a_generated_value_is_found_behind_the_name_of_a_secret() {
+        for form in [
+            "JWT_SECRET=VALUE\nNEXT=1",
+            "export STRIPE_KEY='VALUE'",
+            "     3\tDB_PASS=VALUE # old",
+            "spring.datasource.password=VALUE",
+            "[db]\npassword = VALUE\n",
+            "+  client-key-data: VALUE",
+            "api_key: >-\n  VALUE\nnext: 1",
+            "- name: API_TOKEN\n  value: VALUE",
+            "<add key=\"ApiKey\" value=\"VALUE\"/>",
+            "<password>VALUE</password>",
+            "curl -H 'x-api-key: VALUE' host",
+            "Cookie: theme=dark; sid=VALUE; lang=en",
+            "tool --token VALUE --verbose",
+            "mysql -u root -pVALUE orders",
+            "curl -u ana:VALUE host",
+            "const API_KEY: &str = \"VALUE\";",
+            "Client(api_key=\"VALUE\", region=region)",
+            "define('DB_PASSWORD', 'VALUE');",
+            "config[\"secret\"] = b'VALUE'",
+            "[{'name': 'API_KEY', 'value': 'VALUE'}]",
+            "| API_KEY | VALUE |",
+            "**API key:** `VALUE`",
+            "https://host/a?access_token=VALUE&page=2",
+            "//registry.example.com/:_authToken=VALUE",
+            "machine host login ana password VALUE",
+        ] {
+            let text = form.replace("VALUE", GENERATED);
+            assert_eq!(secrets(&text), [GENERATED], "{form}");
+        }
+    }
+
+    #[test]
+    fn a_password_may_have_any_sign() {
+        for (form, password) in [
+            ("postgres://app:VALUE@db/x", "aB3/x9Qz+Lm4"),
+            ("SMTP_PASSWORD=VALUE", "<x9Qz7Lm4Tk"),
+            ("SMTP_PASSWORD=VALUE", "{x9Qz7Lm4Tk}"),
+            ("DB_PASS=VALUE", "a(9;Q&z7#Lm,4)"),
+            ("db:\n  password: VALUE\n", "Summer2024!"),
+        ] {
+            let text = form.replace("VALUE", password);
+            assert_eq!(secrets(&text), [password], "{form}");
+        }
+    }
+
+    #[test]
+    fn ids_expressions_and_pages_behind_such_a_name_stay() {
+        for form in [
+            "key: VALUE",
+            "PROJECT_KEY=VALUE",
+            "API_KEY_ID=VALUE",
+            "next\\_page\\_token: VALUE",
+            "page token: VALUE",
+            "the token VALUE",
+            "API_KEY=your-api-key-here",
+            "token = self.lexer.next_v2(0)",
+            "    token: Option<Vec<u8>>,",
+            "TOKEN=$(cat /run/a1b2c3d4e5f6)",
+            "secret: /run/secrets/a1b2c3d4e5f6",
+            r"(?:https?://)(?:\S+(?::\S*)?@)?",
+            "https://acme.example,2026-03-01T10:30:00Z,ana@acme.example",
+            "https://host:8080/VALUE/@scope",
+            "docker run -u 1000:1000 -p 8080:80 VALUE",
+        ] {
+            let text = form.replace("VALUE", GENERATED);
+            assert_eq!(secrets(&text), [""; 0], "{form}");
+        }
+    }
+
+    #[test]
+    fn a_token_passes_only_in_a_link_that_expires_or_as_a_position() {
+        let id = format!("AKIA{}", "Q7".repeat(8));
+        let jwt = format!("eyJ{GENERATED}.{GENERATED}.{GENERATED}");
+        for (form, token, passes) in [
+            (
+                "https://h/f?X-Amz-Credential=VALUE%2Fa&X-Amz-Expires=9&X-Amz-Signature=1",
+                &id,
+                true,
+            ),
+            ("https://h/f?X-Amz-Credential=VALUE%2Fa", &id, false),
+            (
+                "https://h/f?AWSAccessKeyId=VALUE&amp;Expires=9&amp;Signature=1",
+                &id,
+                true,
+            ),
+            (
+                "https://a.githubusercontent.com/1.png?jwt=VALUE",
+                &jwt,
+                true,
+            ),
+            (
+                "https://a.githubusercontent.com/1.png?access_token=VALUE",
+                &jwt,
+                false,
+            ),
+            ("https://h/1.png?jwt=VALUE", &jwt, false),
+            ("https://h/list?cursor=VALUE", &jwt, true),
+            ("{'nextPageToken': 'VALUE'}", &jwt, true),
+            ("{'nextPageToken': 'VALUE'}", &id, false),
+        ] {
+            let text = form.replace("VALUE", token);
+            assert_eq!(secrets(&text).is_empty(), passes, "{form}");
+        }
     }
 }

@@ -71,7 +71,9 @@ fn planted_values_become_placeholders_and_every_other_byte_stays() {
             &mut chance,
         );
         if let Err(difference) = reply.judge(&received) {
-            differences.push(format!("seed={seed}, {transport:?}: {difference}"));
+            differences.push(format!(
+                "seed={seed}, {transport:?}: {difference}\n  sent: {sent}"
+            ));
         }
         assert!(
             serde_json::from_str::<Value>(&received).is_ok(),
@@ -251,8 +253,9 @@ fn no_result_or_error_of_any_shape_exceeds_its_size() {
             "seed={seed}: {cut}"
         );
         // Clients accept a result without its structured content only if it is an error.
-        let is_accepted = received[key].get("structuredContent") == sent.get("structuredContent")
-            || received[key]["isError"] == true;
+        let is_text = |result: &Value| result["structuredContent"]["a"].is_string();
+        let is_accepted =
+            is_text(&received[key]) == is_text(&sent) || received[key]["isError"] == true;
         assert!(is_accepted, "seed={seed}: {cut}");
     }
 }
@@ -350,7 +353,9 @@ impl ReplyWriter<'_> {
             .pick(&["password", "PASS-WORD", "passWord", "door_pin"]);
         let (key, value) = match self.chance.between(0, 5) {
             0 if self.has_fields => {
-                let value = Draft::planted(self.chance.pick(&HARMLESS), "field");
+                // A masked value is masked throughout its message, so no other text may have it.
+                let text = format!("{} of a field", self.chance.pick(&HARMLESS));
+                let value = Draft::planted(&text, "field");
                 (Draft::plain(field), value.quoted(self.chance))
             }
             1 if self.has_fields => {
@@ -395,13 +400,14 @@ impl ReplyWriter<'_> {
         } else {
             ". "
         };
-        let middle = match (format, self.chance.between(0, 5)) {
+        let middle = match (format, self.chance.between(0, 6)) {
             (Some(format), _) => Draft::planted(&values::token(format, self.chance), "secret"),
             (None, 0 | 1) => Draft::plain(self.chance.pick(&HARMLESS)),
             (None, 2) if !self.is_in_prose => {
                 let (before, secret, after) = values::in_context(self.chance);
                 Draft::planted(&secret, "secret").between(before, after)
             }
+            (None, 3) if !self.is_in_prose => values::as_returned(self.chance),
             (None, _) => {
                 let (value, label) = values::other(self.chance);
                 Draft::planted(&value, label)

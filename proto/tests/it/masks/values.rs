@@ -1,5 +1,6 @@
 //! Generates values that masks must find, from the descriptions of their formats.
 
+use super::draft::Draft;
 use crate::chance::Chance;
 use proto::mask::TokenFormat;
 use regex_syntax::{
@@ -75,6 +76,51 @@ pub fn in_context(chance: &mut Chance) -> (&'static str, String, &'static str) {
         ("Authorization: Bearer ", " "),
     ]);
     (before, matching("[a-w]{4}[0-9][a-w]{4,12}", chance), after)
+}
+
+/// A secret in one of the forms in which servers return files and pages, on lines of its own.
+pub fn as_returned(chance: &mut Chance) -> Draft {
+    let generated = matching("([A-Z][0-9][a-z]){8,12}", chance);
+    let token = matching("[0-9A-Za-z]{36}", chance);
+    let key_lines = matching("([0-9A-Za-z+/]{64}\n){3,5}", chance);
+    // What stands shortly before the end of a key may be more of it.
+    let distance = "- ".repeat(100);
+    let (before, secret, after) = match chance.between(0, 6) {
+        0 => (
+            "",
+            format!(
+                "ghp{}{token}",
+                chance.pick(&["\\_", "&#95;", "%5F", "\\x5f"])
+            ),
+            "",
+        ),
+        1 => (
+            &*distance,
+            format!("{key_lines}-----END {}-----", "RSA PRIVATE KEY"),
+            "",
+        ),
+        2 => (
+            "ana:",
+            matching(r"\$2b\$12\$[./0-9A-Za-z]{53}", chance),
+            ":19000",
+        ),
+        _ => {
+            let (before, after) = chance.pick(&[
+                ("JWT_SECRET=", ""),
+                ("+export SESSION\\_SECRET=", ""),
+                ("  12\tapi_key: ", " # rotated monthly"),
+                ("-client_secret = ", ""),
+                ("spring.datasource.password=", ""),
+                ("x-api-key: ", ""),
+                ("deploy --access-token ", " --yes"),
+                ("const apiKey = '", "';"),
+                ("<password>", "</password>"),
+                ("db: POSTGRES_PASSWORD: ", " POSTGRES_DB: orders"),
+            ]);
+            (before, generated, after)
+        }
+    };
+    Draft::planted(&secret, "secret").between(&format!("\n{before}"), &format!("{after}\n"))
 }
 
 pub fn card(chance: &mut Chance) -> String {
