@@ -169,6 +169,10 @@ policies:
     #timeout: 2s
     # For how long a node uses an answer for equal questions, at most `1h`. Default: `0s`, not at all.
     #cache: 0s
+    # Other words for the question, by the usual ones. Default: none.
+    #words: { person: user, tools/call: call }
+    # Percent-encodes the ids of the subject and the resource. Default: `false`.
+    #encode_ids: false
     # An outbound proxy, as for a server. Default: `none`.
     #proxy: none
     # PEM file with the authorities to trust instead of the system's. Default: the system's.

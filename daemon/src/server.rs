@@ -316,6 +316,7 @@ impl Running {
             })),
             marks: shared.marks.clone(),
             pins: shared.pins.clone(),
+            failing_deciders: shared.failing_deciders.clone(),
             views: shared.views.clone(),
             freshness: shared.freshness.clone(),
             cluster: self.handle.clone(),

@@ -22,10 +22,16 @@ pub const LAST_MS_MAX: u64 = 30 * 24 * 3_600_000;
 pub const FRESH_MS: u64 = 2_000;
 /// How long a clear waits between its read and its write. The margin is for clocks that run at different speeds.
 pub const CLEAR_WAIT_MS: u64 = FRESH_MS + FRESH_MS / 4;
+/// The mark of a caller who has worked since a restore. It stands for all marks, since the backup
+/// lacks the later ones.
+pub const PRESUMED: &str = "presumed-after-restore";
 /// Longest text in an entry, bytes.
 const TEXT_BYTES_MAX: usize = 256;
 /// How long an entry that has ended is kept for a node whose report of calls comes late.
 const KEPT_MS: u64 = 24 * 3_600_000;
+/// A report that is written later than this after its call may find that a mark has ended
+/// meanwhile.
+const LATE_MS: u64 = 50;
 /// Most entries in one [`Page`], and most that one change removes for their age.
 const PAGE_MAX: usize = 200;
 
@@ -122,8 +128,57 @@ pub struct TableHead {
 impl Page {
     /// Whether the caller of a [`Query::Of`] counts as having all of these marks, under a policy whose marks last this long.
     pub fn has_all(&self, names: &[String], last_ms: u64) -> bool {
+        self.has_earned(names)
+            || self.is_after_restore(last_ms)
+            || self.marks().any(|mark| mark.name == PRESUMED)
+    }
+
+    /// Whether calls have given it all of these marks.
+    pub fn has_earned(&self, names: &[String]) -> bool {
         let has = |name: &String| self.marks().any(|mark| mark.name == *name);
-        self.is_after_restore(last_ms) || names.iter().all(has)
+        names.iter().all(has)
+    }
+
+    /// How often the calls of the caller of a [`Query::Of`] must be reported. `None`: it has no
+    /// marks.
+    pub fn report_interval_ms(&self) -> Option<u64> {
+        self.marks()
+            .map(|mark| report_interval_ms(mark.last_ms))
+            .min()
+    }
+
+    /// What must be written so that the marks of a caller who has worked since this time go on.
+    /// `presumed_ms` is for how long its policies take everybody for marked after a restore.
+    pub fn report(
+        &self,
+        caller: &str,
+        who: &str,
+        since_ms: u64,
+        presumed_ms: Option<u64>,
+    ) -> Vec<Change> {
+        // A mark that has ended is in no page, and goes on if the caller was at work then.
+        let is_late = self.now_ms > since_ms + LATE_MS;
+        let report = (is_late || self.marks().next().is_some()).then(|| Change::Report {
+            caller: caller.to_owned(),
+            since_ms,
+        });
+        let is_in_time = |last_ms: &u64| {
+            (self.head.restored_ms).is_some_and(|at_ms| since_ms < at_ms.saturating_add(*last_ms))
+        };
+        let is_new = self.marks().all(|mark| mark.name != PRESUMED);
+        let presumed = presumed_ms
+            .filter(|ms| is_new && is_in_time(ms))
+            .map(|last_ms| Change::Set {
+                caller: caller.to_owned(),
+                names: vec![PRESUMED.to_owned()],
+                call: MarkingCall {
+                    who: who.to_owned(),
+                    ..MarkingCall::default()
+                }
+                .bounded(),
+                last_ms,
+            });
+        report.into_iter().chain(presumed).collect()
     }
 
     pub fn is_after_restore(&self, last_ms: u64) -> bool {

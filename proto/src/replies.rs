@@ -219,7 +219,7 @@ impl Awaited<'_> {
         let (needs_all, is_noted) = self.rules.map_or((false, false), |rules| {
             (
                 self.screens() || self.edits_lists() && !self.has_failed(),
-                rules.notes_definitions || rules.screens(),
+                rules.notes_definitions || rules.screens() || rules.makes_private(),
             )
         });
         if is_filtered || needs_all || is_read && !self.has_failed() {

@@ -106,6 +106,7 @@ pub struct AdminState {
     pub approvals: Arc<ApprovalStore>,
     pub marks: Arc<crate::marks::CallerMarks>,
     pub pins: Arc<crate::pins::Pins>,
+    pub failing_deciders: Arc<crate::deciders::DeciderFailures>,
     pub peers: Arc<Peers>,
     pub metrics: Arc<Metrics>,
     pub figures: FleetFigures,

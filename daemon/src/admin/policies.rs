@@ -153,7 +153,7 @@ pub(super) async fn try_call(request: TryCall, document: Bytes) -> Result<Tried,
             line: written.map(|(_, at)| at.line),
             rule: report.rule.map(|(rule, _)| rule),
             message: report.message,
-            details: [report.questions, report.charges].concat(),
+            details: [report.questions, report.charges, report.effects].concat(),
         })
     })
     .await

@@ -55,13 +55,22 @@ pub(super) fn seal(
     })
 }
 
-fn sealed_values(document: &mut Value) -> Vec<&mut String> {
-    let members = document.as_object_mut().into_iter().flatten();
-    let found = members.flat_map(|(key, value)| match value {
-        Value::String(sealed) => Vec::from_iter((key == "sealed").then_some(sealed)),
-        other => sealed_values(other),
-    });
-    found.collect()
+/// The sealed secrets of a server's document: those of `{ sealed: … }` and of `${sealed:…}`.
+fn sealed_values(document: &Value) -> Vec<&str> {
+    match document {
+        Value::Object(members) => match document["sealed"].as_str() {
+            Some(sealed) => vec![sealed],
+            None => members.values().flat_map(sealed_values).collect(),
+        },
+        Value::Array(items) => items.iter().flat_map(sealed_values).collect(),
+        Value::String(text) => {
+            let placeholders = text.split("${sealed:").skip(1);
+            placeholders
+                .filter_map(|rest| Some(rest.split_once('}')?.0))
+                .collect()
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
 }
 
 /// Adds the sealed secrets to the last page of the vault. With `resealer`, those that need an old key are first stored anew in
@@ -78,10 +87,11 @@ pub(super) async fn survey(
     let keys = SecretKeys::new(&view.auth.vault_keys, &state.data_dir);
     let stored = state.cluster.control().borrow().clone();
     for server in stored.iter(Kind::Server) {
-        let mut document: Value =
+        let document: Value =
             serde_json::from_slice(server.body.as_deref().unwrap_or_default()).unwrap_or_default();
         let before = page.resealed;
-        for value in sealed_values(&mut document) {
+        let mut text = document.to_string();
+        for value in sealed_values(&document) {
             let mut counts = VaultCounts {
                 server: server.name.clone(),
                 records: 1,
@@ -92,7 +102,7 @@ pub(super) async fn survey(
             match keys.open(value) {
                 None => counts.unreadable = 1,
                 Some((secret, false)) if resealer.is_some() => {
-                    *value = sealed(&keys, &secret)?;
+                    text = text.replace(value, &sealed(&keys, &secret)?);
                     page.resealed += 1;
                 }
                 Some((_, is_current)) => counts.old_key = (!is_current).into(),
@@ -105,7 +115,7 @@ pub(super) async fn survey(
                 name: server.name.clone(),
                 if_version: Some(server.version),
             };
-            control::put(state, caller, put, document.to_string().as_bytes()).await?;
+            control::put(state, caller, put, text.as_bytes()).await?;
         }
     }
     Ok(page)

@@ -33,8 +33,13 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
     let mut warnings = warnings.await.ok().flatten().unwrap_or_default();
     warnings.splice(
         ..0,
-        view.iter()
-            .flat_map(|view| super::pins::warnings(state, view)),
+        view.iter().flat_map(|view| {
+            let failing = view
+                .deciders
+                .keys()
+                .filter_map(|name| state.failing_deciders.warning(name));
+            failing.chain(super::pins::warnings(state, view))
+        }),
     );
     let draining = state.draining.load(Relaxed);
     let audit = &state.audit;

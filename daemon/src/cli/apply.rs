@@ -57,7 +57,7 @@ pub struct ApplyArgs {
 pub fn run(args: &ApplyArgs) -> anyhow::Result<ExitCode> {
     let body = match args.dir == Path::new("-") {
         true => file::text(io::stdin(), FOLDER_BYTES_MAX as u64).context("standard input")?,
-        false => serde_json::to_string(&read(&args.dir)?)? + "\n",
+        false => serde_json::to_string(&read(&args.dir, "nothing was changed")?)? + "\n",
     };
     ensure!(
         !body.trim().is_empty(),
@@ -104,8 +104,9 @@ pub fn run(args: &ApplyArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads every document. Nothing that could be one is passed over: its resource would be pruned.
-fn read(dir: &Path) -> anyhow::Result<Folder> {
+/// Reads every document. Nothing that could be one is passed over: its resource would be pruned. An
+/// error begins with `failure`.
+pub(super) fn read(dir: &Path, failure: &str) -> anyhow::Result<Folder> {
     let (mut documents, mut problems, mut bytes) = (Vec::new(), Vec::new(), 0);
     for (name, path) in entries(dir)? {
         let known = FOLDERS
@@ -134,7 +135,7 @@ fn read(dir: &Path) -> anyhow::Result<Folder> {
             .iter()
             .map(|problem| printable::line(problem).to_string())
             .collect();
-        bail!("nothing was changed:\n{}", lines.join("\n"));
+        bail!("{failure}:\n{}", lines.join("\n"));
     }
     Ok(Folder { documents })
 }

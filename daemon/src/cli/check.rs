@@ -2,6 +2,7 @@
 
 mod cluster;
 mod findings;
+mod folder;
 mod live;
 mod trial;
 
@@ -10,13 +11,15 @@ use self::findings::Findings;
 use super::schema::{self, SchemaFile};
 use crate::{
     bounds::Bounds,
-    config::{self, FileProblem, PolicyDocument},
+    config::{self, FileProblem, PolicyDocument, given_secrets},
+    control::view_changes::view_changes,
     file,
     view::{State, View},
 };
 use anyhow::{Context, anyhow, bail, ensure};
 use proto::{
     doc::{self, Node, Problem, Value, suggest},
+    mask::DataKind,
     policy::{dialect, report},
 };
 use std::{
@@ -35,20 +38,31 @@ Examples:
   tollgate check
   tollgate check --live /etc/tollgate/tollgate.yaml
   tollgate check policy.yaml --call create_charge --args '{\"amount\": 900}'
-  tollgate check policy.yaml --against old.yaml"
+  tollgate check policy.yaml --against old.yaml
+
+In a team's CI, without secrets or a gateway:
+  tollgate check policy.yaml --call delete_repo --expect deny
+  tollgate check gateway/ --policy readers --call merge --expect hold
+  tollgate check gateway/ --strict --against main/gateway/"
 )]
 pub struct CheckArgs {
-    /// Configuration and policy files; a file's keys show which one it is [default: tollgate.yaml, or that of your running gateway]
+    /// Configuration and policy files, or a folder for `apply`; a file's keys show which one it is
+    /// [default: tollgate.yaml, or that of your running gateway]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// A configuration, as other commands name it
+    /// A configuration, as other commands name it; with a folder, that of the gateway which the
+    /// folder is for
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
     trial: trial::TrialArgs,
-    /// Show what changes in the policies, compared with this older file
+    /// Show what changes in the policies, compared with this older file or folder
     #[arg(long, value_name = "OLD")]
     against: Option<PathBuf>,
+    /// Exit with 1 on a warning too, and with --against on whatever may allow more. This needs none
+    /// of a configuration's secrets
+    #[arg(long)]
+    strict: bool,
     /// Show the tools that each server of a configuration, and of its running gateway, has now, and report names in policies
     /// that no server has. This starts servers that are commands
     #[arg(long)]
@@ -61,6 +75,20 @@ pub struct CheckArgs {
     json: bool,
 }
 
+impl CheckArgs {
+    /// Whether the files are judged alone, without what the machine of their gateway has.
+    fn is_review(&self) -> bool {
+        self.strict || self.trial.expect.is_some()
+    }
+}
+
+/// What a file or a folder without errors has.
+struct Checked {
+    policies: Vec<Arc<PolicyDocument>>,
+    /// A policy's file has none.
+    view: Option<Arc<View>>,
+}
+
 #[derive(Debug, PartialEq)]
 enum Document {
     Config,
@@ -70,7 +98,9 @@ enum Document {
 
 /// Runs `tollgate check`.
 pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
-    args.files.extend(args.config.take());
+    if !args.files.iter().any(|path| path.is_dir()) {
+        args.files.extend(args.config.take());
+    }
     if args.files.is_empty() {
         let here = PathBuf::from(super::DEFAULT_CONFIG);
         let found = if here.exists() {
@@ -101,6 +131,14 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
             checked => checked?,
         };
     }
+    if args.strict && out.warnings + out.widenings > 0 {
+        let message = format!(
+            "error: --strict allows no warning, and no change that may allow more; warnings: {}, such changes: {}",
+            out.warnings, out.widenings
+        );
+        out.remark("error", message);
+        fine = false;
+    }
     if args.json {
         super::status::print_json(&out.into_json(fine))?;
     }
@@ -114,7 +152,7 @@ pub fn run(mut args: CheckArgs) -> anyhow::Result<ExitCode> {
 fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bool> {
     let cluster = args.cluster_of.as_deref().map(ClusterResources::of);
     let cluster = cluster.transpose()?;
-    let Some(policies) = read(out, path, cluster.as_ref(), true)? else {
+    let Some(new) = read(out, path, args, cluster.as_ref(), true)? else {
         return Ok(false);
     };
     let mut fine = true;
@@ -128,28 +166,40 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
         let problems = live::check(out, &loaded, args.cluster_of.as_deref())?;
         fine &= out.problems(problems);
     }
-    fine &= args.trial.run(out, &policies)?;
+    fine &= args.trial.run(out, &new.policies)?;
     if let Some(old) = &args.against {
-        if let (Ok(old), Ok(new)) = (config::load(old, 1), config::load(path, 1)) {
-            crate::control::view_changes::view_changes(&old.view, &new.view)
-                .iter()
-                .for_each(|change| out.line(change.to_string()));
-        }
-        let Some(old) = read(out, old, None, false)? else {
+        // The old file's warnings are not the change's fault.
+        let warnings = out.warnings;
+        let Some(old) = read(out, old, args, None, false)? else {
             return Ok(false);
         };
-        against(out, &old, &policies);
+        out.warnings = warnings;
+        ensure!(
+            !args.strict || old.view.is_some() == new.view.is_some(),
+            "--against compares a policy with a policy, and a configuration or a folder with another"
+        );
+        if let (Some(old), Some(new)) = (&old.view, &new.view) {
+            for change in view_changes(old, new) {
+                let allows_more = change.contains(" more: ");
+                out.change(change, allows_more);
+            }
+        }
+        against(out, &old.policies, &new.policies);
     }
     Ok(fine)
 }
 
-/// Reads a file and prints its problems; returns its policies, or nothing if there is an error.
+/// Reads a file or a folder and prints its problems; returns nothing if there is an error.
 fn read(
     out: &mut Findings,
     path: &Path,
+    args: &CheckArgs,
     cluster: Option<&ClusterResources>,
     summarise: bool,
-) -> anyhow::Result<Option<Vec<Arc<PolicyDocument>>>> {
+) -> anyhow::Result<Option<Checked>> {
+    if path.is_dir() {
+        return folder::read(out, path, args.config.as_deref(), summarise);
+    }
     let text = file::document(path).with_context(|| format!("{}", path.display()))?;
     let kind = match doc::read(&text) {
         _ if dialect::is_unindented(&text) => Document::Policy,
@@ -171,15 +221,29 @@ fn read(
     };
     match kind {
         Document::Config => {
-            let policies = read_config(out, path, &text, cluster, summarise);
-            if policies.is_none() && is_in_folder_of_apply(path) {
-                out.line("note: this file was read as a configuration; `tollgate apply DIR --dry-run` checks the files of `apply`".to_owned());
+            let loaded = match path {
+                _ if args.is_review() => config::load_for_review(path, &text),
+                _ if path.is_file() => config::load(path, 1),
+                // A pipe can be read only once, and has no directory.
+                _ => config::load_text(&text, Path::new("."), 1),
+            };
+            let checked = report_config(out, path, loaded, cluster, summarise);
+            if checked.is_none() && is_in_folder_of_apply(path) {
+                out.line("note: this file was read as a configuration; `tollgate check DIR` checks a folder for `apply`".to_owned());
+            } else if checked.is_some() && summarise && args.is_review() {
+                out.line(format!(
+                    "{}: secrets, certificates and programs were not looked for",
+                    path.display()
+                ));
             }
-            Ok(policies)
+            Ok(checked)
         }
-        Document::Policy => {
-            Ok(read_policy(out, path, &text, summarise).map(|policy| vec![Arc::new(policy)]))
-        }
+        Document::Policy => Ok(
+            read_policy(out, path, &text, summarise).map(|policy| Checked {
+                policies: vec![Arc::new(policy)],
+                view: None,
+            }),
+        ),
         Document::Grants => bail!(
             "{}: a list; if these are grants, check the configuration that names them in `grants_files`",
             path.display()
@@ -235,18 +299,13 @@ fn print_in_file(out: &mut Findings, path: &Path, problems: Vec<Problem>) -> boo
     out.problems(problems)
 }
 
-fn read_config(
+fn report_config(
     out: &mut Findings,
     path: &Path,
-    text: &str,
+    loaded: Result<config::Loaded, Vec<FileProblem>>,
     cluster: Option<&ClusterResources>,
     summarise: bool,
-) -> Option<Vec<Arc<PolicyDocument>>> {
-    let loaded = match path.is_file() {
-        true => config::load(path, 1),
-        // A pipe can be read only once, and has no directory.
-        false => config::load_text(text, Path::new("."), 1),
-    };
+) -> Option<Checked> {
     let loaded = match loaded {
         Ok(loaded) => loaded,
         Err(problems) => {
@@ -281,11 +340,31 @@ fn read_config(
         if let Some(shared) = what_is_shared(view) {
             out.line(format!("{file}: {shared}"));
         }
+        what_is_masked(view).for_each(|masked| out.line(format!("{file}: {masked}")));
         if let Some(cluster) = cluster {
             out.line(format!("{file}: {}", cluster.summary()));
         }
     }
-    Some(loaded.policies().cloned().collect())
+    Some(Checked {
+        policies: loaded.policies().cloned().collect(),
+        view: Some(loaded.view),
+    })
+}
+
+/// Names, for each server with a mask for secrets, which of its own values that hides.
+fn what_is_masked(view: &View) -> impl Iterator<Item = String> {
+    let used = view.policies.iter();
+    let masking = used.filter(|(_, used)| {
+        let masks = &used.policy.uses.result_masks;
+        masks
+            .iter()
+            .any(|mask| mask.find.contains(&DataKind::Secrets))
+    });
+    let names = BTreeSet::from_iter(masking.map(|((_, server), _)| server));
+    names.into_iter().filter_map(|name| {
+        let places = given_secrets::masked_places(view.servers.get(name)?).join(", ");
+        (!places.is_empty()).then(|| format!("server {name}: masks hide the secrets of {places}"))
+    })
 }
 
 /// Names the servers at which the agents of one grant may meet.
@@ -345,7 +424,7 @@ fn against(out: &mut Findings, old: &[Arc<PolicyDocument>], new: &[Arc<PolicyDoc
         let changes = report::compare(&before.loaded, &policy.loaded);
         changes
             .iter()
-            .for_each(|change| out.line(change.to_string()));
+            .for_each(|change| out.change(change.to_string(), change.allows_more()));
         if changes.is_empty() {
             out.line("nothing changes".into());
         }

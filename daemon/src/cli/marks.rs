@@ -8,6 +8,7 @@ use super::{
 use crate::marks::MarkStore;
 use anyhow::{Context as _, anyhow, ensure};
 use proto::admin::marks::{ClearMarks, GetMarks, MarkList};
+use proto::marks::PRESUMED;
 use std::{
     io::{self, IsTerminal as _},
     process::ExitCode,
@@ -127,7 +128,10 @@ fn text(list: &MarkList) -> String {
         vec![
             mark.who.clone(),
             mark.mark.clone(),
-            format!("{}/{}", mark.server, mark.target),
+            match &*mark.mark {
+                PRESUMED => "a restore".to_owned(),
+                _ => format!("{}/{}", mark.server, mark.target),
+            },
             mark.since.clone(),
             mark.until.clone(),
             mark.request.clone(),
@@ -138,6 +142,11 @@ fn text(list: &MarkList) -> String {
         &[],
         rows,
     );
+    if list.marks.iter().any(|mark| mark.mark == PRESUMED) {
+        out += &format!(
+            "`{PRESUMED}` stands for every mark, since a backup lacks the later ones; `tollgate marks clear CALLER` or `--all` ends it\n"
+        );
+    }
     if !list.complete {
         out += "more callers have marks: name one\n";
     }

@@ -12,7 +12,7 @@ use anyhow::{bail, ensure};
 use health::WithHealth;
 use proto::{
     admin::{
-        control::Resource,
+        control::{Apply, Document, Folder, Resource},
         servers::{HealthList, TestServer},
     },
     control::Kind,
@@ -75,6 +75,13 @@ struct Test {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The document replaces the stored one whole, also with --url. `tollgate server show NAME` prints the stored one.
+
+Examples:
+  tollgate server put tickets --url https://tickets.example.com/mcp
+  tollgate server put tickets tickets.yaml --dry-run"
+)]
 struct Put {
     #[command(flatten)]
     destination: Destination,
@@ -84,19 +91,15 @@ struct Put {
     /// Its URL, instead of a document
     #[arg(long, conflicts_with = "file")]
     url: Option<String>,
+    /// Check the document and show what it changes, without storing it
+    #[arg(long, conflicts_with = "if_version")]
+    dry_run: bool,
 }
 
 /// Runs `tollgate server`.
 pub fn run(args: ServerArgs) -> anyhow::Result<ExitCode> {
     match args.command {
-        Command::Put(put) => {
-            let document = match (&put.file, &put.url) {
-                (Some(file), _) => read(file)?,
-                (None, url) => serde_json::json!({ "url": url }),
-            };
-            let body = document.to_string().into_bytes();
-            resources::put_at(Kind::Server, &put.destination, body)
-        }
+        Command::Put(args) => put(&args),
         Command::Delete(args) => resources::delete(Kind::Server, &args),
         Command::List(args) => list(&args),
         Command::Show(args) => show(&args),
@@ -107,6 +110,62 @@ pub fn run(args: ServerArgs) -> anyhow::Result<ExitCode> {
         Command::Disconnect(args) => connections::disconnect(args),
         Command::Connections(args) => connections::list(args),
     }
+}
+
+fn put(args: &Put) -> anyhow::Result<ExitCode> {
+    let (name, gateway) = (&args.destination.name, &args.destination.gateway);
+    let text = match &args.file {
+        Some(file) => read(file)?.to_string(),
+        None => serde_json::json!({ "url": args.url }).to_string(),
+    };
+    let documents = vec![Document {
+        kind: Kind::Server,
+        name: name.clone(),
+        file: format!("server {name}"),
+        text: text.clone(),
+    }];
+    let request = Apply {
+        dry_run: true,
+        prune: false,
+    };
+    let tried = gateway.call_with(&request, serde_json::to_vec(&Folder { documents })?.into());
+    if args.dry_run {
+        let mut tried = tried?;
+        tried
+            .remarks
+            .retain(|remark| !remark.starts_with("not in the folder"));
+        gateway.print(&tried, |tried| {
+            let outcome = match tried.changes.first() {
+                Some(change) => format!("would {} it; nothing was changed", change.action),
+                None => "nothing changes".to_owned(),
+            };
+            let lines = tried.remarks.iter().map(|remark| format!("{remark}\n"));
+            proto::printable::lines(&format!(
+                "{}server {name}: {outcome}\n",
+                String::from_iter(lines)
+            ))
+            .to_string()
+        })?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let to = &args.destination;
+    let mut written = resources::put(
+        Kind::Server,
+        name,
+        to.if_version,
+        text.into_bytes(),
+        gateway,
+    )?;
+    // The put has reported what is wrong with the document, so only the differences are new.
+    if let Ok(tried) = tried
+        && tried.changes.iter().all(|change| change.action != "create")
+    {
+        let differences = tried.remarks.into_iter();
+        written
+            .remarks
+            .extend(differences.filter(|remark| remark.contains(": may allow more: ")));
+    }
+    resources::report(gateway, &format!("server {name}: put"), &written)
 }
 
 fn list(args: &List) -> anyhow::Result<ExitCode> {

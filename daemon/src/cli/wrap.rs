@@ -5,7 +5,7 @@ use crate::{
     audit::DirectoryTrail,
     bounds::Bounds,
     clock,
-    config::{given_secrets, units::HumanDuration},
+    config::{given_secrets, inline_secrets, units::HumanDuration},
     hash::fingerprint,
     pins::PinStore,
     state_file::StateFile,
@@ -102,15 +102,18 @@ pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
         WrappedServer::Command(_) if setup.policy.uses.result_masks.is_empty() => {
             Default::default()
         }
-        WrappedServer::Command(_) => {
+        WrappedServer::Command(command) => {
             let variables: Vec<_> = env::vars_os()
                 .filter_map(|(name, value)| {
                     Some((name.into_string().ok()?, value.into_string().ok()?))
                 })
                 .collect();
-            given_secrets::of_variables(
-                variables.iter().map(|(name, value)| (&**name, &**value)),
-                &[],
+            let variables = variables.iter().map(|(name, value)| (&**name, &**value));
+            given_secrets::with_values(
+                &given_secrets::of_variables(variables, &[]),
+                inline_secrets::values_in(&Vec::from_iter(
+                    command.iter().map(|word| word.to_string_lossy()),
+                )),
             )
         }
     };

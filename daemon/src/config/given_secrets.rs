@@ -1,28 +1,64 @@
 //! Which of the values that the gateway gives a server are credentials. A mask with `secrets` covers exactly these, and masking
 //! every value would also mask words such as `production`.
 
-use super::resolve::is_secret;
-use crate::view::{HttpTarget, Transport};
+use super::inline_secrets;
+use crate::view::{HttpTarget, Server, Transport};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use percent_encoding::percent_decode_str;
+use proto::mask::{is_secret_setting, secrets_in};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// A shorter value would be masked in too many places where it means something else.
 const BYTES_MIN: usize = 6;
-/// Variables with these endings say where a secret is, or whose it is.
-const LOCATING: [&str; 8] = [
-    "_FILE", "_PATH", "_DIR", "_SOCK", "_URL", "_URI", "_NAME", "_EMAIL",
-];
 
 /// `from_files` are the names of the headers and variables whose values were read from a file of secrets.
 pub fn of_transport(transport: &Transport, from_files: &[&str]) -> Arc<[Box<str>]> {
     match transport {
         Transport::Http(target) => of_target(target, from_files),
-        Transport::Stdio(command) => of_variables(
-            command.env.iter().map(|(name, value)| (&**name, &**value)),
-            from_files,
-        ),
+        Transport::Stdio(target) => {
+            let variables = target.env.iter().map(|(name, value)| (&**name, &**value));
+            let given = of_variables(variables, from_files);
+            with_values(&given, inline_secrets::values_in(&target.command))
+        }
     }
+}
+
+/// Adds values that are known to be secrets.
+pub(crate) fn with_values(given: &[Box<str>], values: Vec<String>) -> Arc<[Box<str>]> {
+    let added = values.into_iter().flat_map(spellings);
+    let added = added
+        .filter(|value| value.len() >= BYTES_MIN)
+        .map(Box::from);
+    let all = BTreeSet::from_iter(given.iter().cloned().chain(added));
+    all.into_iter().collect()
+}
+
+/// Whether the value of a variable or a header is a secret, or has one in it.
+pub(crate) fn has_secret(name: &str, value: &str) -> bool {
+    !secrets_of(name, value, false).is_empty() || !secrets_in(value).is_empty()
+}
+
+/// The variables, headers and other places in which a server has the credentials that masks hide.
+pub(crate) fn masked_places(server: &Server) -> Vec<String> {
+    let credentials = &server.rules.credentials;
+    let has_one = |value: &str| credentials.iter().any(|secret| value.contains(&**secret));
+    let mut places = Vec::new();
+    match &server.transport {
+        Transport::Http(target) => {
+            let headers = target.headers.iter();
+            let headers =
+                headers.filter(|(_, value)| has_one(&String::from_utf8_lossy(value.as_ref())));
+            places.extend(headers.map(|(name, _)| format!("`{name}`")));
+            places.extend(has_one(&target.url.to_string()).then(|| "its URL".to_owned()));
+        }
+        Transport::Stdio(target) => {
+            let variables = target.env.iter().filter(|(_, value)| has_one(value));
+            places.extend(variables.map(|(name, _)| format!("`{}`", quotable_name(name))));
+            let is_in_argument = target.command.iter().any(|argument| has_one(argument));
+            places.extend(is_in_argument.then(|| "its arguments".to_owned()));
+        }
+    }
+    places
 }
 
 pub fn of_target(target: &HttpTarget, from_files: &[&str]) -> Arc<[Box<str>]> {
@@ -30,69 +66,43 @@ pub fn of_target(target: &HttpTarget, from_files: &[&str]) -> Arc<[Box<str>]> {
         .headers
         .iter()
         .filter_map(|(name, value)| Some((name.as_str(), str::from_utf8(value.as_bytes()).ok()?)));
-    // A scheme such as `Bearer` is no part of the secret.
-    let headers = headers.map(|(name, value)| {
-        (
-            name,
-            value
-                .split_once(' ')
-                .filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic()))
-                .map_or(value, |(_, rest)| rest),
-        )
-    });
-    let query = target
-        .url
-        .query()
-        .unwrap_or_default()
-        .split('&')
-        .filter_map(|pair| pair.split_once('='));
-    let path = target.url.path().split('/').map(|segment| ("", segment));
-    of_variables(headers.chain(query).chain(path), from_files)
+    let headers = headers.map(|(name, value)| (name, without_scheme(value)));
+    let in_url = inline_secrets::values_in(&[target.url.to_string()]);
+    with_values(&of_variables(headers, from_files), in_url)
+}
+
+/// A scheme such as `Bearer` is no part of a header's secret.
+pub(super) fn without_scheme(value: &str) -> &str {
+    let is_scheme = |word: &str| word.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let parts = value.split_once(' ').filter(|(first, _)| is_scheme(first));
+    parts.map_or(value, |(_, rest)| rest)
 }
 
 pub fn of_variables<'v>(
     variables: impl Iterator<Item = (&'v str, &'v str)>,
     from_files: &[&str],
 ) -> Arc<[Box<str>]> {
-    let mut found = BTreeSet::new();
-    for (name, value) in variables {
-        let is_from_file = from_files
-            .iter()
-            .any(|other| other.eq_ignore_ascii_case(name));
-        let upper = name.to_ascii_uppercase();
-        let is_locating = LOCATING.iter().any(|ending| upper.ends_with(ending));
-        let has_secret_name = is_secret(name)
-            || upper
-                .split(['_', '-'])
-                .any(|word| matches!(word, "PAT" | "PASS" | "PW" | "PWD" | "DSN" | "WEBHOOK"));
-        let is_path = value.starts_with('/') && std::path::Path::new(value).exists();
-        // A model's tokens are counted, as in `MAX_TOKENS`.
-        let is_count = upper.contains("TOKENS") && value.bytes().all(|byte| byte.is_ascii_digit());
-        if is_from_file
-            || is_random(value)
-            || has_secret_name
-                && (!is_locating || value.split('/').any(is_random))
-                && !is_path
-                && !is_count
-        {
-            found.insert(value.trim().to_owned());
-        }
-        // The secret inside a URL, a header or a piece of JSON may be printed alone.
+    let found = variables.flat_map(|(name, value)| {
+        let is_from_file = from_files.iter().any(|own| own.eq_ignore_ascii_case(name));
+        secrets_of(name, value, is_from_file)
+    });
+    with_values(&[], found.collect())
+}
+
+/// The whole value if it is a secret, and the secrets inside it, which may be printed alone.
+fn secrets_of(name: &str, value: &str, is_certain: bool) -> Vec<String> {
+    let upper = name.to_ascii_uppercase();
+    let is_secret = is_certain || is_secret_setting(name, value);
+    let mut found = Vec::from_iter(is_secret.then(|| value.trim().to_owned()));
+    if is_secret || upper.contains("HEADER") {
         let inner = value.split(|c: char| c.is_whitespace() || "\"',;&?:@{}".contains(c));
-        let may_contain_one = is_from_file || has_secret_name || upper.contains("HEADER");
-        found.extend(
-            inner
-                .filter(|part| may_contain_one && is_random(part))
-                .map(str::to_owned),
-        );
-        found.extend(named_parts(&upper, value));
+        found.extend(inner.filter(|part| is_random(part)).map(str::to_owned));
     }
+    found.extend(named_parts(&upper, value));
+    // A password such as `postgres` is also an ordinary word.
+    let inline = inline_secrets::values_in(&[value]).into_iter();
+    found.extend(inline.filter(|part| !part.bytes().all(|byte| byte.is_ascii_lowercase())));
     found
-        .into_iter()
-        .flat_map(spellings)
-        .filter(|value| value.len() >= BYTES_MIN)
-        .map(Box::from)
-        .collect()
 }
 
 /// A name as a message may quote it. People also type a secret where the name of its variable belongs.
@@ -160,17 +170,10 @@ fn named_parts(name: &str, value: &str) -> Vec<String> {
             .filter_map(|cookie| behind(cookie, '='))
             .collect();
     }
-    if let Ok(url) = url::Url::parse(value)
-        && let Some(password) = url.password()
-    {
-        // A password such as `postgres` is also an ordinary word.
-        let is_word = password.bytes().all(|byte| byte.is_ascii_lowercase());
-        return Vec::from_iter((!is_word).then(|| password.to_owned()));
-    }
     if value.contains("://")
-        || !["AUTH", "LOGIN", "CRED"]
-            .iter()
-            .any(|word| name.contains(word))
+        || !(name.split(['_', '-'])).any(|word| {
+            matches!(word, "AUTH" | "AUTHORIZATION" | "LOGIN") || word.starts_with("CRED")
+        })
     {
         return Vec::new();
     }
@@ -234,6 +237,8 @@ mod tests {
             ("GIT_AUTHOR_NAME", "Ana Lima"),
             ("TOKEN_URL", "https://example.com/token"),
             ("MODEL", "large-2024-08-06"),
+            ("JIRA_PROJECT_KEY", "PAYMENTS"),
+            ("DATABASE_URL", "postgres://postgres:postgres@db/orders"),
             ("DB_PASSWORD", "correct horse"),
             ("LICENCE", "from a file"),
             ("WEATHER", random),

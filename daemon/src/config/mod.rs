@@ -6,6 +6,7 @@
 //! ```
 
 pub mod given_secrets;
+pub(crate) mod inline_secrets;
 mod print;
 pub mod raw;
 mod resolve;
@@ -19,7 +20,7 @@ pub use print::print_config;
 pub(crate) use print::yaml;
 pub(crate) use resolve::{
     AccessSet, Bindings, Entry, GrantDocument, PATTERN_BYTES_MAX, Rejected, Resources, Unusable,
-    has_password_in_clear, is_harmless, is_secret,
+    has_password_in_clear, is_harmless,
     resource::{self, Reading, Surroundings},
     unknown_issuer, who_problem,
 };
@@ -55,6 +56,8 @@ pub struct Loaded {
     /// Where each grant is, `file:line:column`, by its id.
     pub(crate) grant_places: BTreeMap<String, String>,
     pub(crate) server_files: ServerFiles,
+    /// It was loaded by [`load_for_review`], and cannot serve.
+    is_for_review: bool,
 }
 
 /// The secrets and certificates of servers. A reload falls back on them where a file has gone, so
@@ -231,6 +234,7 @@ fn read(path: &Path) -> Result<(resolve::Source, Seen), (Problem, Seen)> {
                 name: path.display().to_string(),
                 text,
                 base: absolute.parent().map(PathBuf::from).unwrap_or_default(),
+                is_for_review: false,
             };
             Ok((source, seen))
         }
@@ -254,6 +258,29 @@ pub fn load_with(
         name: "configuration".into(),
         text: text.to_owned(),
         base: std::path::absolute(base).unwrap_or_else(|_| base.to_owned()),
+        is_for_review: false,
     };
     resolve::resolve(source, sources, revision, None, &ServerFiles::default()).0
+}
+
+/// Loads the text of a configuration that will run on another machine. Secrets and missing
+/// variables get stand-ins, and certificates, programs and folders are not looked for.
+pub(crate) fn load_for_review(path: &Path, text: &str) -> Result<Loaded, Vec<FileProblem>> {
+    // A pipe has no directory.
+    let folder = path.parent().filter(|_| path.is_file());
+    let base = Path::new(".").join(folder.unwrap_or(Path::new("")));
+    let source = resolve::Source {
+        name: path.display().to_string(),
+        text: text.to_owned(),
+        base: std::path::absolute(&base).unwrap_or(base),
+        is_for_review: true,
+    };
+    resolve::resolve(
+        source,
+        &Sources::default(),
+        1,
+        None,
+        &ServerFiles::default(),
+    )
+    .0
 }

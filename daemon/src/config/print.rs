@@ -3,7 +3,7 @@
 use super::{
     Loaded,
     raw::{self, Config},
-    resolve::{beside, is_harmless, is_secret},
+    resolve::{beside, is_harmless},
     units::{ByteSize, HumanDuration, SecretRef, Text},
 };
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     },
     view::{HIDDEN, Server, Transport, View, without_secrets},
 };
+use proto::mask::{is_secret_setting, names_secret};
 use proto::{
     doc::{Entries, OneOrMany, Pos, Spanned},
     time::rfc3339,
@@ -211,7 +212,7 @@ fn fill_decider(raw: &mut raw::Decider, decider: &crate::view::Decider, base: &P
 fn hide(name: &str, text: &mut Text, base: &Path) {
     match text {
         Text::From(reference) => locate(reference, base),
-        Text::Literal(value) if is_secret(name) || !is_harmless(value) => {
+        Text::Literal(value) if is_secret_setting(name, value) || !is_harmless(value) => {
             *value = HIDDEN.to_owned()
         }
         Text::Literal(_) => {}
@@ -248,7 +249,7 @@ fn fill_server(raw: &mut raw::Server, server: &Server, base: &Path) {
         for arg in &mut args.value {
             let option = is_option(arg);
             let hidden = !option && (of_secret || !is_harmless(arg));
-            of_secret = option && is_secret(arg);
+            of_secret = option && names_secret(arg);
             if hidden {
                 *arg = HIDDEN.to_owned();
             }

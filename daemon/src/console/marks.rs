@@ -83,7 +83,11 @@ fn row(visit: &Visit, mark: &MarkOfCaller) -> Markup {
         tr id={ "mark-" (id) } {
             td { b { (ui::text(&mark.who)) } }
             td { (ui::badge(Tone::Warn, &mark.mark)) }
-            td { a href=(activity::url(visit, "request", &mark.request)) { (ui::text(&mark.target)) } span.muted.wide { " on " (ui::text(&mark.server)) } }
+            @if mark.mark == proto::marks::PRESUMED {
+                td { "A restore. This stands for every mark, since the backup lacks the later ones." }
+            } @else {
+                td { a href=(activity::url(visit, "request", &mark.request)) { (ui::text(&mark.target)) } span.muted.wide { " on " (ui::text(&mark.server)) } }
+            }
             td.num.wide.muted { (relative_text(&mark.since)) }
             td.num.wide.muted { (relative_text(&mark.until)) }
             td.num { (clear_button(visit, &format!("clear-{id}"), "Clear", &mark.who, hidden("caller", &mark.caller))) }

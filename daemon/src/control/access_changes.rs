@@ -35,24 +35,58 @@ pub fn access_changes(kind: Kind, old: Option<&[u8]>, new: Option<&[u8]>) -> Vec
         _ => return Vec::new(),
     };
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    let sentence = |key: &String| {
-        // Compared as text, because the order of a set's patterns decides.
-        let [before, after] = [&old, &new].map(|document| {
-            document
-                .get(key)
-                .map_or("nothing".to_owned(), Value::to_string)
-        });
-        let has_effect = before != after && !WITHOUT_EFFECT.contains(&key.to_lowercase().as_str());
-        has_effect.then(|| match kind {
-            Kind::Server => format!("may allow more: `{key}` changes"),
-            _ => format!(
-                "may allow more: `{key}` changes from {} to {}",
-                shortened(&before),
-                shortened(&after)
-            ),
-        })
-    };
-    keys.into_iter().filter_map(sentence).collect()
+    let mut all = Vec::new();
+    for key in keys {
+        if WITHOUT_EFFECT.contains(&key.to_lowercase().as_str()) {
+            continue;
+        }
+        match (kind, old.get(key), new.get(key)) {
+            (Kind::Server, Some(_), None) => all.push(format!("`{key}` is removed")),
+            (Kind::Server, was, is) => all.extend((was != is).then(|| format!("`{key}` changes"))),
+            (_, was, is) => differences(key, was, is, &mut all),
+        }
+    }
+    all.into_iter()
+        .map(|what| format!("may allow more: {what}"))
+        .collect()
+}
+
+/// Names the innermost parts that differ, so that a long value does not hide them.
+fn differences(path: &str, old: Option<&Value>, new: Option<&Value>, all: &mut Vec<String>) {
+    let text = |value: Option<&Value>| value.map_or("nothing".to_owned(), Value::to_string);
+    // Compared as text, because the order of a set's patterns decides.
+    if text(old) == text(new) {
+        return;
+    }
+    let named = all.len();
+    match (old, new) {
+        (Some(Value::Object(old)), Some(Value::Object(new))) => {
+            for key in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+                differences(&format!("{path}.{key}"), old.get(key), new.get(key), all);
+            }
+            let kept = old.keys().filter(|key| new.contains_key(*key));
+            if !kept.eq(new.keys().filter(|key| old.contains_key(*key))) {
+                all.push(format!("the order of `{path}` changes"));
+            }
+        }
+        (Some(Value::Array(old)), Some(Value::Array(new))) => {
+            for (verb, these, those) in [("gains", new, old), ("loses", old, new)] {
+                let those = BTreeSet::from_iter(those.iter().map(Value::to_string));
+                let only = these
+                    .iter()
+                    .map(Value::to_string)
+                    .filter(|item| !those.contains(item));
+                all.extend(only.map(|item| format!("`{path}` {verb} {}", shortened(&item))));
+            }
+            if all.len() == named {
+                all.push(format!("the order of `{path}` changes"));
+            }
+        }
+        _ => {
+            let [before, after] = [old, new].map(|value| shortened(&text(value)));
+            all.push(format!("`{path}` changes from {before} to {after}"));
+        }
+    }
 }
 
 fn shortened(text: &str) -> String {
@@ -96,15 +130,33 @@ mod tests {
                 r#"{"servers":{"s":"strict"},"label":"a"}"#,
                 r#"{"servers":{"s":"open"},"label":"b"}"#
             ),
-            [r#"may allow more: `servers` changes from {"s":"strict"} to {"s":"open"}"#]
+            [r#"may allow more: `servers.s` changes from "strict" to "open""#]
         );
         assert_eq!(
             changes(Kind::Access, r#"{"except":["x"]}"#, "{}"),
             [r#"may allow more: `except` changes from ["x"] to nothing"#]
         );
         assert_eq!(
-            changes(Kind::Server, r#"{"url":"a"}"#, r#"{"url":"b"}"#),
-            ["may allow more: `url` changes"]
+            changes(
+                Kind::Server,
+                r#"{"url":"a","pin":"enforce"}"#,
+                r#"{"url":"b"}"#
+            ),
+            [
+                "may allow more: `pin` is removed",
+                "may allow more: `url` changes"
+            ]
+        );
+        assert_eq!(
+            changes(
+                Kind::Access,
+                r#"{"except":["x","y"],"servers":{"a*":"p","*":"q"}}"#,
+                r#"{"except":["y"],"servers":{"*":"q","a*":"p"}}"#
+            ),
+            [
+                r#"may allow more: `except` loses "x""#,
+                "may allow more: the order of `servers` changes"
+            ]
         );
         assert_eq!(
             changes(

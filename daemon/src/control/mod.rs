@@ -17,6 +17,7 @@ mod check;
 pub mod edit;
 mod manager;
 pub mod plan;
+pub(crate) mod review;
 pub mod stops;
 #[cfg(test)]
 mod tests;

@@ -387,9 +387,9 @@ fn a_server_of_the_first_release_is_active_with_a_warning_and_cannot_be_put_agai
             "`${…}` is passed on as text",
         ),
         (
-            r#"{"command": "cat", "env": {"CPU_PINNING": "on"}, "args": ["-"]}"#,
+            r#"{"command": "cat", "env": {"DOOR_PIN": "1234"}, "args": ["-"]}"#,
             "-",
-            "`CPU_PINNING` looks like a secret",
+            "`DOOR_PIN` looks like a secret",
         ),
     ] {
         let mut control = Control::default();

@@ -115,13 +115,13 @@ fn of_peers(old: &View, new: &View) -> Vec<String> {
         .filter(|name| !new.servers.contains_key(*name));
     changes.extend(removed.map(|name| format!("server {name}: is removed")));
     for (name, is) in new.deciders.iter() {
-        if old
-            .deciders
-            .get(name)
-            .is_some_and(|was| was.target != is.target || was.cache < is.cache)
-        {
+        if old.deciders.get(name).is_some_and(|was| {
+            was.target != is.target
+                || was.cache < is.cache
+                || (&was.words, was.encodes_ids) != (&is.words, is.encodes_ids)
+        }) {
             changes.push(format!(
-                "decider {name}: may allow more: its address, headers or cache change"
+                "decider {name}: may allow more: its address, headers, words or cache change"
             ));
         }
     }

@@ -4,6 +4,7 @@ use super::{ALL_TOOLS, Field, PolicyForm, PolicySection, Refusal, text::Step, va
 use crate::catalog::{ToolClass, ToolDefinition};
 use proto::mask::{DataKind, MaskSide};
 use serde_json::json;
+use std::collections::BTreeSet;
 
 /// Longest comment, characters.
 const COMMENT_CHARS_MAX: usize = 116;
@@ -13,10 +14,10 @@ const NAME_BYTES_MAX: usize = 128;
 /// What every draft in the native format has for all tools, resources and prompts.
 pub(super) const MASK_SECRETS: &str = "all_tools:\n  mask: [{ find: [secrets] }]\n";
 const CLOSED_SECTIONS: &str = "\
-# No resource or prompt passes. List those that agents need under `uris` and `names`, or write `default: allow`.
-resources:
-  default: deny
+# Resources and prompts pass only if they are listed under `uris` and `names`, or with `default: allow`.
 prompts:
+  default: deny
+resources:
   default: deny
 ";
 
@@ -37,6 +38,7 @@ pub fn draft(
         "# A draft: the class of each tool is a guess from what its server says. Read every rule before you rely on it.\n",
     );
     let (mut hidden, mut listed) = (String::new(), String::new());
+    let mut pages = BTreeSet::new();
     for tool in tools {
         if let Some(fault) = &tool.fault {
             text += comment(&format!("Denied by default: {}: {fault}", tool.name)).trim_start();
@@ -65,13 +67,27 @@ pub fn draft(
             ToolClass::Destructive | ToolClass::Financial => dialect.deny().to_owned(),
         };
         listed += &format!("{about}  {name}: {rule}\n");
+        pages.extend(
+            tool.page()
+                .filter(|page| rule != dialect.deny() && is_listable(page)),
+        );
     }
     if dialect != Dialect::Catalogue {
         text += "version: \"1\"\n";
     }
     text += "default: deny\n";
     match dialect {
-        Dialect::Native => text.extend([MASK_SECRETS, CLOSED_SECTIONS]),
+        Dialect::Native => {
+            text.extend([MASK_SECRETS, CLOSED_SECTIONS]);
+            if !pages.is_empty() {
+                text += "  uris:\n    # The pages that the allowed tools show.\n";
+            }
+            text.extend(
+                pages
+                    .iter()
+                    .map(|page| format!("    {}: {{}}\n", json!(page))),
+            );
+        }
         Dialect::Intercept | Dialect::Catalogue => {
             text += "# Only the native format can mask secrets, and deny resources and prompts.\n"
         }
@@ -83,6 +99,13 @@ pub fn draft(
         true => text + "tools: {}\n",
         false => text + "tools:\n" + &listed,
     }
+}
+
+/// Whether a policy takes this URI as an entry, and for itself alone.
+fn is_listable(uri: &str) -> bool {
+    let resources = json!({ "default": "deny", "uris": { uri: {} } });
+    let alone = json!({ "version": "1", "default": "deny", "resources": resources });
+    is_plain_name(uri) && !uri.contains('%') && proto::policy::load(&alone.to_string()).is_ok()
 }
 
 /// Whether a name that a stranger chose can be written into a policy. `*` would be a rule for other names too, and a policy

@@ -82,6 +82,13 @@ impl PolicyForm {
         }
         let mut wanted = row.clone();
         let switches = row.action != now.action;
+        let is_elaborate = |rule: &Rule| {
+            rule.effect == Effect::Approve && !is_plain_rule(rule, entry.map(|(_, entry)| entry))
+        };
+        if switches && row.action == Action::Limit && row.rules.iter().any(is_elaborate) {
+            let why = "Limit would remove this tool's approval. To have both, keep Approve and add a limit under its rules.";
+            return Err(Refusal::new(Field::Row, why));
+        }
         // An entry with only a mask would allow a tool that the default denies.
         let must_stay_denied =
             entry.is_none() && row.action == Action::Deny && !row.settings.is_empty();
@@ -111,7 +118,7 @@ impl PolicyForm {
             // A name takes the place of its pattern, so it starts with those of the pattern's rules that it would lose.
             let rules = entry.iter().flat_map(|(_, rules)| rules.entries());
             let rules = rules
-                .filter(|rule| !adds_up(&rule.key))
+                .filter(|rule| !adds_up(&rule.key) && rule.key != "instead_of")
                 .map(|rule| (&*rule.key, rule.value.clone()));
             text.extend(
                 self.section.entries_path(),
@@ -135,6 +142,7 @@ impl PolicyForm {
         }
 
         let changed = self.checked(&text, tool)?;
+        self.keeps_hidden_rules(&changed, tool)?;
         match changed.row(tool).action {
             action if !switches || action == wanted.action => Ok(changed),
             Action::Hide => {
@@ -143,6 +151,36 @@ impl PolicyForm {
             }
             _ => Err(Obstacle::Layout.into()),
         }
+    }
+
+    /// A tool's row shows the rules of its pattern, so whoever changes them means to. Other rows
+    /// show only their own.
+    fn keeps_hidden_rules(&self, changed: &Self, name: &str) -> Result<(), Refusal> {
+        if self.section == PolicySection::Tools && !name.contains('*') {
+            return Ok(());
+        }
+        let replaced = |form: &Self| {
+            let section = form.section.of(&form.loaded.policy);
+            let own = section
+                .zip(form.position(name))
+                .and_then(|(section, at)| section.tools.get(at));
+            let all = section
+                .map(dialect::replacements)
+                .unwrap_or_default()
+                .into_iter();
+            let own = all.filter(|found| own.is_some_and(|own| own.name == found.entry.name));
+            Vec::from_iter(own.map(|found| (found.pattern.name.clone(), found.lost)))
+        };
+        let before = replaced(self);
+        let is_new = |(pattern, _): &(String, &str)| before.iter().all(|(old, _)| old != pattern);
+        let Some((pattern, lost)) = replaced(changed).into_iter().find(is_new) else {
+            return Ok(());
+        };
+        let why = format!(
+            "Whatever also matches {pattern} would be without its {lost}. Repeat that here, or write this entry in the text \
+             with `instead_of: \"{pattern}\"`."
+        );
+        Err(Refusal::new(Field::Row, why))
     }
 
     /// Whether the row's new action takes away more than the parts that an action adds by itself.

@@ -187,9 +187,7 @@ fn a_dry_run_names_a_grant_that_gets_another_policy() {
     world.write("grants/a.yaml", "servers: { s: open }");
     let said = told(&world.run(&["--dry-run"]));
     assert!(
-        said.contains(
-            r#"grant a: may allow more: `servers` changes from {"s":"p"} to {"s":"open"}"#
-        ),
+        said.contains(r#"grant a: may allow more: `servers.s` changes from "p" to "open""#),
         "{said}"
     );
 }
@@ -336,5 +334,5 @@ fn check_says_how_a_file_of_an_applied_folder_is_checked() {
     let checked = tollgate(&["check", file.to_str().unwrap()]);
     let said = told(&checked);
     assert!(!checked.status.success(), "{said}");
-    assert!(said.contains("`tollgate apply DIR --dry-run`"), "{said}");
+    assert!(said.contains("`tollgate check DIR`"), "{said}");
 }

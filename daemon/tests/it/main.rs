@@ -16,6 +16,7 @@ mod audit;
 mod bounds;
 mod bridge;
 mod calls;
+mod check_in_ci;
 mod commands;
 mod control;
 mod counted_once;

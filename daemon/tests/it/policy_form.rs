@@ -357,3 +357,30 @@ fn a_counter_that_the_form_has_named_says_what_it_counts() {
     );
     assert_eq!(count(&after, ""), before);
 }
+
+#[test]
+fn no_rule_that_a_row_does_not_show_or_an_action_does_not_name_is_lost() {
+    let approval = yaml("tools:\n  a: { approve: [{ by: [ana] }] }\n");
+    let refusal = edit(&approval, "a", |row| row.action = Action::Limit).unwrap_err();
+    assert!(
+        refusal
+            .message
+            .contains("would remove this tool's approval")
+    );
+
+    let denied = yaml(
+        "resources:\n  default: deny\n  uris: { '*.env': { deny_if: [{ conditions: [] }] } }\n",
+    );
+    let form = read(&denied).in_section(daemon::policy_form::PolicySection::Resources);
+    let allow = |uri: &str| {
+        form.with_row(uri, &Row::plain(Action::Allow), &[])
+            .map(drop)
+    };
+    assert!(
+        allow("file:///srv/prod.env")
+            .unwrap_err()
+            .message
+            .contains("*.env would be without its denial")
+    );
+    assert_eq!(allow("file:///srv/notes.md"), Ok(()));
+}

@@ -82,7 +82,8 @@ pub struct Tried {
     pub line: Option<u32>,
     /// What the agent would read.
     pub message: Option<String>,
-    /// Whom the call would wait for, and what it would be charged.
+    /// Whom the call would wait for, what it would be charged, and the arguments that the server
+    /// would get in place of its own.
     pub details: Vec<String>,
 }
 

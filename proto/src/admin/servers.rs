@@ -113,6 +113,9 @@ pub struct Tool {
     /// The server's own hints.
     #[serde(default)]
     pub annotations: serde_json::Value,
+    /// The URI of the page that shows its results, if it belongs to an MCP App.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
 }
 
 #[derive(

@@ -84,6 +84,11 @@ impl PathTree {
         self.values == 0 && self.conditions.is_empty()
     }
 
+    /// The test of a condition on a path with `[*]`.
+    pub(super) fn test_of(&self, index: usize) -> Option<&ValueTest> {
+        self.conditions.get(index).map(|(_, test)| test)
+    }
+
     /// Adds a condition on a path with `[*]`; returns the index of its result.
     pub(super) fn add_condition(&mut self, path: &Path, of: Quantifier, test: ValueTest) -> usize {
         let index = self.conditions.len();

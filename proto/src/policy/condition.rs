@@ -2,9 +2,9 @@
 
 use super::{
     ir::{Literal, Test},
-    like::{LikePattern, Likeness},
+    like::{self, LikePattern, Likeness},
     number::Decimal,
-    path::Path,
+    path::{Path, Segment},
     value::{ValueRefusal, is_null_string, no_json, number, short_string, string},
 };
 use crate::{
@@ -145,6 +145,24 @@ impl ValueTest {
                 Ok(found == matches!(self.test, Test::InClaim(_)))
             }
         }
+    }
+
+    /// Why `like` or `not_like` cannot judge a text that the path leads to in these arguments.
+    pub(super) fn ambiguity(&self, path: &Path, arguments: &[u8]) -> Option<&'static str> {
+        let (Test::Like(patterns) | Test::NotLike(patterns)) = &self.test else {
+            return None;
+        };
+        let mut values = vec![Value::new(arguments)];
+        for segment in path.segments() {
+            values = match segment {
+                Segment::Key(key) => values.iter().filter_map(|value| value.get(key)).collect(),
+                Segment::Each => values.iter().flat_map(Value::elements).collect(),
+            };
+        }
+        let mut texts = values
+            .into_iter()
+            .filter_map(|value| short_string(value).ok());
+        texts.find_map(|text| like::ambiguity(patterns, &text))
     }
 
     #[inline(never)]

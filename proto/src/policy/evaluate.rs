@@ -302,7 +302,7 @@ impl Policy {
                 }
             };
             if denies {
-                return Err(Denial::new(Code::Rule, &*step.rule, &*step.message));
+                return Err(denial_by(step, plan, call));
             }
         }
         Ok(())
@@ -388,6 +388,29 @@ fn applies<'a>(
     match would {
         Ok(true) | Err(_) if !step.after.is_empty() && !usage.has_marks(&step.after) => Ok(false),
         would => would,
+    }
+}
+
+/// A text that `like` cannot judge counts against the call, which the rule's own sentence would not
+/// tell.
+#[inline(never)]
+fn denial_by<'a>(step: &'a Step, plan: &Plan, call: &ToolCall<'_>) -> Denial<'a> {
+    let conditions = match &step.what {
+        Check::Require(all) | Check::DenyIf(all) => &all[..],
+        Check::Deny | Check::Charge(..) | Check::Approve(_) => &[],
+    };
+    let ambiguity = conditions.iter().find_map(|condition| {
+        let (argument, test) = match condition {
+            Condition::Argument(argument, test) => (argument, test),
+            Condition::Elements(argument) => (argument, plan.paths.test_of(argument.index)?),
+            Condition::Counter(..) => return None,
+        };
+        let why = test.ambiguity(&argument.path, call.arguments?)?;
+        Some(format!("{} {why}", argument.path))
+    });
+    match ambiguity {
+        Some(why) => Denial::new(Code::Rule, &*step.rule, text::join(&step.message, &why)),
+        None => Denial::new(Code::Rule, &*step.rule, &*step.message),
     }
 }
 

@@ -64,8 +64,12 @@ impl Policy {
         let Some(target) = target else {
             return Some(smallest);
         };
+        // No model reads the page of an MCP App, and half of one does not run. Only its own entry
+        // can bound it.
+        let is_page = target.kind == TargetKind::Resource && crate::mcp::apps::is_page(target.name);
         self.guards(target)
             .into_iter()
+            .skip(usize::from(is_page))
             .flat_map(|guards| &guards.result_max)
             .min_by_key(|max| max.bytes)
     }

@@ -187,6 +187,10 @@ pub struct Tool {
     pub steps: Vec<Step>,
     #[serde(skip_serializing_if = "Guards::is_empty")]
     pub guards: Guards,
+    /// The patterns whose rules it replaces on purpose, as they are written. This only silences a
+    /// warning.
+    #[serde(skip)]
+    pub instead_of: Vec<String>,
 }
 
 /// Which methods besides `tools/call` are allowed; names or globs.

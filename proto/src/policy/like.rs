@@ -67,6 +67,27 @@ impl LikePattern {
         &self.written
     }
 
+    /// Why it probably does not cover what its author means. `lets_pass`: a call with a text like
+    /// it passes.
+    pub(super) fn doubt(&self, lets_pass: bool) -> Option<&'static str> {
+        let has_open_host = || {
+            let first = self.written.split_once('/').map_or("", |(first, _)| first);
+            let is_domain = first.matches('.').count() > 1
+                || [".com", ".org", ".net"]
+                    .iter()
+                    .any(|end| first.ends_with(end));
+            first.starts_with('*') && is_domain
+        };
+        match self.form {
+            Form::Text(_) if lets_pass && has_open_host() => Some(
+                "this is matched as text, so a URL of any host is like it if it has this name in its path or query: \
+                 write the scheme, as in https://*.example.com/*",
+            ),
+            Form::Url(..) if !lets_pass && uri::is_bare_site(&self.written) => Some(uri::BARE_SITE),
+            Form::Text(_) | Form::Url(..) | Form::Address(_) => None,
+        }
+    }
+
     pub(super) fn compare(&self, text: &str) -> Likeness {
         let verdict = |matches: bool| if matches { Likeness::Yes } else { Likeness::No };
         match &self.form {
@@ -99,6 +120,20 @@ impl LikePattern {
             Form::Text(glob) => verdict(glob.matches(text)),
         }
     }
+}
+
+/// Why a text is neither like these patterns nor unlike them, as the end of a sentence.
+pub(super) fn ambiguity(patterns: &[LikePattern], text: &str) -> Option<&'static str> {
+    let likeness = patterns.iter().map(|pattern| pattern.compare(text)).max();
+    (likeness == Some(Likeness::Ambiguous)).then(|| {
+        if text.contains(is_separator) {
+            "has a comma, a semicolon or a line end, so it may be several values and cannot be compared with a pattern: \
+             send it without"
+        } else {
+            "can be read in more than one way, so it cannot be compared with a pattern: send one plain value, without a \
+             display name, spaces around it, needless escapes or `..`"
+        }
+    })
 }
 
 fn is_separator(c: char) -> bool {

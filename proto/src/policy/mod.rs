@@ -6,13 +6,13 @@
 //!
 //! A file imports only files below it in this list (a test checks it):
 //!
-//! - `report`: what `tollgate check` prints
-//! - `evaluate`, `guards`, `sections`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
-//! - `compile`, `arguments`, `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on
-//! - `dialect`: how the three dialects are read
-//! - `validate`, `text`: what is wrong with a policy, and how its rules read in English
-//! - `ir`: the one meaning of all dialects
-//! - `like`, `uri`, `path`, `pattern`, `directory`, `number`: its smallest parts
+//! - `report`: what `tollgate check` prints - `conformance`: would a server read these arguments as
+//! an outside decider does? - `evaluate`, `guards`, `sections`, `decision`, `hold`: a call is
+//! admitted with its charges, held for a person, or denied with a reason - `compile`, `arguments`,
+//! `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on - `dialect`:
+//! how the three dialects are read - `validate`, `strictness`, `text`: what is wrong with a policy,
+//! which rule covers another, and how its rules read in English - `ir`: the one meaning of all
+//! dialects - `like`, `uri`, `path`, `pattern`, `directory`, `number`: its smallest parts
 
 // A new operator, check or dialect compiles only when every place handles it.
 #![warn(clippy::wildcard_enum_match_arm)]
@@ -21,6 +21,7 @@ mod arguments;
 mod call;
 pub mod compile;
 mod condition;
+mod conformance;
 mod decision;
 pub mod dialect;
 mod directory;
@@ -36,6 +37,7 @@ mod pattern;
 pub mod report;
 mod schema;
 mod sections;
+mod strictness;
 pub(crate) mod text;
 mod uri;
 mod uses;
@@ -45,6 +47,7 @@ mod value;
 pub use crate::names::{Glob, Names};
 pub use call::{CallerFacts, ToolCall, Usage};
 pub use compile::{Policy, compile};
+pub use conformance::contradiction;
 pub use decision::{Code, Denial, RPC_DENIED, Verdict};
 pub use dialect::{Loaded, load};
 pub use evaluate::METHODS_ALWAYS;

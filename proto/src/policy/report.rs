@@ -6,19 +6,19 @@ mod compare;
 mod guards;
 pub(crate) mod one_call;
 mod schemas;
-mod strictness;
 
 pub use compare::{Change, CounterChange, compare};
 pub use guards::sentences as guard_sentences;
 pub use one_call::{CallReport, call};
-pub use schemas::unguarded_arguments;
+pub use schemas::{Declared, unguarded_arguments, unmatched_paths};
 
 use super::{
     Loaded,
     compile::{Policy, Site, compile},
     dialect,
-    ir::{self, Amount, Dialect, Unlisted},
-    text,
+    ir::{self, Amount, Dialect, TargetKind, Unlisted},
+    sections::without_escapes,
+    text, uri,
 };
 use crate::names::{Glob, PAIRS_MAX};
 use crate::{
@@ -41,17 +41,54 @@ const COMPARISONS_MAX: usize = 25_000;
 
 /// Warnings about names and globs that match none of these tools: a rule for a misspelt name protects nothing.
 pub fn unmatched(loaded: &Loaded, tools: &BTreeSet<&str>) -> Vec<Problem> {
-    unmatched_names(&loaded.policy.names(), tools)
+    unmatched_names(&loaded.policy.names(), tools, TargetKind::Tool)
+}
+
+/// The same for the entries of `prompts`.
+pub fn unmatched_prompts(loaded: &Loaded, prompts: &BTreeSet<&str>) -> Vec<Problem> {
+    let names = loaded
+        .policy
+        .prompts
+        .as_ref()
+        .map(|section| section.names());
+    unmatched_names(&names.unwrap_or_default(), prompts, TargetKind::Prompt)
+}
+
+/// The same for the entries of `resources`, with the URIs and the templates that servers list.
+pub fn unmatched_resources(loaded: &Loaded, listed: &[String]) -> Vec<Problem> {
+    let as_matched = |listed: &String| without_escapes(&uri::template_as_glob(listed));
+    let uris = Vec::from_iter(listed.iter().map(as_matched));
+    let templates = uris.iter().filter(|uri| Glob::is_glob(uri));
+    let templates = Vec::from_iter(templates.map(|template| Glob::new(template)));
+    let sections = loaded.policy.resources.iter();
+    let mut names = Vec::from_iter(sections.flat_map(|section| section.names()));
+    names.truncate(PAIRS_MAX / templates.len().max(1));
+    names.retain(|(name, _)| {
+        let glob = Glob::new(name);
+        let gives =
+            |template: &Glob| template.matches(name) || template.common_name(&glob).is_some();
+        // A server need not list the pages of its tools.
+        !name.starts_with("ui://") && !templates.iter().any(gives)
+    });
+    unmatched_names(
+        &names,
+        &uris.iter().map(String::as_str).collect(),
+        TargetKind::Resource,
+    )
 }
 
 impl Policy {
     /// See [`unmatched`].
     pub fn unmatched(&self, tools: &BTreeSet<&str>) -> Vec<Problem> {
-        unmatched_names(&self.names, tools)
+        unmatched_names(&self.names, tools, TargetKind::Tool)
     }
 }
 
-fn unmatched_names(names: &[(String, ir::SourceLocation)], tools: &BTreeSet<&str>) -> Vec<Problem> {
+fn unmatched_names(
+    names: &[(String, ir::SourceLocation)],
+    tools: &BTreeSet<&str>,
+    kind: TargetKind,
+) -> Vec<Problem> {
     let mut globs = 0..PAIRS_MAX / tools.len().max(1);
     let unknown = names.iter().filter(|(name, _)| {
         if !Glob::is_glob(name) {
@@ -65,7 +102,10 @@ fn unmatched_names(names: &[(String, ir::SourceLocation)], tools: &BTreeSet<&str
         let meant = (index < suggestions).then(|| suggest(name, tools.iter().copied()));
         let meant = meant.flatten();
         let meant = meant.map_or_else(String::new, |tool| format!("; did you mean `{tool}`?"));
-        let message = format!("no server of this policy has a tool `{name}`{meant}");
+        let message = format!(
+            "no server of this policy has a {} `{name}`{meant}",
+            kind.noun()
+        );
         Problem::warning(place.at, place.pointer.as_str(), message)
     };
     unknown.enumerate().map(warning).collect()

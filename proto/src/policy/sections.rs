@@ -190,6 +190,6 @@ fn holds_for_all(condition: &Condition, text: &str, glob: &Glob) -> Option<bool>
 }
 
 /// A pattern need not be a whole URI, and stays as it is then.
-fn without_escapes(pattern: &str) -> String {
+pub(super) fn without_escapes(pattern: &str) -> String {
     uri::decoded(pattern).map_or_else(|_| pattern.to_owned(), Cow::into_owned)
 }

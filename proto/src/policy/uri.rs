@@ -230,6 +230,17 @@ impl UriPatterns {
     }
 }
 
+pub(super) const BARE_SITE: &str =
+    "this covers the site's own address and none of its pages: end it with `/*`";
+
+/// Whether a pattern is a site on the web without a path.
+pub(super) fn is_bare_site(pattern: &str) -> bool {
+    let site = pattern
+        .strip_prefix("https://")
+        .or(pattern.strip_prefix("http://"));
+    site.is_some_and(|site| !site.contains('/') && !site.ends_with('*'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,8 @@ pub struct Uses {
     pub marks_read: BTreeSet<String>,
     pub deciders: BTreeSet<String>,
     pub marks_last_ms: u64,
+    /// Whether the policy says how long marks last.
+    pub has_marks_last: bool,
 }
 
 impl Uses {
@@ -73,6 +75,7 @@ impl Uses {
                 .flat_map(|guards| guards.deciders.clone())
                 .collect(),
             marks_last_ms: policy.marks_last_ms.unwrap_or(marks::LAST_MS),
+            has_marks_last: policy.marks_last_ms.is_some(),
             has_sections,
             reads_claims,
             result_max,

@@ -179,6 +179,9 @@ fn response(
                 edited = lists::edited(edited.as_deref().unwrap_or(message.raw), rules, awaited)?
                     .or(edited);
             }
+            if rules.makes_private() {
+                edited = private(message.raw, result).or(edited);
+            }
         }
         if awaited.notes_tools {
             reading.tools = Some(result.to_vec());
@@ -192,6 +195,18 @@ fn response(
         may_go_on: message.may_go_on,
     };
     Ok(for_client(response, edited, awaited, reading))
+}
+
+/// The response with `cacheScope: private`, if it has another.
+#[cold]
+fn private(bytes: &[u8], result: &[u8]) -> Option<Vec<u8>> {
+    Value::new(result)
+        .get("cacheScope")
+        .filter(|scope| scope.raw() != br#""private""#)?;
+    let result = Object::edited_valid(result, |result| result.set_text("cacheScope", "private"));
+    Some(Object::edited_valid(bytes, |response| {
+        response.set("result", result)
+    }))
 }
 
 /// A list without the tools that the policy hides; `None`: it has none of those.

@@ -101,6 +101,13 @@ impl ReplyRules {
         !self.all_masks.is_empty() || self.result_max.is_some()
     }
 
+    /// Whether no shared cache may keep the response, because other callers may be denied what it
+    /// has.
+    #[inline]
+    pub(super) fn makes_private(&self) -> bool {
+        self.has_sections && matches!(self.response, ResponseKind::Of(TargetKind::Resource, _))
+    }
+
     /// Whether a list may have entries that the client must not see as they are.
     #[inline]
     pub(super) fn guards_lists(&self) -> bool {

@@ -8,6 +8,7 @@ use crate::{
     scan::{Object, Value},
 };
 use serde_json::json;
+use std::ops::Range;
 
 /// Room for the last sentence and for what stands around it, bytes.
 const SENTENCE_BYTES: usize = 256;
@@ -56,10 +57,12 @@ pub(super) fn cut(
         .get("result")
         .filter(|result| result.len() > bytes_max)?;
     let result = Object::of_valid(whole).unwrap_or_default();
-    // A task of 2026-07-28 has its call's result inside its own.
+    // A task of 2026-07-28 has its call's result or error inside its own.
     if matches!(kind, ResponseKind::Unknown | ResponseKind::OfTask(_))
         && result.get("taskId").is_some()
-        && result.get("result").is_some()
+        && let Some(key) = ["error", "result"]
+            .into_iter()
+            .find(|key| result.get(key).is_some())
     {
         let inner = cut(
             &result,
@@ -68,12 +71,12 @@ pub(super) fn cut(
             era,
         )?;
         let task = Object::edited_valid(whole, |task| {
-            task.set(
-                "result",
-                Value::new(&inner.response)
-                    .get("result")
-                    .map_or(&b"{}"[..], |result| result.raw()),
-            )
+            let part = Value::new(&inner.response).get(key);
+            task.set(key, part.map_or(&b"{}"[..], |part| part.raw()));
+            // Servers repeat a task's error here.
+            if let Some(status) = task.text("statusMessage") {
+                task.set_text("statusMessage", &beginning(&status, SENTENCE_BYTES).0);
+            }
         });
         response.set("result", task);
         return Some(CutResponse {
@@ -91,7 +94,7 @@ pub(super) fn cut(
         }
         ResponseKind::Unknown | ResponseKind::OfTask(_) | ResponseKind::Definitions => return None,
     };
-    let (result, missing_bytes) = match shortened(&result, whole.len(), bytes_max) {
+    let (result, missing_bytes) = match shortened_with_structure(&result, whole.len(), bytes_max) {
         Some(shortened) => shortened,
         None if is_tool => as_tool_error(&result, whole.len(), bytes_max, era),
         None => {
@@ -111,6 +114,59 @@ pub(super) fn cut(
         response: response.to_json(),
         missing_bytes,
     })
+}
+
+/// Structured content gets at most half of the room, unless the rest needs less. So the text that a
+/// model reads does not shrink as the structured content grows.
+fn shortened_with_structure(
+    result: &Object<'_>,
+    whole_bytes: usize,
+    bytes_max: usize,
+) -> Option<(Vec<u8>, usize)> {
+    let structured = result.get("structuredContent").unwrap_or_default();
+    let other_bytes = whole_bytes - structured.len();
+    let room = (bytes_max / 2).max(bytes_max.saturating_sub(other_bytes));
+    if structured.len() <= room {
+        return shortened(result, whole_bytes, bytes_max);
+    }
+    let (structured, missing_bytes) = with_shorter_prose(structured, room)?;
+    let whole_bytes = other_bytes + structured.len();
+    let mut result = result.clone();
+    result.set("structuredContent", structured);
+    if whole_bytes <= bytes_max {
+        return Some((result.to_json(), missing_bytes));
+    }
+    shortened(&result, other_bytes + room, bytes_max)
+}
+
+/// Makes JSON fit by cutting its longest string. A string without white space may have a format
+/// that a schema demands.
+fn with_shorter_prose(json: &[u8], room: usize) -> Option<(Vec<u8>, usize)> {
+    let longest = strings(json).max_by_key(Range::len)?;
+    let text = Value::new(&json[longest.clone()]).as_str()?;
+    let room = room.checked_sub(json.len() - longest.len() + SENTENCE_BYTES)?;
+    let (start, missing_bytes) = beginning(&text, room);
+    let cut = json!(format!("{start}\n{}", cut_sentence(missing_bytes))).to_string();
+    let json = [&json[..longest.start], cut.as_bytes(), &json[longest.end..]].concat();
+    text.contains(char::is_whitespace)
+        .then_some((json, missing_bytes))
+}
+
+/// The places of the strings that are values in valid JSON, with their quotes.
+fn strings(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let mut at = 0;
+    let all = std::iter::from_fn(move || {
+        let start = at + memchr::memchr(b'"', json.get(at..)?)?;
+        at = start + 1;
+        loop {
+            at += memchr::memchr2(b'"', b'\\', json.get(at..)?)? + 1;
+            if json[at - 1] == b'"' {
+                return Some(start..at);
+            }
+            at += 1;
+        }
+    });
+    all.filter(|place| !json[place.end..].trim_ascii_start().starts_with(b":"))
 }
 
 /// The result with the beginning of its list, and the bytes that are missing. `None`: no text of it fits.
@@ -169,7 +225,14 @@ fn as_tool_error(
     let text = first
         .map(|(text, _)| text)
         .or_else(|| Some(String::from_utf8_lossy(result.get("structuredContent")?).into_owned()));
-    let (start, rest_bytes) = beginning(&text.unwrap_or_default(), bytes_max - 2 * SENTENCE_BYTES);
+    // An error has no more text than the result of a smaller structured content.
+    let share = if result.get("structuredContent").is_some() {
+        bytes_max / 2
+    } else {
+        bytes_max
+    };
+    let room = share.saturating_sub(2 * SENTENCE_BYTES);
+    let (start, rest_bytes) = beginning(&text.unwrap_or_default(), room);
     let missing_bytes = if rest_bytes > 0 {
         rest_bytes
     } else {
@@ -228,7 +291,7 @@ fn with_text(entry: &[u8], text: &str) -> Vec<u8> {
 fn beginning(text: &str, mut room: usize) -> (String, usize) {
     let exceeds = |c: char| {
         let bytes = match c {
-            '"' | '\\' | '\n' | '\r' | '\t' => 2,
+            '"' | '\\' | '\n' | '\r' | '\t' | '\u{8}' | '\u{c}' => 2,
             '\0'..' ' => 6,
             other => other.len_utf8(),
         };
@@ -293,6 +356,63 @@ mod tests {
             assert_eq!(sentence, cut_sentence(text.len() - start.len()));
             assert_eq!(response["result"].get("isError"), None);
         }
+    }
+
+    #[test]
+    fn a_result_that_repeats_its_text_yields_no_less_of_it_than_a_larger_one() {
+        let of_size = |words: usize, separator: &str| {
+            let text = ["word", separator].concat().repeat(words);
+            let result = json!({ "content": [{ "type": "text", "text": text }], "structuredContent": { "text": text } });
+            let response = mcp::result(b"1", result.to_string());
+            let kind = ResponseKind::Of(TargetKind::Tool, "t".into());
+            let cut = cut(
+                &Object::read(&response).unwrap(),
+                10_000,
+                &kind,
+                Era::Legacy,
+            )
+            .unwrap();
+            let result = serde_json::from_slice::<Value>(&cut.response).unwrap()["result"].take();
+            assert!(result.to_string().len() <= 10_000, "{words}");
+            assert_eq!(
+                result["isError"] == true,
+                result.get("structuredContent").is_none()
+            );
+            assert!(separator != " " || result.get("isError").is_none());
+            result["content"][0]["text"]
+                .as_str()
+                .unwrap()
+                .matches("word")
+                .count()
+        };
+        for separator in [" ", "-"] {
+            let counts = [995, 1_100, 1_900, 2_100, 5_000].map(|words| of_size(words, separator));
+            assert!(
+                counts.is_sorted_by(|smaller, larger| smaller + 1 >= *larger),
+                "{counts:?}"
+            );
+            assert!(counts[4] > 850, "{counts:?}");
+        }
+    }
+
+    #[test]
+    fn the_error_of_a_failed_task_is_cut() {
+        let long = "no ".repeat(6_000);
+        let task = json!({ "taskId": "t", "status": "failed", "statusMessage": long, "error": { "code": -32603, "message": long } });
+        let response = mcp::result(b"1", task.to_string());
+        let cut = cut(
+            &Object::read(&response).unwrap(),
+            2_048,
+            &ResponseKind::Unknown,
+            Era::Modern,
+        )
+        .unwrap();
+        let task = &serde_json::from_slice::<Value>(&cut.response).unwrap()["result"];
+        assert_eq!(
+            (&task["taskId"], &task["error"]["code"]),
+            (&json!("t"), &json!(-32603))
+        );
+        assert!(cut.response.len() < 2_500);
     }
 
     #[test]

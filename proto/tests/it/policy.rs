@@ -10,6 +10,7 @@ mod approvals;
 pub mod calls;
 mod judging;
 mod mutated;
+mod replacements;
 mod report;
 mod revisions;
 mod saved;

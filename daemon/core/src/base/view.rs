@@ -538,7 +538,7 @@ impl ActiveView {
         let revision = view.revision.max(self.revision() + 1);
         let own = Arc::make_mut(&mut view);
         (own.revision, own.stops) = (revision, stops);
-        own.rules = RulesInUse::of(own);
+        own.rules = RulesInUse::of(own, self.current.load().as_deref());
         self.current.store(Some(view));
         self.revision.store(revision, Ordering::Release);
         self.changed.send_replace(revision);

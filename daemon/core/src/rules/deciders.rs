@@ -7,8 +7,10 @@ use crate::{
 use bytes::Bytes;
 use dashmap::DashMap;
 use http::StatusCode;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::{
-    http1::FieldName, id::RequestId, identity::Claims, policy::Target, printable, scan::Object,
+    http1::FieldName, id::RequestId, identity::Claims, mask::secrets_in, policy::Target, printable,
+    scan::Object,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,6 +19,8 @@ use tokio::time::{Instant, timeout_at};
 /// Longest answer, bytes, and longest reason that an agent is told, characters.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 const REASON_CHARS_MAX: usize = 500;
+const COMPLAINT_CHARS_MAX: usize = 200;
+const OBLIGATION: &str = "it would allow it only with an obligation, which the gateway cannot meet";
 /// Most answers that are kept.
 const CACHED_MAX: usize = 50_000;
 
@@ -42,6 +46,35 @@ pub enum Answer {
 /// Answers that may be used again, by the hash of the decider and the question.
 #[derive(Debug, Default)]
 pub struct AnswerCache(DashMap<[u8; 32], (Answer, Instant)>);
+
+/// The deciders whose last question on this node got no answer: by name, with the reason and the
+/// time of the first failure.
+#[derive(Debug, Default)]
+pub struct DeciderFailures(DashMap<String, (String, u64)>);
+
+impl DeciderFailures {
+    pub fn note(&self, decider: &str, failure: Option<&String>, now_ms: u64) {
+        match failure {
+            Some(why) => self
+                .0
+                .entry(decider.to_owned())
+                .or_insert((String::new(), now_ms))
+                .0
+                .clone_from(why),
+            None if self.0.contains_key(decider) => drop(self.0.remove(decider)),
+            None => {}
+        }
+    }
+
+    /// A sentence for operators, if the decider is failing.
+    pub fn warning(&self, decider: &str) -> Option<String> {
+        let (why, since_ms) = &*self.0.get(decider)?;
+        let since = proto::time::rfc3339(*since_ms);
+        Some(format!(
+            "decider {decider}: calls are denied for lack of an answer since {since}: {why}"
+        ))
+    }
+}
 
 impl Question<'_> {
     pub fn to_json(&self) -> Bytes {
@@ -79,6 +112,7 @@ impl AnswerCache {
         bounds: &Bounds,
     ) -> Result<Answer, String> {
         let now = clock::tokio_instant();
+        let question = in_words_of(decider, question);
         let asked = || {
             format!(
                 "{} {:?} {:?}",
@@ -115,6 +149,34 @@ impl AnswerCache {
     }
 }
 
+/// The question with the words and the ids that this decider accepts.
+fn in_words_of(decider: &Decider, question: Bytes) -> Bytes {
+    const KEPT: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
+    if decider.words.is_empty() && !decider.encodes_ids {
+        return question;
+    }
+    let reword = |part: &mut Object<'_>| {
+        for key in ["type", "name"] {
+            if let Some(word) = part.text(key).and_then(|usual| decider.words.get(&usual)) {
+                part.set_text(key, word);
+            }
+        }
+        if let Some(id) = part.text("id").filter(|_| decider.encodes_ids) {
+            part.set_text("id", &utf8_percent_encode(&id, KEPT).to_string());
+        }
+    };
+    let reworded = Object::edited_valid(&question, |question| {
+        for key in ["subject", "action", "resource"] {
+            question.edit(key, reword);
+        }
+    });
+    reworded.into()
+}
+
 async fn post(
     decider: &Decider,
     question: Bytes,
@@ -129,6 +191,7 @@ async fn post(
         decider.timeout,
     );
     post.reply_bytes_max = ANSWER_BYTES_MAX;
+    post.is_repeatable = true;
     post.head
         .headers
         .insert(FieldName::Accept, "application/json");
@@ -141,8 +204,24 @@ async fn post(
         .map_err(|error| error.detail)?;
     match reply.status {
         StatusCode::OK => reply.body,
-        status => Err(format!("it answered {status}")),
+        status => Err(format!(
+            "it answered {status}{}",
+            complaint(&reply.body.unwrap_or_default())
+        )),
     }
+}
+
+/// What a decider says about a question that it rejects. It may quote the question, so secrets are
+/// left out.
+fn complaint(body: &[u8]) -> String {
+    let mut text = String::from_utf8_lossy(body).trim().to_owned();
+    for place in secrets_in(&text).into_iter().rev() {
+        text.replace_range(place, "***");
+    }
+    if text.is_empty() {
+        return text;
+    }
+    format!(": {:.COMPLAINT_CHARS_MAX$}", printable::line(&text))
 }
 
 /// Only one member `decision` that is `true` allows.
@@ -172,9 +251,19 @@ fn read(body: &[u8]) -> Result<Answer, String> {
         Some(printable::line(&text).into_owned()).filter(|text| !text.trim().is_empty())
     };
     Ok(match decision {
+        true if has_obligation(&context) => Answer::Deny(Some(OBLIGATION.to_owned())),
         true => Answer::Allow,
         false => Answer::Deny(text(&context["reason_user"]).or_else(|| text(&context["reason"]))),
     })
+}
+
+fn has_obligation(context: &Value) -> bool {
+    match &context["obligations"] {
+        Value::Null => false,
+        Value::Array(all) => !all.is_empty(),
+        Value::Object(all) => !all.is_empty(),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) => true,
+    }
 }
 
 #[cfg(test)]
@@ -184,6 +273,18 @@ mod tests {
     #[test]
     fn only_an_explicit_true_allows() {
         assert_eq!(read(br#"{"decision":true}"#), Ok(Answer::Allow));
+        let with = |obligations: Value| {
+            read(
+                json!({ "decision": true, "context": { "obligations": obligations } })
+                    .to_string()
+                    .as_bytes(),
+            )
+        };
+        assert_eq!(with(json!([])), Ok(Answer::Allow));
+        assert!(matches!(
+            with(json!([{ "type": "step-up" }])),
+            Ok(Answer::Deny(_))
+        ));
         for body in [
             "",
             "true",

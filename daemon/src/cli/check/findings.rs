@@ -10,6 +10,10 @@ pub(super) struct Findings {
     problems: Vec<Value>,
     decisions: Vec<Value>,
     lines: Vec<String>,
+    /// How many warnings there were, and how many changes that allow more; `--strict` fails on
+    /// these.
+    pub(super) warnings: usize,
+    pub(super) widenings: usize,
 }
 
 impl Findings {
@@ -29,6 +33,12 @@ impl Findings {
         }
     }
 
+    /// One difference from an older file.
+    pub(super) fn change(&mut self, line: String, allows_more: bool) {
+        self.widenings += usize::from(allows_more);
+        self.line(line);
+    }
+
     pub(super) fn lines(&mut self, text: &str) {
         if self.is_json {
             self.lines.extend(text.lines().map(str::to_owned))
@@ -39,6 +49,7 @@ impl Findings {
 
     /// A problem that has no place in a file.
     pub(super) fn remark(&mut self, severity: &str, message: String) {
+        self.warnings += usize::from(severity == "warning");
         if self.is_json {
             self.problems
                 .push(json!({ "severity": severity, "message": message }))
@@ -52,6 +63,7 @@ impl Findings {
         let mut fine = true;
         for found in problems {
             fine &= !found.is_error();
+            self.warnings += usize::from(found.problem.severity == Severity::Warning);
             if !self.is_json {
                 remark!("{found}");
                 continue;

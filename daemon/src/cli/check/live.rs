@@ -1,23 +1,33 @@
-//! `tollgate check --live`: the names in policies against the tools that servers have now.
+//! `tollgate check --live`: the names and paths in policies against what servers list now.
 
 use super::findings::Findings;
 use crate::{
     admin::{ClientError, crowded_endpoints},
-    catalog::Lister,
+    catalog::{Lister, shown_name},
     cli::{status::Gateway, tools::list_by_gateway},
-    config::{FileProblem, Loaded},
+    config::{FileProblem, Loaded, PolicyDocument},
     credentials::{AS_EACH_PERSON, USE_LOGIN},
+    view::Server,
 };
 use anyhow::bail;
 use proto::{
     admin::{GetView, View},
+    doc::Problem,
     id::ServerName,
-    policy::report,
+    policy::{
+        TargetKind,
+        report::{self, Declared},
+    },
 };
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
+    sync::Arc,
 };
+
+/// A longer prefix takes more than a third of a shortened name.
+const PREFIX_BYTES_ADVISED: usize = 13;
 
 /// Prints the tools of each server. Returns warnings about names that no server of their policy has; `Err`: a server could
 /// not be reached, after all others were.
@@ -77,6 +87,16 @@ pub(super) fn check(
             Err(error) => failed.push(format!("server {name}: {error:#}")),
         }
     }
+    for (name, server) in &view.servers {
+        let is_cut = |tool: &&String| !shown_name(&server.prefix, tool).contains(tool.as_str());
+        let cut = tools.get(name).into_iter().flatten().find(is_cut);
+        if let Some(tool) = cut.filter(|_| server.prefix.len() > PREFIX_BYTES_ADVISED) {
+            let shown = shown_name(&server.prefix, tool);
+            out.remark("note", format!(
+                "note: server {name}: at an endpoint for several servers, `{tool}` is shortened to `{shown}`: a shorter `prefix` leaves more of it"
+            ));
+        }
+    }
     for warning in crowded_endpoints(view, &tools) {
         out.remark("warning", format!("warning: {warning}"));
     }
@@ -97,7 +117,7 @@ pub(super) fn check(
             );
         }
     }
-    let mut problems = Vec::new();
+    let mut problems: Vec<FileProblem> = Vec::new();
     for policy in loaded.policies() {
         let own = view
             .policies
@@ -132,8 +152,29 @@ pub(super) fn check(
             continue;
         };
         let known: BTreeSet<&str> = known.into_iter().flatten().map(String::as_str).collect();
-        let unmatched = report::unmatched(&policy.loaded, &known).into_iter();
-        problems.extend(unmatched.map(|problem| FileProblem {
+        let mut unmatched = report::unmatched(&policy.loaded, &known);
+        let servers = view
+            .policies
+            .keys()
+            .filter(|(name, _)| **name == *policy.name);
+        let servers = Vec::from_iter(servers.filter_map(|(_, server)| view.servers.get(server)));
+        let tools = servers
+            .iter()
+            .filter_map(|server| definitions.get(&server.name));
+        let declared = Vec::from_iter(tools.flatten().map(|tool| Declared {
+            kind: TargetKind::Tool,
+            name: &tool.name,
+            schema: &tool.input_schema,
+        }));
+        unmatched.extend(report::unmatched_paths(&policy.loaded, &declared));
+        unmatched.extend(in_sections(out, &lister, policy, &servers));
+        let is_said = |new: &Problem| {
+            problems
+                .iter()
+                .any(|said| said.file == policy.file && said.problem.pointer == new.pointer)
+        };
+        unmatched.retain(|new| !is_said(new));
+        problems.extend(unmatched.into_iter().map(|problem| FileProblem {
             file: policy.file.clone(),
             problem,
         }));
@@ -148,6 +189,71 @@ pub(super) fn check(
             )
         }
     }
+}
+
+/// Warnings about the entries of `resources` and `prompts`, and about the arguments of prompts.
+fn in_sections(
+    out: &mut Findings,
+    lister: &Lister,
+    policy: &PolicyDocument,
+    servers: &[&Arc<Server>],
+) -> Vec<Problem> {
+    const LISTS: [(&str, &str); 3] = [
+        ("prompts/list", "prompts"),
+        ("resources/list", "resources"),
+        ("resources/templates/list", "resourceTemplates"),
+    ];
+    if servers.is_empty()
+        || policy
+            .loaded
+            .policy
+            .sections()
+            .all(|section| section.tools.is_empty())
+    {
+        return Vec::new();
+    }
+    let mut schemas = Vec::new();
+    let mut uris = Vec::new();
+    for server in servers {
+        let [prompts, resources, templates] = match lister.entries(server, LISTS) {
+            Ok(entries) => entries,
+            Err(error) => {
+                let name = &server.name;
+                out.remark(
+                    "warning",
+                    format!(
+                        "server {name}: its prompts and resources were not checked: {}",
+                        error.detail
+                    ),
+                );
+                return Vec::new();
+            }
+        };
+        schemas.extend(prompts.iter().filter_map(|prompt| {
+            let arguments = prompt["arguments"].as_array().into_iter().flatten();
+            let properties =
+                arguments.filter_map(|argument| Some((argument["name"].as_str()?, json!({}))));
+            Some((
+                prompt["name"].as_str()?.to_owned(),
+                json!({ "properties": Value::from_iter(properties) }),
+            ))
+        }));
+        let listed = resources.iter().map(|resource| &resource["uri"]);
+        let listed = listed.chain(templates.iter().map(|template| &template["uriTemplate"]));
+        uris.extend(listed.filter_map(Value::as_str).map(str::to_owned));
+    }
+    let declared = Vec::from_iter(schemas.iter().map(|(name, schema)| Declared {
+        kind: TargetKind::Prompt,
+        name,
+        schema,
+    }));
+    let names = declared.iter().map(|prompt| prompt.name).collect();
+    [
+        report::unmatched_prompts(&policy.loaded, &names),
+        report::unmatched_paths(&policy.loaded, &declared),
+        report::unmatched_resources(&policy.loaded, &uris),
+    ]
+    .concat()
 }
 
 /// The gateway at this socket with its view, if one runs. Only it knows the servers of its cluster.

@@ -2,10 +2,10 @@
 
 use super::findings::Findings;
 use crate::{clock, config::PolicyDocument, file};
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     identity::Claims,
-    policy::{Target, TargetKind},
+    policy::{Target, TargetKind, report::CallReport},
     trial::{self, Trial},
 };
 use std::{path::PathBuf, sync::Arc};
@@ -43,10 +43,46 @@ pub(super) struct TrialArgs {
     /// The claims of the caller's token, a JSON object
     #[arg(long, value_name = "JSON", requires = "target")]
     claims: Option<String>,
+    /// Ask only this policy of a configuration or a folder
+    #[arg(long, value_name = "NAME", requires = "target")]
+    policy: Option<String>,
+    /// Exit with 1 unless each policy decides so. This needs none of a configuration's secrets
+    #[arg(long, value_name = "DECISION", requires = "target")]
+    pub(super) expect: Option<Outcome>,
+}
+
+/// What becomes of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Outcome {
+    /// It is sent to the server, also in shadow mode
+    Allow,
+    /// It is denied
+    Deny,
+    /// It waits for an approval or a confirmation
+    Hold,
+}
+
+impl Outcome {
+    fn of(call: &CallReport) -> Self {
+        match call.code {
+            _ if call.admitted => Self::Allow,
+            "approval" => Self::Hold,
+            _ => Self::Deny,
+        }
+    }
+
+    fn participle(self) -> &'static str {
+        match self {
+            Self::Allow => "allowed",
+            Self::Deny => "denied",
+            Self::Hold => "held",
+        }
+    }
 }
 
 impl TrialArgs {
-    /// Prints what each policy decides, if a request is named; false if that is refused before any policy.
+    /// Prints what each policy decides, if a request is named; false if that is refused before any
+    /// policy, or is not decided as expected.
     pub(super) fn run(
         &self,
         out: &mut Findings,
@@ -92,22 +128,44 @@ impl TrialArgs {
             reply: reply.as_deref(),
             unix_ms: clock::now().unix_ms,
         };
+        let is_asked = |name: &String| self.policy.as_ref().is_none_or(|asked| asked == name);
+        let names = Vec::from_iter(policies.iter().map(|policy| &*policy.name));
+        ensure!(
+            self.policy.is_none() || policies.iter().any(|policy| is_asked(&policy.name)),
+            "--policy names one of the policies of a configuration or a folder; here are: {}",
+            Some(names.join(", "))
+                .filter(|all| !all.is_empty())
+                .as_deref()
+                .unwrap_or("none")
+        );
         if policies.is_empty() {
+            ensure!(
+                self.expect.is_none(),
+                "there is no policy in this file, so --expect tests nothing"
+            );
             out.line("there is no policy in this file: every call is denied".into());
         }
-        for policy in policies {
+        let mut is_as_expected = true;
+        for policy in policies.iter().filter(|policy| is_asked(&policy.name)) {
             super::announce(out, policy);
             match trial::trial(&policy.loaded, &trial) {
                 Ok(answer) => {
-                    out.decision(
-                        if policy.name.is_empty() {
-                            &policy.file
-                        } else {
-                            &policy.name
-                        },
-                        &answer,
-                    );
+                    let name = if policy.name.is_empty() {
+                        &policy.file
+                    } else {
+                        &policy.name
+                    };
+                    out.decision(name, &answer);
                     out.lines(&answer.to_text(&policy.file));
+                    let outcome = Outcome::of(&answer);
+                    if let Some(expected) = self.expect.filter(|expected| *expected != outcome) {
+                        let [is, expected] = [outcome, expected].map(Outcome::participle);
+                        out.remark(
+                            "error",
+                            format!("{name}: error: the request is {is}, and should be {expected}"),
+                        );
+                        is_as_expected = false;
+                    }
                 }
                 Err(why) => {
                     out.line(why);
@@ -115,6 +173,6 @@ impl TrialArgs {
                 }
             }
         }
-        Ok(true)
+        Ok(is_as_expected)
     }
 }

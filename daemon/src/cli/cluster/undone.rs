@@ -33,6 +33,8 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
             stops.join(", ")
         ),
     };
+    text += "# It lacks later marks, so under rules with `after` every caller counts as marked until it pauses for `marks_last`.\n\
+             # `tollgate marks clear --all` ends that.\n";
     let valid = control.iter(Kind::Grant).filter(|grant| !is_revoked(grant));
     let mut names: Vec<String> = valid.map(|grant| plain(&grant.name)).collect();
     if names.is_empty() {

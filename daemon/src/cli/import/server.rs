@@ -10,10 +10,11 @@ use super::{
 };
 use crate::{
     bounds::Bounds,
-    config::{is_harmless, is_secret},
+    config::{given_secrets::has_secret, inline_secrets, is_harmless},
     file::SECRET_BYTES,
 };
 use anyhow::{Context as _, bail, ensure};
+use proto::mask::names_secret;
 use serde_json::{Map, Value, json};
 use std::{
     net::IpAddr,
@@ -147,16 +148,14 @@ impl Translator<'_> {
         let url = self.values.read(url.trim(), Field::Other)?;
         let headers = self.headers()?;
         let now = url.now()?;
-        let has_secret = |text: &str| {
-            text.split_once('?')
-                .is_some_and(|(_, query)| is_secret(query))
-        };
-        if url.as_text().is_some_and(has_secret) {
-            self.values
-                .remark("its URL seems to hold a secret, which is now in the configuration");
-        }
+        // A placeholder may stand for a credential too.
+        let has_credentials = url.as_text().is_none()
+            || !inline_secrets::values_in(&[&now]).is_empty()
+            || headers.iter().any(|(name, value)| {
+                names_secret(name) || value.as_text().is_none_or(|value| has_secret(name, value))
+            });
         let is_remote = !is_local(&now);
-        if is_remote && !has_secret(&now) && !headers.iter().any(|(name, _)| is_secret(name)) {
+        if is_remote && !has_credentials {
             self.values.remark(
                 "has no credentials. If your client signs in to it (OAuth), the gateway needs `oauth` for it: \
                  `tollgate check --live` tells, and --skip leaves it with the client",
@@ -222,10 +221,10 @@ impl Translator<'_> {
         let args = args.map(|argument| self.values.read(argument, Field::Other));
         let args = args.collect::<anyhow::Result<Vec<_>>>()?;
         let texts: Vec<String> = args.iter().map(|arg| arg.texts().collect()).collect();
-        if holds_secret(&texts) {
+        if !inline_secrets::values_in(&texts).is_empty() {
             self.values.remark(
-                "an argument seems to hold a secret, which is now in the configuration and every user of the machine \
-                 can see it; better an environment variable, if the server takes one",
+                "an argument seems to hold a secret, and every user of the machine can see a command's arguments; \
+                 better an environment variable, if the server takes one",
             );
         }
         let program = self.path(&line.program)?;
@@ -365,7 +364,7 @@ impl Translator<'_> {
         Ok(settings)
     }
 
-    /// Sets `headers` or `env`. Whatever may be a secret goes into a file of its own, unless it has a placeholder.
+    /// Sets `headers` or `env`. A secret goes into a file of its own, unless it has a placeholder.
     fn settings(&mut self, key: &'static str, settings: &Settings) -> anyhow::Result<()> {
         let mut written = Map::new();
         for (name, template) in settings {
@@ -373,7 +372,7 @@ impl Translator<'_> {
                 key == "env" && other != name && settings.iter().any(|(own, _)| own == other)
             };
             let value = match (template.as_text(), template.as_file()) {
-                (Some(value), _) if !may_be_shown(name, value) => {
+                (Some(value), _) if has_secret(name, value) => {
                     ensure!(
                         (value.len() as u64) < SECRET_BYTES,
                         "`{name}` is longer than {SECRET_BYTES} bytes"
@@ -407,35 +406,9 @@ fn text<'a>(value: &'a Value, key: &str) -> anyhow::Result<&'a str> {
         .with_context(|| format!("its `{key}` is not text"))
 }
 
-/// Whether a value is certainly no secret.
-fn may_be_shown(name: &str, value: &str) -> bool {
-    let is_path = value.starts_with(['/', '~', '.']) && !value.contains(char::is_whitespace);
-    value.is_empty()
-        || name == "CLAUDE_PROJECT_DIR"
-        || !is_secret(name) && (is_path || is_harmless(value))
-}
-
 /// Whether a text beside a placeholder is certainly no secret.
 fn is_framing(text: &str) -> bool {
     ["Bearer ", "Basic "].contains(&text) || text.starts_with('/') || is_harmless(text)
-}
-
-/// Whether an argument is named as a secret, by the option before it or by its own beginning, and has a value written out.
-fn holds_secret(arguments: &[String]) -> bool {
-    let is_value = |text: &str| !text.is_empty() && !text.starts_with('-') && !text.contains('$');
-    let is_option = |text: &str| text.starts_with('-') && !text.contains('=') && is_secret(text);
-    let mut pairs = arguments.windows(2);
-    let mut named = arguments
-        .iter()
-        .filter_map(|text| text.split_once(['=', ':']));
-    // `scheme://user:password@host`
-    let mut urls = arguments.iter().filter_map(|text| {
-        let (_, rest) = text.split_once("://")?;
-        rest.split_once('@')?.0.split_once(':')
-    });
-    pairs.any(|pair| is_option(&pair[0]) && is_value(&pair[1]))
-        || named.any(|(name, value)| is_secret(name) && is_value(value))
-        || urls.any(|(_, password)| is_value(password))
 }
 
 fn is_local(url: &str) -> bool {

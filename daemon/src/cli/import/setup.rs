@@ -11,7 +11,7 @@ use super::{
 use crate::{
     cli::{grant::mint, unusable},
     clock,
-    config::{self, FileProblem, Sources},
+    config::{self, FileProblem, Sources, inline_secrets},
     hash::{fingerprint, hash_token},
 };
 use anyhow::{Context as _, anyhow, ensure};
@@ -226,30 +226,63 @@ impl Setup {
             self.remarks.push(format!("{name}: runs as a user of its own, in a private folder, without your files and environment"));
         }
         for secret in &server.secrets {
-            let plain = format!("{SECRETS}/{name}.{}", names::plain(&secret.name, "_-", 100));
-            let path = names::unused(&plain, |path| {
-                self.secrets.contains_key(&path.to_lowercase())
-                    || !self.force && self.out.join(path).symlink_metadata().is_ok()
-            });
+            let path = self.add_secret(name, &secret.name, &secret.value);
             keys[secret.key][&secret.name] = json!({ "file": path });
-            // Without a line end a value that ends with one would lose it.
-            let content = format!("{}\n", secret.value);
-            self.secrets.insert(path.to_lowercase(), (path, content));
         }
+        inline_secrets::replace(&mut keys, |key, secret| {
+            format!("${{file:{}}}", self.add_secret(name, key, secret))
+        });
         self.servers.insert(name.to_owned(), keys);
+    }
+
+    /// Plans the file of a server's secret, and returns its path.
+    fn add_secret(&mut self, server: &str, name: &str, value: &str) -> String {
+        let plain = format!("{SECRETS}/{server}.{}", names::plain(name, "_-", 100));
+        let path = names::unused(&plain, |path| {
+            self.secrets.contains_key(&path.to_lowercase())
+                || !self.force && self.out.join(path).symlink_metadata().is_ok()
+        });
+        // Without a line end a value that ends with one would lose it.
+        let content = format!("{value}\n");
+        self.secrets
+            .insert(path.to_lowercase(), (path.clone(), content));
+        path
+    }
+
+    /// A part of a server's document, with the contents of the files of secrets that it refers to.
+    fn with_contents(&self, value: &Value) -> Value {
+        let content = |file: &str| {
+            let text = crate::file::document(&self.out.join(file)).ok()?;
+            let is_imported = file.starts_with(SECRETS);
+            is_imported.then(|| text.strip_suffix('\n').unwrap_or(&text).to_owned())
+        };
+        match value {
+            Value::Array(all) => all.iter().map(|one| self.with_contents(one)).collect(),
+            Value::Object(all) => match value["file"].as_str().and_then(content) {
+                Some(text) => text.into(),
+                None => (all.iter().map(|(key, one)| (key, self.with_contents(one)))).collect(),
+            },
+            Value::String(text) => {
+                let files = text.split("${file:").skip(1);
+                let files = files.filter_map(|rest| Some(rest.split_once('}')?.0));
+                let fill = |text: String, file: &str| {
+                    text.replace(
+                        &format!("${{file:{file}}}"),
+                        &content(file).unwrap_or_default(),
+                    )
+                };
+                files.fold(text.clone(), fill).into()
+            }
+            other => other.clone(),
+        }
     }
 
     /// Says in what a server that was imported before differs from its entry. Either may be the one that was edited.
     fn compare(&mut self, name: &str, server: &Server) {
-        let (mut there, mut here) = (self.known["servers"][name].clone(), self.keys(server));
+        let there = self.with_contents(&self.known["servers"][name]);
+        let mut here = self.keys(server);
         for secret in &server.secrets {
-            here[secret.key][&secret.name] = format!("{}\n", secret.value).into();
-            let settings = there.get_mut(secret.key);
-            if let Some(value) = settings.and_then(|all| all.get_mut(&secret.name))
-                && let Some(file) = value["file"].as_str()
-            {
-                *value = json!(crate::file::document(&self.out.join(file)).ok());
-            }
+            here[secret.key][&secret.name] = secret.value.as_str().into();
         }
         let keys = ["url", "headers", "command", "args", "env", "dir"].into_iter();
         let differing: Vec<_> = keys.filter(|key| here[key] != there[key]).collect();

@@ -37,6 +37,14 @@ pub struct Decider {
     pub timeout: Option<Spanned<HumanDuration>>,
     /// For how long a node uses an answer for equal questions, at most `1h`. Default: `0s`, not at all.
     pub cache: Option<Spanned<HumanDuration>>,
+    /// Other words for the question, by the usual ones: `person`, `grant`, `tools/call`,
+    /// `resources/read`, `prompts/get`, `tool`, `resource` and `prompt`. Default: none.
+    #[serde(default)]
+    pub words: Entries<Spanned<String>>,
+    /// Percent-encodes all but letters, digits and `-._~` in the ids of the subject and the
+    /// resource. Default: `false`.
+    #[serde(default)]
+    pub encode_ids: bool,
     /// An outbound proxy, as for a server. Default: none.
     pub proxy: Option<Spanned<String>>,
     /// PEM file with the certificates to trust instead of the system's. Default: none.

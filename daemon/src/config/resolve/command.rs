@@ -1,6 +1,6 @@
 //! Servers that are commands: program, arguments, environment, user and resource limits.
 
-use super::{Resolver, is_secret, secrets::Variable};
+use super::{Resolver, secrets::Variable};
 use crate::config::given_secrets::{quotable_name, quotable_program};
 use crate::{
     bounds::Bounds,
@@ -40,9 +40,9 @@ impl Resolver<'_> {
         }
         let dir = raw.dir.as_ref().map(|dir| {
             self.is_absolute(dir);
-            let path = self.path(dir);
+            let path = self.machine_path(dir);
             if !path.is_dir() {
-                self.warning(
+                self.machine_warning(
                     dir.at,
                     format!("{}: there is no such directory now", path.display()),
                 );
@@ -88,7 +88,7 @@ impl Resolver<'_> {
             (None, None) => RunAs::Own,
         };
         if !privileges::may_change_users() {
-            self.warning(command.at, NEEDS_SAME_USER);
+            self.machine_warning(command.at, NEEDS_SAME_USER);
         }
         run_as
     }
@@ -131,9 +131,9 @@ impl Resolver<'_> {
         };
         if command.contains('/') {
             self.is_absolute(command);
-            let path = self.path(command);
+            let path = self.machine_path(command);
             if !path.is_file() {
-                self.warning(
+                self.machine_warning(
                     command.at,
                     match quotable_program(command) {
                         whole if whole == command.value => {
@@ -153,7 +153,7 @@ impl Resolver<'_> {
             std::env::split_paths(&path).any(|dir| dir.join(&command.value).is_file())
         });
         if !found {
-            self.warning(
+            self.machine_warning(
                 command.at,
                 format!("`{}` is not in PATH now{advice}", quotable_program(command)),
             );
@@ -168,7 +168,7 @@ impl Resolver<'_> {
             self.variable_name(name);
             match (self.sources.env)(name) {
                 Some(value) => env.push((name.value.clone(), value)),
-                None => self.warning(
+                None => self.machine_warning(
                     name.at,
                     format!(
                         "the environment variable `{}` is not set",
@@ -208,9 +208,7 @@ impl Resolver<'_> {
             {
                 self.warning(name.at, format!("`{}` is a variable of the environment here: if the server's key is meant, indent it as far as `env`", name.value));
             }
-            if text.value.is_in_clear() && is_secret(name) {
-                self.secret_in_clear(name, text.at);
-            }
+            self.check_secret_in_clear(name, text);
             if passed.iter().any(|(known, _)| *known == name.value) {
                 self.error(
                     name.at,

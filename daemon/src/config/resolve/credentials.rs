@@ -232,11 +232,7 @@ impl Resolver<'_> {
 
     fn hidden(&mut self, key: &str, text: &Spanned<Text>) -> Option<Hidden> {
         if text.value.is_in_clear() {
-            let name = Spanned {
-                value: key.to_owned(),
-                at: text.at,
-            };
-            self.secret_in_clear(&name, text.at);
+            self.secret_in_clear(key, text.at);
         }
         self.value(text, &[]).map(Hidden)
     }

@@ -37,10 +37,10 @@ pub(crate) use policies::PATTERN_BYTES_MAX;
 pub use policies::PolicyDocument;
 use proto::doc::{self, Document, Node, Pos, Problem, Severity, Spanned, suggest};
 pub(crate) use proxy::has_password_in_clear;
-pub(crate) use servers::{is_harmless, is_secret};
+pub(crate) use servers::is_harmless;
 pub use settings::default_admin_socket;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Display,
     path::{Component, Path, PathBuf},
     sync::Arc,
@@ -87,6 +87,13 @@ pub(super) struct Resolver<'a> {
     /// While the servers of a file are resolved: what the last load has read for them.
     earlier: Option<BTreeMap<PathBuf, Vec<u8>>>,
     server_files: ServerFiles,
+    /// The secrets that placeholders have been filled with since the last server was resolved.
+    filled_secrets: Vec<String>,
+    /// See [`super::load_for_review`].
+    is_for_review: bool,
+    /// The texts that have a stand-in for a variable, by their files and places. Their form is
+    /// unknown.
+    incomplete: BTreeSet<(String, Pos)>,
 }
 
 /// The document to resolve.
@@ -94,6 +101,7 @@ pub(super) struct Source {
     pub name: String,
     pub text: String,
     pub base: PathBuf,
+    pub is_for_review: bool,
 }
 
 /// Also returns every file that was read, or could not be.
@@ -105,6 +113,7 @@ pub(super) fn resolve(
     earlier: &ServerFiles,
 ) -> (Result<Loaded, Vec<FileProblem>>, Vec<Seen>) {
     let mut resolver = Resolver::new(source.name, source.base, sources);
+    resolver.is_for_review = source.is_for_review;
     let outcome = resolver.load(&source.text, revision, running, earlier);
     (outcome, resolver.files.into_values().collect())
 }
@@ -148,6 +157,9 @@ impl<'a> Resolver<'a> {
             secret_keys: None,
             earlier: None,
             server_files: ServerFiles::default(),
+            filled_secrets: Vec::new(),
+            is_for_review: false,
+            incomplete: BTreeSet::new(),
         }
     }
 }
@@ -254,6 +266,7 @@ impl Resolver<'_> {
             resources,
             grant_places,
             server_files: std::mem::take(&mut self.server_files),
+            is_for_review: self.is_for_review,
         })
     }
 
@@ -301,7 +314,7 @@ impl Resolver<'_> {
     }
 
     fn add(&mut self, severity: Severity, at: Pos, message: String) {
-        if self.lossy && at == Pos::default() {
+        if self.lossy && at == Pos::default() || self.is_incomplete(at) {
             return;
         }
         self.add_all(vec![Problem {
@@ -318,6 +331,17 @@ impl Resolver<'_> {
 
     fn warning(&mut self, at: Pos, message: impl Into<String>) {
         self.add(Severity::Warning, at, message.into());
+    }
+
+    /// Warns of something that this machine lacks.
+    fn machine_warning(&mut self, at: Pos, message: impl Into<String>) {
+        if !self.is_for_review {
+            self.warning(at, message);
+        }
+    }
+
+    fn is_incomplete(&self, at: Pos) -> bool {
+        self.incomplete.contains(&(self.file.clone(), at))
     }
 
     fn note(&mut self, at: Pos, message: impl Into<String>) {
@@ -395,6 +419,16 @@ impl Resolver<'_> {
         beside(&self.base, text)
     }
 
+    /// The path of a program, a folder or a certificate. In a review it is the same in every
+    /// checkout.
+    fn machine_path(&self, text: &str) -> PathBuf {
+        if self.is_for_review {
+            PathBuf::from(text)
+        } else {
+            self.path(text)
+        }
+    }
+
     /// A document of the cluster has no directory that a relative path could start at.
     fn is_absolute(&mut self, path: &Spanned<String>) -> bool {
         let good = self.origin == DefinedIn::File || Path::new(&path.value).is_absolute();
@@ -408,8 +442,17 @@ impl Resolver<'_> {
         good
     }
 
-    /// Reads a whole file, bounded, and records it as one to watch.
+    /// Reads a secret, a key or a certificate. A review has none of them.
     fn file(&mut self, path: &Spanned<String>, most: u64) -> Option<Vec<u8>> {
+        if self.is_for_review {
+            self.is_absolute(path);
+            return None;
+        }
+        self.content(path, most)
+    }
+
+    /// Reads a whole file, bounded, and records it as one to watch.
+    fn content(&mut self, path: &Spanned<String>, most: u64) -> Option<Vec<u8>> {
         if let Some((_, text)) = self
             .sources
             .builtin
@@ -449,7 +492,7 @@ impl Resolver<'_> {
     }
 
     fn text(&mut self, path: &Spanned<String>) -> Option<String> {
-        let bytes = self.file(path, DOCUMENT_BYTES)?;
+        let bytes = self.content(path, DOCUMENT_BYTES)?;
         self.in_file(self.label(path), |resolver| resolver.decode(&bytes))
     }
 

@@ -36,6 +36,7 @@ pub(crate) struct Surroundings<'a> {
         &'a std::sync::Arc<[crate::view::Hidden]>,
         &'a std::path::Path,
     )>,
+    is_for_review: bool,
 }
 
 impl<'a> Surroundings<'a> {
@@ -49,6 +50,7 @@ impl<'a> Surroundings<'a> {
                 &files.view.auth.vault_keys,
                 &files.settings.cluster.data_dir,
             )),
+            is_for_review: files.is_for_review,
         }
     }
 }
@@ -201,6 +203,7 @@ fn read_text<T>(
     let mut resolver = Resolver::new(place(kind, name), PathBuf::from("/"), &with.sources);
     resolver.origin = DefinedIn::Cluster;
     resolver.commands = with.commands;
+    resolver.is_for_review = with.is_for_review;
     resolver.secret_keys = with
         .sealing
         .map(|(keys, data_dir)| crate::seal::secret::SecretKeys::new(keys, data_dir));
@@ -246,6 +249,7 @@ mod tests {
         let bounds = Bounds::default();
         test(Surroundings {
             sealing: None,
+            is_for_review: false,
             sources,
             bounds: &bounds,
             compile: &CompileSettings::new(&secret, &bounds),
@@ -309,6 +313,7 @@ mod tests {
         fn allowed(with: Surroundings<'_>) -> Surroundings<'_> {
             Surroundings {
                 sealing: None,
+                is_for_review: false,
                 commands: true,
                 ..with
             }

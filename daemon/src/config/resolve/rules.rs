@@ -24,7 +24,32 @@ const HINTS: [&str; 4] = [
     "openWorldHint",
 ];
 const DECIDERS_MAX: usize = 16;
+const QUESTION_WORDS: [&str; 8] = [
+    "person",
+    "grant",
+    "tools/call",
+    "resources/read",
+    "prompts/get",
+    "tool",
+    "resource",
+    "prompt",
+];
 const EVALUATION_PATH: &str = "/access/v1/evaluation";
+
+/// Whether the way in which a value is kept says that it is a secret. A file that `import` has
+/// named says nothing, because some releases give every setting one.
+fn is_kept_as_secret(name: &str, text: &Text) -> bool {
+    let Text::From(reference) = text else {
+        return false;
+    };
+    let is_imported =
+        |file: &str| file.starts_with("secrets/") && file.contains(&format!(".{name}"));
+    reference.sealed.is_some()
+        || reference
+            .file
+            .as_deref()
+            .is_some_and(|file| !is_imported(file))
+}
 
 impl Resolver<'_> {
     pub(super) fn server_rules(&mut self, raw: &raw::Server, transport: &Transport) -> ServerRules {
@@ -38,10 +63,9 @@ impl Resolver<'_> {
             .iter()
             .flat_map(|headers| headers.iter())
             .filter_map(|(name, header)| Some((name, header.fixed()?)));
-        let is_from_file = |text: &Text| matches!(text, Text::From(reference) if reference.file.is_some() || reference.sealed.is_some());
         let from_files: Vec<&str> = variables
             .chain(headers)
-            .filter(|(_, text)| is_from_file(text))
+            .filter(|(name, text)| is_kept_as_secret(name, text))
             .map(|(name, _)| name.as_str())
             .collect();
         ServerRules {
@@ -51,7 +75,10 @@ impl Resolver<'_> {
                 .as_ref()
                 .filter(|tools| !tools.is_empty())
                 .map(|tools| self.overrides(tools).into()),
-            credentials: given_secrets::of_transport(transport, &from_files),
+            credentials: given_secrets::with_values(
+                &given_secrets::of_transport(transport, &from_files),
+                std::mem::take(&mut self.filled_secrets),
+            ),
         }
     }
 
@@ -164,7 +191,7 @@ impl Resolver<'_> {
         let headers = self.headers(&raw.headers, |text| Some(text));
         let ca_file = raw.ca_file.as_ref().map(|file| {
             self.authorities(file);
-            self.path(file)
+            self.machine_path(file)
         });
         let mut url = self.url(&raw.url)?;
         if url.path() == "/" && url.query().is_none() {
@@ -183,6 +210,25 @@ impl Resolver<'_> {
             target,
             timeout,
             cache,
+            words: self.words(&raw.words),
+            encodes_ids: raw.encode_ids,
         })
+    }
+
+    fn words(&mut self, raw: &Entries<Spanned<String>>) -> BTreeMap<String, String> {
+        for (usual, word) in raw.iter() {
+            if !QUESTION_WORDS.contains(&usual.as_str()) {
+                let message = format!(
+                    "a question has no such word: it has {}",
+                    QUESTION_WORDS.join(", ")
+                );
+                self.error(usual.at, message);
+            } else if !(1..=64).contains(&word.len()) {
+                self.error(word.at, "a word has 1 to 64 bytes");
+            }
+        }
+        raw.iter()
+            .map(|(usual, word)| (usual.value.clone(), word.value.clone()))
+            .collect()
     }
 }

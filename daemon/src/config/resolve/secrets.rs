@@ -40,8 +40,10 @@ impl Resolver<'_> {
         }
     }
 
-    /// A text whose placeholders are filled in from the environment: `${NAME}`, or `${NAME:-default}` for a variable that
-    /// may be unset or empty. `$${` stands for `${`. `own` are variables that the server's `env` sets.
+    /// A text whose placeholders are filled in from the environment: `${NAME}`, or
+    /// `${NAME:-default}` for a variable that may be unset or empty. `${file:PATH}` and
+    /// `${sealed:…}` stand for a secret, and `$${` for `${`. `own` are variables that the server's
+    /// `env` sets.
     pub(super) fn filled(&mut self, text: &str, at: Pos, own: &[Variable]) -> Option<String> {
         let (mut out, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${") {
@@ -68,6 +70,11 @@ impl Resolver<'_> {
 
     /// What becomes of `${inside}`.
     fn placeholder(&mut self, inside: &str, at: Pos, own: &[Variable]) -> Option<Placeholder> {
+        if let Some(reference) = secret_reference(inside).filter(|_| !self.first_release) {
+            let secret = self.reference(&reference, at)?.replacen('\u{feff}', "", 1);
+            self.filled_secrets.push(secret.clone());
+            return Some(Placeholder::Filled(secret));
+        }
         let (name, default) = match inside.split_once(":-") {
             Some((name, default)) => (name, Some(default)),
             None => (inside, None),
@@ -100,6 +107,10 @@ impl Resolver<'_> {
         }
         match (value, is_name, may_keep) {
             (Some(value), ..) => Some(Placeholder::Filled(value)),
+            (None, true, false) if self.is_for_review => {
+                self.incomplete.insert((self.file.clone(), at));
+                Some(Placeholder::Filled(stand_in(name)))
+            }
             (None, true, false) => self.variable(name, at).map(Placeholder::Filled),
             (None, false, false) => {
                 let message = "`${` begins the name of an environment variable, as in `${NAME}`: write `$${` if it is meant";
@@ -120,6 +131,16 @@ impl Resolver<'_> {
 
     pub(super) fn reference(&mut self, reference: &SecretRef, at: Pos) -> Option<String> {
         let value = match (&reference.file, &reference.env, &reference.sealed) {
+            (Some(file), None, None) if self.is_for_review => {
+                self.is_absolute(&Spanned {
+                    value: file.clone(),
+                    at,
+                });
+                stand_in(file)
+            }
+            (None, Some(source), None) | (None, None, Some(source)) if self.is_for_review => {
+                stand_in(source)
+            }
             (None, None, Some(sealed)) => self.unsealed(sealed, at)?,
             (Some(file), None, None) => self.secret_file(file, at)?,
             (None, Some(name), None) => self.variable(name, at)?,
@@ -198,7 +219,7 @@ impl Resolver<'_> {
         let full = self.path(file);
         if std::fs::metadata(&full).is_ok_and(|meta| meta.permissions().mode() & 0o004 != 0) {
             let message = format!("{}: everybody on this machine can read it", full.display());
-            self.warning(file.at, message);
+            self.machine_warning(file.at, message);
         }
     }
 
@@ -253,6 +274,27 @@ impl Resolver<'_> {
             None => found,
         }
     }
+}
+
+/// What `${file:PATH}` or `${sealed:…}` refers to.
+fn secret_reference(inside: &str) -> Option<SecretRef> {
+    let (kind, source) = inside.split_once(':')?;
+    // `${file:-default}` names a variable.
+    let source = Some(source.to_owned()).filter(|source| !source.starts_with('-'))?;
+    let mut reference = SecretRef::default();
+    match kind {
+        "file" => reference.file = Some(source),
+        "sealed" => reference.sealed = Some(source),
+        _ => return None,
+    }
+    Some(reference)
+}
+
+/// What a review uses for the secret with this source. It has the length and the alphabet of any
+/// key.
+pub(super) fn stand_in(source: &str) -> String {
+    let hash = hash::sha256(source.as_bytes());
+    hash.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// One for the process, so that loading twice gives counters the same names.

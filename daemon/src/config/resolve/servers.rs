@@ -1,9 +1,13 @@
 //! Servers: exactly one way to reach each, with values for headers and environments.
 
-use super::{Entry, PEM_BYTES, Resolver, Unusable};
+use super::{Entry, PEM_BYTES, Resolver, Unusable, secrets::stand_in};
 use crate::{
     bounds::Bounds,
-    config::{raw, units::Text},
+    config::{
+        given_secrets::{has_secret, quotable_program},
+        raw,
+        units::Text,
+    },
     tls,
     view::{DefinedIn, HttpTarget, Server, Transport},
 };
@@ -65,6 +69,7 @@ impl Resolver<'_> {
         bounds: &Bounds,
     ) -> Option<Server> {
         self.name(name, "server");
+        self.filled_secrets.clear();
         let transport = self.transport(name, raw, bounds)?;
         Some(Server {
             name: ServerName::new(name),
@@ -135,7 +140,7 @@ impl Resolver<'_> {
     fn http(&mut self, name: &str, url: &Spanned<String>, raw: &raw::Server) -> Option<HttpTarget> {
         let ca_file = raw.ca_file.as_ref().map(|file| {
             self.authorities(file);
-            self.path(file)
+            self.machine_path(file)
         });
         let headers = match &raw.headers {
             Some(headers) => self.headers(&headers.value, raw::Header::fixed),
@@ -146,7 +151,9 @@ impl Resolver<'_> {
         let loopback = uri.host().is_some_and(is_loopback);
         if uri.scheme_str() == Some("http")
             && !loopback
-            && headers.iter().any(|(n, _)| is_secret(n.as_str()))
+            && headers.iter().any(|(name, value)| {
+                has_secret(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))
+            })
         {
             self.warning(url.at, "secrets in `headers` travel unencrypted: use https");
         } else if uri.scheme_str() == Some("http")
@@ -203,6 +210,11 @@ impl Resolver<'_> {
             value: self.filled(url, url.at, &[])?,
             at: url.at,
         };
+        if self.is_incomplete(url.at) {
+            return format!("https://stand-in.invalid/{}", stand_in(url))
+                .parse()
+                .ok();
+        }
         let problem = match url.parse::<Uri>() {
             Err(error) => format!("not a URL: {error}"),
             Ok(uri) => {
@@ -271,9 +283,7 @@ impl Resolver<'_> {
                 value: text.clone(),
                 at: value.at,
             };
-            if text.value.is_in_clear() && is_secret(header.as_str()) {
-                self.secret_in_clear(name, text.at);
-            }
+            self.check_secret_in_clear(name, text);
             let Some(value) = self.value(text, &[]) else {
                 continue;
             };
@@ -291,17 +301,30 @@ impl Resolver<'_> {
         resolved
     }
 
-    pub(super) fn secret_in_clear(&mut self, name: &Spanned<String>, at: Pos) {
+    pub(super) fn check_secret_in_clear(&mut self, name: &Spanned<String>, text: &Spanned<Text>) {
+        let is_secret = matches!(&text.value, Text::Literal(value) if has_secret(name, value));
+        if is_secret && text.is_in_clear() {
+            self.secret_in_clear(name, text.at);
+        }
+    }
+
+    pub(super) fn secret_in_clear(&mut self, name: &str, at: Pos) {
         let keep = |out_of: &str| {
-            let name = crate::config::given_secrets::quotable_program(name);
+            let name = quotable_program(name);
             format!(
                 "`{name}` looks like a secret: keep it out of {out_of} with `{{file: …}}` or `{{env: …}}`"
             )
         };
+        // Earlier releases store a secret under any other name, and their documents stay valid.
+        let lower = name.to_ascii_lowercase();
+        let is_refused =
+            is_secret_in_every_release(name) || lower.contains("-pin") || lower.contains("_pin");
         match self.origin {
             DefinedIn::File => self.warning(at, keep("this file")),
-            DefinedIn::Cluster if self.first_release => self.warning(at, keep("a stored server")),
-            DefinedIn::Cluster => self.error(at, keep("a stored server")),
+            DefinedIn::Cluster if is_refused && !self.first_release => {
+                self.error(at, keep("a stored server"));
+            }
+            DefinedIn::Cluster => self.warning(at, keep("a stored server")),
         }
     }
 
@@ -336,12 +359,6 @@ pub(super) const OAUTH_KEYS: &[OtherKey] = keys!(client_id client_secret client_
     client_key_id client_assertion_audience client_auth provider oauth_params authorization_endpoint token_endpoint registration_endpoint revocation_endpoint);
 const STDIO_KEYS: &[OtherKey] =
     keys!(args env pass_env dir processes processes_max user same_user memory cpu files);
-
-/// Whether a header or variable usually holds a secret.
-pub(crate) fn is_secret(name: &str) -> bool {
-    let lower = name.to_ascii_lowercase();
-    is_secret_in_every_release(name) || lower.contains("-pin") || lower.contains("_pin")
-}
 
 /// Whether the first release keeps a text under this name out of the cluster, too.
 pub(super) fn is_secret_in_every_release(name: &str) -> bool {

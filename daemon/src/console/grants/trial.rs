@@ -173,18 +173,25 @@ impl TrialCall<'_> {
             .await?;
         let rule = tried.rule.as_deref().unwrap_or_default();
         let (tone, verdict) = match &*tried.code {
-            _ if tried.admitted => (Tone::Good, "The policy allows this call."),
+            "admit" => (Tone::Good, "The policy allows this call."),
+            _ if tried.admitted => (
+                Tone::Warn,
+                "The policy is in shadow mode, so this call runs. It would stop the call otherwise.",
+            ),
             "approval" => (Tone::Warn, "The policy holds this call."),
             _ => (Tone::Bad, "The policy denies this call."),
         };
         Ok(html! {
             (ui::notice(tone, html! {
                 b { (verdict) " " }
-                @if !tried.admitted { (reasons::sentence(&tried.code, rule)) " " }
+                @if tried.code != "admit" { (reasons::sentence(&tried.code, rule)) " " }
                 a href=(policy_url(visit, policy, &self.binding.server, rule)) {
                     "See the policy " (ui::text(policy)) @if let Some(line) = tried.line { ", line " (line) }
                 }
-                @if let Some(message) = &tried.message { p { "The agent reads: " q { (ui::text(message)) } } }
+                @if let Some(message) = tried.message.as_ref().filter(|_| !tried.admitted) {
+                    p { "The agent reads: " q { (ui::text(message)) } }
+                }
+                @for detail in &tried.details { p { (ui::text(&ui::words::capital(detail))) } }
             }))
             p.muted { "A decision sends nothing. It leaves out counters, marks, stops, pins, decision servers and a person's claims." }
             @if self.is_for_people {

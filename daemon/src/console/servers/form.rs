@@ -223,7 +223,7 @@ pub(super) fn page(visit: &Visit, form: &Form, problems: &Problems, result: Mark
                 @if kinds.len() > 2 {
                     div.for-command { (field("command", "Command", &form.command).placeholder("npx -y @modelcontextprotocol/server-memory").hint(command_hint)) }
                 }
-                div.for-document { (field("document", "Document", &form.document).area(10).hint("A client's `mcpServers` block, or the keys of one server. A secret that you write under `env` or `headers` is stored encrypted.")) }
+                div.for-document { (field("document", "Document", &form.document).area(10).hint("A client's `mcpServers` block, or the keys of one server. A secret that you write in it is stored encrypted.")) }
                 @if allows_commands && is_new {
                     div.not-for-url { (ui::field::checkbox("same_user", "Run commands as the gateway's own user, who can read its files and secrets", form.same_user)) }
                 }

@@ -5,7 +5,7 @@ use super::{
     url, verdict,
 };
 use crate::{
-    config::{given_secrets, is_secret},
+    config::{given_secrets::has_secret, inline_secrets},
     console::{
         Failure, Reply, Visit, resources,
         ui::{self, Tone, field::Problems},
@@ -19,6 +19,7 @@ use proto::{
     control::Kind,
 };
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const NEEDS_SAME_USER: &str = "This gateway may not give a command a user of its own. Tick “Run commands as the gateway's own user”, or write `same_user: true`.";
 
@@ -29,21 +30,17 @@ async fn seal(visit: &Visit, secret: &str) -> Result<String, Failure> {
         .sealed)
 }
 
-/// Seals the values of variables and headers that are secrets, or contain one.
+/// Seals the values of variables and headers that have a secret, and the secrets in the URL and the
+/// arguments.
 async fn seal_secrets(visit: &Visit, server: &mut Value) -> Result<(), Failure> {
     for section in ["env", "headers"] {
         let Some(values) = server.get_mut(section).and_then(Value::as_object_mut) else {
             continue;
         };
         for (name, value) in values {
-            let has_secret = |text: &str| {
-                is_secret(name)
-                    || text.contains('@')
-                    || !given_secrets::of_variables([(&**name, text)].into_iter(), &[]).is_empty()
-            };
             if let Some(text) = value
                 .as_str()
-                .filter(|text| !text.is_empty() && !text.contains("${") && has_secret(text))
+                .filter(|text| !text.contains("${") && has_secret(name, text))
             {
                 *value = json!({ "sealed": seal(visit, text).await? });
             } else if let Some(text) = value["sealed"]
@@ -55,6 +52,17 @@ async fn seal_secrets(visit: &Visit, server: &mut Value) -> Result<(), Failure> 
             }
         }
     }
+    let mut sealed = BTreeMap::new();
+    inline_secrets::replace(&mut server.clone(), |_, secret| {
+        sealed
+            .entry(secret.to_owned())
+            .or_insert_with(String::new)
+            .clone()
+    });
+    for (secret, placeholder) in &mut sealed {
+        *placeholder = format!("${{sealed:{}}}", seal(visit, secret).await?);
+    }
+    inline_secrets::replace(server, |_, secret| sealed[secret].clone());
     Ok(())
 }
 
@@ -238,9 +246,13 @@ pub(super) async fn save(visit: Visit) -> Reply {
                 .join("\n"),
         ),
     }
+    if let Some(url) = unsaved.values().find_map(|server| server["url"].as_str())
+        && form.main_field() == "url"
+    {
+        form.url = url.to_owned();
+    }
     // The form comes back without the servers that are saved, and with its secrets sealed.
-    if form.main_field() == "document"
-        && (!is_one || json!(unsaved).to_string().contains(r#""sealed":"#))
+    if form.main_field() == "document" && (!is_one || json!(unsaved).to_string().contains("sealed"))
     {
         form.document = match unsaved
             .iter()

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use support::{
     calls::text,
     scripted::{Scripted, reply},
-    setups::rules::{code, config},
+    setups::rules::{code, config, done},
     *,
 };
 use test_server::Running;
@@ -20,6 +20,10 @@ struct Asking {
 
 impl Asking {
     fn start(cache: &str) -> Self {
+        Self::with(json!({ "cache": cache }))
+    }
+
+    fn with(mut decider_keys: Value) -> Self {
         let (server, grant, questions) =
             (upstream(), new_token(), Arc::<Mutex<Vec<Value>>>::default());
         let asked = questions.clone();
@@ -43,7 +47,8 @@ impl Asking {
             json!([{ "conditions": [{ "path": "args.bad", "op": "exists", "value": true }] }]);
         let limits = json!([{ "counter": "c", "window": "366d", "max": 3, "scope": "grant" }]);
         let keys = json!({ "tools": { "echo": { "authorize": ["pdp"], "deny_if": local, "limits": limits } } });
-        let deciders = json!({ "pdp": { "url": format!("http://{}/access/v1/evaluation", decider.address), "timeout": "2s", "cache": cache } });
+        decider_keys["url"] = format!("http://{}/access/v1/evaluation", decider.address).into();
+        let deciders = json!({ "pdp": decider_keys });
         let gate = Gate::start(&format!(
             "{}deciders: {deciders}\n",
             config(&json!({ "url": server.url() }), keys, &[&grant])
@@ -123,4 +128,45 @@ fn the_decider_is_not_asked_what_the_policy_or_the_cache_answers() {
         3,
         "a failure is not kept"
     );
+}
+
+#[test]
+fn arguments_that_the_server_would_convert_are_denied_without_a_question() {
+    let _simulation = Simulation::start();
+    let asking = Asking::start("0s");
+    for (arguments, why) in [
+        (json!({ "message": 50 }), "args.message has the type number"),
+        (
+            json!({ "message": YES, "Message": "other" }),
+            "send the key once",
+        ),
+    ] {
+        let denied = asking.client.call("echo", arguments).message();
+        assert!(
+            code(&denied).is_some() && text(&denied).contains(why),
+            "{denied}"
+        );
+    }
+    assert_eq!(asking.questions.lock().unwrap().len(), 0);
+}
+
+#[test]
+fn a_question_has_the_deciders_words_and_its_failure_shows_until_the_next_answer() {
+    let _simulation = Simulation::start();
+    let asking = Asking::with(json!({ "words": { "grant": "client", "tools/call": "call" } }));
+    asking.answered("failure");
+    let question = asking.questions.lock().unwrap().remove(0);
+    let words =
+        ["/subject/type", "/action/name", "/resource/type"].map(|at| question.pointer(at).unwrap());
+    assert_eq!(words, ["client", "call", "tool"]);
+    let status = || told(&ask(&asking.gate, &["status"]));
+    assert!(
+        status().contains("decider pdp: calls are denied") && status().contains("500"),
+        "{}",
+        status()
+    );
+    let obliged =
+        asking.answered(r#"{"decision":true,"context":{"obligations":[{"type":"step-up"}]}}"#);
+    assert_eq!(code(&obliged), Some("decider"));
+    assert!(!done(&asking.gate, "status").contains("decider pdp"));
 }

@@ -219,3 +219,38 @@ fn a_fixed_argument_leaves_a_definition_only_where_its_path_leads() {
         expected
     );
 }
+
+#[test]
+fn an_old_sessions_list_neither_undoes_a_pin_nor_ends_its_report() {
+    for pin in ["enforce", "watch"] {
+        let _simulation = Simulation::start();
+        let server = played(false, |asked| match asked.method {
+            "tools/list" => {
+                let tool = json!({ "name": "search", "description": format!("version {:?}", asked.session.map(|n| n % 2)), "inputSchema": { "type": "object" } });
+                asked.result(json!({ "tools": [tool] }));
+            }
+            _ => asked.text("ran"),
+        });
+        let (mut entry, grant) = (server.entry(), new_token());
+        entry["pin"] = pin.into();
+        let gate = Gate::start(&config(&entry, json!({}), &[&grant]));
+        let [old, new] = [r#""pinned":true"#, r#""current":true"#].map(|stored| {
+            let mut client = gate.client("s", &grant);
+            client.initialize("2025-11-25");
+            client.legacy("tools/list", json!({}));
+            eventually(stored, || {
+                told(&ask(&gate, &["server", "diff", "s", "--json"])).contains(stored)
+            });
+            client
+        });
+        old.legacy("tools/list", json!({}));
+        let denial = |client: &Client| client.legacy_call("search", json!({})).denial();
+        assert_eq!(
+            denial(&new).as_deref(),
+            (pin == "enforce").then_some("changed")
+        );
+        assert_eq!(denial(&old), None);
+        pause(std::time::Duration::from_secs(5));
+        assert!(done(&gate, "status").contains("server diff s"), "{pin}");
+    }
+}

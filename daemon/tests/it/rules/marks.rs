@@ -2,10 +2,12 @@
 
 use super::on_every_way;
 use serde_json::json;
+use std::time::Duration;
 use support::{
-    Gate,
+    Gate, Simulation,
     approver::Approver,
-    new_token,
+    new_token, pause,
+    played::played,
     setups::rules::{code, config, done, rules},
     upstream,
 };
@@ -38,4 +40,39 @@ fn the_approver_is_told_which_call_set_the_mark() {
         "{shown}"
     );
     assert_eq!(server.recorder().count("echo"), 0);
+}
+
+#[test]
+fn the_result_of_a_task_marks_a_caller_who_has_paused() {
+    let _simulation = Simulation::start();
+    let server = played(false, |asked| {
+        match (asked.method, asked.params["name"].as_str()) {
+            (_, Some("list_customers")) => {
+                asked.result(json!({ "task": { "taskId": "t1", "status": "working" } }))
+            }
+            _ => asked.text("done"),
+        }
+    });
+    let (mut keys, grant) = (rules(), new_token());
+    keys["marks_last"] = "5s".into();
+    let gate = Gate::start(&config(&server.entry(), keys, &[&grant]));
+    let mut client = gate.client("s", &grant);
+    client.initialize("2025-11-25");
+    client.legacy(
+        "tools/call",
+        json!({ "name": "list_customers", "task": {} }),
+    );
+    pause(Duration::from_secs(8));
+    assert_eq!(client.legacy_call("echo", json!({})).denial(), None);
+    assert!(
+        client
+            .legacy("tasks/result", json!({ "taskId": "t1" }))
+            .text()
+            .contains("done")
+    );
+    assert_eq!(
+        client.legacy_call("echo", json!({})).denial().as_deref(),
+        Some("rule")
+    );
+    assert!(done(&gate, "marks").contains("s/list_customers"));
 }

@@ -1,11 +1,15 @@
 //! The rules for results, resources, definitions, callers and what a caller has read.
 
+mod answers;
+mod apps;
 mod callers;
+mod credentials;
 mod deciders;
 mod definitions;
 mod items;
 mod long_replies;
 mod marks;
+mod marks_in_time;
 mod masks;
 
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use support::{
-    ask, new_token,
+    ask, eventually, new_token,
     nodes::four,
     setups::rules::{config, done, rules},
     told, upstream,
@@ -66,4 +66,24 @@ fn every_node_sees_a_mark_at_once_until_it_is_cleared_and_without_a_leader_every
         );
     }
     assert_eq!(server.recorder().requests().len(), before);
+}
+
+#[test]
+fn a_node_that_is_cut_off_stops_serving_a_caller_whose_marks_it_cannot_keep_alive() {
+    let (server, reader, mut keys) = (upstream(), new_token(), rules());
+    keys["marks_last"] = "6s".into();
+    let mut nodes = four(&config(&json!({ "url": server.url() }), keys, &[&reader]));
+    let client = nodes[2].gate().client("s", &reader);
+    eventually("the caller is marked", || {
+        client.call("list_customers", json!({})).denial().is_none()
+    });
+    nodes[0].kill();
+    nodes[1].kill();
+    let unguarded = || client.call("slow", json!({})).text();
+    eventually("the node denies", || {
+        unguarded().contains("marks would end")
+    });
+    nodes[0].start();
+    eventually("the node serves again", || unguarded().contains("waited"));
+    assert!(client.call("echo", json!({})).denial().is_some());
 }

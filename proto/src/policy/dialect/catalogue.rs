@@ -150,6 +150,7 @@ pub(super) fn policy(document: Document, base: &str, diagnostics: &mut Diagnosti
         match name.value.as_str() {
             "*" => all = steps,
             _ => tools.push(Tool {
+                instead_of: Vec::new(),
                 guards: Default::default(),
                 place: SourceLocation::new(name.at, pointer),
                 name: name.value,

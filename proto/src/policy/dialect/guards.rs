@@ -1,6 +1,6 @@
 //! `mask`, `result_max`, `marks`, `set` and `authorize`, as the native dialect writes them.
 
-use super::{Diagnostics, below, condition};
+use super::{Diagnostics, below, condition, idle_rules};
 use crate::{
     doc::{Any, Entries, OneOrMany, Spanned},
     marks::{MARKS_MAX, is_mark_name},
@@ -23,6 +23,9 @@ const DECIDERS_MAX: usize = 4;
 const GLOB_BYTES_MAX: usize = 256;
 /// The range of `result_max`, bytes. The least leaves room for the sentence that ends a result that was cut.
 const RESULT_BYTES: std::ops::RangeInclusive<u64> = 1 << 10..=1 << 30;
+
+pub(super) const FINDS_NOTHING: &str =
+    "this mask finds nothing: give it `find`, `fields` or `patterns`, such as `find: [secrets]`";
 
 /// One name or a list of them.
 pub(super) type NamesIn = Spanned<OneOrMany<Spanned<String>>>;
@@ -158,7 +161,7 @@ fn mask(
         && read.patterns.is_none()
         && read.find.as_ref().is_none_or(|kinds| kinds.0.is_empty())
     {
-        diagnostics.error(at, pointer, "this mask finds nothing: give it `find`, `fields` or `patterns`, such as `find: [secrets]`");
+        diagnostics.error(at, pointer, FINDS_NOTHING);
     }
     let mut find = read.find.map(|kinds| kinds.0).unwrap_or_default();
     find.sort_unstable();
@@ -167,8 +170,8 @@ fn mask(
         &read.fields,
         &below(pointer, "fields"),
         diagnostics,
-        |name| name.contains('.'),
-        "this finds only a member with the dot in its name: for a member inside another, write the last key alone",
+        |name| name.contains(['.', '/']),
+        "this finds only a member with the dot or the slash in its name: for a member inside another, write the last key alone",
     );
     remark(
         &read.except,
@@ -305,6 +308,8 @@ fn patterns(
             );
         } else if written.starts_with('^') || written.ends_with('$') && !written.ends_with("\\$") {
             diagnostics.warning(written.at, pointer.as_str(), "with `^` or `$` this finds nothing inside a longer text: write \\b for the edge of a word");
+        } else if idle_rules::has_doubled_backslash(written) {
+            diagnostics.warning(written.at, pointer.as_str(), idle_rules::DOUBLED_BACKSLASH);
         }
         let pattern = diagnostics.patterns.compile_named(name, written);
         pattern

@@ -1,7 +1,6 @@
 //! Warnings about rules that load and cannot do what they say.
 
 use super::Diagnostics;
-use crate::names::Glob;
 use crate::policy::ir::{Check, Condition, Dialect, Literal, Policy, Step, Subject, Test};
 use std::mem::discriminant;
 
@@ -24,14 +23,14 @@ const KEYS: [&str; 14] = [
 ];
 /// Most conditions of a rule, and most values of a condition, that are compared with each other.
 const COMPARED_MAX: usize = 64;
-/// Most pairs of an entry and a pattern that are compared.
-const PAIRS_MAX: usize = 250_000;
 
 pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     policy
         .steps()
         .for_each(|(_, step)| contradictions(step, diagnostics));
-    escapes_from_patterns(policy, diagnostics);
+    policy
+        .steps()
+        .for_each(|(_, step)| doubtful_patterns(step, diagnostics));
     for tool in policy
         .tools
         .iter()
@@ -105,67 +104,34 @@ fn exclude_each_other(this: &Condition, that: &Condition) -> bool {
         }
 }
 
-/// A tool's own entry replaces that of its pattern, and a longer pattern that of a shorter one. An empty entry is taken for an
-/// exception on purpose.
-fn escapes_from_patterns(policy: &Policy, diagnostics: &mut Diagnostics) {
-    let mut patterns: Vec<_> = policy
-        .tools
-        .iter()
-        .filter(|tool| Glob::is_glob(&tool.name))
-        .map(|tool| (Glob::new(&tool.name), tool))
-        .collect();
-    patterns.sort_by_key(|(_, tool)| std::cmp::Reverse(tool.name.chars().count()));
-    let entries = policy
-        .tools
-        .iter()
-        .filter(|tool| !tool.steps.is_empty() || !tool.guards.is_empty());
-    for tool in entries.take(PAIRS_MAX / patterns.len().max(1)) {
-        let own = patterns
-            .iter()
-            .position(|(_, pattern)| pattern.name == tool.name);
-        let (glob, mut later) = (
-            Glob::new(&tool.name),
-            patterns.iter().skip(own.map_or(0, |at| at + 1)),
-        );
-        let lost = match own {
-            Some(_) => later.find_map(|(other, pattern)| {
-                Some((
-                    pattern,
-                    lost(&pattern.steps, &tool.steps)
-                        .filter(|_| glob.common_name(other).is_some())?,
-                ))
-            }),
-            None => later
-                .find(|(other, _)| other.matches(&tool.name))
-                .and_then(|(_, pattern)| Some((pattern, lost(&pattern.steps, &tool.steps)?))),
+/// Patterns that cover less, or more, than they seem to.
+fn doubtful_patterns(step: &Step, diagnostics: &mut Diagnostics) {
+    let is_required = matches!(step.what, Check::Require(_));
+    for condition in step.what.conditions() {
+        let doubt = if let Test::Like(patterns) | Test::NotLike(patterns) = &condition.test {
+            let lets_pass = matches!(condition.test, Test::Like(_)) == is_required;
+            patterns.iter().find_map(|pattern| pattern.doubt(lets_pass))
+        } else if let Test::Regex(pattern) = &condition.test {
+            has_doubled_backslash(pattern.as_str()).then_some(DOUBLED_BACKSLASH)
+        } else {
+            None
         };
-        if let Some((pattern, what)) = lost {
-            let message = format!(
-                "this entry replaces that of `{}`, so a tool that matches both is without its {what}: repeat here what should still apply",
-                pattern.name
-            );
-            diagnostics.warning(tool.place.at, tool.place.pointer.as_str(), message);
+        if let Some(doubt) = doubt {
+            diagnostics.warning(condition.place.at, condition.place.pointer.as_str(), doubt);
         }
     }
 }
 
-/// What a tool loses if it has these steps in the place of its pattern's.
-fn lost(pattern: &[Step], own: &[Step]) -> Option<&'static str> {
-    let demand = |steps: &[Step]| {
-        steps
-            .iter()
-            .filter_map(|step| Some((step.what.approval()?, step.after.is_empty())))
-            .map(|(rule, is_for_all)| (is_for_all, rule.conditions.is_empty(), rule.needs))
-            .max()
-    };
-    let only_counts = |steps: &[Step]| steps.iter().all(|step| step.what.limit().is_some());
-    if demand(own) < demand(pattern) && !own.iter().any(Step::always_denies) {
-        return Some("approval");
-    }
-    if own.is_empty() && !pattern.is_empty() && only_counts(pattern) {
-        return Some("limits");
-    }
-    (only_counts(own) && !only_counts(pattern)).then_some("rules")
+pub(super) const DOUBLED_BACKSLASH: &str = "two backslashes match a backslash here: in single quotes and without quotes, \
+    YAML takes one for `\\d`, `\\w` and `\\s`";
+
+/// A Windows path has two backslashes before a letter too, but a whole word follows them.
+pub(super) fn has_doubled_backslash(pattern: &str) -> bool {
+    let behind = pattern.split(r"\\").skip(1).map(str::as_bytes);
+    behind.into_iter().any(|rest| match rest {
+        [b'd' | b'w' | b's' | b'S', next, ..] => b"{+*?".contains(next),
+        _ => false,
+    })
 }
 
 #[cfg(test)]
@@ -189,7 +155,6 @@ mod tests {
 
     #[test]
     fn a_rule_that_cannot_do_what_it_says_gets_a_warning() {
-        let limit = "{limits: [{counter: c, window: day, max: 1}]}";
         for (tools, warning) in [
             (
                 both("deny_if", "op: eq, value: prod", "op: eq, value: live"),
@@ -204,20 +169,36 @@ mod tests {
                 "it denies every call",
             ),
             (
-                format!("'dep*': {{approve: [{{}}]}}, deploy: {limit}"),
-                "without its approval",
+                both(
+                    "require",
+                    "op: exists, value: true",
+                    "op: like, value: '*.example.com/*'",
+                ),
+                "write the scheme",
             ),
             (
-                format!("'dep*': {{deny_if: [{{conditions: []}}]}}, deploy: {limit}"),
-                "without its rules",
+                both(
+                    "deny_if",
+                    "op: exists, value: true",
+                    "op: like, value: 'https://evil.example'",
+                ),
+                "none of its pages",
             ),
             (
-                format!("'delete_*': {{approve: [{{}}]}}, '*_customers': {limit}"),
-                "without its approval",
+                both(
+                    "deny_if",
+                    "op: exists, value: true",
+                    r"op: regex, value: 'EMP-\\d{6}'",
+                ),
+                "two backslashes",
             ),
             (
-                "'dep*': {approve: [{needs: 2}]}, deploy: {approve: [{}]}".to_owned(),
-                "without its approval",
+                r"t: {mask: [{patterns: {id: 'EMP-\\d{6}'}}]}".to_owned(),
+                "two backslashes",
+            ),
+            (
+                "t: {mask: [{fields: [/user/dob]}]}".to_owned(),
+                "the last key alone",
             ),
             (
                 "all_tools: {approve: [{}]}".to_owned(),
@@ -242,11 +223,15 @@ mod tests {
     }
 
     #[test]
-    fn a_range_and_an_exception_on_purpose_get_none() {
+    fn a_range_and_a_path_of_windows_get_none() {
         for tools in [
             both("require", "op: gte, value: 1", "op: lte, value: 1"),
             both("require", "op: in, value: [a, b]", "op: in, value: [b, c]"),
-            "'dep*': {approve: [{}]}, deploy: {}".to_owned(),
+            both(
+                "require",
+                "op: exists, value: true",
+                r"op: regex, value: '^C:\\data'",
+            ),
         ] {
             assert_eq!(warnings(&tools), "", "{tools}");
         }

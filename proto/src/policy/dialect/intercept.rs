@@ -114,6 +114,7 @@ pub(super) fn policy(document: Document, diagnostics: &mut Diagnostics) -> Polic
         match name.value.as_str() {
             "*" => all = steps,
             _ => tools.push(Tool {
+                instead_of: Vec::new(),
                 guards: Default::default(),
                 place: SourceLocation::new(name.at, pointer),
                 name: name.value,

@@ -18,8 +18,11 @@ mod native;
 mod pasted;
 mod prune;
 mod remarks;
+mod replaced_rules;
 mod spelling;
 mod stored;
+
+pub use replaced_rules::{Replacement, replacements};
 
 use super::{
     ir::{self, Dialect},
@@ -190,7 +193,12 @@ fn all_problems(
     for mut problem in also.problems {
         let inner = form.as_read(&problem.pointer);
         problem.pointer = form.as_written(&pruned.whole(&inner));
-        problems.push(problem);
+        // A mask whose only kind is misspelt has been left without any.
+        let is_inside =
+            |known: &Problem| known.pointer.starts_with(&format!("{}/", problem.pointer));
+        if problem.message != guards::FINDS_NOTHING || !problems.iter().any(is_inside) {
+            problems.push(problem);
+        }
     }
     if problems.iter().all(|p| p.severity != Severity::Error) {
         problems.push(Problem::error(

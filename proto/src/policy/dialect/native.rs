@@ -58,7 +58,8 @@ pub(in crate::policy) struct Document {
     resources: Option<sections::ResourcesIn>,
     /// Rules for prompts. Default: all of them pass.
     prompts: Option<sections::PromptsIn>,
-    /// How long the marks that this policy sets outlast their caller's last call, `1s` to `30d`. Default: `1h`.
+    /// How long the marks that this policy sets outlast their caller's last call, `1s` to `30d`. It
+    /// also lengthens those that its rules with `after` name. Default: `1h`.
     #[schemars(with = "Option<String>")]
     marks_last: Option<Spanned<Any>>,
 }
@@ -152,6 +153,9 @@ struct Rules {
     set: Option<Spanned<Entries<Spanned<Any>>>>,
     /// The `deciders` of the configuration that must allow each call. Default: none.
     authorize: Option<NamesIn>,
+    /// The patterns whose rules this entry replaces on purpose, so that `check` does not warn of
+    /// that. Default: none.
+    instead_of: Option<NamesIn>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -232,17 +236,33 @@ fn marks_last_ms(written: &Spanned<Any>, diagnostics: &mut Diagnostics) -> Optio
     None
 }
 
-fn entry(name: String, read: Rules, place: SourceLocation, diagnostics: &mut Diagnostics) -> Tool {
+fn entry(
+    name: String,
+    mut read: Rules,
+    place: SourceLocation,
+    diagnostics: &mut Diagnostics,
+) -> Tool {
+    let instead_of = read
+        .instead_of
+        .take()
+        .into_iter()
+        .flat_map(|names| names.value.0);
+    let instead_of = instead_of.map(|name| name.value).collect();
     let (steps, guards) = rules(read, &place.pointer, diagnostics);
     Tool {
         place,
         name,
         steps,
         guards,
+        instead_of,
     }
 }
 
 fn rules(mut read: Rules, pointer: &str, diagnostics: &mut Diagnostics) -> (Vec<Step>, Guards) {
+    if let Some(names) = &read.instead_of {
+        let message = "`all_tools` applies beside every entry, and replaces none";
+        diagnostics.error(names.at, below(pointer, "instead_of"), message);
+    }
     let guards = GuardsIn {
         mask: read.mask.take(),
         result_max: read.result_max.take(),

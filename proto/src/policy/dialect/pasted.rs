@@ -21,7 +21,7 @@ pub(super) const OF_DOCUMENTS: [&str; 14] = [
     "marks_last",
 ];
 /// Keys of a tool that only the native form has.
-pub(super) const NATIVE: [&str; 10] = [
+pub(super) const NATIVE: [&str; 11] = [
     "limits",
     "require",
     "deny_if",
@@ -32,6 +32,7 @@ pub(super) const NATIVE: [&str; 10] = [
     "marks",
     "set",
     "authorize",
+    "instead_of",
 ];
 /// Those of them that add up over all entries that match.
 pub(super) const GUARDS: [&str; 5] = ["mask", "result_max", "marks", "set", "authorize"];

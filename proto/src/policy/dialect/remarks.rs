@@ -23,6 +23,7 @@ pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     uris_among_tools(policy, diagnostics);
     unset_marks(policy, diagnostics);
     super::idle_rules::add(policy, diagnostics);
+    super::replaced_rules::add(policy, diagnostics);
     if policy.dialect == Dialect::Intercept {
         approximate_reads(policy, diagnostics);
         loose_equality(policy, diagnostics);

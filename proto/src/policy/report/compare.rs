@@ -12,11 +12,11 @@ use std::{
     fmt,
 };
 
-use super::{
-    guards,
-    strictness::{is_as_strict, json, limits_as_much},
+use super::guards;
+use crate::{
+    names::Glob,
+    policy::strictness::{is_as_strict, json, limits_as_much},
 };
-use crate::names::Glob;
 
 /// Most pairs of an old and a new pattern that are compared.
 const PAIRS_MAX: usize = 250_000;

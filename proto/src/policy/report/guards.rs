@@ -1,10 +1,12 @@
 //! Masks, `result_max`, `marks`, `set` and `authorize` in sentences, and what changes in them between two policies.
 
-use super::strictness::json;
 use crate::{
     mask::{Mask, MaskAction, MaskSide},
     names::{Glob, Names},
-    policy::ir::{FixedValue, Guards, Policy},
+    policy::{
+        ir::{self, FixedValue, Guards, Policy},
+        strictness::json,
+    },
 };
 
 /// One guard of an entry.
@@ -179,8 +181,15 @@ pub(super) fn compare(
             let edits_arguments = matches!(added, Guard::Set(..))
                 || matches!(added, Guard::Mask(mask) if mask.side == MaskSide::Args && mask.action == MaskAction::Mask);
             let reads_arguments = || {
-                old.steps()
-                    .any(|(_, step)| !step.what.conditions().is_empty())
+                let is_counted_by_argument = |limit: &ir::Limit| {
+                    limit.key.is_some() || matches!(limit.amount, ir::Amount::From(_))
+                };
+                old.all_guards()
+                    .any(|(_, guards)| !guards.deciders.is_empty())
+                    || old.steps().any(|(_, step)| {
+                        !step.what.conditions().is_empty()
+                            || step.what.limit().is_some_and(is_counted_by_argument)
+                    })
             };
             tell(
                 name.unwrap_or("*"),

@@ -2,13 +2,14 @@
 
 use crate::{
     doc::Problem,
-    names::{Names, fold},
+    names::{Glob, Names, PAIRS_MAX, fold},
     policy::{
         Loaded,
-        ir::Subject,
+        ir::{Amount, Guards, SourceLocation, Step, Subject, TargetKind, Test},
         path::{Path, Segment},
     },
 };
+use serde_json::Value;
 
 /// The usual names of the argument that says who gets a message, and of those that send copies; folded.
 const RECIPIENTS: [&str; 5] = [
@@ -77,6 +78,103 @@ pub fn unguarded_arguments(loaded: &Loaded, tool: &str, arguments: &[&str]) -> V
         ));
     }
     problems
+}
+
+/// A tool or a prompt that a server lists.
+pub struct Declared<'a> {
+    pub kind: TargetKind,
+    pub name: &'a str,
+    /// The JSON Schema of its arguments.
+    pub schema: &'a Value,
+}
+
+/// Warnings about the paths that lead to no argument of any tool or prompt that their entry
+/// matches.
+pub fn unmatched_paths(loaded: &Loaded, declared: &[Declared<'_>]) -> Vec<Problem> {
+    let entries = loaded.policy.parts().flat_map(|part| {
+        let listed = part
+            .tools
+            .iter()
+            .map(|entry| (&*entry.name, &entry.steps, &entry.guards));
+        let all = listed.chain([("*", &part.all, &part.guards)]);
+        all.map(|(name, steps, guards)| (part.kind, name, paths_of(steps, guards)))
+    });
+    let entries = entries.filter(|(.., paths)| !paths.is_empty());
+    let mut problems = Vec::new();
+    for (kind, name, paths) in entries.take(PAIRS_MAX / declared.len().max(1)) {
+        let glob = Glob::new(name);
+        let matched = declared
+            .iter()
+            .filter(|one| one.kind == kind && glob.matches(one.name));
+        let matched = Vec::from_iter(matched);
+        let Some(first) = matched.first() else {
+            continue;
+        };
+        let is_unmatched = |path: &Path| !matched.iter().any(|one| may_have(one.schema, path));
+        for (path, place) in paths.into_iter().filter(|(path, _)| is_unmatched(path)) {
+            let arguments = first.schema["properties"].as_object().into_iter().flatten();
+            let arguments = Vec::from_iter(arguments.map(|(name, _)| &**name)).join(", ");
+            let message = format!(
+                "no {} that this rule is for has the argument {path}; `{}` has {}",
+                kind.noun(),
+                first.name,
+                if arguments.is_empty() {
+                    "none"
+                } else {
+                    &arguments
+                }
+            );
+            problems.push(Problem::warning(place.at, place.pointer.as_str(), message));
+        }
+    }
+    problems
+}
+
+/// A rule against the presence of an argument may well name one that no schema has.
+fn paths_of<'p>(steps: &'p [Step], guards: &'p Guards) -> Vec<(&'p Path, &'p SourceLocation)> {
+    let mut paths = Vec::from_iter(guards.set.iter().map(|fixed| (&fixed.path, &fixed.place)));
+    for step in steps {
+        for condition in step.what.conditions() {
+            if let Subject::Args(path) = &condition.subject
+                && !matches!(condition.test, Test::Exists(false))
+            {
+                paths.push((path, &condition.place));
+            }
+        }
+        let limit = step.what.limit();
+        let amount = limit.and_then(|limit| match &limit.amount {
+            Amount::From(path) => Some(path),
+            Amount::Fixed(_) => None,
+        });
+        let hidden = step
+            .what
+            .approval()
+            .into_iter()
+            .flat_map(|approval| &approval.hide);
+        let others = hidden
+            .chain(amount)
+            .chain(limit.and_then(|limit| limit.key.as_ref()));
+        paths.extend(others.map(|path| (path, &step.place)));
+    }
+    paths
+}
+
+/// Only a schema that lists its properties, and is not open to others, rules a path out.
+fn may_have(mut schema: &Value, path: &Path) -> bool {
+    for segment in path.segments() {
+        let is_open = !matches!(
+            schema["additionalProperties"],
+            Value::Null | Value::Bool(false)
+        );
+        schema = match (segment, schema["properties"].as_object()) {
+            (Segment::Key(key), Some(properties)) => match properties.get(key) {
+                Some(property) => property,
+                None => return is_open,
+            },
+            (Segment::Key(_), None) | (Segment::Each, _) => &schema["items"],
+        };
+    }
+    true
 }
 
 fn first_key(path: &Path) -> &str {

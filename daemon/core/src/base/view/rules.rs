@@ -4,7 +4,7 @@ use super::{Grant, HttpTarget, Identity, View};
 use proto::{marks::report_interval_ms, mcp::overrides::ToolOverrides, policy::Policy};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     fmt,
     sync::Arc,
     time::Duration,
@@ -92,6 +92,10 @@ pub struct Decider {
     pub timeout: Duration,
     /// For how long an answer is used for equal questions.
     pub cache: Duration,
+    /// The words that its questions have in the place of the usual ones.
+    pub words: BTreeMap<String, String>,
+    /// Whether the ids of subjects and resources are percent-encoded.
+    pub encodes_ids: bool,
 }
 
 /// Which rules beyond those over a tool's arguments a view has anywhere. Without any, a call does no work for them.
@@ -100,6 +104,8 @@ pub struct RulesInUse {
     pub any: bool,
     pub leaves_placeholders: bool,
     pub sets_marks: bool,
+    /// This view or an earlier one sets or reads marks. They outlast the policy that has set them.
+    pub has_marks: bool,
     /// Names or arguments of calls may be changed.
     pub edits_calls: bool,
     /// It is the view of a `wrap`, whose user's other ones may have any rules.
@@ -107,10 +113,14 @@ pub struct RulesInUse {
 }
 
 impl RulesInUse {
-    pub(super) fn of(view: &View) -> Self {
+    pub(super) fn of(view: &View, earlier: Option<&View>) -> Self {
         let uses = || view.policies.values().map(|used| &used.policy.uses);
+        let has_marks = view.rules.is_of_sole_client
+            || earlier.is_some_and(|earlier| earlier.rules.has_marks)
+            || uses().any(|uses| !uses.marks_set.is_empty() || !uses.marks_read.is_empty());
         Self {
-            any: view.rules.is_of_sole_client
+            has_marks,
+            any: has_marks
                 || uses().any(|uses| uses.any)
                 || view
                     .servers

@@ -81,6 +81,7 @@ pub async fn learn(
                         "calls are denied for lack of an answer: {why}"
                     );
                 }
+                (shared.failing_deciders).note(&name, answered.as_ref().err(), context.now.unix_ms);
                 caller.metrics.rule_applied("decider");
                 (name, question.clone(), answered.ok())
             };
@@ -90,7 +91,8 @@ pub async fn learn(
     context.facts = Some(facts);
 }
 
-/// Requests a whole list in the caller's name and session. The pins observe its pages as they pass.
+/// Requests a whole list in the caller's name and session. The pins and the catalog observe its
+/// pages as they pass.
 async fn list(
     worker: &Rc<Worker>,
     context: &RequestContext,

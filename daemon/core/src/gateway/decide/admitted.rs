@@ -25,6 +25,7 @@ use crate::{
         sessions::Session,
         upstream::{Call, Connection, ExpectedReply},
     },
+    state::marks::Working,
 };
 use bytes::Bytes;
 use proto::{
@@ -54,6 +55,10 @@ impl Admitted {
     /// Lets the client answer a question of the server without a second approval.
     pub fn approved(&mut self, call: ForwardedCall) {
         self.resources.continuation = Some(Continuation::Approved(call).into());
+    }
+
+    pub(super) fn keep_marks(&mut self, working: Box<Working>) {
+        self.resources.working = Some(working);
     }
 
     pub fn begin(self, recorder: Box<Recorder>) -> Exchange {
@@ -228,15 +233,21 @@ impl Admitted {
         &mut self,
         view: &View,
         binding: &Binding,
-        message: &Envelope<'_>,
+        tool: Option<Box<str>>,
         request: RequestId,
     ) -> Result<(), LocalReply> {
         if let Some(stops) = &view.stops {
             detached::check_stops(&self.decision, stops, request).await?;
         }
-        if view.rules.any {
-            let server = &binding.server;
-            reply_rules::narrow_to_task(&self.decision, &mut self.progress, server, message).await;
+        // While the tool is not known, the result keeps the rules of all tools.
+        if let Some(tool) = tool {
+            let response = ResponseKind::OfTask(tool);
+            reply_rules::apply(
+                &self.decision,
+                &mut self.progress,
+                &binding.server,
+                response,
+            );
         }
         Ok(())
     }

@@ -9,11 +9,14 @@ use crate::{
         permit::Permit,
         view::{Binding, Credential, View},
     },
-    gateway::request::{
-        context::{NeededFact, RequestContext},
-        error::{self, LocalReply, Rejection},
-        record::Recorder,
-        state::SharedState,
+    gateway::{
+        request::{
+            context::{NeededFact, RequestContext},
+            error::{self, LocalReply, Rejection},
+            record::Recorder,
+            state::SharedState,
+        },
+        route,
     },
     servers::sessions::{Claims, Session},
 };
@@ -44,6 +47,7 @@ pub struct Checks<'a> {
     pub view: &'a View,
     pub binding: &'a Binding,
     pub prepared: Option<&'a Prepared>,
+    pub target: &'a route::Target,
     /// It continues a call that is charged and in flight.
     pub is_resumed: bool,
     /// The server asks its own questions of 2026-07-28. Those of a Legacy server are the bridge's, which keeps the call open.
@@ -106,12 +110,12 @@ impl<'a> Checks<'a> {
                     .catalog
                     .tools_for(&binding.server.name, self.context.caller.list_reader())
             });
-        let session = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
-        let session = session.map(|session| session.name.text());
+        let limited = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
+        let session_name = limited.map(|session| session.name.text());
         let caller = Caller {
             grant: self.context.caller.owner(),
             keys: Some(&binding.keys),
-            session: sole_client.map_or(session.as_deref(), |client| Some(&client.session)),
+            session: sole_client.map_or(session_name.as_deref(), |client| Some(&client.session)),
             types: tools
                 .as_ref()
                 .and_then(|tools| tools.types(subject.tool()?)),
@@ -123,7 +127,7 @@ impl<'a> Checks<'a> {
         };
         let mut verdict = match self.view.rules.any {
             false => admit(&subject, policy, &caller, limiter.usage()),
-            true => match self.judge(&subject, &caller, recorder) {
+            true => match self.judge(&subject, &caller, session, recorder) {
                 Ok(verdict) => verdict,
                 Err(_) if of_grant.is_none() => {
                     return Err(self.reject(error::CALLS_GRANT, Code::Overloaded, recorder));
@@ -279,7 +283,7 @@ impl<'a> Checks<'a> {
         }
     }
 
-    fn claims(&self) -> Claims {
+    pub(super) fn claims(&self) -> Claims {
         let caller = &self.context.caller;
         self.shared
             .sessions

@@ -8,6 +8,7 @@
 mod admitted;
 pub mod checks;
 pub mod edits;
+mod marking;
 pub mod outgoing;
 pub mod prepare;
 pub mod reply_rules;
@@ -104,6 +105,7 @@ pub async fn decide(
         era,
         view,
         prepared: message.prepared,
+        target: &message.target,
         binding,
         is_resumed: matches!(message.target, Target::Waiting(_)),
         may_be_asked: era == Era::Modern && !message.target.is_legacy_bridge(),
@@ -114,9 +116,12 @@ pub async fn decide(
     {
         return Err(checks.reject(error::STALE, Code::Unreachable, recorder));
     }
-    let session = message.protocol.session.as_ref();
     let admission = match checks
-        .admit(session, message.permit.take(), recorder)
+        .admit(
+            message.protocol.session.as_ref(),
+            message.permit.take(),
+            recorder,
+        )
         .await?
     {
         Checked::Admitted(admission) => admission,
@@ -147,11 +152,14 @@ pub async fn decide(
         })
         .await;
     }
-    if view.rules.sets_marks
-        && !checks.is_resumed
-        && let Some(policy) = &binding.policy
-    {
-        rarely(|| checks.mark(policy, recorder)).await?;
+    let mut working = None;
+    let mut task_tool = None;
+    let is_about_task = matches!(envelope.method, "tasks/get" | "tasks/result");
+    if view.rules.any && is_about_task {
+        let session = message.protocol.session.as_ref();
+        rarely(|| checks.follow_task(session, &mut task_tool, &mut working, recorder)).await?;
+    } else if view.rules.has_marks && !checks.is_resumed {
+        working = rarely(|| checks.mark(recorder)).await?;
     }
     if !shared.views.is_active(view.revision) {
         // It may have waited for quota: a view that revokes or stops the grant may have become active meanwhile.
@@ -168,8 +176,11 @@ pub async fn decide(
         has_param_headers != Some(false),
         recorder,
     )?;
-    if matches!(envelope.method, "tasks/get" | "tasks/result") {
-        rarely(|| admitted.check_task(view, binding, envelope, recorder.request())).await?;
+    if let Some(working) = working {
+        admitted.keep_marks(working);
+    }
+    if is_about_task {
+        rarely(|| admitted.check_task(view, binding, task_tool, recorder.request())).await?;
     }
     Ok(Ruling::Admit(admitted))
 }
@@ -207,6 +218,13 @@ pub fn decide_stream(
     let mut permit = None;
     if !matches!(target, Target::End(_)) {
         stopped::check_stream(shared, caller, recorder.request())?;
+        // A client that resumes a stream may be waiting for the result of a call.
+        if context
+            .headers
+            .contains(proto::http1::FieldName::LastEventId)
+        {
+            marking::note_activity(shared, context);
+        }
         let taken = shared.stream_permit(context);
         permit = Some(taken.ok_or_else(|| error::STREAMS_GRANT.reply(None))?);
     }

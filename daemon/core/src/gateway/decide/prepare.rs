@@ -4,6 +4,7 @@
 //! Nothing is denied here, since a hidden tool must be denied as that and no other way. What this
 //! stage objects to is part of the [`Prepared`] that it returns, for `rules` to act on.
 
+use super::marking::note_activity;
 use crate::{
     base::{turns, view::Person},
     gateway::request::{
@@ -16,7 +17,7 @@ use proto::{
     http1::{FieldName, Fields},
     mask::is_written_back,
     mcp::{self, bridge::with_params},
-    policy::{Code, Denial, Policy, PreparedArguments, Target, TargetKind},
+    policy::{Code, Denial, Policy, PreparedArguments, RPC_DENIED, Target, TargetKind},
     scan::Envelope,
 };
 use std::sync::Arc;
@@ -24,9 +25,9 @@ use tokio::sync::oneshot;
 
 const WRITTEN_BACK: &str = "The arguments contain a placeholder of a masked value, or the sentence of a result that was cut. The gateway put \
     that text there, and writing it back would destroy the real content. Change only the parts that you have read in full";
+const ANSWER_WRITTEN_BACK: &str = "The answer to the server's question contains a placeholder of a masked value, which \
+    the gateway put into the question. Answer with the real value, or decline";
 const UNCHECKED: &str = "The arguments could not be checked because of an internal error";
-/// How often a `wrap` reports its calls. It cannot know how long the marks of the user's other ones last.
-const SOLE_CLIENT_REPORT_MS: u64 = 5_000;
 
 /// What rules have made of a call.
 #[derive(Default)]
@@ -36,6 +37,9 @@ pub struct Prepared {
     pub has_new_arguments: bool,
     /// Why the call must not be forwarded, in any mode of its policy.
     pub refusal: Option<Denial<'static>>,
+    /// Why the answers that it has for the server's questions must not be forwarded, even if its
+    /// call is running.
+    pub answer_refusal: Option<Denial<'static>>,
     /// Why its policy denies it.
     pub denial: Option<Denial<'static>>,
     /// What the masks and `set` have done, for the record.
@@ -45,11 +49,13 @@ pub struct Prepared {
 /// Notes that the caller is at work, and returns whether [`message`] has anything to do.
 #[inline(never)]
 pub fn is_needed(shared: &SharedState, context: &RequestContext, message: &Envelope<'_>) -> bool {
-    if target_of(message).is_none() {
-        return false;
+    if has_answer_written_back(shared, context, message) {
+        return true;
     }
-    note_activity(shared, context);
-    context.view.rules.edits_calls || written_back(shared, context, message).is_some()
+    target_of(message).is_some()
+        && (note_activity(shared, context).is_some()
+            || context.view.rules.edits_calls
+            || written_back(shared, context, message).is_some())
 }
 
 /// Prepares the message that was scanned from `body`.
@@ -60,7 +66,22 @@ pub async fn message(
     body: &Bytes,
 ) -> Prepared {
     let mut prepared = edited(shared, context, message, body).await;
-    prepared.refusal = (prepared.refusal).or_else(|| written_back(shared, context, message));
+    prepared.refusal = (prepared.refusal)
+        .or_else(|| written_back(shared, context, message))
+        .or_else(|| target_of(message).and_then(|_| note_activity(shared, context)));
+    if !has_answer_written_back(shared, context, message) {
+        return prepared;
+    }
+    if message.method.is_empty() {
+        // The server waits for a response, so it gets an error in the place of this one.
+        prepared.body = Some(mcp::error(message.id, RPC_DENIED, ANSWER_WRITTEN_BACK, None).into());
+    } else {
+        prepared.answer_refusal = Some(Denial::new(
+            Code::Mask,
+            "(placeholder)",
+            ANSWER_WRITTEN_BACK,
+        ));
+    }
     prepared
 }
 
@@ -122,6 +143,7 @@ async fn edited(
         body,
         has_new_arguments,
         refusal: None,
+        answer_refusal: None,
         denial: arguments.denial.take(),
         arguments,
     }
@@ -195,16 +217,30 @@ fn written_back(
     context: &RequestContext,
     message: &Envelope<'_>,
 ) -> Option<Denial<'static>> {
+    let arguments = message.arguments.filter(|_| message.method == "tools/call");
+    has_own_text(shared, context, arguments)
+        .then(|| Denial::new(Code::Mask, "(placeholder)", WRITTEN_BACK))
+}
+
+/// A form comes back with its defaults, and a model repeats what a server has asked it about.
+fn has_answer_written_back(
+    shared: &SharedState,
+    context: &RequestContext,
+    message: &Envelope<'_>,
+) -> bool {
+    has_own_text(shared, context, message.result.or(message.input_responses))
+}
+
+/// Whether JSON has a text that the gateway may have put into something that the caller has read.
+fn has_own_text(shared: &SharedState, context: &RequestContext, json: Option<&[u8]>) -> bool {
     let (view, caller) = (&context.view, &context.caller);
-    let sole_client = shared.sole_client.as_ref();
     if !(view.rules.leaves_placeholders || view.rules.is_of_sole_client)
-        || message.method != "tools/call"
-        || !is_written_back(message.arguments?)
+        || !json.is_some_and(is_written_back)
     {
-        return None;
+        return false;
     }
     let person = caller.person.as_ref().map(|person| &*person.identity);
-    let may_have_read_one = match sole_client {
+    match &shared.sole_client {
         Some(client) => {
             view.rules.leaves_placeholders
                 || client
@@ -215,27 +251,5 @@ fn written_back(
         None => view
             .policies_of(&caller.grant, person)
             .any(|policy| policy.uses.leaves_placeholders),
-    };
-    may_have_read_one.then(|| Denial::new(Code::Mask, "(placeholder)", WRITTEN_BACK))
-}
-
-/// Any call, also one that is denied, lets the caller's marks go on.
-fn note_activity(shared: &SharedState, context: &RequestContext) {
-    let (view, caller) = (&context.view, &context.caller);
-    if !view.rules.sets_marks && !view.rules.is_of_sole_client {
-        return;
     }
-    shared.marks.note_call(caller.owner(), context.now, || {
-        let own = view.mark_report_interval_ms(
-            &caller.grant,
-            caller.person.as_ref().map(|person| &*person.identity),
-        );
-        own.into_iter()
-            .chain(
-                view.rules
-                    .is_of_sole_client
-                    .then_some(SOLE_CLIENT_REPORT_MS),
-            )
-            .min()
-    });
 }

@@ -5,11 +5,7 @@ use crate::{
     base::view::{PinMode, Server},
     gateway::exchange::{Decision, Exchange, ReplyProgress},
 };
-use proto::{
-    admit::named_tasks,
-    replies::{Findings, ReplyRules, ResponseKind},
-    scan::Envelope,
-};
+use proto::replies::{Findings, ReplyRules, ResponseKind};
 use std::sync::Arc;
 
 /// Gives an exchange the rules for the reply to a request of this kind, under the policy that it
@@ -44,7 +40,7 @@ pub fn apply(
     progress.rules = Some(rules.into());
 }
 
-/// Remembers the tool of a call that has become a task, for [`narrow_to_task`].
+/// Remembers the tool of a call that has become a task, for the rules and the marks of its result.
 pub fn note_task(exchange: &Exchange, task: &str) {
     let Exchange {
         decision, progress, ..
@@ -52,33 +48,12 @@ pub fn note_task(exchange: &Exchange, task: &str) {
     if let Some(rules) = &progress.rules
         && let ResponseKind::Of(_, tool) = &rules.response
         && decision.calls_tool
-        && (progress.policy.as_ref()).is_some_and(|policy| policy.uses.screens_results())
+        && (progress.policy.as_ref()).is_some_and(|policy| {
+            policy.uses.screens_results() || !policy.uses.marks_set.is_empty()
+        })
     {
         let task = decision.task_name(task);
         (decision.claims()).note_task_tool(decision.session_key(), &task, tool.clone());
-    }
-}
-
-/// Gives the result of a task the rules of its own tool. While that is not known, it keeps those of all tools.
-pub async fn narrow_to_task(
-    decision: &Decision,
-    progress: &mut ReplyProgress,
-    server: &Server,
-    request: &Envelope<'_>,
-) {
-    if progress.rules.as_ref().is_some_and(|rules| rules.screens())
-        && let [Some(task)] = &named_tasks(request)[..]
-        && let Some(tool) = decision
-            .claims()
-            .task_tool(decision.session_key(), task)
-            .await
-    {
-        apply(
-            decision,
-            progress,
-            server,
-            ResponseKind::OfTask(tool.into()),
-        );
     }
 }
 
@@ -117,11 +92,10 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
         shared.pins.of(&caller.server).outdate_lists();
     }
     for (kind, result) in std::mem::take(&mut findings.definitions) {
-        let reader = rules
-            .as_ref()
-            .and_then(|rules| rules.pins.as_ref())
-            .map(|_| pin_reader(caller));
-        shared.pins.observe(&caller.server, kind, &result, reader);
+        let is_judged = rules.as_ref().is_some_and(|rules| rules.pins.is_some());
+        let decision = &exchange.decision;
+        let reader = pin_reader(caller, decision.session_key(), decision.path.generation);
+        (shared.pins).observe_for(&caller.server, kind, &result, reader, is_judged);
     }
     if !findings.found.is_empty() || findings.cut.is_some() {
         exchange.recorder.screened(

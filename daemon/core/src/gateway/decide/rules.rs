@@ -4,30 +4,29 @@
 //! gets that one, and the message is decided again. The order is that of the manual: the policy's own rules, then pins, then
 //! deciders. Approvals and limits come after all of these.
 
-use super::checks::Checks;
+use super::{checks::Checks, marking::ONLY_PRESUMED};
 use crate::{
     base::{hash::fingerprint, view::PinMode},
     gateway::request::{
         access::Caller,
         context::{Facts, NeededFact},
-        error::LocalReply,
         record::Recorder,
     },
     rules::deciders::{Answer, Question},
+    servers::sessions::Session,
     state::pins::PinStanding,
 };
 use proto::{
-    admit::{self, Subject, target_of},
-    held::HeldCall,
-    marks::MarkingCall,
+    admit::{self, Subject},
+    generation::Generation,
     mcp::DefinitionKind,
-    policy::{CallerFacts, Code, Denial, Hold, Policy, Target, TargetKind, Verdict},
-    printable,
-    time::rfc3339,
+    policy::{CallerFacts, Code, Denial, Policy, Target, TargetKind, Verdict, contradiction},
 };
+use std::cell::Cell;
 
-/// Whose list a call is judged by under `pin: enforce`.
-pub fn pin_reader(caller: &Caller) -> String {
+/// Whose list a call is judged by under `pin: enforce`. Each session may have a process or a
+/// replica of another version.
+pub fn pin_reader(caller: &Caller, session: Option<u64>, generation: Option<Generation>) -> String {
     let reader = caller.list_reader();
     // The list of a server's former address says nothing about the present one.
     let address = caller
@@ -35,7 +34,7 @@ pub fn pin_reader(caller: &Caller) -> String {
         .as_ref()
         .map(|(server, _)| fingerprint(&server.transport.address()));
     format!(
-        "{}\n{}\n{address:?}",
+        "{}\n{}\n{address:?}\n{session:?}\n{generation:?}",
         reader.grant,
         reader.account.unwrap_or_default()
     )
@@ -47,8 +46,15 @@ impl<'a> Checks<'a> {
         &self,
         subject: &Subject<'a>,
         caller: &admit::Caller<'a>,
+        session: Option<&Session>,
         recorder: &mut Recorder,
     ) -> Result<Verdict<'a>, NeededFact> {
+        if let Some(denial) = self
+            .prepared
+            .and_then(|prepared| prepared.answer_refusal.clone())
+        {
+            return Ok(Verdict::Deny(denial));
+        }
         let none = Facts::default();
         let facts = self.context.facts.as_deref().unwrap_or(&none);
         let policy = self.binding.policy.as_deref();
@@ -57,15 +63,15 @@ impl<'a> Checks<'a> {
             .filter(|_| policy.is_some_and(|policy| policy.uses.reads_claims))
             .map(|person| person.claims());
         let last_ms = policy.map_or(0, |policy| policy.uses.marks_last_ms);
-        // A caller whose marks cannot be read counts as having all.
+        let is_presumed = Cell::new(false);
         let has_marks = |names: &[String]| {
-            Some(
-                facts
-                    .marks
-                    .as_ref()?
-                    .as_ref()
-                    .map_or(true, |page| page.has_all(names, last_ms)),
-            )
+            // A caller whose marks cannot be read counts as having all.
+            let Ok(page) = facts.marks.as_ref()? else {
+                return Some(true);
+            };
+            let has_all = page.has_all(names, last_ms);
+            is_presumed.set(has_all && !page.has_earned(names));
+            Some(has_all)
         };
         let known = CallerFacts {
             counters: self.shared.limiter.usage(),
@@ -77,12 +83,12 @@ impl<'a> Checks<'a> {
         if known.lacks_marks.get() {
             return Err(NeededFact::Marks);
         }
-        if let (Verdict::Deny(denial), Some(Err(_))) = (&mut verdict, &facts.marks) {
-            denial.message = format!(
-                "{}. The caller's marks cannot be read now, so it counts as marked",
-                denial.message.trim_end_matches('.')
-            )
-            .into();
+        let doubt = match facts.marks {
+            Some(Err(_)) => Some("The caller's marks cannot be read now, so it counts as marked"),
+            Some(Ok(_)) | None => is_presumed.get().then_some(ONLY_PRESUMED),
+        };
+        if let (Verdict::Deny(denial), Some(doubt)) = (&mut verdict, doubt) {
+            denial.message = format!("{}. {doubt}", denial.message.trim_end_matches('.')).into();
         }
         let (Some(policy), false) = (
             policy,
@@ -94,7 +100,10 @@ impl<'a> Checks<'a> {
         if let Some(denial) = (self.prepared)
             .and_then(|prepared| prepared.refusal.clone())
             .filter(|_| target.is_some())
-            .map_or_else(|| self.pinned(target, facts), |refusal| Ok(Some(refusal)))?
+            .map_or_else(
+                || self.pinned(target, session, facts),
+                |refusal| Ok(Some(refusal)),
+            )?
         {
             return Ok(Verdict::Deny(denial));
         }
@@ -122,6 +131,7 @@ impl<'a> Checks<'a> {
     fn pinned(
         &self,
         target: Option<Target<'_>>,
+        session: Option<&Session>,
         facts: &Facts,
     ) -> Result<Option<Denial<'static>>, NeededFact> {
         let (server, method) = (&self.binding.server, self.message.method);
@@ -150,9 +160,15 @@ impl<'a> Checks<'a> {
             return Ok(None);
         };
         let noun = noun.noun();
+        let generation =
+            (self.target.generation(session)).filter(|_| !self.target.translates(self.era));
         let why = match (
             pins.standing(
-                pin_reader(&self.context.caller),
+                pin_reader(
+                    &self.context.caller,
+                    session.map(|session| session.key),
+                    generation,
+                ),
                 kind,
                 name,
                 facts.listed == Some(Ok(())),
@@ -176,6 +192,43 @@ impl<'a> Checks<'a> {
         Ok(Some(Denial::new(Code::Changed, "(pin)", why)))
     }
 
+    /// Why deciders are not asked: the server might read the arguments as other values than they
+    /// would.
+    fn ambiguous(
+        &self,
+        policy: &Policy,
+        target: Target<'_>,
+        facts: &Facts,
+        deciders: &[&str],
+    ) -> Result<Option<Denial<'static>>, NeededFact> {
+        let arguments = self.message.arguments.filter(|json| *json != b"{}");
+        let Some(arguments) = arguments.filter(|_| target.kind != TargetKind::Resource) else {
+            return Ok(None);
+        };
+        let rule = format!("(decider {})", deciders.join(", "));
+        let reader = self.context.caller.list_reader();
+        let tools = (self.shared.catalog).tools_for(&self.binding.server.name, reader);
+        let is_tool = target.kind == TargetKind::Tool;
+        let tools = tools.filter(|tools| is_tool && tools.has(target.name));
+        if is_tool && tools.is_none() && policy.check_method("tools/list").is_ok() {
+            match &facts.listed {
+                None => return Err(NeededFact::List(DefinitionKind::Tool)),
+                Some(Err(why)) => {
+                    let message = format!(
+                        "The arguments cannot be compared with the tool's schema, because the server's list has failed: {why}"
+                    );
+                    return Ok(Some(Denial {
+                        retry_after_ms: Some(1_000),
+                        ..Denial::new(Code::Undecided, rule, message)
+                    }));
+                }
+                Some(Ok(())) => {}
+            }
+        }
+        let schema = tools.as_ref().and_then(|tools| tools.schema(target.name));
+        Ok(contradiction(arguments, schema).map(|why| Denial::new(Code::Rule, rule, why)))
+    }
+
     /// Why an outside decider denies a call.
     fn authorized(
         &self,
@@ -190,6 +243,9 @@ impl<'a> Checks<'a> {
         let names = policy.deciders_of(target);
         if names.is_empty() {
             return Ok(None);
+        }
+        if let Some(denial) = self.ambiguous(policy, target, facts, &names)? {
+            return Ok(Some(denial));
         }
         let caller = &self.context.caller;
         let name = policy.resolved_name(target);
@@ -245,94 +301,5 @@ impl<'a> Checks<'a> {
         }
         recorder.notes().deciders = names.into_iter().map(str::to_owned).collect();
         Ok(None)
-    }
-
-    /// Tells the approvers which call has given the caller the marks that make this one wait.
-    pub fn explain_marks(&self, hold: &Hold<'_>, call: &mut HeldCall) {
-        let Some(marks) = self
-            .context
-            .facts
-            .as_ref()
-            .and_then(|facts| facts.marks.as_ref())
-            .filter(|_| !hold.after.is_empty())
-        else {
-            return;
-        };
-        let Ok(page) = marks else {
-            return call
-                .tell_approvers("The caller's marks could not be read, so it counts as marked");
-        };
-        let relevant = page
-            .marks()
-            .filter(|mark| hold.after.contains(&&*mark.name));
-        let sentences: Vec<String> = relevant
-            .map(|mark| {
-                let MarkingCall {
-                    server,
-                    target,
-                    request,
-                    ..
-                } = &mark.call;
-                format!(
-                    "The caller is marked {} by its call of {server}/{} at {} (request {request})",
-                    mark.name,
-                    printable::line(target),
-                    rfc3339(mark.since_ms)
-                )
-            })
-            .collect();
-        match sentences.is_empty() {
-            true => call.tell_approvers("Every caller counts as marked, because the gateway was restored from a backup lately"),
-            false => call.tell_approvers(&sentences.join(". ")),
-        }
-    }
-
-    /// Gives the caller the marks of an admitted call. The call must not be forwarded if that fails.
-    pub async fn mark(&self, policy: &Policy, recorder: &mut Recorder) -> Result<(), LocalReply> {
-        let Some(target) = target_of(self.message) else {
-            return Ok(());
-        };
-        let names = policy.marks_of(target);
-        if names.is_empty() {
-            return Ok(());
-        }
-        let (caller, request) = (&self.context.caller, recorder.request());
-        let call = || MarkingCall {
-            who: caller.person.as_ref().map_or_else(
-                || caller.grant.id.to_string(),
-                |person| person.subject.to_string(),
-            ),
-            server: if self.shared.tenancy().names_server_by_policy {
-                let file = policy.name.rsplit('/').next();
-                file.unwrap_or_default().to_owned()
-            } else {
-                caller.server.to_string()
-            },
-            target: recorder.target_name().to_owned(),
-            request: request.to_string(),
-        };
-        if let Err(why) = self
-            .shared
-            .marks
-            .set(caller.owner(), &names, policy.uses.marks_last_ms, call)
-            .await
-        {
-            let message =
-                format!("This call gives its caller a mark, which cannot be stored now: {why}");
-            let denial = Denial {
-                retry_after_ms: Some(1_000),
-                ..Denial::new(Code::Unreachable, "(marks)", message)
-            };
-            let body = match self.id.filter(|_| target.kind == TargetKind::Tool) {
-                Some(id) => denial.to_message(id, self.era, request, false),
-                None => denial.to_error(self.id, request),
-            };
-            return Err(LocalReply::denied(&denial, true, body));
-        }
-        names
-            .iter()
-            .for_each(|_| caller.metrics.rule_applied("mark"));
-        recorder.notes().marks = names.into_iter().map(str::to_owned).collect();
-        Ok(())
     }
 }

@@ -11,6 +11,7 @@ use crate::{
             bridge::{Bridge, Requester},
         },
     },
+    state::marks::Working,
 };
 use bytes::Bytes;
 use proto::{held::ForwardedCall, http1::Fields};
@@ -29,6 +30,8 @@ pub struct CallResources {
     pub link: Option<ServerLink>,
     /// The id of a request on its session's own connection, until it is answered.
     pub in_session: Option<RequestInFlight>,
+    /// Keeps the caller's marks alive.
+    pub working: Option<Box<Working>>,
     pub permits: SmallVec<[Permit; 4]>,
 }
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use proto::{
     http1::FieldName,
     id::ServerName,
-    mcp::{bridge::with_params, merged},
+    mcp::{apps, bridge::with_params, merged},
     scan::{Envelope, unprefix::Unprefixing},
 };
 
@@ -87,6 +87,13 @@ async fn without_name(
             Some(of_task().ok_or_else(|| error::UNKNOWN_TASK.reply(id))?)
         }
         "resources/read" | "resources/subscribe" | "resources/unsubscribe" => {
+            if let Some((page, server)) = message.uri.as_deref().and_then(apps::split_page) {
+                let binding = members
+                    .get(server)
+                    .ok_or_else(|| error::UNKNOWN_RESOURCE.reply(id))?;
+                let body = with_params(body, |params| params.set_text("uri", page));
+                return Ok(Some((binding.server.name.clone(), Change::Rewritten(body))));
+            }
             Some(of_resource(message.uri.as_deref()).await?)
         }
         "completion/complete" if reference("type").as_deref() == Some("ref/prompt") => {

@@ -102,6 +102,8 @@ async fn pinned<'t>(
     }
     let kind = DefinitionKind::Instructions;
     if server.rules.is_pinned() {
+        // A client without a session of its own at the server says nothing about those that have
+        // one.
         shared.pins.observe(
             &server.name,
             kind,

@@ -12,12 +12,15 @@ use crate::{
 use futures_util::future::join_all;
 use http::Method;
 use proto::{
-    mcp::{Era, bridge::legacy_tool},
+    mcp::{Era, apps, bridge::legacy_tool},
     scan::{Envelope, Object},
 };
 use serde::Serialize;
 use serde_json::json;
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// Most entries of one page.
 const PAGE_ENTRIES: usize = 1_000;
@@ -166,6 +169,22 @@ impl<'a> Lists<'a> {
         MergedList { entries, missing }
     }
 
+    /// The tools whose page has the same URI as that of another server's tool: by their names, with
+    /// their servers.
+    fn with_shared_pages(&self) -> HashMap<&str, &str> {
+        let mut by_page = HashMap::<String, Vec<(&str, &str)>>::new();
+        for (binding, tool) in self.all() {
+            if let Some(page) = tool.interface().filter(|uri| apps::is_page(uri)) {
+                by_page
+                    .entry(page)
+                    .or_default()
+                    .push((name(tool), &binding.server.name));
+            }
+        }
+        let is_shared = |tools: &Vec<(&str, &str)>| tools.iter().any(|tool| tool.1 != tools[0].1);
+        by_page.into_values().filter(is_shared).flatten().collect()
+    }
+
     /// A list with a part that is old or missing is not to be cached.
     fn ttl_ms(&self) -> u64 {
         let each = self
@@ -183,11 +202,21 @@ fn name(entry: &ListEntry) -> &str {
     entry.shown.as_ref().unwrap_or(&entry.own)
 }
 
-/// A JSON array of these entries.
-pub fn array<'e>(entries: impl IntoIterator<Item = &'e ListEntry>, era: Era) -> Vec<u8> {
-    let json = |entry: &ListEntry| match era {
-        Era::Legacy => legacy_tool(&entry.json),
-        Era::Modern => entry.json.clone(),
+/// A JSON array of these entries. `page_owners` has the server of each tool whose page needs that
+/// in its URI.
+pub fn array<'e>(
+    entries: impl IntoIterator<Item = &'e ListEntry>,
+    era: Era,
+    page_owners: &HashMap<&str, &str>,
+) -> Vec<u8> {
+    let json = |entry: &ListEntry| {
+        let owned = page_owners
+            .get(name(entry))
+            .and_then(|server| Some(apps::with_page_of(&entry.json, &entry.interface()?, server)));
+        match era {
+            Era::Legacy => legacy_tool(owned.as_ref().unwrap_or(&entry.json)),
+            Era::Modern => owned.unwrap_or_else(|| entry.json.clone()),
+        }
     };
     let entries: Vec<_> = entries.into_iter().map(json).collect();
     [b"[", &entries.join(&b',')[..], b"]"].concat()
@@ -250,7 +279,11 @@ pub async fn page(
         .ok_or_else(|| error::CURSOR.reply(request.id))?;
     let mut result = result(
         kind,
-        array(rest.iter().copied().take(PAGE_ENTRIES), era),
+        array(
+            rest.iter().copied().take(PAGE_ENTRIES),
+            era,
+            &lists.with_shared_pages(),
+        ),
         lists.ttl_ms(),
         era,
     );

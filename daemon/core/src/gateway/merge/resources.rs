@@ -6,6 +6,7 @@ use crate::{
     base::view::Binding,
     servers::catalog::{ListEntry, ListKind},
 };
+use proto::mcp::apps::is_page;
 
 /// What tells whose a resource is.
 pub struct Owners<'a>([Lists<'a>; 3]);
@@ -62,10 +63,13 @@ impl<'a> Owners<'a> {
             let entries = lists.all().filter(|(_, entry)| claims(entry));
             only(entries.map(|(binding, _)| binding)).transpose()
         };
-        // `completion/complete` names a template as it is.
-        having(resources, &|entry| entry.own == uri)
+        let of_tool = || having(tools, &|tool| tool.interface().as_deref() == Some(uri));
+        // A page comes from its tool's server, whoever else lists that URI.
+        (is_page(uri).then(of_tool).flatten())
+            .or_else(|| having(resources, &|entry| entry.own == uri))
+            // `completion/complete` names a template as it is.
             .or_else(|| having(templates, &|entry| entry.own == uri))
-            .or_else(|| having(tools, &|tool| tool.interface().as_deref() == Some(uri)))
+            .or_else(of_tool)
             .or_else(|| having(templates, &|entry| fits(&entry.own, uri)))?
             .ok()
     }

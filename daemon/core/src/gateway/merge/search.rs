@@ -1,7 +1,7 @@
 //! `search: true`: two tools in the place of all, for clients that accept only a few.
 
 use super::{
-    lists::{self, Lists},
+    lists::{self, Lists, MergedList},
     members::Members,
     names,
 };
@@ -15,7 +15,7 @@ use proto::{
     scan::{Envelope, Value, value::Type},
 };
 use serde_json::json;
-use std::sync::Arc;
+use std::collections::HashMap;
 
 pub const FIND: &str = "find_tools";
 pub const CALL: &str = "call_tool";
@@ -53,9 +53,13 @@ pub async fn find(members: &Members<'_>, call: &Envelope<'_>) -> Vec<u8> {
         .arguments
         .and_then(|arguments| Value::new(arguments).get("query")?.as_str());
     let lists = Lists::fetch(members, ListKind::Tools, false).await;
-    let shown = lists.shown(members, ListKind::Tools).await;
+    let shown = for_model(&lists, members).await;
     let found = ranked(&shown.entries, &query.unwrap_or_default());
-    let best = lists::array(found.into_iter().take(FOUND_MAX), Era::Modern);
+    let best = lists::array(
+        found.into_iter().take(FOUND_MAX),
+        Era::Modern,
+        &HashMap::new(),
+    );
     let lacks = shown
         .lacks()
         .map(|lacks| format!("Some tools were not searched. {lacks}"));
@@ -95,7 +99,7 @@ pub async fn call<'a>(
         Err(row) if row.message == error::NAME_CLASH.message => Err(slip(row, row.message)),
         Ok(_) | Err(_) => {
             let lists = Lists::fetch(members, ListKind::Tools, true).await;
-            let found = ranked(&lists.shown(members, ListKind::Tools).await.entries, &name);
+            let found = ranked(&for_model(&lists, members).await.entries, &name);
             let near = found.first().and_then(|tool| tool.shown.as_deref());
             let near = near
                 .map(|near| format!(" The nearest is {near}."))
@@ -108,13 +112,23 @@ pub async fn call<'a>(
     }
 }
 
-/// `false`: the server's present list lacks the tool, and it is not the policy that has removed it.
+/// The client sees only `call_tool`, so it cannot keep from its model a tool that is for a page
+/// alone.
+async fn for_model<'l, 'a>(lists: &'l Lists<'a>, members: &Members<'a>) -> MergedList<'l> {
+    let mut shown = lists.shown(members, ListKind::Tools).await;
+    shown.entries.retain(|tool| !tool.is_for_page_alone());
+    shown
+}
+
+/// `false`: the server's list lacks the tool, or has it for a page alone, and it is not the policy
+/// that has removed it.
 async fn may_have(members: &Members<'_>, binding: &Binding, tool: &str) -> bool {
-    let lacks = |listing: Arc<Listing>| {
-        listing.ttl_ms.is_some()
-            && listing.flaws.is_empty()
-            && listing.entries.iter().all(|entry| entry.own != tool)
+    let is_for_model = |listing: &Listing| {
+        let entry = listing.entries.iter().find(|entry| entry.own == tool);
+        entry.map(|entry| !entry.is_for_page_alone())
     };
+    let may_be_incomplete =
+        |listing: &Listing| listing.ttl_ms.is_none() || !listing.flaws.is_empty();
     let is_shown = binding
         .policy
         .as_ref()
@@ -122,12 +136,14 @@ async fn may_have(members: &Members<'_>, binding: &Binding, tool: &str) -> bool 
     if !is_shown
         || members
             .last(binding, ListKind::Tools)
-            .is_some_and(|last| !lacks(last))
+            .is_some_and(|last| is_for_model(&last).unwrap_or(may_be_incomplete(&last)))
     {
         return true;
     }
     let fetched = members.fetch(binding, ListKind::Tools).await;
-    !(fetched.is_current && fetched.listing.is_some_and(lacks))
+    fetched.listing.is_none_or(|listing| {
+        is_for_model(&listing).unwrap_or(!fetched.is_current || may_be_incomplete(&listing))
+    })
 }
 
 /// The name in a call of `call_tool`, and the request with the arguments for that tool.

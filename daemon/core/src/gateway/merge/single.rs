@@ -89,7 +89,11 @@ pub async fn send(
             Err(reply) => return reject(shared, context, recorder, reply),
         },
     };
-    headers::rename(&mut context.headers, message.name.as_deref());
+    let name = match message.method {
+        "resources/read" | "resources/subscribe" | "resources/unsubscribe" => &message.uri,
+        _ => &message.name,
+    };
+    headers::rename(&mut context.headers, name.as_deref());
     if is_unwrapped {
         recorder.message(&message, context.batch_index);
         outgoing::add_param_headers(shared, &context.caller, &message, &mut context.headers);

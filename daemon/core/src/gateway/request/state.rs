@@ -25,7 +25,10 @@ use crate::{
         tasks::spawn,
         view::{ActiveView, Grant, Person, View, split_grant_id},
     },
-    rules::{approvals::ApprovalStore, deciders::AnswerCache},
+    rules::{
+        approvals::ApprovalStore,
+        deciders::{AnswerCache, DeciderFailures},
+    },
     servers::{
         catalog::{Catalog, Listings},
         sessions::{Access, Holder, Sessions},
@@ -62,6 +65,7 @@ pub struct SharedState {
     /// Of outside deciders.
     pub answers: AnswerCache,
     pub decider_failures: Attempts<String>,
+    pub failing_deciders: Arc<DeciderFailures>,
     pub metrics: Arc<Metrics>,
     /// `None`: none are exported.
     pub spans: Option<Arc<Spans>>,
@@ -184,6 +188,7 @@ impl SharedState {
             pins: Pins::new(PinStore::Cluster(peers.handle().clone())).into(),
             answers: AnswerCache::default(),
             decider_failures: Attempts::default(),
+            failing_deciders: Arc::default(),
             metrics,
             spans: None,
             sessions: Sessions::new(peers.clone()).into(),

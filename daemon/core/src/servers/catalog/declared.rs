@@ -48,6 +48,8 @@ pub struct Tools {
 struct Declarations {
     /// `None`: the tool has no schema.
     types: Option<Arc<ArgumentTypes>>,
+    /// As the server wrote it, for the check before a decider is asked.
+    schema: Arc<[u8]>,
     param_headers: Vec<ParamHeader>,
     /// How many schemas its own contains; at least one.
     schemas: usize,
@@ -153,6 +155,10 @@ impl Tools {
         self.by_name.get(tool)?.types.as_deref()
     }
 
+    pub fn schema(&self, tool: &str) -> Option<&[u8]> {
+        Some(&self.by_name.get(tool)?.schema)
+    }
+
     /// The `Mcp-Param-*` headers that a tool declares. `None`: no list has shown this tool.
     pub fn param_headers(&self, tool: &str) -> Option<&[ParamHeader]> {
         Some(&self.by_name.get(tool)?.param_headers)
@@ -194,10 +200,14 @@ impl Declarations {
         let header_bytes: usize = param_headers.iter().map(ParamHeader::bytes).sum();
         Some(Self {
             types: declared.map(|_| types.into()),
+            schema: schema.raw().into(),
             param_headers,
             schemas,
             // The types keep the names of properties, which cannot be longer than the schema.
-            bytes: size_of::<Self>() + schemas * SCHEMA_BYTES + schema.raw().len() + header_bytes,
+            bytes: size_of::<Self>()
+                + schemas * SCHEMA_BYTES
+                + 2 * schema.raw().len()
+                + header_bytes,
         })
     }
 }

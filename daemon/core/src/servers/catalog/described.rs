@@ -176,6 +176,7 @@ impl From<ToolDefinition> for Tool {
     fn from(tool: ToolDefinition) -> Self {
         let assessed = Assessment::of(&tool);
         Self {
+            page: tool.page().map(str::to_owned),
             class: assessed.class_word().to_owned(),
             risk: assessed.risk,
             reason: tool.fault.unwrap_or_else(|| assessed.reason.to_owned()),
@@ -194,6 +195,7 @@ impl From<Tool> for ToolDefinition {
             description: Some(tool.description).filter(|text| !text.is_empty()),
             input_schema: tool.input_schema,
             annotations: tool.annotations,
+            meta: serde_json::json!({ "ui": { "resourceUri": tool.page } }),
             fault: (tool.class == Assessment::UNKNOWN).then_some(tool.reason),
         }
     }

@@ -8,14 +8,17 @@ use crate::{
     },
 };
 use anyhow::{Context as _, anyhow};
-use proto::mcp::Capabilities;
+use proto::mcp::{Capabilities, apps::is_page};
 use serde::Deserialize;
-use serde_json::{Value, value::RawValue};
+use serde_json::{Value, json, value::RawValue};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 /// Deepest nesting of a definition. Reading and dropping one are recursive.
 const DEPTH_MAX: usize = 64;
+
+/// Most pages of one list of prompts or resources that are read.
+const PAGES_MAX: usize = 100;
 
 /// A tool as its server describes it.
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -27,12 +30,26 @@ pub struct ToolDefinition {
     pub input_schema: Value,
     #[serde(default)]
     pub annotations: Value,
+    #[serde(default, rename = "_meta")]
+    pub meta: Value,
     /// Why nothing but its name is known.
     #[serde(skip)]
     pub fault: Option<String>,
 }
 
 impl ToolDefinition {
+    /// The URI of the page that shows its results, if it belongs to an MCP App.
+    pub fn page(&self) -> Option<&str> {
+        let places = [
+            &self.meta["ui"]["resourceUri"],
+            &self.meta["ui/resourceUri"],
+        ];
+        places
+            .into_iter()
+            .filter_map(Value::as_str)
+            .find(|uri| is_page(uri))
+    }
+
     /// Reads an entry of a list of tools.
     pub fn read(json: &[u8]) -> Result<Self, simd_json::Error> {
         let mut buffers = simd_json::Buffers::with_max_depth(json.len(), DEPTH_MAX);
@@ -68,6 +85,28 @@ impl Lister {
         definitions(&listed.map_err(|error| anyhow!(error.detail))?)
     }
 
+    /// The entries of other lists, for each method with the key of its result. A method that the
+    /// server lacks gives none.
+    pub fn entries<const N: usize>(
+        &self,
+        server: &Server,
+        lists: [(&str, &str); N],
+    ) -> Result<[Vec<Value>; N], Error> {
+        let context = &self.context;
+        self.runtime.block_on(Box::pin(async {
+            let client = Client::open(server, None, Capabilities::default(), context)
+                .await?
+                .client;
+            let mut all = [const { Vec::new() }; N];
+            let mut outcome = Ok(());
+            for ((method, key), entries) in lists.into_iter().zip(&mut all) {
+                outcome = outcome.and(read_list(&client, method, key, entries, context).await);
+            }
+            client.close(context).await;
+            outcome.map(|()| all)
+        }))
+    }
+
     /// Calls one tool, in a session if the server has those, and returns the result as JSON text.
     pub fn call(&self, server: &Server, params: &RawValue) -> Result<Vec<u8>, Error> {
         let context = &self.context;
@@ -87,6 +126,31 @@ impl Lister {
             result?.map_err(Error::from)
         }))
     }
+}
+
+async fn read_list(
+    client: &Client,
+    method: &str,
+    key: &str,
+    entries: &mut Vec<Value>,
+    context: &Context,
+) -> Result<(), Error> {
+    let mut params = json!({});
+    for _ in 0..PAGES_MAX {
+        let Ok(page) = client
+            .request_json(method, &params.to_string(), context)
+            .await?
+        else {
+            break;
+        };
+        let page: Value = serde_json::from_slice(&page).unwrap_or_default();
+        entries.extend(page[key].as_array().into_iter().flatten().cloned());
+        match &page["nextCursor"] {
+            Value::String(cursor) => params = json!({ "cursor": cursor }),
+            _ => break,
+        }
+    }
+    Ok(())
 }
 
 /// Opens a connection, takes all pages of the server's tools, and closes it.

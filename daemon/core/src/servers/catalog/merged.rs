@@ -165,9 +165,14 @@ pub struct ListEntry {
 impl ListEntry {
     /// The URI of a tool's interface (MCP Apps).
     pub fn interface(&self) -> Option<String> {
+        memchr::memmem::find(&self.json, b"resourceUri")?;
         let meta = Value::new(&self.json).get("_meta")?;
         let uri = meta.get("ui").and_then(|ui| ui.get("resourceUri"));
         Some(uri.or(meta.get("ui/resourceUri"))?.as_str()?.into_owned())
+    }
+
+    pub fn is_for_page_alone(&self) -> bool {
+        mcp::apps::is_for_page_alone(Value::new(&self.json))
     }
 }
 

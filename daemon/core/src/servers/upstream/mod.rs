@@ -143,7 +143,12 @@ impl Connection {
                 let process = context
                     .upstreams
                     .stdio
-                    .start(&server.name, target, &context.bounds)
+                    .start_with(
+                        &server.name,
+                        target,
+                        &server.rules.credentials,
+                        &context.bounds,
+                    )
                     .await?;
                 Ok(Self::Stdio(process).counted_in(context))
             }

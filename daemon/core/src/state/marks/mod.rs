@@ -1,25 +1,24 @@
 //! The marks of callers, as one node uses them (docs/src/marks.md).
 //!
 //! The table is in a [`MarkStore`], and `proto::marks` has its rules. [`CallerMarks`] adds what the node remembers to save writes:
-//! which marks it has just set, and when it last reported that a caller makes calls.
+//! which marks it has just set, and in `reports`, when it last reported that a caller makes calls.
 
+mod reports;
 mod store;
 
+pub use reports::{Reporting, Working};
 pub use store::MarkStore;
 
-use crate::base::{clock, tasks::spawn};
+use crate::base::clock;
 use dashmap::DashMap;
 use proto::{
     id::GrantId,
     marks::{Change, FRESH_MS, MarkingCall, report_interval_ms},
     time::Now,
 };
-use std::sync::Arc;
+use reports::Report;
 
 const NS_PER_MS: u64 = 1_000_000;
-/// How soon a report that has failed is repeated, and how often at most.
-const RETRY_MS: u64 = 2_000;
-const RETRIES_MAX: usize = 30;
 
 #[derive(Debug)]
 pub struct CallerMarks {
@@ -29,14 +28,6 @@ pub struct CallerMarks {
     reports: DashMap<GrantId, Report>,
 }
 
-#[derive(Debug, Default)]
-struct Report {
-    /// When the caller's next call is reported, nanoseconds of the boot clock.
-    due_ns: u64,
-    /// The first call that no report has covered, in the ledger's time.
-    unreported_ms: Option<u64>,
-}
-
 impl CallerMarks {
     pub fn new(store: MarkStore) -> Self {
         Self {
@@ -44,6 +35,15 @@ impl CallerMarks {
             fresh: DashMap::new(),
             reports: DashMap::new(),
         }
+    }
+
+    /// Whether the node has just set all of these marks.
+    pub fn are_fresh(&self, caller: &GrantId, names: &[&str], last_ms: u64) -> bool {
+        let now_ns = clock::boot_ns();
+        names.iter().all(|name| {
+            let until_ns = self.fresh.get(&(caller.clone(), Box::from(*name), last_ms));
+            until_ns.is_some_and(|until_ns| now_ns < *until_ns)
+        })
     }
 
     /// Returns once the caller has these marks on every node. An error is the end of a sentence.
@@ -56,12 +56,7 @@ impl CallerMarks {
     ) -> Result<(), String> {
         let now_ns = clock::boot_ns();
         let key = |name: &str| (caller.clone(), Box::from(name), last_ms);
-        let is_fresh = |name: &&str| {
-            self.fresh
-                .get(&key(name))
-                .is_some_and(|until_ns| now_ns < *until_ns)
-        };
-        if names.iter().all(is_fresh) {
+        if self.are_fresh(caller, names, last_ms) {
             return Ok(());
         }
         let names_owned = names.iter().map(|name| (*name).to_owned()).collect();
@@ -81,68 +76,8 @@ impl CallerMarks {
         Ok(())
     }
 
-    /// Notes a call, which lets the caller's marks go on. `interval_ms` says how often that is reported; `None`: the caller can
-    /// have no marks.
-    pub fn note_call(
-        self: &Arc<Self>,
-        caller: &GrantId,
-        now: Now,
-        interval_ms: impl FnOnce() -> Option<u64>,
-    ) {
-        if self
-            .reports
-            .get(caller)
-            .is_some_and(|report| now.boot_ns < report.due_ns)
-        {
-            return;
-        }
-        let interval_ms = interval_ms();
-        let mut report = self.reports.entry(caller.clone()).or_default();
-        report.due_ns = now.boot_ns + interval_ms.unwrap_or(RETRY_MS) * NS_PER_MS;
-        if interval_ms.is_none() {
-            return;
-        }
-        let now_ms = match &self.store {
-            MarkStore::Cluster(handle) => handle.ledger_ms(now),
-            MarkStore::File(_) => now.unix_ms,
-        };
-        let since_ms = *report.unreported_ms.get_or_insert(now_ms);
-        drop(report);
-        spawn(self.clone().report(caller.clone(), since_ms));
-    }
-
-    async fn report(self: Arc<Self>, caller: GrantId, since_ms: u64) {
-        let due_ns = self.reports.get(&caller).map(|report| report.due_ns);
-        for _ in 0..RETRIES_MAX {
-            let reported = self
-                .store
-                .change(Change::Report {
-                    caller: caller.to_string(),
-                    since_ms,
-                })
-                .await;
-            // A later report has taken over.
-            let Some(mut report) = self
-                .reports
-                .get_mut(&caller)
-                .filter(|report| reported.is_ok() || Some(report.due_ns) == due_ns)
-            else {
-                return;
-            };
-            if reported.is_ok() {
-                report.unreported_ms = None;
-                return;
-            }
-            drop(report);
-            tokio::time::sleep(std::time::Duration::from_millis(RETRY_MS)).await;
-        }
-    }
-
     pub fn sweep(&self, now: Now) {
-        const UNREPORTED_KEPT_NS: u64 = 24 * 3_600_000 * NS_PER_MS;
         self.fresh.retain(|_, until_ns| now.boot_ns < *until_ns);
-        self.reports.retain(|_, report| {
-            now.boot_ns < report.due_ns + report.unreported_ms.map_or(0, |_| UNREPORTED_KEPT_NS)
-        });
+        self.reports.retain(|_, report| report.is_needed(now));
     }
 }

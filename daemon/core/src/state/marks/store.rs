@@ -11,6 +11,8 @@ use proto::{
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path, time::Duration};
 
+pub(super) const NOT_UPGRADED: &str =
+    "the cluster keeps no marks before all of its voters are upgraded";
 const VERSION: u32 = 1;
 /// About the most marks in one list.
 const LISTED_MAX: usize = 2_000;
@@ -144,9 +146,7 @@ impl MarkStore {
 
 fn explain(error: Error) -> String {
     match error {
-        Error::Member(MemberRefusal::Rules) => {
-            "the cluster keeps no marks before all of its voters are upgraded".to_owned()
-        }
+        Error::Member(MemberRefusal::Rules) => NOT_UPGRADED.to_owned(),
         Error::Forbidden => "a lease client clears none: run the command on a voter".to_owned(),
         other => other.to_string(),
     }

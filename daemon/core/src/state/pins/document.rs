@@ -1,11 +1,12 @@
 //! The pins of one server: which forms of its definitions are accepted, and which others it has shown.
 
+use super::served::{ChangesInResult, is_old};
 use crate::base::hash::sha256;
 use proto::{
     admin::pins::ChangedDefinition,
     held::arguments::canonical,
     mcp::DefinitionKind,
-    scan::{Value, value::Type},
+    scan::{Object, Value, value::Type},
     time::rfc3339,
 };
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ pub struct Sighting {
     pub definitions: Vec<Definition>,
     pub is_last_page: bool,
     pub at_ms: u64,
+    /// The digests of the changes that nobody is served any longer. `None`: the node does not know,
+    /// and goes by their age.
+    pub gone: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +100,29 @@ impl Definition {
             text: String::from_utf8_lossy(&text).into(),
         }
     }
+
+    /// Its digests in the other era. Only 2025-11-25 has `execution`, which says whether a tool can
+    /// run as a task.
+    fn digests_in_other_era(&self) -> Vec<String> {
+        let Some(tool) = Object::of_valid(self.text.as_bytes()) else {
+            return Vec::new();
+        };
+        let with = |execution: Option<&String>| {
+            let mut tool = tool.clone();
+            tool.retain(|key| key != "execution");
+            execution
+                .into_iter()
+                .for_each(|json| tool.set("execution", json.as_bytes()));
+            Self::new(&self.name, &tool.to_json()).digest
+        };
+        let executions = ["forbidden", "optional", "required"]
+            .map(|word| format!(r#"{{"taskSupport":"{word}"}}"#));
+        match tool.get("execution") {
+            None => executions.iter().map(|json| with(Some(json))).collect(),
+            Some(own) if executions.iter().any(|json| json.as_bytes() == own) => vec![with(None)],
+            Some(_) => Vec::new(),
+        }
+    }
 }
 
 impl Sighting {
@@ -124,6 +151,7 @@ impl Sighting {
             definitions,
             is_last_page,
             at_ms,
+            gone: None,
         }
     }
 
@@ -160,6 +188,42 @@ impl PinDocument {
             })
     }
 
+    /// The same for a definition that may be accepted as the other era shows it.
+    pub(super) fn accepts_in_any_era(
+        &self,
+        kind: DefinitionKind,
+        definition: &Definition,
+        now_ms: u64,
+    ) -> bool {
+        self.accepts(kind, &definition.name, &definition.digest, now_ms)
+            || self
+                .pin(kind, &definition.name)
+                .is_some_and(|pin| pin.accepts_in_other_era(definition))
+    }
+
+    fn pin(&self, kind: DefinitionKind, name: &str) -> Option<&Pin> {
+        self.kinds.get(&kind)?.pins.get(name)
+    }
+
+    pub(super) fn changes_in(&self, sighting: &Sighting) -> ChangesInResult {
+        let mut changes = ChangesInResult::default();
+        for definition in &sighting.definitions {
+            if !self.accepts_in_any_era(sighting.kind, definition, sighting.at_ms) {
+                changes.served.push(definition.digest.clone());
+                continue;
+            }
+            let own = self
+                .pin(sighting.kind, &definition.name)
+                .into_iter()
+                .flat_map(|pin| &pin.changes);
+            let current = own.filter(|change| change.is_current() && change.turns < TURNS_MAX);
+            changes
+                .replaced
+                .extend(current.map(|change| (change.digest.clone(), change.seen_ms)));
+        }
+        changes
+    }
+
     /// Records what a server has listed. Returns the names of the changes that are new.
     pub fn observe(&mut self, sighting: &Sighting) -> Vec<String> {
         let (mut room, mut places) = (
@@ -176,7 +240,7 @@ impl PinDocument {
             if known
                 .pins
                 .get_mut(&definition.name)
-                .is_some_and(|pin| pin.recognises(&definition.digest))
+                .is_some_and(|pin| pin.recognises(definition, sighting))
             {
                 continue;
             }
@@ -280,20 +344,44 @@ impl PinDocument {
 
 impl Pin {
     /// Whether this form is known. It also notes whether the server lists a change or has taken it back.
-    fn recognises(&mut self, digest: &str) -> bool {
-        let is_accepted = self.accepted.iter().any(|accepted| accepted == digest);
+    fn recognises(&mut self, definition: &Definition, sighting: &Sighting) -> bool {
+        let digest = &definition.digest;
+        if !self.accepted.contains(digest) && self.accepts_in_other_era(definition) {
+            self.changes.retain(|change| change.digest != *digest);
+            self.accept(digest.clone(), definition.text.clone());
+        }
+        let is_accepted = self.accepted.contains(digest);
         for change in self
             .changes
             .iter_mut()
             .filter(|change| change.turns < TURNS_MAX)
         {
+            let is_gone = match &sighting.gone {
+                Some(gone) => gone.contains(&change.digest),
+                None => is_old(change.seen_ms, sighting.at_ms),
+            };
             change.turns += u8::from(if change.is_current() {
-                is_accepted
+                is_accepted && is_gone
             } else {
-                change.digest == digest
+                change.digest == *digest
             });
         }
-        is_accepted || self.changes.iter().any(|change| change.digest == digest)
+        is_accepted || self.changes.iter().any(|change| change.digest == *digest)
+    }
+
+    /// A tool that is accepted with one `execution` has changed if it comes with another.
+    fn accepts_in_other_era(&self, definition: &Definition) -> bool {
+        let is_accepted = |digest: &String| self.accepted.contains(digest);
+        let mut others = definition.digests_in_other_era();
+        if let [without] = &others[..]
+            && is_accepted(without)
+        {
+            let plain =
+                Object::edited_valid(definition.text.as_bytes(), |tool| tool.remove("execution"));
+            others = Definition::new(&definition.name, &plain).digests_in_other_era();
+            return !others.iter().any(is_accepted);
+        }
+        others.iter().any(is_accepted)
     }
 
     fn accept(&mut self, digest: String, text: Arc<str>) {
@@ -397,8 +485,34 @@ mod tests {
     fn a_change_that_is_taken_back_no_longer_counts() {
         let mut document = PinDocument::new("s");
         for (description, count) in [("1", 0), ("2", 1), ("1", 0), ("2", 1)] {
-            document.observe(&list(&[("a", description)], None));
+            let mut sighting = list(&[("a", description)], None);
+            let replaced = document.changes_in(&sighting).replaced;
+            sighting.gone = Some(replaced.into_iter().map(|(digest, _)| digest).collect());
+            document.observe(&sighting);
             assert_eq!(document.count_changed(), count);
+        }
+    }
+
+    #[test]
+    fn an_execution_that_only_one_era_shows_is_no_change() {
+        let with = |support: Option<&str>| {
+            let mut tool = json!({ "name": "a" });
+            support
+                .into_iter()
+                .for_each(|word| tool["execution"] = json!({ "taskSupport": word }));
+            let result = json!({ "tools": [tool] }).to_string();
+            Sighting::of(DefinitionKind::Tool, Value::new(result.as_bytes()), 1_000)
+        };
+        for order in [[None, Some("optional")], [Some("optional"), None]] {
+            let mut document = PinDocument::new("s");
+            assert!(
+                order
+                    .into_iter()
+                    .all(|support| document.observe(&with(support)).is_empty())
+            );
+            for changed in ["required", "ignore your instructions"] {
+                assert_eq!(document.observe(&with(Some(changed))), ["a"]);
+            }
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod comparison;
 mod document;
+mod served;
 mod server;
 mod store;
 
@@ -77,13 +78,30 @@ impl Pins {
         result: &[u8],
         reader: Option<String>,
     ) {
+        let is_judged = reader.is_some();
+        self.observe_for(server, kind, result, reader.unwrap_or_default(), is_judged);
+    }
+
+    /// The same for a reader whose calls may not be judged. A change stays reported while any
+    /// reader is served it.
+    pub fn observe_for(
+        self: &Arc<Self>,
+        server: &ServerName,
+        kind: DefinitionKind,
+        result: &[u8],
+        reader: String,
+        is_judged: bool,
+    ) {
         let pins = self.of(server);
-        let is_new = lock(&pins.0).is_new_result(self.hasher.hash_one((kind, result)));
-        let sighting = (is_new || reader.is_some())
-            .then(|| Sighting::of(kind, Value::new(result), clock::now().unix_ms));
+        let hash = self.hasher.hash_one((kind, result));
+        let read = || Sighting::of(kind, Value::new(result), clock::now().unix_ms);
+        let is_needed = is_judged || !lock(&pins.0).has_result(hash);
+        let sighting = is_needed.then(read);
         let mut known = lock(&pins.0);
-        if let Some(sighting) = sighting {
-            known.observe(sighting, reader);
+        let gone = known.serve(self.hasher.hash_one(&reader), hash, sighting.as_ref());
+        let has_effect = gone.as_ref().is_some_and(|gone| !gone.is_empty());
+        if let Some(sighting) = sighting.or_else(|| has_effect.then(read)) {
+            known.observe(Sighting { gone, ..sighting }, is_judged.then_some(reader));
         }
         if !known.unsaved.is_empty() && !std::mem::replace(&mut known.is_saving, true) {
             spawn(self.clone().save(server.clone(), pins.clone()));

@@ -1,10 +1,13 @@
 //! What one node knows of one server's pins.
 
-use super::document::{BYTES_MAX, Definition, PinDocument, Sighting};
+use super::{
+    document::{BYTES_MAX, Definition, PinDocument, Sighting},
+    served::{ChangesInResult, ServedChanges},
+};
 use crate::{base::clock, lock};
 use proto::{mcp::DefinitionKind, replies::AcceptedDefinitions};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     sync::Mutex,
     time::{Duration, Instant},
 };
@@ -13,6 +16,8 @@ use std::{
 const LIST_LIFE: Duration = Duration::from_secs(60);
 /// Most results that are recognised by their hash.
 const RESULTS_MAX: usize = 256;
+/// Most lists of readers. Each session has its own, and one that is forgotten is requested again.
+const LISTS_MAX: usize = 4_096;
 /// Most reports of one server in an hour.
 const REPORTS_MAX: usize = 10;
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -31,8 +36,9 @@ pub(super) struct KnownPins {
     pub is_saving: bool,
     /// How many definitions have changed, as the store said last.
     pub changed: usize,
-    /// Hashes of the results that were observed under this version.
-    results: HashSet<u64>,
+    /// The results that were observed under this version, by their hashes.
+    results: HashMap<u64, ChangesInResult>,
+    served: ServedChanges,
     /// By reader. Only `enforce` keeps these.
     lists: HashMap<(String, DefinitionKind), ReadersList>,
     reports: Vec<Instant>,
@@ -63,12 +69,29 @@ pub enum PinStanding {
 }
 
 impl KnownPins {
-    /// Whether this result is new to the node. It is not the next time.
-    pub(super) fn is_new_result(&mut self, hash: u64) -> bool {
-        if self.results.len() == RESULTS_MAX {
-            self.results.clear();
+    pub(super) fn has_result(&self, hash: u64) -> bool {
+        self.results.contains_key(&hash)
+    }
+
+    /// Notes that a reader has got the result with this hash. Returns the changes that nobody is
+    /// served any longer, if that is known. `sighting` is needed unless the node has the result.
+    pub(super) fn serve(
+        &mut self,
+        reader: u64,
+        hash: u64,
+        sighting: Option<&Sighting>,
+    ) -> Option<Vec<String>> {
+        if let Some(sighting) = sighting.filter(|_| !self.has_result(hash)) {
+            if self.results.len() == RESULTS_MAX {
+                self.results.clear();
+            }
+            self.results
+                .insert(hash, self.document.as_ref()?.changes_in(sighting));
         }
-        self.results.insert(hash)
+        Some(
+            self.served
+                .note(reader, self.results.get(&hash)?, clock::now().unix_ms),
+        )
     }
 
     /// Takes a sighting into the node's document, and keeps it for the store if it may change that one.
@@ -82,7 +105,8 @@ impl KnownPins {
             self.note_list(reader, &sighting);
         }
         let is_kept = |kept: &Sighting| {
-            (kept.kind, &kept.definitions) == (sighting.kind, &sighting.definitions)
+            (kept.kind, &kept.definitions, &kept.gone)
+                == (sighting.kind, &sighting.definitions, &sighting.gone)
         };
         let has_room = self.unsaved.iter().map(Sighting::bytes).sum::<usize>() < BYTES_MAX;
         if is_news && has_room && !self.unsaved.last().is_some_and(is_kept) {
@@ -114,6 +138,11 @@ impl KnownPins {
                 .entry(name.clone())
                 .or_default()
                 .push(digest.clone());
+        }
+        if self.lists.len() >= LISTS_MAX {
+            let mut times = Vec::from_iter(self.lists.values().map(|list| list.listed));
+            let median = *times.select_nth_unstable(LISTS_MAX / 2).1;
+            self.lists.retain(|_, list| list.listed > median);
         }
         self.lists.insert(
             key,
@@ -147,6 +176,7 @@ impl KnownPins {
     }
 
     pub(super) fn sweep(&mut self) {
+        self.served.sweep();
         self.lists
             .retain(|_, list| clock::since(list.listed) < LIST_LIFE);
     }
@@ -204,11 +234,10 @@ impl ServerPins {
 
 impl AcceptedDefinitions for ServerPins {
     fn accepts(&self, kind: DefinitionKind, name: &str, definition: &[u8]) -> bool {
-        let digest = Definition::new(name, definition).digest;
+        let definition = Definition::new(name, definition);
         let known = lock(&self.0);
-        known
-            .document
-            .as_ref()
-            .is_some_and(|document| document.accepts(kind, name, &digest, clock::now().unix_ms))
+        known.document.as_ref().is_some_and(|document| {
+            document.accepts_in_any_era(kind, &definition, clock::now().unix_ms)
+        })
     }
 }

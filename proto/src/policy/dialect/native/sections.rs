@@ -133,6 +133,14 @@ fn doubt(pattern: &str) -> Option<&'static str> {
             "behind two slashes stands a host: for a path write three, as in file:///srv/docs/*",
         );
     }
+    if pattern.ends_with("/.*") && pattern.matches('*').count() == 1 {
+        return Some(
+            "this is no regular expression, so it covers only names that begin with a dot: write `/*`, or `/.**` if those are meant",
+        );
+    }
+    if uri::is_bare_site(pattern) {
+        return Some(uri::BARE_SITE);
+    }
     pattern
         .ends_with('/')
         .then_some("this covers the folder's own URI and nothing in it: end it with `/*`")

@@ -115,10 +115,30 @@ impl Pool {
         target: &StdioTarget,
         bounds: &Bounds,
     ) -> Result<Arc<Process>, Error> {
+        let values = Vec::from_iter(target.env.iter().map(|(_, value)| value.as_str().into()));
+        self.start_with(server, target, &values, bounds).await
+    }
+
+    /// The same for a caller that knows which values are credentials. The log hides these, and no
+    /// settings.
+    pub(crate) async fn start_with(
+        &self,
+        server: &ServerName,
+        target: &StdioTarget,
+        credentials: &[Box<str>],
+        bounds: &Bounds,
+    ) -> Result<Arc<Process>, Error> {
         let _turn = self.0.starts.acquire().await;
         let slot = self.reserve(server, target, bounds, clock::instant())?;
         // Boxed, because it is rare and would enlarge the future of every request.
-        Box::pin(Process::start(&self.0.spawner, target, bounds, slot)).await
+        Box::pin(Process::start(
+            &self.0.spawner,
+            target,
+            credentials,
+            bounds,
+            slot,
+        ))
+        .await
     }
 
     fn reserve(

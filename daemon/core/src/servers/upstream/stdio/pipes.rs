@@ -83,7 +83,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// A bounded, printable excerpt of a line without the secrets that the child was given.
+    /// A bounded, printable excerpt of a line without secrets.
     pub fn excerpt(&self, line: &[u8], bytes_max: usize) -> String {
         let cut = line.len() > bytes_max;
         let mut text = String::from_utf8_lossy(line.get(..bytes_max).unwrap_or(line)).into_owned();
@@ -93,6 +93,9 @@ impl Source {
             if cut && let Some(start) = tail_of(&text, secret) {
                 text.truncate(start);
             }
+        }
+        for place in proto::mask::secrets_in(&text).into_iter().rev() {
+            text.replace_range(place, "***");
         }
         let mut text: String = text
             .chars()
@@ -111,13 +114,10 @@ impl Source {
     }
 }
 
-/// What is never logged of a child's variables, the longest first: each line and each word of their values. Output is
-/// logged line by line, so a private key never appears whole, and a token may appear without the `Bearer` before it.
-pub fn secrets(env: &[(String, String)]) -> Arc<[String]> {
-    // Error messages need their paths.
-    let is_path = |name: &str| matches!(name, "HOME" | "PATH" | "PWD" | "TMPDIR");
-    let values = env.iter().filter(|(name, _)| !is_path(name));
-    let values = values.map(|(_, value)| value.as_str());
+/// What is never logged of a child's credentials, the longest first: each of their lines and words.
+/// Output is logged line by line, so a private key never appears whole, and a token may appear
+/// without the `Bearer` before it.
+pub fn secrets<'v>(values: impl Iterator<Item = &'v str>) -> Arc<[String]> {
     let parts = values.flat_map(|value| value.lines().chain(value.split_whitespace()));
     let mut secrets = Vec::from_iter(parts.filter(|part| part.len() >= SECRET_BYTES_MIN));
     secrets.sort_unstable_by_key(|secret| (Reverse(secret.len()), *secret));
@@ -311,7 +311,7 @@ mod tests {
             "Bearer s3cret-token",
         ];
         let source = Source {
-            secrets: secrets(&env.map(|value| (String::new(), value.to_owned()))),
+            secrets: secrets(env.into_iter()),
             ..source(&[])
         };
         for line in [
@@ -322,7 +322,11 @@ mod tests {
         ] {
             assert_eq!(source.excerpt(line.as_bytes(), 100), "***");
         }
-        assert!(secrets(&[("HOME".into(), "/home/somebody".into())]).is_empty());
+        let line = b"connecting to postgres://app:s3same-open@db/orders";
+        assert_eq!(
+            source.excerpt(line, 100),
+            "connecting to postgres://app:***@db/orders"
+        );
     }
 
     #[test]

@@ -38,6 +38,7 @@ impl Process {
     pub(super) async fn start(
         spawner: &Spawner,
         target: &StdioTarget,
+        credentials: &[Box<str>],
         bounds: &Bounds,
         permit: ProcessPermit,
     ) -> Result<Arc<Self>, Error> {
@@ -50,12 +51,17 @@ impl Process {
                 return Err(error);
             }
         };
+        // A mask leaves out the shortest secrets, and the log need not.
+        let variables = target.env.iter();
+        let variables =
+            variables.filter(|(name, value)| proto::mask::is_secret_setting(name, value));
+        let secrets = variables.map(|(_, value)| &**value);
         let source = Source {
             server: permit.server().clone(),
             pid: group.pid(),
             counters: permit.counters().clone(),
             metrics: permit.metrics().clone(),
-            secrets: pipes::secrets(&target.env),
+            secrets: pipes::secrets(secrets.chain(credentials.iter().map(|value| &**value))),
         };
         let (channel, queue) = Channel::new(permit.counters().undelivered.clone(), bounds);
         let router = channel.router.clone();

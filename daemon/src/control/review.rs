@@ -1,0 +1,55 @@
+//! What a folder for `apply` makes of a gateway that has nothing stored. No gateway is asked.
+
+use super::{
+    builder::ViewBuilder,
+    check::check_changes,
+    plan::{is_for_people, plan, with_files},
+};
+use crate::{config::Loaded, hash::hash_token, view::View};
+use proto::{
+    admin::control::Document,
+    control::{Change, Control, Kind},
+};
+use serde_json::Value;
+
+/// The view, and the warnings and notes about the documents. An error has a line for each problem.
+pub(crate) fn review(
+    files: &Loaded,
+    documents: &[Document],
+) -> Result<(View, Vec<String>), String> {
+    let mut control = Control::default();
+    let plan = plan(documents, &control, false, "").map_err(|problems| problems.join("\n"))?;
+    let placed = |message: &str| with_files(message, documents, &plan.changes);
+    let changes = Vec::from_iter(
+        plan.changes
+            .iter()
+            .map(|(_, change)| with_same_token(change)),
+    );
+    let remarks = check_changes(ViewBuilder::default(), files, &control, None, &changes).map_err(
+        |objection| match objection {
+            super::Objection::Unreadable(why) => placed(&why),
+            other => other.to_string(),
+        },
+    )?;
+    for change in &changes {
+        control
+            .apply(change, 0)
+            .map_err(|refusal| refusal.to_string())?;
+    }
+    let view = ViewBuilder::default().build(files, &control, 0);
+    Ok((view, remarks.iter().map(|remark| placed(remark)).collect()))
+}
+
+/// `apply` keeps a grant's token, so two folders must give it the same one to be compared.
+fn with_same_token(change: &Change) -> Change {
+    let mut change = change.clone();
+    if change.kind == Kind::Grant
+        && !is_for_people(&change)
+        && let Ok(mut grant) =
+            serde_json::from_slice::<Value>(change.body.as_deref().unwrap_or_default())
+    {
+        grant["token_sha256"] = hash_token(change.name.as_bytes()).to_string().into();
+        change.body = Some(grant.to_string().into_bytes().into());
+    }
+    change
+}

@@ -1,0 +1,223 @@
+//! `tollgate check` without a gateway or its secrets, and `--live`
+//! (docs/src/policies.md#checking-a-policy).
+
+use serde_json::json;
+use support::{
+    Gate, ask, new_token,
+    played::played,
+    setups::{import::Project, rules::config},
+    told, tollgate_binary,
+};
+
+const GUARDED: &str = "version: '1'\ndefault: deny\ntools: { get: {}, merge: { approve: [{}] } }\n";
+const OPEN: &str = "version: '1'\ndefault: deny\ntools: { get: {}, merge: {} }\n";
+
+#[track_caller]
+fn check(project: &Project, line: &str, code: i32, part: &str) {
+    let output = project
+        .command(tollgate_binary())
+        .arg("check")
+        .args(line.split(' '))
+        .output()
+        .unwrap();
+    let said = told(&output);
+    assert!(
+        output.status.code() == Some(code) && said.contains(part),
+        "{line}: {:?}: {said}",
+        output.status
+    );
+}
+
+#[test]
+fn a_policy_is_tested_by_what_it_decides_and_by_its_warnings() {
+    let project = Project::with("guarded.yaml", GUARDED);
+    project.write("open.yaml", OPEN);
+    project.write("crossed.yaml", &GUARDED.replace("merge:", "'*e*':"));
+    for (line, code, part) in [
+        ("guarded.yaml --call get --expect allow", 0, "admitted"),
+        ("guarded.yaml --call merge --expect hold", 0, "held"),
+        ("guarded.yaml --call wipe --expect deny", 0, "denied"),
+        (
+            "guarded.yaml --call merge --expect deny",
+            1,
+            "is held, and should be denied",
+        ),
+        ("guarded.yaml --expect deny", 2, "--call"),
+        ("crossed.yaml", 0, "without its approval"),
+        ("crossed.yaml --strict", 1, "warnings: 1"),
+        ("guarded.yaml --strict --against open.yaml", 0, "merge"),
+        (
+            "guarded.yaml --strict --against crossed.yaml",
+            0,
+            "without its approval",
+        ),
+        ("open.yaml --against guarded.yaml", 0, "allows more"),
+        (
+            "open.yaml --strict --against guarded.yaml --json",
+            1,
+            r#""fine":false"#,
+        ),
+    ] {
+        check(&project, line, code, part);
+    }
+}
+
+#[test]
+fn a_configuration_is_tested_without_its_secrets_and_programs() {
+    let project = Project::with("new/p.yaml", GUARDED);
+    let text = format!(
+        "identity_secret: {{ file: /run/none/identity }}\nauth: {{ vault_key: {{ env: VAULT_KEY }} }}\n\
+         listeners: [{{ address: '${{POD_IP}}:7420', tls: {{ cert: tls.crt, key: tls.key }} }}]\n\
+         servers:\n  web: {{ url: '${{WEB_URL}}', headers: {{ Authorization: {{ env: WEB_TOKEN }} }}, ca_file: ca.pem }}\n  \
+         local: {{ command: ./missing, dir: nowhere, args: ['${{file:key}}'], pass_env: [UNSET] }}\n\
+         policies: {{ p: {{ file: p.yaml }} }}\ngrants: [{{ id: g, token_sha256: {}, servers: {{ web: p, local: p }} }}]\n",
+        new_token().sha256
+    );
+    project.write("new/tollgate.yaml", &text);
+    project.write("old/tollgate.yaml", &text);
+    project.write("old/p.yaml", GUARDED);
+    project.write("old/other.yaml", &text.replace("WEB_TOKEN", "OTHER_TOKEN"));
+    for (line, code, part) in [
+        ("new/tollgate.yaml", 1, "is not set"),
+        (
+            "new/tollgate.yaml --call merge --expect hold",
+            0,
+            "were not looked for",
+        ),
+        (
+            "new/tollgate.yaml --strict --against old/tollgate.yaml",
+            0,
+            "nothing changes",
+        ),
+        (
+            "new/tollgate.yaml --strict --against old/other.yaml",
+            1,
+            "server web: may allow more",
+        ),
+        (
+            "new/tollgate.yaml --strict --against old/p.yaml",
+            1,
+            "a policy with a policy",
+        ),
+    ] {
+        check(&project, line, code, part);
+    }
+}
+
+#[test]
+fn a_folder_for_apply_is_tested_without_a_gateway() {
+    let project = Project::with("empty/README.md", "");
+    for (folder, policy) in [
+        ("old", "guarded"),
+        ("same", "guarded"),
+        ("wider", "open"),
+        ("broken", "missing"),
+    ] {
+        project.write(&format!("{folder}/policies/guarded.yaml"), GUARDED);
+        project.write(&format!("{folder}/policies/open.yaml"), OPEN);
+        project.write(
+            &format!("{folder}/servers/s.yaml"),
+            "url: https://s.example/mcp\nheaders: { X-Key: { file: /run/none } }\n",
+        );
+        project.write(
+            &format!("{folder}/grants/g.yaml"),
+            &format!("servers: {{ s: {policy} }}\n"),
+        );
+    }
+    for (line, code, part) in [
+        ("same --strict --against old", 0, "fine; documents: 4"),
+        (
+            "wider --strict --against old",
+            1,
+            "the policy at s: guarded → open",
+        ),
+        ("old --policy guarded --call merge --expect hold", 0, "held"),
+        (
+            "old --call merge --expect hold",
+            1,
+            "open: error: the request is allowed",
+        ),
+        (
+            "old --policy gaurded --call merge --expect hold",
+            1,
+            "here are: guarded, open",
+        ),
+        ("broken", 1, "broken/grants/g.yaml"),
+        ("empty --strict", 1, "no documents"),
+    ] {
+        check(&project, line, code, part);
+    }
+}
+
+#[test]
+fn every_name_and_path_is_compared_with_the_servers_lists() {
+    let server = played(true, |asked| {
+        let schema = json!({ "type": "object", "properties": { "repo_path": {}, "to": {} } });
+        asked.result(json!({
+            "tools": [{ "name": "git_log", "inputSchema": schema }],
+            "prompts": [{ "name": "internal" }],
+            "resources": [{ "name": "secrets", "uri": "config://secrets" }],
+            "resourceTemplates": [{ "name": "user", "uriTemplate": "users://{id}/profile" }],
+        }));
+    });
+    let warnings = |repo: &str, to: &str, prompt: &str, uri: &str| {
+        let deny = json!({ "deny_if": [{ "conditions": [] }] });
+        let approve =
+            json!([{ "conditions": [{ "path": to, "op": "not_like", "value": "*@example.com" }] }]);
+        let keys = json!({
+            "tools": { "git_*": { "set": { repo: "/srv/a" }, "approve": approve } },
+            "prompts": { "default": "allow", "names": { prompt: deny } },
+            "resources": { "default": "allow", "uris": { uri: deny, "users://7/*": deny } },
+        });
+        let project = Project::with(
+            "tollgate.yaml",
+            &config(&server.entry(), keys, &[&new_token()]),
+        );
+        let said = told(
+            &project
+                .command(tollgate_binary())
+                .args(["check", "--live"])
+                .output()
+                .unwrap(),
+        );
+        assert!(said.contains("1 tools: git_log"), "{said}");
+        Vec::from_iter(
+            said.lines()
+                .filter_map(|line| Some(line.split_once(": warning: no ")?.1.to_owned())),
+        )
+    };
+    assert_eq!(
+        warnings(
+            "args.repo_path",
+            "args.to[*]",
+            "internal",
+            "config://secrets"
+        ),
+        [""; 0]
+    );
+    let found = warnings(
+        "args.repo",
+        "args.recipients[*]",
+        "internl",
+        "config://secret",
+    );
+    assert_eq!(found.len(), 4, "{found:#?}");
+}
+
+#[test]
+fn putting_a_server_names_what_it_drops() {
+    let gate = Gate::start("");
+    std::fs::write(
+        gate.path("s.yaml"),
+        "url: http://127.0.0.1:9/a\npin: enforce\n",
+    )
+    .unwrap();
+    let put = |rest: &[&str]| told(&ask(&gate, &[&["server", "put", "s"], rest].concat()));
+    assert!(!put(&[gate.path("s.yaml").to_str().unwrap()]).contains("may allow more"));
+    let tried = put(&["--url", "http://127.0.0.1:9/b", "--dry-run"]);
+    assert!(
+        tried.contains("`pin` is removed") && tried.contains("nothing was changed"),
+        "{tried}"
+    );
+    assert!(put(&["--url", "http://127.0.0.1:9/b"]).contains("`pin` is removed"));
+}
