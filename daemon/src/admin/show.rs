@@ -264,7 +264,19 @@ pub(super) fn summary(server: &Server, caller: &Caller) -> String {
 
 fn reached(server: &Server) -> (&'static str, String) {
     match &server.transport {
-        Transport::Http(http) => ("http", url(&http.url)),
+        Transport::Http(http) => {
+            let shown = url(&http.url);
+            // Hosted servers have keys in their paths too.
+            let in_path = server
+                .rules
+                .credentials
+                .iter()
+                .filter(|secret| http.url.path().contains(&***secret));
+            (
+                "http",
+                in_path.fold(shown, |shown, secret| shown.replace(&**secret, "…")),
+            )
+        }
         Transport::Stdio(stdio) => {
             let program = stdio.command.first().cloned();
             ("stdio", program.unwrap_or_default())

@@ -7,6 +7,16 @@ use std::collections::BTreeSet;
 
 /// Keys that give nobody access, or that `apply` keeps or only ever tightens.
 const WITHOUT_EFFECT: [&str; 4] = ["label", "revoked", "token_sha256", "former_tokens"];
+/// The keys of a server whose values can be shown.
+const WITHOUT_SECRETS: [&str; 7] = [
+    "pin",
+    "state",
+    "roots",
+    "timeout",
+    "transport",
+    "same_user",
+    "pass_env",
+];
 /// Characters of a value in a sentence.
 const VALUE_CHARS_MAX: usize = 200;
 
@@ -42,7 +52,9 @@ pub fn access_changes(kind: Kind, old: Option<&[u8]>, new: Option<&[u8]>) -> Vec
         }
         match (kind, old.get(key), new.get(key)) {
             (Kind::Server, Some(_), None) => all.push(format!("`{key}` is removed")),
-            (Kind::Server, was, is) => all.extend((was != is).then(|| format!("`{key}` changes"))),
+            (Kind::Server, was, is) if !WITHOUT_SECRETS.contains(&key.as_str()) => {
+                all.extend((was != is).then(|| format!("`{key}` changes")))
+            }
             (_, was, is) => differences(key, was, is, &mut all),
         }
     }

@@ -11,6 +11,7 @@ use proto::{
     control::{Change, Control, Kind},
 };
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// The view, and the warnings and notes about the documents. An error has a line for each problem.
 pub(crate) fn review(
@@ -37,7 +38,29 @@ pub(crate) fn review(
             .map_err(|refusal| refusal.to_string())?;
     }
     let view = ViewBuilder::default().build(files, &control, 0);
-    Ok((view, remarks.iter().map(|remark| placed(remark)).collect()))
+    let without_policy = view.grants.values().flat_map(|grant| {
+        let servers = grant
+            .servers
+            .iter()
+            .filter(|(_, binding)| binding.policy.is_none());
+        servers.map(|(server, _)| {
+            format!(
+                "grant {}: no policy for `{server}`: every call is denied",
+                grant.id
+            )
+        })
+    });
+    let warnings = view
+        .idle_rules()
+        .into_iter()
+        .chain(BTreeSet::from_iter(without_policy));
+    let warnings = warnings.map(|why| format!("warning: {why}"));
+    let remarks = remarks
+        .iter()
+        .map(|remark| placed(remark))
+        .chain(warnings)
+        .collect();
+    Ok((view, remarks))
 }
 
 /// `apply` keeps a grant's token, so two folders must give it the same one to be compared.

@@ -14,6 +14,12 @@ pub fn view_changes(old: &View, new: &View) -> Vec<String> {
 }
 
 fn of_grants(old: &View, new: &View) -> Vec<String> {
+    let for_people = new.grants_of_people().filter(|grant| !grant.revoked);
+    let open_to_people = BTreeSet::from_iter(
+        for_people
+            .flat_map(|grant| grant.servers.keys())
+            .map(|name| &**name),
+    );
     let [old, new] = [old, new].map(|view| {
         BTreeMap::from_iter(
             view.grants
@@ -28,7 +34,9 @@ fn of_grants(old: &View, new: &View) -> Vec<String> {
         .chain(new.keys().filter(|id| !old.contains_key(*id)))
     {
         let [was, is] = [&old, &new].map(|grants| grants.get(id).copied());
-        let sentences = of_people(was, is).into_iter().chain(of_servers(was, is));
+        let sentences = of_people(was, is)
+            .into_iter()
+            .chain(of_servers(was, is, &open_to_people));
         changes.extend(sentences.map(|what| format!("grant {id}: {what}")));
     }
     changes
@@ -199,7 +207,12 @@ fn of_people(was: Option<&Grant>, is: Option<&Grant>) -> Option<String> {
     }
 }
 
-fn of_servers(was: Option<&Grant>, is: Option<&Grant>) -> Vec<String> {
+/// `open_to_people` are the servers that any grant for people has now.
+fn of_servers(
+    was: Option<&Grant>,
+    is: Option<&Grant>,
+    open_to_people: &BTreeSet<&str>,
+) -> Vec<String> {
     let [old, new] = [was, is].map(|grant| {
         let bindings = grant
             .filter(|grant| !grant.revoked)
@@ -219,7 +232,13 @@ fn of_servers(was: Option<&Grant>, is: Option<&Grant>) -> Vec<String> {
                 .then(|| format!("may allow more: the policy at {server}: {before} → {policy}")),
         });
     let lost = old.keys().filter(|server| !new.contains_key(*server));
-    gained
-        .chain(lost.map(|server| format!("loses the server {server}")))
-        .collect()
+    let is_for_people = is.is_some_and(|grant| grant.who.is_some() && !grant.revoked);
+    let lost = lost.map(|server| {
+        if is_for_people && open_to_people.contains(&***server) {
+            format!("may allow more: loses the server {server}, where its people pass on to another grant")
+        } else {
+            format!("loses the server {server}")
+        }
+    });
+    gained.chain(lost).collect()
 }

@@ -77,7 +77,13 @@ fn a_configuration_is_tested_without_its_secrets_and_programs() {
     project.write("old/tollgate.yaml", &text);
     project.write("old/p.yaml", GUARDED);
     project.write("old/other.yaml", &text.replace("WEB_TOKEN", "OTHER_TOKEN"));
+    project.write("old/fewer.yaml", &text.replace("[UNSET]", "[]"));
     for (line, code, part) in [
+        (
+            "new/tollgate.yaml --strict --against old/fewer.yaml",
+            1,
+            "server local: may allow more",
+        ),
         ("new/tollgate.yaml", 1, "is not set"),
         (
             "new/tollgate.yaml --call merge --expect hold",
@@ -124,7 +130,14 @@ fn a_folder_for_apply_is_tested_without_a_gateway() {
             &format!("servers: {{ s: {policy} }}\n"),
         );
     }
+    project.write(
+        "idle/policies/p.yaml",
+        "version: '1'\ndefault: allow\nall_tools: { deny_if: [{ after: untrustd }] }\n",
+    );
+    project.write("idle/servers/s.yaml", "url: https://s.example/mcp\n");
+    project.write("idle/grants/g.yaml", "servers: { s: p }\n");
     for (line, code, part) in [
+        ("idle --strict", 1, "the rule never applies"),
         ("same --strict --against old", 0, "fine; documents: 4"),
         (
             "wider --strict --against old",
@@ -147,6 +160,35 @@ fn a_folder_for_apply_is_tested_without_a_gateway() {
     ] {
         check(&project, line, code, part);
     }
+}
+
+#[test]
+fn people_who_lose_a_server_may_gain_it_through_a_later_grant() {
+    let with = |servers: &str| {
+        format!(
+            "auth: {{ issuer: 'https://id.example.com', url: 'https://gate.example.com' }}\n\
+             servers: {{ s: {{ url: 'https://s.example' }}, t: {{ url: 'https://t.example' }} }}\n\
+             policies: {{ guarded: {{ file: guarded.yaml }}, open: {{ file: open.yaml }} }}\n\
+             grants:\n- {{ id: a, who: {{ groups: ext }}, servers: {servers} }}\n- {{ id: b, who: {{ groups: staff }}, servers: {{ s: open }} }}\n"
+        )
+    };
+    let project = Project::with("guarded.yaml", GUARDED);
+    project.write("open.yaml", OPEN);
+    project.write("old.yaml", &with("{ s: guarded, t: guarded }"));
+    project.write("without_s.yaml", &with("{ t: guarded }"));
+    project.write("without_t.yaml", &with("{ s: guarded }"));
+    check(
+        &project,
+        "without_s.yaml --strict --against old.yaml",
+        1,
+        "pass on to another grant",
+    );
+    check(
+        &project,
+        "without_t.yaml --strict --against old.yaml",
+        0,
+        "loses the server t",
+    );
 }
 
 #[test]

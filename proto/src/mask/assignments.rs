@@ -76,7 +76,24 @@ pub(super) fn value_of(text: &[u8], name: &Range<usize>, kind: SecretName) -> Op
     let is_option = text[name.start] == b'-' && !begins_line(text, name.start + 1);
     let is_parameter = matches!(text[..name.start], [.., b'?' | b'&']);
     let is_element = kind == SecretName::Password && text[..from].ends_with(b">");
-    let is_line = bond == Bond::Assigned && begins_line(text, name.start);
+    // A row of a database may hold one line of a file.
+    let is_in_quotes =
+        matches!(text[..name.start], [.., b' ' | b'[' | b'(', b'\'']) && text[name.end] != b'\'';
+    let is_line = bond == Bond::Assigned && (begins_line(text, name.start) || is_in_quotes);
+    if let Some(below) = on_next_line(near, start).filter(|_| bond == Bond::Assigned) {
+        let generated = kind.needing_generated_value();
+        return match opening_quote(text, below) {
+            // A quoted key of a nested mapping is no value.
+            Some(quote) => quoted(text, quote, generated)
+                .filter(|value| text.get(value.end + 1) != Some(&b':')),
+            None => token(text, below, generated)
+                .filter(|value| {
+                    text.get(value.end)
+                        .is_none_or(|next| b"\r\n".contains(next))
+                })
+                .filter(|value| text[from - 1] == b':' && !is_code(text, value)),
+        };
+    }
     let first_word = &near[start..run_end(near, start, |byte| byte > b' ')];
     let start = if is_line && announces_block(first_word) {
         indented_block(&text[..text.len().min(start + LEAD_BYTES_MAX)], name.start)?.start
@@ -94,7 +111,10 @@ pub(super) fn value_of(text: &[u8], name: &Range<usize>, kind: SecretName) -> Op
     let found = match opening_quote(text, start) {
         Some(quote) => quoted(text, quote, kind),
         None if is_parameter => token(text, start, kind),
-        None if is_variable || is_option || is_element => word(text, start, kind),
+        None if is_variable || is_option => word(text, start, kind),
+        None if is_element => {
+            word(text, start, kind).filter(|value| text[value.end..].starts_with(b"</"))
+        }
         None => is_line
             .then(|| word(text, start, kind).filter(|value| ends_line(text, value.end)))
             .flatten()
@@ -132,6 +152,15 @@ pub(super) fn of_short_option(text: &[u8], option: Range<usize>) -> Option<Range
     is_known.then(|| word(text, start, SecretName::Credential))?
 }
 
+/// Where a value begins that a formatter has moved to an indented line below its name, or that is
+/// the first of a list in YAML.
+fn on_next_line(near: &[u8], start: usize) -> Option<usize> {
+    let end = start + usize::from(matches!(near.get(start), Some(b'(' | b'[')));
+    let line = run_end(near, end, |byte| matches!(byte, b'\r' | b'\n'));
+    let value = run_end(near, line, |byte| b" \t+-".contains(&byte));
+    (line > end && value > line + 1).then_some(value)
+}
+
 /// Whether nothing but a comment follows in the line.
 fn ends_line(text: &[u8], at: usize) -> bool {
     let near = &text[..text.len().min(at + GAP_BYTES_MAX)];
@@ -140,7 +169,7 @@ fn ends_line(text: &[u8], at: usize) -> bool {
     let sign = run_end(near, next, is_in_name);
     matches!(
         near.get(next),
-        None | Some(b'\r' | b'\n' | b'#' | b';' | b'\\' | b'<' | b'"')
+        None | Some(b'\r' | b'\n' | b'#' | b';' | b'\\' | b'<' | b'"' | b'\'')
     ) || sign > next && matches!(near.get(sign), Some(b'=' | b':'))
 }
 
@@ -159,7 +188,9 @@ fn behind_sign(text: &[u8], name: &Range<usize>, kind: SecretName) -> Option<(us
     let is_quoted = closed > name.end;
     Some(match near[at..] {
         [b'=', b'=', ..] | [b':', b':', ..] | [b':', b'/', b'/', ..] => return None,
-        [b':', b'=', ..] | [b'=', b'>', ..] => (at + 2, Bond::Assigned),
+        [b':' | b'?', b'=', ..] | [b'=', b'>', ..] => (at + 2, Bond::Assigned),
+        // A program falls back on this value.
+        [b'|', b'|', ..] | [b'?', b'?', ..] => (at + 2, Bond::Beside),
         // Markdown has the colon inside the bold type.
         [b':', b'*', b'*', b' ', ..] => (at + 3, Bond::Assigned),
         [b'=' | b':', ..] => (at + 1, Bond::Assigned),
@@ -306,7 +337,10 @@ fn is_code(text: &[u8], value: &Range<usize>) -> bool {
     let is_applied = match text[value.start + path.len()..] {
         [b'<', b'/', ..] | [b'<', b'b', b'r', ..] => false,
         [b'(' | b'[' | b'<' | b'{', ..] => {
-            path.len() == own.len() || !has_digit || !path.is_empty() && ends_statement(own)
+            let has_text = own.iter().any(|byte| b"\"'".contains(byte));
+            path.len() == own.len()
+                || !has_digit
+                || !path.is_empty() && (ends_statement(own) || has_text)
         }
         _ => false,
     };

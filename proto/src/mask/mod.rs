@@ -10,14 +10,17 @@
 //!
 //! A file imports only files below it in this list (a test checks it):
 //!
-//! - `schema`: which promises of an `outputSchema` would a masked result break? - `masker`: what do
-//! the rules make of the finds? - `search`: where in a message are they, through every level of
-//! escapes? - `place`: which members belong to the protocol? - `secrets`, `assignments`,
-//! `authorization`, `private_keys`, `passwords`, `formats`, `keywords`, `personal`: where in a text
-//! are secrets and personal data? - `links`: which tokens must pass? - `tables`, `lines`: which
-//! value belongs to which name? - `secret_names`, `randomness`: what is a secret? - `rule`,
-//! `pattern`: what does a policy ask for? - `placeholder`: what does the agent read instead? -
-//! `markup`, `colours`, `escapes`: what does this text say once its escapes are decoded?
+//! - `schema`: which promises of an `outputSchema` would a masked result break?
+//! - `masker`: what do the rules make of the finds?
+//! - `search`: where in a message are they, through every level of escapes?
+//! - `place`: which members belong to the protocol?
+//! - `secrets`, `assignments`, `authorization`, `private_keys`, `passwords`, `formats`, `keywords`, `personal`: where in a text are secrets and personal data?
+//! - `links`: which tokens must pass?
+//! - `tables`, `lines`: which value belongs to which name?
+//! - `secret_names`, `randomness`: what is a secret?
+//! - `rule`, `pattern`: what does a policy ask for?
+//! - `placeholder`: what does the agent read instead?
+//! - `markup`, `colours`, `escapes`: what does this text say once its escapes are decoded?
 
 mod assignments;
 mod authorization;

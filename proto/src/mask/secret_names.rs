@@ -40,7 +40,7 @@ const NO_PASSES: &str = "bypass compass encompass surpass overpass underpass tre
 /// In a variable's name, these say that a generated value identifies something and opens nothing.
 const IDENTIFYING: &str = "id ids uuid guid tenant subscription project org organization workspace \
     team account database db bucket cluster instance site space board channel commit sha revision \
-    version digest hash model region host hostname name user username public publishable";
+    folder base sheet doc page table calendar version digest hash model region host hostname name user username public publishable";
 
 /// How much a name says about its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,34 +140,58 @@ fn is_position(word: &str, before: &str) -> bool {
 /// that looks like.
 pub fn names_secret(name: &str) -> bool {
     let words = Words::of(name.as_bytes());
+    let is_password = |word: &str| SecretName::of_word(word) == Some(SecretName::Password);
     match SecretName::of_words(&words, true) {
-        Some(SecretName::Doubtful) => false,
+        Some(SecretName::Doubtful) => words.iter().any(is_password),
         Some(_) => true,
-        None => (words.iter().last()).is_some_and(|last| last == "pin"),
+        None => {
+            let words: SmallVec<[&str; 8]> = words.iter().collect();
+            matches!(
+                words[..],
+                [.., "pin" | "mnemonic"]
+                    | [.., "api", "hash"]
+                    | [.., "seed" | "recovery", "phrase"]
+            )
+        }
     }
 }
 
 /// Whether a variable, a header or a parameter has a secret as its whole value.
 pub fn is_secret_setting(name: &str, value: &str) -> bool {
     let value = value.trim();
-    if value.is_empty() || is_path(value.as_bytes()) {
-        return false;
-    }
-    if names_secret(name) {
-        return true;
-    }
     let words = Words::of(name.as_bytes());
     let has_word = |list: &str| words.iter().any(|word| lists(list, word));
+    // A password may begin with a slash.
+    let is_location = is_path(value.as_bytes()) && !has_word("password passwd passphrase pass");
+    if value.is_empty()
+        || is_location
+        || lists("true false enabled disabled", &value.to_ascii_lowercase())
+    {
+        return false;
+    }
+    if names_secret(name) || has_word("connection conn dsn login") && has_login(value) {
+        return true;
+    }
     let is_one_word = (value.bytes()).all(|b| b.is_ascii_alphanumeric() || b"-_+/=.~".contains(&b));
     let is_token = |text: &str| text.len() >= 16 && looks_generated(text.as_bytes());
     if SecretName::of_words(&words, true).is_some() || words.iter().eq(["key"]) {
         let has = |class: fn(&u8) -> bool| value.as_bytes().iter().any(class);
-        looks_generated(value.as_bytes()) || has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic)
+        let is_unusual = |byte: &u8| byte.is_ascii_digit() || b"!#$%&@^".contains(byte);
+        let is_chosen = value.bytes().any(|byte| is_unusual(&byte)) && has(u8::is_ascii_alphabetic);
+        // Settings such as a project's key are written in capitals, or are a short word.
+        let is_phrase = value.len() >= 16 && has(u8::is_ascii_lowercase) && !value.contains("://");
+        looks_generated(value.as_bytes()) || is_chosen || is_phrase
     } else if has_word("webhook dsn session login") {
         value.split(['/', '@', ':']).any(is_token)
     } else {
         is_one_word && is_token(value) && !has_word(IDENTIFYING)
     }
+}
+
+/// Whether a value begins like `user/password@host` or `user:password@host`, without a URL's scheme.
+fn has_login(value: &str) -> bool {
+    let login = value.rsplit_once('@').map_or("", |(login, _)| login);
+    login.contains(['/', ':']) && !login.contains("://")
 }
 
 /// Base64 may begin with a slash too, but hardly with the name of a folder.
@@ -264,12 +288,20 @@ mod tests {
             ("PWD", "/home/ana"),
             ("MODEL", "large-2024-08-06"),
             ("AUTH_MODE", "oauth2"),
+            ("USE_AUTH", "false"),
+            ("DB_PASSWORD_FILE", "/run/secrets/db"),
         ] {
             assert!(!is_secret_setting(name, value), "{name}");
         }
         for (name, value) in [
             ("SSH_PASSPHRASE", "correct horse"),
             ("DBPASS", "sesame"),
+            ("DB_PASSWORD_RO", "sesame"),
+            ("SMTP_PASSWORD", "/kettle/Drum77"),
+            ("ACME_KEY", "correct-horse-battery"),
+            ("TELEGRAM_API_HASH", GENERATED),
+            ("WALLET_MNEMONIC", "one two three"),
+            ("ORACLE_CONNECTION_STRING", "scott/tiger@db:1521/orcl"),
             ("X-Api-Key", "sesame"),
             ("DOOR_PIN", "123456"),
             ("ACME_KEY", "abc123"),

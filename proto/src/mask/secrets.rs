@@ -335,6 +335,15 @@ mod tests {
             ("\x1b[32mhunter2\x1b[m", "hunter2"),
             ("token%3Dhunter2", "hunter2"),
             ("root:s3cret@tcp(db:3306)/x", "s3cret"),
+            ("[{'t': 'password: Summer2024!'}]", "Summer2024!"),
+            (&format!("export const JWT_SECRET =\n  \"{key}\";"), &key),
+            (&format!("SECRET_KEY = (\n    '{key}'\n)"), &key),
+            (&format!("api_keys:\n  - {key}\n"), &key),
+            (
+                &format!("const a = process.env.API_KEY || \"{key}\";"),
+                &key,
+            ),
+            (&format!("API_KEY ?= {key}\n"), &key),
             (&format!("aws_secret_access_key = {key}\n"), &key),
         ] {
             assert_eq!(secrets(text), [secret], "{text}");
@@ -354,6 +363,12 @@ mod tests {
             r#""Server=db;Password=" + pw + ";Database=x""#,
             "this.user=user;this.password=password;",
             "user=u;password=readPassword();",
+            r#"token = base64.b64encode(f"{user}:{pwd}".encode("utf-8"))"#,
+            r#"password = sha256("x")"#,
+            r#"CHALLENGE_PASSWORD = ObjectIdentifier("1.2.840.113549.1.9.7")"#,
+            r"(?P<password>[^\s/]*))?@)?",
+            "redis://[[username]:[password]]@localhost",
+            "token:\n  x5Qz9Kd2Lw8Rv3Xb: 1\n",
             "connect(password=password, host=host)",
             "Password = ReadLine();",
             "Server={host};Pwd={self.password};Uid={0}",

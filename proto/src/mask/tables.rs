@@ -95,7 +95,8 @@ impl Table {
         // A list in a program ends its lines with a comma.
         let is_open = delimiter != b'|' && cells.last().is_some_and(Range::is_empty)
             || cells.iter().filter(|cell| !cell.is_empty()).count() < 2;
-        if is_open || !cells.iter().all(is_heading) {
+        let is_sentence = delimiter == b',' && text.ends_with(b".");
+        if is_open || is_sentence || !cells.iter().all(is_heading) {
             return None;
         }
         let width = cells.len();

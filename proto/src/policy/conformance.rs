@@ -4,12 +4,14 @@
 //! case. Nothing else of JSON Schema is checked, since a server rejects such a value and does not
 //! change it.
 
-use crate::names::fold;
+use crate::names::{Folded, fold};
 use serde_json::{Map, Value};
-use std::collections::HashMap;
+use std::{collections::HashMap, ptr};
 
-/// Most schemas that one value is compared with. A value with more is left open.
-const ALTERNATIVES_MAX: usize = 256;
+/// Most comparisons of a value with a schema for one call.
+const STEPS_MAX: usize = 1_000_000;
+/// Deeper `$ref`s and combinations are left open. They may be a loop.
+const NESTING_MAX: usize = 16;
 /// Most characters of a path in a message.
 const PATH_CHARS_MAX: usize = 200;
 
@@ -30,8 +32,19 @@ pub fn contradiction(arguments: &[u8], schema: Option<&[u8]>) -> Option<String> 
             "`{one:.64}` and `{other:.64}` differ only in case, `_` or `-`, and some servers read either: send the key once"
         ));
     }
-    let (path, why) = check(&arguments, &[&root], &root)?;
-    Some(format!("args{path:.PATH_CHARS_MAX$} {why}"))
+    let mut comparison = Comparison {
+        root: &root,
+        steps: 0,
+        names: HashMap::new(),
+    };
+    let found = comparison.check(&arguments, vec![&root]);
+    if comparison.steps > STEPS_MAX {
+        return Some(
+            "The arguments are too many to compare with the tool's schema: send fewer at a time"
+                .to_owned(),
+        );
+    }
+    found.map(|(path, why)| format!("args{path:.PATH_CHARS_MAX$} {why}"))
 }
 
 fn colliding_keys(object: &Map<String, Value>) -> Option<[&String; 2]> {
@@ -39,112 +52,147 @@ fn colliding_keys(object: &Map<String, Value>) -> Option<[&String; 2]> {
     (object.keys()).find_map(|key| Some([seen.insert(fold(key.as_bytes()), key)?, key]))
 }
 
-/// The path to the first value that contradicts all of its schemas, and how it does.
-fn check(value: &Value, schemas: &[&Value], root: &Value) -> Option<(String, String)> {
-    let all = alternatives(schemas, root)?;
-    let kind = type_of(value);
-    let fitting = Vec::from_iter(all.iter().copied().filter(|schema| allows(schema, kind)));
-    let here = |why: String| Some((String::new(), why));
-    match value {
+/// The path to a value, and how that contradicts its schema.
+type Fault = (String, String);
+
+struct Comparison<'s> {
+    root: &'s Value,
+    steps: usize,
+    /// The names that each object's schema declares, by their folded forms.
+    names: HashMap<*const Value, HashMap<Folded, &'s String>>,
+}
+
+impl<'s> Comparison<'s> {
+    /// Finds the first value that none of its schemas allows.
+    fn check(&mut self, value: &Value, mut schemas: Vec<&'s Value>) -> Option<Fault> {
+        // A schema that only describes a value does not lift another's type.
+        schemas.retain(|schema| !self.is_open(schema));
         // Clients send null for an argument that they leave out.
-        Value::Null => None,
-        _ if fitting.is_empty() => here(format!(
-            "has the type {kind}, which the tool's schema does not declare there: send the declared type"
-        )),
-        Value::String(text) => {
-            let is_declared = |kind| {
-                all.iter()
-                    .any(|schema| schema.get("type").is_some() && allows(schema, kind))
-            };
-            let parsed = text
-                .trim_start()
-                .starts_with(['[', '{'])
-                .then(|| serde_json::from_str(text).ok())??;
-            let kind = Some(type_of(&parsed)).filter(|kind| is_declared(kind))?;
-            here(format!(
-                "is a string that servers may parse as an {kind}: send the {kind} instead"
-            ))
+        if schemas.is_empty() || value.is_null() || self.steps > STEPS_MAX {
+            return None;
         }
-        Value::Array(items) => items.iter().enumerate().find_map(|(at, item)| {
-            let schemas = Vec::from_iter(fitting.iter().map(|schema| {
-                let own = schema["prefixItems"].get(at).or(schema["items"].get(at));
-                own.unwrap_or(&schema["items"])
-            }));
-            let (path, why) = check(item, &schemas, root)?;
-            Some((format!("[{at}]{path}"), why))
-        }),
-        Value::Object(members) => members.iter().find_map(|(key, member)| {
-            let (path, why) = check_member(key, member, &fitting, root)?;
-            Some((format!(".{key}{path}"), why))
-        }),
-        Value::Bool(_) | Value::Number(_) => None,
+        let here = |why: String| Some((String::new(), why));
+        let kind = type_of(value);
+        let mut parts = Vec::new();
+        for schema in &schemas {
+            self.permits(schema, kind, 0, &mut parts);
+        }
+        match value {
+            _ if parts.is_empty() => here(format!(
+                "has the type {kind}, which the tool's schema does not declare there: send the declared type"
+            )),
+            Value::String(text) if text.trim_start().starts_with(['[', '{']) => {
+                let kind = type_of(&serde_json::from_str(text).ok()?);
+                schemas
+                    .iter()
+                    .find(|schema| self.permits(schema, kind, 0, &mut Vec::new()))?;
+                here(format!(
+                    "is a string that servers may parse as an {kind}: send the {kind} instead"
+                ))
+            }
+            Value::Array(items) => items.iter().enumerate().find_map(|(at, item)| {
+                let schemas = parts.iter().map(|schema| {
+                    let own = schema["prefixItems"].get(at).or(schema["items"].get(at));
+                    own.unwrap_or(&schema["items"])
+                });
+                let (path, why) = self.check(item, schemas.collect())?;
+                Some((format!("[{at}]{path}"), why))
+            }),
+            Value::Object(members) => members.iter().find_map(|(key, member)| {
+                let (path, why) = self.check_member(key, member, &parts)?;
+                Some((format!(".{key}{path}"), why))
+            }),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
+        }
     }
-}
 
-fn check_member(
-    key: &str,
-    member: &Value,
-    objects: &[&Value],
-    root: &Value,
-) -> Option<(String, String)> {
-    let declared = Vec::from_iter(
-        objects
-            .iter()
-            .filter_map(|schema| schema["properties"].get(key)),
-    );
-    if !declared.is_empty() {
-        return check(member, &declared, root);
-    }
-    let folded = fold(key.as_bytes());
-    let mut names = objects
-        .iter()
-        .filter_map(|schema| schema["properties"].as_object())
-        .flat_map(Map::keys)
-        .peekable();
-    if key == "__proto__" && names.peek().is_some() {
-        return Some((
-            String::new(),
-            "gives its members to the object around it in some servers: leave it out".to_owned(),
-        ));
-    }
-    if let Some(meant) = names.find(|name| fold(name.as_bytes()) == folded) {
-        let why = format!(
-            "differs from `{meant:.64}` only in case, `_` or `-`, and some servers read it as that: spell it so"
-        );
-        return Some((String::new(), why));
-    }
-    check(
-        member,
-        &Vec::from_iter(objects.iter().map(|schema| &schema["additionalProperties"])),
-        root,
-    )
-}
-
-/// The schemas without `$ref`, `anyOf`, `oneOf` and `allOf`, any of which may describe a value.
-/// `None`: it is open.
-fn alternatives<'s>(schemas: &[&'s Value], root: &'s Value) -> Option<Vec<&'s Value>> {
-    let mut waiting = schemas.to_vec();
-    let mut all = Vec::new();
-    for _ in 0..ALTERNATIVES_MAX {
-        let Some(schema) = waiting.pop() else {
-            return all
+    fn check_member(&mut self, key: &str, member: &Value, objects: &[&'s Value]) -> Option<Fault> {
+        self.steps += objects.len();
+        (self.steps <= STEPS_MAX).then_some(())?;
+        let declared = Vec::from_iter(
+            objects
                 .iter()
-                .any(|schema: &&Value| schema.is_object())
-                .then_some(all);
-        };
-        let before = waiting.len();
-        if let Some(reference) = schema["$ref"].as_str() {
-            waiting.push(root.pointer(reference.strip_prefix('#')?)?);
+                .filter_map(|schema| schema["properties"].get(key)),
+        );
+        if !declared.is_empty() {
+            return self.check(member, declared);
         }
-        let lists = ["anyOf", "oneOf", "allOf"]
+        let folded = fold(key.as_bytes());
+        for schema in objects {
+            let declared = schema["properties"]
+                .as_object()
+                .into_iter()
+                .flat_map(Map::keys);
+            let names = self.names.entry(ptr::from_ref(*schema));
+            let names = names
+                .or_insert_with(|| declared.map(|name| (fold(name.as_bytes()), name)).collect());
+            let why = match names.get(&folded) {
+                Some(meant) => format!(
+                    "differs from `{meant:.64}` only in case, `_` or `-`, and some servers read it as that: spell it so"
+                ),
+                None if key == "__proto__" && !names.is_empty() => {
+                    "gives its members to the object around it in some servers: leave it out"
+                        .to_owned()
+                }
+                None => continue,
+            };
+            return Some((String::new(), why));
+        }
+        self.check(
+            member,
+            objects
+                .iter()
+                .map(|schema| &schema["additionalProperties"])
+                .collect(),
+        )
+    }
+
+    /// Whether a schema allows every type, and says nothing about what a value holds.
+    fn is_open(&mut self, schema: &'s Value) -> bool {
+        let mut parts = Vec::new();
+        let kinds = ["string", "number", "boolean", "array", "object"];
+        let has_inside = |part: &&Value| part.get("properties").or(part.get("items")).is_some();
+        kinds
+            .into_iter()
+            .all(|kind| self.permits(schema, kind, 0, &mut parts))
+            && !parts.iter().any(has_inside)
+    }
+
+    /// Whether a schema allows this type. If so, it and those of its subschemas that do are added to `parts`.
+    fn permits(
+        &mut self,
+        schema: &'s Value,
+        kind: &str,
+        depth: usize,
+        parts: &mut Vec<&'s Value>,
+    ) -> bool {
+        self.steps += 1;
+        if !allows(schema, kind) {
+            return false;
+        }
+        let known = parts.len();
+        parts.push(schema);
+        if depth == NESTING_MAX || self.steps > STEPS_MAX {
+            return true;
+        }
+        let pointer = schema["$ref"]
+            .as_str()
+            .and_then(|reference| reference.strip_prefix('#'));
+        let referred = pointer.and_then(|pointer| self.root.pointer(pointer));
+        let mut permits = |part: &'s Value| self.permits(part, kind, depth + 1, parts);
+        let mut all = referred
+            .into_iter()
+            .chain(schema["allOf"].as_array().into_iter().flatten());
+        let mut choices = ["anyOf", "oneOf"]
             .into_iter()
             .filter_map(|key| schema[key].as_array());
-        waiting.extend(lists.flatten());
-        if waiting.len() == before || schema.get("properties").is_some() {
-            all.push(schema);
+        let is_permitted = all.all(&mut permits)
+            && choices.all(|choice| choice.iter().filter(|part| permits(part)).count() > 0);
+        if !is_permitted {
+            parts.truncate(known);
         }
+        is_permitted
     }
-    None
 }
 
 fn allows(schema: &Value, kind: &str) -> bool {
@@ -182,6 +230,8 @@ mod tests {
                 "spec": { "$ref": "#/$defs/Spec" },
                 "to": { "anyOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
                 "document": { "type": "object" },
+                "bounded": { "type": "integer", "anyOf": [{ "minimum": 1 }, { "const": 0 }] },
+                "described": { "allOf": [{ "$ref": "#/properties/replicas" }, { "description": "How many" }] },
                 "level": { "enum": [1, 2] },
                 "loop": { "$ref": "#/properties/loop" },
             },
@@ -212,13 +262,16 @@ mod tests {
             (json!({ "spec": { "maxAge": 9 } }), "differs from `max_age`"),
             (json!({ "to": ["a", 1] }), "args.to[1] has"),
             (json!({ "to": "[\"a\"]" }), "may parse as an array"),
+            (json!({ "bounded": "50" }), "args.bounded has"),
+            (json!({ "described": "50" }), "args.described has"),
+            (json!({ "to": vec![""; STEPS_MAX] }), "send fewer"),
             (json!({ "level": "2" }), "args.level has"),
             (json!({ "Replicas": 50 }), "differs from `replicas`"),
             (json!({ "other": 1, "Other": 2 }), "send the key once"),
             (json!({ "__proto__": { "force": true } }), "leave it out"),
         ] {
             let why = found(&arguments).unwrap_or_default();
-            assert!(why.contains(named), "{arguments}: {why}");
+            assert!(why.contains(named), "{named}: {why}");
         }
     }
 
@@ -226,7 +279,7 @@ mod tests {
     fn arguments_of_the_declared_types_pass() {
         let arguments = json!({
             "replicas": 50, "force": null, "spec": { "max_age": 1.5, "more": "1" }, "to": "[urgent] a",
-            "document": { "id": 1, "_id": "1" }, "level": 2, "loop": "1", "undeclared": [1, "1"],
+            "document": { "id": 1, "_id": "1" }, "level": 2, "bounded": 3, "described": 3, "loop": "1", "undeclared": [1, "1"],
         });
         assert_eq!(found(&arguments), None);
         assert_eq!(contradiction(br#"{"a":"1"}"#, None), None);

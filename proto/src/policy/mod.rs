@@ -6,13 +6,14 @@
 //!
 //! A file imports only files below it in this list (a test checks it):
 //!
-//! - `report`: what `tollgate check` prints - `conformance`: would a server read these arguments as
-//! an outside decider does? - `evaluate`, `guards`, `sections`, `decision`, `hold`: a call is
-//! admitted with its charges, held for a person, or denied with a reason - `compile`, `arguments`,
-//! `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on - `dialect`:
-//! how the three dialects are read - `validate`, `strictness`, `text`: what is wrong with a policy,
-//! which rule covers another, and how its rules read in English - `ir`: the one meaning of all
-//! dialects - `like`, `uri`, `path`, `pattern`, `directory`, `number`: its smallest parts
+//! - `report`: what `tollgate check` prints
+//! - `conformance`: would a server read these arguments as an outside decider does?
+//! - `evaluate`, `guards`, `sections`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
+//! - `compile`, `arguments`, `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on
+//! - `dialect`: how the three dialects are read
+//! - `validate`, `strictness`, `text`: what is wrong with a policy, which rule covers another, and how its rules read in English
+//! - `ir`: the one meaning of all dialects
+//! - `like`, `uri`, `path`, `pattern`, `directory`, `number`: its smallest parts
 
 // A new operator, check or dialect compiles only when every place handles it.
 #![warn(clippy::wildcard_enum_match_arm)]

@@ -62,8 +62,13 @@ pub(super) fn cut(
         && result.get("taskId").is_some()
         && let Some(key) = ["error", "result"]
             .into_iter()
-            .find(|key| result.get(key).is_some())
+            .filter(|key| result.get(key).is_some())
+            .max_by_key(|key| result.get(key).map(<[u8]>::len))
     {
+        // A task has one of the two. Of a server that sends both, only the larger passes.
+        let is_kept = |own: &str| own == key || !matches!(own, "error" | "result");
+        let mut result = result.clone();
+        result.retain(is_kept);
         let inner = cut(
             &result,
             bytes_max,
@@ -71,6 +76,7 @@ pub(super) fn cut(
             era,
         )?;
         let task = Object::edited_valid(whole, |task| {
+            task.retain(is_kept);
             let part = Value::new(&inner.response).get(key);
             task.set(key, part.map_or(&b"{}"[..], |part| part.raw()));
             // Servers repeat a task's error here.
@@ -181,15 +187,28 @@ fn shortened(
     let mut room = bytes_max.checked_sub(whole_bytes - list.len() + SENTENCE_BYTES)?;
     let mut kept: Vec<Vec<u8>> = Vec::new();
     let mut missing_bytes = list.len().saturating_sub(2);
-    for entry in Value::new(list).elements().map(|entry| entry.raw()) {
-        if entry.len() < room {
+    let entries = Value::new(list)
+        .elements()
+        .map(|entry| (entry.raw(), text_of(entry.raw())));
+    let entries = Vec::from_iter(entries);
+    // An image gets only the room that the texts leave.
+    let texts = entries.iter().filter(|(_, text)| text.is_some());
+    let mut spare = room.saturating_sub(texts.map(|(entry, _)| entry.len() + 1).sum());
+    for (entry, text) in entries {
+        let fits = if text.is_some() {
+            entry.len() < room
+        } else {
+            entry.len() < spare
+        };
+        if fits {
+            spare -= if text.is_some() { 0 } else { entry.len() + 1 };
             room -= entry.len() + 1;
             missing_bytes = missing_bytes.saturating_sub(entry.len() + 1);
             kept.push(entry.to_vec());
             continue;
         }
-        let Some((text, written_bytes)) = text_of(entry) else {
-            break;
+        let Some((text, written_bytes)) = text else {
+            continue;
         };
         if let Some(room) = room.checked_sub(entry.len() - written_bytes) {
             let (start, rest_bytes) = beginning(&text, room);
@@ -393,6 +412,21 @@ mod tests {
             );
             assert!(counts[4] > 850, "{counts:?}");
         }
+    }
+
+    #[test]
+    fn an_image_takes_no_room_from_the_text_behind_it() {
+        let texts = [500, 900, 3_000].map(|bytes| {
+            let image =
+                json!({ "type": "image", "mimeType": "image/png", "data": "A".repeat(bytes) });
+            let result =
+                json!({ "content": [image, { "type": "text", "text": "word ".repeat(120) }] });
+            cut_to_1000(TargetKind::Tool, &result)
+                .to_string()
+                .matches("word")
+                .count()
+        });
+        assert_eq!(texts, [120; 3]);
     }
 
     #[test]

@@ -115,6 +115,37 @@ fn masked_keys_stay_apart_although_their_digits_collide() {
 }
 
 #[test]
+fn fields_reach_the_lines_and_tables_of_a_result_and_no_prose() {
+    let policy = policy("mask: [{ fields: [salary, date_of_birth] }]");
+    for (text, is_masked) in [
+        ("salary: 91000\n", true),
+        ("name,salary\nAna,91000\n", true),
+        (
+            "| Name | **Salary** |\n| --- | --- |\n| Ana | 91000 |\n",
+            true,
+        ),
+        ("* **Salary**: 91000\n", true),
+        ("**Salary:** 91000\n", true),
+        ("Date of Birth: 91000\n", true),
+        (
+            "We discussed name, salary, and title.\nThen we had lunch, 91000, and cake.",
+            false,
+        ),
+    ] {
+        let received = result(
+            &policy,
+            &text_result(&json!(text).to_string()),
+            &mut Chance::new(1),
+        );
+        assert_eq!(
+            !text_of(&received).contains("91000"),
+            is_masked,
+            "{received}"
+        );
+    }
+}
+
+#[test]
 fn a_header_that_is_a_pair_is_masked() {
     let sent = json!({ "content": [], "structuredContent": { "headers": [["Authorization", "Bearer abc123def"]] } });
     let received = result(&policy(MASKS), &sent.to_string(), &mut Chance::new(1)).to_string();

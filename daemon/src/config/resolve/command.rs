@@ -1,6 +1,9 @@
 //! Servers that are commands: program, arguments, environment, user and resource limits.
 
-use super::{Resolver, secrets::Variable};
+use super::{
+    Resolver,
+    secrets::{Variable, stand_in},
+};
 use crate::config::given_secrets::{quotable_name, quotable_program};
 use crate::{
     bounds::Bounds,
@@ -168,7 +171,8 @@ impl Resolver<'_> {
             self.variable_name(name);
             match (self.sources.env)(name) {
                 Some(value) => env.push((name.value.clone(), value)),
-                None => self.machine_warning(
+                None if self.is_for_review => env.push((name.value.clone(), stand_in(name))),
+                None => self.warning(
                     name.at,
                     format!(
                         "the environment variable `{}` is not set",

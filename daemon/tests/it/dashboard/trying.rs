@@ -11,10 +11,19 @@ fn office(role: &str, server: &test_server::Running) -> (Office, Tab) {
     let require =
         json!([{ "conditions": [{ "path": "args.message", "op": "eq", "value": "hello" }] }]);
     let tools = json!({ "echo": { "require": require, "limits": [{ "counter": "c", "window": "month", "max": 1 }] } });
-    let policy = inline(
-        "p",
+    office_with(
+        role,
+        server,
         &json!({ "version": "1", "default": "deny", "tools": tools }),
-    );
+    )
+}
+
+fn office_with(
+    role: &str,
+    server: &test_server::Running,
+    policy: &serde_json::Value,
+) -> (Office, Tab) {
+    let policy = inline("p", policy);
     let office = Office::start(
         role,
         &format!(
@@ -132,4 +141,16 @@ fn a_held_call_ends_with_its_admins_role() {
         assert!(page.join().unwrap().contains("your access has changed"));
     });
     assert_eq!(server.recorder().count("echo"), 0);
+}
+
+#[test]
+fn the_decision_shows_what_the_server_gets_and_that_shadow_mode_stops_nothing() {
+    let server = upstream();
+    let fixed = json!({ "version": "1", "default": "deny", "tools": { "echo": { "set": { "args.message": "fixed" } } } });
+    let (_office, tab) = office_with("admin", &server, &fixed);
+    assert!(between(&attempt(&tab, "typed", ""), "The server gets", "</p>").contains("fixed"));
+    let shadow = json!({ "version": "1", "default": "deny", "mode": "shadow" });
+    let (_office, tab) = office_with("admin", &server, &shadow);
+    let decided = attempt(&tab, "typed", "");
+    assert!(decided.contains("so this call runs") && !decided.contains("The agent reads"));
 }

@@ -1,7 +1,11 @@
 //! What operators and clients see of a call's end, in cases that the generated test does not make.
 
 use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    sync::{Arc, Mutex, mpsc},
+};
 use support::{
     approver::Approver,
     calls::{EVENTS, config},
@@ -212,6 +216,109 @@ fn the_result_of_a_polled_call_is_denied_while_a_stop_cuts_its_tool() {
     assert_eq!(poll().denial().as_deref(), Some("stopped"));
     done(&gate, &["resume", "tool", "s/export"]);
     assert!(poll().text().contains("ledger"));
+}
+
+/// Sends a request, and cuts the tool `export` once that is under way. Returns what the command has
+/// said, and all that the client gets.
+fn cut_during(
+    gate: &Gate,
+    request: &[u8],
+    is_under_way: impl FnOnce(&TcpStream),
+) -> (String, String) {
+    let mut stream = TcpStream::connect(gate.address).unwrap();
+    stream.write_all(request).unwrap();
+    is_under_way(&stream);
+    let said = done(
+        gate,
+        &["stop", "tool", "s/export", "--cut", "--reason", "Drill"],
+    );
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut received = Vec::new();
+    // A transfer that is cut may end with a reset.
+    let _ = stream.read_to_end(&mut received);
+    done(gate, &["resume", "tool", "s/export"]);
+    (said, String::from_utf8_lossy(&received).into_owned())
+}
+
+#[test]
+fn a_cut_of_a_tool_reaches_the_requests_that_begin_its_task_or_fetch_its_result() {
+    const BYTES: usize = 24 << 20;
+    let (sender, arrivals) = mpsc::channel();
+    let server = played(false, move |asked| {
+        match (asked.method, &asked.params["arguments"]["as"]) {
+            ("tools/call", how) if how == "task" => {
+                asked.result(json!({ "task": { "taskId": "t", "status": "working" } }))
+            }
+            ("tools/call", how) if how == "polled" => asked.raw(EVENTS, "id: 1\ndata:\n\n"),
+            ("GET", _) => {
+                let response = json!({ "jsonrpc": "2.0", "id": 1, "result": { "content": ["x".repeat(BYTES)] } });
+                asked.raw(EVENTS, &format!("id: 2\ndata: {response}\n\n"));
+            }
+            ("tasks/cancel", _) => asked.result(json!({ "taskId": "t", "status": "cancelled" })),
+            _ => {
+                sender.send(()).unwrap();
+                hang();
+            }
+        }
+    });
+    let token = new_token();
+    let gate = Gate::start(&config(
+        &json!({ "s": server.entry() }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut client = gate.client("s", &token);
+    client.initialize("2025-11-25");
+    let closing = ("Connection", "close");
+    let post = |method: &str, params: Value| {
+        let request = json!({ "jsonrpc": "2.0", "id": 2, "method": method, "params": params });
+        client.bytes("POST", &[closing], request.to_string().as_bytes())
+    };
+    let has_arrived = |_: &TcpStream| arrivals.recv_timeout(PATIENCE).unwrap();
+
+    let first = client
+        .legacy_call("export", json!({ "as": "polled" }))
+        .text();
+    let event = first
+        .lines()
+        .find_map(|line| line.strip_prefix("id: "))
+        .unwrap();
+    let poll = client.bytes("GET", &[("Last-Event-ID", event), closing], b"");
+    let (_, received) = cut_during(&gate, &poll, |stream| {
+        let mut begun = [0; 4_096];
+        eventually("the result is on its way", || {
+            stream.peek(&mut begun).unwrap() == begun.len()
+        });
+    });
+    assert!(
+        (4_096..BYTES).contains(&received.len()),
+        "{} bytes have arrived",
+        received.len()
+    );
+
+    client.legacy(
+        "tools/call",
+        json!({ "name": "export", "arguments": { "as": "task" }, "task": {} }),
+    );
+    let (said, received) = cut_during(
+        &gate,
+        &post("tasks/result", json!({ "taskId": "t" })),
+        has_arrived,
+    );
+    assert!(
+        received.contains("stopped") && !said.contains("may run on"),
+        "{said}{received}"
+    );
+
+    let (said, _) = cut_during(
+        &gate,
+        &post("tools/call", json!({ "name": "export", "task": {} })),
+        has_arrived,
+    );
+    assert!(
+        said.contains("may run on") && said.contains("s/export (1)"),
+        "{said}"
+    );
 }
 
 #[test]

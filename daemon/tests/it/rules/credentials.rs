@@ -102,16 +102,24 @@ fn the_dashboard_seals_a_secret_inside_a_url_and_reseals_it() {
         let _ = sender.send(asked.head.clone());
         asked.result(json!({ "tools": [] }));
     });
-    let url = format!("http://{}/mcp?api_key={secret}", server.server.address);
+    let url = format!(
+        "http://{}/{secret}/mcp?api_key={secret}",
+        server.server.address
+    );
     let tab = Tab::open(&gate);
     tab.submit(
         "servers/save",
         &[("name", "crm"), ("kind", "url"), ("url", &url)],
     );
+    let shown = told(&ask(&gate, &["server", "list"])) + &tab.page("servers");
+    assert!(
+        shown.contains("/…/mcp") && !shown.contains(&secret),
+        "{shown}"
+    );
     std::fs::write(gate.path("vault.key"), new_token().text).unwrap();
     gate.rewrite("auth: { vault_key: { file: vault.key } }\n");
     let gate = gate.restart(rustix::process::Signal::INT);
-    assert!(told(&ask(&gate, &["vault", "reseal", "--json"])).contains(r#""resealed":1"#));
+    assert!(told(&ask(&gate, &["vault", "reseal", "--json"])).contains(r#""resealed":2"#));
     std::fs::remove_file(gate.state().join("secrets.key")).unwrap();
     let gate = gate.restart(rustix::process::Signal::INT);
     eventually("the server is active", || {

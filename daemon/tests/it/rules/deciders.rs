@@ -170,3 +170,25 @@ fn a_question_has_the_deciders_words_and_its_failure_shows_until_the_next_answer
     assert_eq!(code(&obliged), Some("decider"));
     assert!(!done(&asking.gate, "status").contains("decider pdp"));
 }
+
+#[test]
+fn questions_share_a_connection() {
+    let mut count = 0;
+    // Each connection has its own copy of the count.
+    let decider = scripted::raw_server(move |_| {
+        count += 1;
+        let answer =
+            json!({ "decision": false, "context": { "reason": format!("question {count}") } });
+        scripted::http(200, "application/json", &answer.to_string())
+    });
+    let (server, grant) = (upstream(), new_token());
+    let keys = json!({ "all_tools": { "authorize": ["pdp"] } });
+    let gate = Gate::start(&format!(
+        "{}runtimes: 1\ndeciders: {{ pdp: {{ url: 'http://{decider}' }} }}\n",
+        config(&json!({ "url": server.url() }), keys, &[&grant])
+    ));
+    for number in 1..=3 {
+        let denied = gate.client("s", &grant).call("echo", json!({})).text();
+        assert!(denied.contains(&format!("question {number}")), "{denied}");
+    }
+}

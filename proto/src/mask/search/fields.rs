@@ -107,21 +107,43 @@ impl Search<'_> {
             return None;
         }
         let (name, from) = pair_behind(text, sign).unwrap_or_else(|| {
-            let end = run_start(text, sign, 16, |byte| byte == b' ');
-            let arrow = usize::from(text[sign..].starts_with(b"=>"));
-            (name_start(text, end)..end, sign + 1 + arrow)
+            // Markdown has the colon behind the bold type, or inside it.
+            let end = run_start(text, sign, 16, |byte| byte == b' ' || byte == b'*');
+            let closing = [&b">"[..], b"** "]
+                .into_iter()
+                .find(|own| text[sign + 1..].starts_with(own));
+            (
+                name_start(text, end)..end,
+                sign + 1 + closing.map_or(0, <[u8]>::len),
+            )
         });
         let last_part = text[name.clone()].rsplit(|byte| *byte == b'.').next()?;
-        let key =
-            listed(self.masks, &text[name.clone()]).or_else(|| listed(self.masks, last_part))?;
+        let words = label_start(text, name.end)..name.end;
+        let (name, key) = match listed(self.masks, &text[name.clone()])
+            .or_else(|| listed(self.masks, last_part))
+        {
+            Some(key) => (name, key),
+            None => (words.clone(), listed(self.masks, &text[words])?),
+        };
         let range = value_in_line(text, &name, from)?;
         let end = range.end;
         self.note_field(text, &key, range, None).then_some(end)
     }
 }
 
-/// The folded name, if a mask lists it. A heading may have spaces where a key has `_`.
+/// The beginning of the words that end at `end`, as in `Date of Birth: …`.
+fn label_start(text: &[u8], end: usize) -> usize {
+    let start = run_start(text, end, KEY_BYTES_MAX, |byte| {
+        byte.is_ascii_alphabetic() || byte == b' '
+    });
+    run_end(&text[..end], start, |byte| byte == b' ')
+}
+
+/// The folded name, if a mask lists it. A heading may be bold, and have spaces where a key has `_`.
 fn listed(masks: &[Arc<Mask>], name: &[u8]) -> Option<String> {
+    let name = name
+        .strip_suffix(b"**")
+        .map_or(name, |name| name.strip_prefix(b"**").unwrap_or(name));
     if name.is_empty() || masks.iter().all(|mask| mask.fields.is_empty()) {
         return None;
     }

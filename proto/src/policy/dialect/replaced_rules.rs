@@ -7,15 +7,19 @@ use super::{Diagnostics, below};
 use crate::{
     names::Glob,
     policy::{
-        ir::{Check, Dialect, Policy, Step, Tool},
+        ir::{Amount, Check, Dialect, Limit, Policy, Step, Tool},
         strictness::is_as_strict,
     },
 };
+use std::collections::BTreeSet;
 
 /// Most pairs of an entry and a pattern that are compared.
 const PAIRS_MAX: usize = 250_000;
 /// Most pairs of their rules that are compared. Beyond that a rule counts as lost.
 const RULE_PAIRS_MAX: usize = 20_000;
+
+/// Most patterns around one entry that can settle the exceptions to others.
+const COVERING_MAX: usize = 8;
 
 /// An entry that lacks a rule of a pattern whose place it takes.
 #[derive(Debug)]
@@ -105,21 +109,23 @@ fn patterns(policy: &Policy) -> Vec<(Glob, &Tool)> {
     patterns
 }
 
-/// The patterns that would decide some request if this entry were not there.
+/// The patterns that match a request which this entry decides.
 fn replaced<'p>(entry: &Tool, patterns: &[(Glob, &'p Tool)]) -> impl Iterator<Item = &'p Tool> {
     let glob = Glob::new(&entry.name);
     let own = patterns
         .iter()
         .position(|(_, other)| other.name == entry.name);
     let later = patterns.iter().skip(own.map_or(0, |at| at + 1));
-    let mut is_covered = false;
+    let mut covering = Vec::<&Tool>::new();
     later.filter_map(move |(other, pattern)| {
-        if is_covered {
+        // An exception to a pattern in between has been warned of there, or is meant.
+        let is_settled = |nearer: &&Tool| other.matches(&nearer.name) || is_named(nearer, pattern);
+        if covering.iter().any(is_settled) {
             return None;
         }
-        // No request of this entry gets beyond a pattern that matches all of them.
-        is_covered = other.matches(glob.as_str());
-        (is_covered || glob.common_name(other).is_some()).then_some(*pattern)
+        let covers = other.matches(glob.as_str());
+        covering.extend((covers && covering.len() < COVERING_MAX).then_some(*pattern));
+        (covers || glob.common_name(other).is_some()).then_some(*pattern)
     })
 }
 
@@ -128,19 +134,24 @@ fn is_named(entry: &Tool, pattern: &Tool) -> bool {
     entry.instead_of.iter().any(is_pattern)
 }
 
-/// What a request loses if it has these steps in the place of the pattern's. Limits of its own
-/// count as meant.
+/// What a request loses if it has these steps in the place of the pattern's. A limit of its own
+/// replaces one that counts the same thing.
 fn lost(pattern: &[Step], own: &[Step], pairs_left: &mut usize) -> Option<&'static str> {
     if own.iter().any(Step::always_denies) {
         return None;
     }
-    let has_limit = own.iter().any(|step| step.what.limit().is_some());
+    let counted = |limit: &Limit| match &limit.amount {
+        Amount::From(path) => Some(path.as_str().to_owned()),
+        Amount::Fixed(_) => None,
+    };
+    let own_limits =
+        BTreeSet::from_iter(own.iter().filter_map(|step| step.what.limit()).map(counted));
     let mut is_kept = |step: &Step| {
         *pairs_left = pairs_left.saturating_sub(own.len());
         *pairs_left > 0 && own.iter().any(|new| is_as_strict(new, step))
     };
     pattern.iter().find_map(|step| match &step.what {
-        Check::Limit(_) => (!has_limit).then_some("limits"),
+        Check::Limit(limit) => (!own_limits.contains(&counted(limit))).then_some("limits"),
         _ if is_kept(step) => None,
         Check::Deny | Check::DenyIf(_) => Some("denial"),
         Check::Require(_) => Some("conditions"),
@@ -165,7 +176,18 @@ mod tests {
 
     #[test]
     fn an_entry_that_takes_a_rule_out_of_force_gets_a_warning() {
+        let budget = LIMIT.replace("max: 1", "max: 9, increment_from: args.amount");
         for (tools, warning) in [
+            (
+                format!("'pay*': {budget}, pay_card: {LIMIT}"),
+                "without its limits",
+            ),
+            (
+                format!(
+                    "'*_prod': {{approve: [{{}}]}}, 'delete_*': {DENY}, delete_a_prod: {{instead_of: 'delete_*'}}"
+                ),
+                "replaces that of `*_prod`",
+            ),
             (
                 "'dep*': {approve: [{}]}, deploy: {}".to_owned(),
                 "without its approval",

@@ -201,6 +201,9 @@ impl View {
         let mut sentences = self.misplaced_rules();
         let used = || self.policies.values().map(|used| &*used.policy);
         for policy in used() {
+            if !policy.uses.deciders.is_empty() && policy.check_method("tools/list").is_err() {
+                sentences.insert(format!("policy {}: it denies tools/list, so the types of arguments may not be checked before its deciders are asked", policy.name));
+            }
             for name in policy
                 .uses
                 .deciders

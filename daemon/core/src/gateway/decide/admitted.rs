@@ -133,11 +133,23 @@ impl Admitted {
         });
         let tool = envelope.name.as_deref().filter(|_| calls_tool);
         let cut = match decision.id {
+            Some(_)
+                if matches!(
+                    decision.task,
+                    TaskRole::AsksState(_) | TaskRole::AsksResult(_)
+                ) =>
+            {
+                CutWatch::for_earlier_call(view.revision)
+            }
             Some(_) => CutWatch::new(view.revision, tool),
             None => CutWatch::default(),
         };
         let mut admitted = Self::new(decision, (binding, view), cut, deadline);
         admitted.resources.permits = admission.permits;
+        if matches!(admitted.decision.task, TaskRole::MayBegin) {
+            admitted.resources.beginning =
+                detached::expect_task(&admitted.decision, envelope, recorder.request());
+        }
         let Self {
             decision, progress, ..
         } = &mut admitted;
@@ -178,7 +190,11 @@ impl Admitted {
         } else {
             let last_event = context.headers.get(FieldName::LastEventId);
             let is_own = outgoing::resume(generation, last_event, &mut headers)?;
-            let cut = CutWatch::new(view.revision, None);
+            let cut = if is_own {
+                CutWatch::new(view.revision, None)
+            } else {
+                CutWatch::for_earlier_call(view.revision)
+            };
             (ExchangeKind::Stream { is_own }, cut)
         };
         let (deadline, latest) = deadlines(&kind, binding, view);
@@ -236,6 +252,7 @@ impl Admitted {
         tool: Option<Box<str>>,
         request: RequestId,
     ) -> Result<(), LocalReply> {
+        detached::find_tool(&self.decision, &self.progress.cut);
         if let Some(stops) = &view.stops {
             detached::check_stops(&self.decision, stops, request).await?;
         }

@@ -244,9 +244,6 @@ impl<'a> Checks<'a> {
         if names.is_empty() {
             return Ok(None);
         }
-        if let Some(denial) = self.ambiguous(policy, target, facts, &names)? {
-            return Ok(Some(denial));
-        }
         let caller = &self.context.caller;
         let name = policy.resolved_name(target);
         let question = Question {
@@ -273,6 +270,9 @@ impl<'a> Checks<'a> {
                 .iter()
                 .find(|(decider, asked, _)| decider == name && *asked == question)
             else {
+                if let Some(denial) = self.ambiguous(policy, target, facts, &names)? {
+                    return Ok(Some(denial));
+                }
                 return Err(NeededFact::Answers(
                     names.iter().map(|name| (*name).to_owned()).collect(),
                     question,

@@ -11,19 +11,23 @@ use super::{Decision, Exchange, ExchangeKind};
 use crate::{
     base::{clock, tasks::spawn_local, view::Stops},
     gateway::request::{
+        cut::CutWatch,
         error::LocalReply,
         life::{CutCause, Ending},
         record::ConcludedTool,
         stopped,
     },
-    servers::{sessions::ServerLink, upstream::client::Client},
+    servers::{
+        sessions::{CutStanding, Registration, ServerLink},
+        upstream::client::Client,
+    },
 };
 use bytes::Bytes;
 use proto::{
     admit::named_tasks,
     id::RequestId,
     location::LOCATIONS_OWNER_MAX,
-    mcp::MODERN,
+    mcp::{MODERN, TASKS_EXTENSION},
     replies::{Reading, result_label},
     scan::{Envelope, Kind, Value, reply::Sequel},
     tagged_id::tagged,
@@ -39,6 +43,9 @@ const DETACHED_MAX: usize = 65_536;
 const CLAIM_BYTES_MAX: usize = 4 << 10;
 /// How long a task is followed whose end no client fetches.
 const TASK_LIFE: Duration = Duration::from_hours(24);
+
+/// For how long the command that has cut a call can learn that it may have become a task.
+const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// What a request has to do with a task, whose id is the one that the client knows.
 pub enum TaskRole {
@@ -81,6 +88,61 @@ fn request_claim(decision: &Decision, id: &[u8]) -> Vec<u8> {
     format!("request {} {id}", decision.session_key().unwrap_or(0)).into()
 }
 
+/// Lets a cut wait for a call that asks for a task or may get one, until its reply has come.
+#[cold]
+pub fn expect_task(
+    decision: &Decision,
+    call: &Envelope<'_>,
+    request: RequestId,
+) -> Option<Box<Registration>> {
+    let extensions = call
+        .capabilities
+        .and_then(|all| Value::new(all).get("extensions"));
+    let is_expected = call.task || extensions.is_some_and(|all| all.get(TASKS_EXTENSION).is_some());
+    is_expected.then(|| {
+        let name = format!("beginning {request}");
+        let tool = call.name.as_deref().map(str::to_owned);
+        Box::new((decision.shared().sessions.detached).register(
+            &decision.claims(),
+            name.as_bytes(),
+            tool,
+        ))
+    })
+}
+
+/// Tells the watch of a request about a task which tool has begun it, so that a cut of that tool ends the request.
+pub fn find_tool(decision: &Decision, watch: &CutWatch) {
+    let (TaskRole::AsksState(task) | TaskRole::AsksResult(task), Some(noted)) =
+        (&decision.task, watch.earlier_tool())
+    else {
+        return;
+    };
+    let shared = decision.shared();
+    let claims = decision.claims();
+    let claim = task_claim(decision, task);
+    if let Some(tool) = shared.sessions.detached.tool_of(&claims, &claim) {
+        noted.get_or_init(|| tool);
+        return;
+    }
+    // A request for the state does not wait, and its result is looked up when it comes.
+    let permits = shared
+        .in_flight
+        .conclusions_of_grants
+        .of(&decision.caller.grant.id);
+    let may_wait = matches!(decision.task, TaskRole::AsksResult(_));
+    if let Some(permit) = may_wait
+        .then(|| permits.try_take(shared.bounds().calls_grant))
+        .flatten()
+    {
+        spawn_local(async move {
+            if let Some(tool) = claims.detached_tool(&claim).await {
+                noted.get_or_init(|| tool);
+            }
+            drop(permit);
+        });
+    }
+}
+
 /// Denies the state and the result of a task whose tool a stop has cut.
 pub async fn check_stops(
     decision: &Decision,
@@ -116,6 +178,9 @@ impl Exchange {
                 if let Some(Sequel::Task(task)) = &reading.sequel {
                     self.follow_task(task);
                 }
+                self.resources
+                    .beginning
+                    .take_if(|_| reading.answer.is_some());
             }
             (TaskRole::AsksResult(task), _) => {
                 if let Some((outcome, kind)) = reading.answer {
@@ -157,6 +222,20 @@ impl Exchange {
         Some(reply.body)
     }
 
+    /// A call that is cut before its reply may have become a task, whose id nobody will learn.
+    pub(super) fn report_unknown_task(&mut self) {
+        let Some(registration) = self.resources.beginning.take() else {
+            return;
+        };
+        registration.note(CutStanding::Refused);
+        let record = self.recorder.record();
+        tracing::warn!(target: LOG, request = %record.request, server = %record.server, tool = record.tool, "a call that was cut may run on: it may have become a task before its reply");
+        spawn_local(async move {
+            tokio::time::sleep(REPORTED_FOR).await;
+            drop(registration);
+        });
+    }
+
     fn conclude(&mut self, claim: Vec<u8>, result: &'static str, is_over: bool) {
         let shared = self.decision.shared();
         let permits = shared
@@ -168,8 +247,13 @@ impl Exchange {
         };
         let claims = self.decision.claims();
         let known = shared.sessions.detached.tool_of(&claims, &claim);
+        let noted = self.progress.cut.earlier_tool().unwrap_or_default();
+        if let Some(tool) = &known {
+            noted.get_or_init(|| tool.clone());
+        }
         let lookup = spawn_local(async move {
             let tool = claims.detached_tool(&claim).await?;
+            noted.get_or_init(|| tool.clone());
             if is_over {
                 claims.conclude(&claim).await;
             }

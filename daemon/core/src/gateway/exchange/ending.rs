@@ -120,6 +120,9 @@ impl Exchange {
             Duty::Refund => self.recorder.settle(Outcome::Unsent),
             Duty::KeepPermits => self.keep_permits(),
             Duty::Cancel => {
+                if matches!(ending, Ending::Cut(_)) {
+                    self.report_unknown_task();
+                }
                 self.cancel_at_server(ending == Ending::Deadline);
                 self.keep_permits();
             }
@@ -141,7 +144,7 @@ impl Exchange {
         if !client.connection.is_held() {
             if let Some(request) = &self.resources.in_session {
                 let id = (request.tag).map_or_else(|| id.to_vec(), |tag| tagged(id, tag));
-                client.cancel(&id, &context);
+                client.cancel_for(if is_late { "timeout" } else { "stopped" }, &id, &context);
             }
         } else if !is_late || decision.path.may_be_asked {
             let notice = cancel(id, if is_late { "timeout" } else { "stopped" });

@@ -5,7 +5,7 @@ use crate::{
     base::permit::Permit,
     gateway::route::OwnMessage,
     servers::{
-        sessions::{RequestInFlight, ServerLink, ServerRoute, Slot, Unavailable},
+        sessions::{Registration, RequestInFlight, ServerLink, ServerRoute, Slot, Unavailable},
         upstream::{
             Call, Connection,
             bridge::{Bridge, Requester},
@@ -30,6 +30,8 @@ pub struct CallResources {
     pub link: Option<ServerLink>,
     /// The id of a request on its session's own connection, until it is answered.
     pub in_session: Option<RequestInFlight>,
+    /// Until the reply to a call that is expected to begin a task.
+    pub beginning: Option<Box<Registration>>,
     /// Keeps the caller's marks alive.
     pub working: Option<Box<Working>>,
     pub permits: SmallVec<[Permit; 4]>,

@@ -171,7 +171,7 @@ impl<'a> Lists<'a> {
 
     /// The tools whose page has the same URI as that of another server's tool: by their names, with
     /// their servers.
-    fn with_shared_pages(&self) -> HashMap<&str, &str> {
+    pub fn with_shared_pages(&self) -> HashMap<&str, &str> {
         let mut by_page = HashMap::<String, Vec<(&str, &str)>>::new();
         for (binding, tool) in self.all() {
             if let Some(page) = tool.interface().filter(|uri| apps::is_page(uri)) {

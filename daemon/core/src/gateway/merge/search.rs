@@ -15,7 +15,6 @@ use proto::{
     scan::{Envelope, Value, value::Type},
 };
 use serde_json::json;
-use std::collections::HashMap;
 
 pub const FIND: &str = "find_tools";
 pub const CALL: &str = "call_tool";
@@ -58,7 +57,7 @@ pub async fn find(members: &Members<'_>, call: &Envelope<'_>) -> Vec<u8> {
     let best = lists::array(
         found.into_iter().take(FOUND_MAX),
         Era::Modern,
-        &HashMap::new(),
+        &lists.with_shared_pages(),
     );
     let lacks = shown
         .lacks()

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use std::{
     cell::RefCell,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
 };
 
@@ -62,6 +62,8 @@ pub struct CutWatch {
     view: Option<u64>,
     /// Copied, because the body that has the name is gone once it is sent.
     tool: Option<SmallVec<[u8; 32]>>,
+    /// The tool of the earlier call whose result this request fetches, once that is known.
+    earlier_tool: Option<Arc<OnceLock<String>>>,
     /// Its place in [`WAITING`].
     slot: Option<usize>,
     cause: Option<CutCause>,
@@ -73,15 +75,29 @@ impl CutWatch {
         Self {
             view: Some(revision),
             tool: tool.map(|tool| SmallVec::from_slice(tool.as_bytes())),
+            earlier_tool: None,
             slot: None,
             cause: None,
         }
+    }
+
+    /// For a request that may fetch the result of a task or of a polled call.
+    pub fn for_earlier_call(revision: u64) -> Self {
+        let mut watch = Self::new(revision, None);
+        watch.earlier_tool = Some(Arc::default());
+        watch
+    }
+
+    /// Where the tool of that call is noted, for all watches of the request.
+    pub fn earlier_tool(&self) -> Option<Arc<OnceLock<String>>> {
+        self.earlier_tool.clone()
     }
 
     /// A watch on the same call, for a part of it that lasts longer.
     pub fn another(&self) -> Self {
         Self {
             tool: self.tool.clone(),
+            earlier_tool: self.earlier_tool.clone(),
             slot: None,
             ..*self
         }
@@ -96,7 +112,13 @@ impl CutWatch {
     #[cold]
     pub fn is_stopped(&self, shared: &SharedState, caller: &Caller) -> bool {
         let tool = self.tool.as_deref().map(String::from_utf8_lossy);
-        self.view.is_some() && cuts(shared, caller, tool.as_deref())
+        let earlier = self.earlier_tool.as_ref().and_then(|tool| tool.get());
+        self.view.is_some()
+            && cuts(
+                shared,
+                caller,
+                tool.as_deref().or(earlier.map(String::as_str)),
+            )
     }
 
     /// What has ended the call by now.

@@ -474,10 +474,15 @@ impl Client {
     /// Tells a server with a session over streamable HTTP that the request with this id has missed its deadline. Elsewhere the
     /// closed connection or the channel says that, and without a session the id could be another client's.
     pub fn cancel(&self, id: &[u8], context: &Context) {
+        self.cancel_for("timeout", id, context);
+    }
+
+    /// The same for any reason.
+    pub(crate) fn cancel_for(&self, reason: &'static str, id: &[u8], context: &Context) {
         if self.connection.session_id().is_none() {
             return;
         }
-        let (client, context, notice) = (self.clone(), context.clone(), cancel(id, "timeout"));
+        let (client, context, notice) = (self.clone(), context.clone(), cancel(id, reason));
         spawn_local(async move {
             let _ = timeout(NOTICE_WAIT, client.tell(&notice, &context)).await;
         });
