@@ -30,7 +30,8 @@ fn answer(card: &str) -> Value {
 
 #[test]
 fn a_server_with_sessions_gets_an_error_in_the_place_of_such_an_answer() {
-    let ((server, messages), grant) = (keeping(false), new_token());
+    let (server, messages) = keeping(false);
+    let grant = new_token();
     let gate = Gate::start(&config(&server.entry(), masks(), &[&grant]));
     let mut client = gate.client("s", &grant);
     client.initialize("2025-11-25");
@@ -54,7 +55,8 @@ fn a_server_with_sessions_gets_an_error_in_the_place_of_such_an_answer() {
 
 #[test]
 fn a_request_that_carries_such_an_answer_is_denied() {
-    let ((server, messages), grant) = (keeping(true), new_token());
+    let (server, messages) = keeping(true);
+    let grant = new_token();
     let gate = Gate::start(&config(&server.entry(), masks(), &[&grant]));
     let client = gate.client("s", &grant);
     for (method, key) in [

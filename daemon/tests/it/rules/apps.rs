@@ -57,7 +57,9 @@ fn gate(servers: &[&Played], grant: &Token, more: &str) -> Gate {
 
 #[test]
 fn each_tool_gets_the_whole_page_of_its_own_server() {
-    let (one, other, grant) = (app("a", true), app("b", false), new_token());
+    let one = app("a", true);
+    let other = app("b", false);
+    let grant = new_token();
     let gate = gate(&[&one, &other], &grant, "");
     let client = gate.client("", &grant);
     let listed = client.modern("tools/list", json!({})).message();
@@ -82,7 +84,8 @@ fn each_tool_gets_the_whole_page_of_its_own_server() {
 
 #[test]
 fn a_search_leaves_out_a_tool_that_is_for_its_page_alone() {
-    let (server, grant) = (app("a", true), new_token());
+    let server = app("a", true);
+    let grant = new_token();
     let gate = gate(&[&server], &grant, "endpoints: { few: { search: true } }\n");
     let client = gate.client("few", &grant);
     let call = |name: &str| text(&client.call("call_tool", json!({ "name": name })).message());
@@ -107,7 +110,8 @@ fn a_search_leaves_out_a_tool_that_is_for_its_page_alone() {
 
 #[test]
 fn a_draft_allows_the_page_of_its_tools_and_no_cache_shares_it() {
-    let (server, grant) = (app("a", true), new_token());
+    let server = app("a", true);
+    let grant = new_token();
     let gate = Gate::start(&config(&server.entry(), json!({}), &[&grant]));
     let config_file = gate.path("tollgate.yaml");
     let draft = support::tollgate(&[

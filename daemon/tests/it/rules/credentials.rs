@@ -60,7 +60,8 @@ fn an_import_files_away_secrets_wherever_they_are_and_leaves_settings() {
 
 #[test]
 fn masks_and_the_log_hide_credentials_but_no_setting_that_an_earlier_import_has_filed_away() {
-    let (dir, grant) = (tempfile::tempdir().unwrap(), new_token());
+    let dir = tempfile::tempdir().unwrap();
+    let grant = new_token();
     std::fs::create_dir(dir.path().join("secrets")).unwrap();
     for (file, value) in [
         ("s.JIRA_PROJECTS_FILTER", "PLATFORM"),
@@ -96,8 +97,9 @@ fn masks_and_the_log_hide_credentials_but_no_setting_that_an_earlier_import_has_
 
 #[test]
 fn the_dashboard_seals_a_secret_inside_a_url_and_reseals_it() {
-    let (secret, gate, (sender, heads)) =
-        (generated(), Gate::start(""), std::sync::mpsc::channel());
+    let secret = generated();
+    let gate = Gate::start("");
+    let (sender, heads) = std::sync::mpsc::channel();
     let server = played(true, move |asked| {
         let _ = sender.send(asked.head.clone());
         asked.result(json!({ "tools": [] }));

@@ -104,7 +104,8 @@ impl World {
 fn run(seed: u64, seen: &mut Vec<Step>) {
     use Step::*;
     let _simulation = Simulation::start();
-    let (server, grant) = (upstream(), new_token());
+    let server = upstream();
+    let grant = new_token();
     let gate = Gate::start(&config(&server, &grant, true));
     done(
         &gate,

@@ -62,7 +62,8 @@ fn strictness(policy: &policy::Policy, kind: TargetKind, name: &str, number: u64
 
 #[test]
 fn an_entry_that_lets_a_request_escape_gets_a_warning() {
-    let (mut escapes, mut silent) = (0, 0);
+    let mut escapes = 0;
+    let mut silent = 0;
     for seed in 0..SEEDS {
         let mut chance = Chance::new(seed);
         let kind = chance.pick(&[TargetKind::Tool, TargetKind::Resource, TargetKind::Prompt]);
@@ -91,7 +92,8 @@ fn an_entry_that_lets_a_request_escape_gets_a_warning() {
         });
         let policies = [&before, &after].map(|text| compile(text));
         let escaping = (0..40).find_map(|_| {
-            let (name, number) = (name(&mut chance, &['a', 'b']), chance.between(0, 4));
+            let name = name(&mut chance, &['a', 'b']);
+            let number = chance.between(0, 4);
             let [was, is] = policies
                 .each_ref()
                 .map(|policy| strictness(policy, kind, &name, number));
