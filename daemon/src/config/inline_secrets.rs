@@ -116,6 +116,7 @@ mod tests {
             "docker|-e|ACME_TOKEN=@",
             "remote|--header|Authorization: Bearer @",
             "server|postgres://app:@@db/orders",
+            "server|hr/@@orcl",
             "remote|https://example.com/mcp?profile=work&api_key=@",
             "remote|--url=https://example.com/@/mcp",
         ] {

@@ -33,6 +33,8 @@ const SHORT_OPTIONS: [(&str, &str); 7] = [
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Bond {
     Assigned,
+    /// A program uses it where the variable is not set.
+    Fallback,
     /// It is the next cell, argument or word.
     Beside,
 }
@@ -71,6 +73,12 @@ pub(super) fn value_of(text: &[u8], name: &Range<usize>, kind: SecretName) -> Op
     if kind == SecretName::Cookie {
         return cookie_values(text, start).filter(|_| bond == Bond::Assigned);
     }
+    if kind == SecretName::Phrase {
+        return phrase(
+            text,
+            opening_quote(text, start).map_or(start, |quote| quote + 1),
+        );
+    }
     // Without quotes, only a line of a file tells that the value is no expression of a program.
     let is_variable = is_in_capitals(&text[name.clone()]) && text[..start].ends_with(b"=");
     let is_option = text[name.start] == b'-' && !begins_line(text, name.start + 1);
@@ -80,7 +88,7 @@ pub(super) fn value_of(text: &[u8], name: &Range<usize>, kind: SecretName) -> Op
     let is_in_quotes =
         matches!(text[..name.start], [.., b' ' | b'[' | b'(', b'\'']) && text[name.end] != b'\'';
     let is_line = bond == Bond::Assigned && (begins_line(text, name.start) || is_in_quotes);
-    if let Some(below) = on_next_line(near, start).filter(|_| bond == Bond::Assigned) {
+    if let Some(below) = on_next_line(near, start).filter(|_| bond != Bond::Beside) {
         let generated = kind.needing_generated_value();
         return match opening_quote(text, below) {
             // A quoted key of a nested mapping is no value.
@@ -130,6 +138,9 @@ pub(super) fn in_value(value: &[u8], kind: SecretName) -> Option<Range<usize>> {
     if kind == SecretName::Cookie {
         return cookie_values(value, 0);
     }
+    if kind == SecretName::Phrase {
+        return phrase(value, 0);
+    }
     let range = behind_scheme(value, 0)..value.trim_ascii_end().len();
     (value.get(range.clone()))
         .is_some_and(|value| is_secret(value, kind))
@@ -157,7 +168,14 @@ pub(super) fn of_short_option(text: &[u8], option: Range<usize>) -> Option<Range
 fn on_next_line(near: &[u8], start: usize) -> Option<usize> {
     let end = start + usize::from(matches!(near.get(start), Some(b'(' | b'[')));
     let line = run_end(near, end, |byte| matches!(byte, b'\r' | b'\n'));
-    let value = run_end(near, line, |byte| b" \t+-".contains(&byte));
+    let is_in_margin = |byte: u8| b" \t+-".contains(&byte);
+    let mut value = run_end(near, line, is_in_margin);
+    let number_end = run_end(near, value, |byte| byte.is_ascii_digit());
+    for separator in ["\t", "→"].map(str::as_bytes) {
+        if number_end > value && near[number_end..].starts_with(separator) {
+            value = run_end(near, number_end + separator.len(), is_in_margin);
+        }
+    }
     (line > end && value > line + 1).then_some(value)
 }
 
@@ -189,8 +207,11 @@ fn behind_sign(text: &[u8], name: &Range<usize>, kind: SecretName) -> Option<(us
     Some(match near[at..] {
         [b'=', b'=', ..] | [b':', b':', ..] | [b':', b'/', b'/', ..] => return None,
         [b':' | b'?', b'=', ..] | [b'=', b'>', ..] => (at + 2, Bond::Assigned),
-        // A program falls back on this value.
-        [b'|', b'|', ..] | [b'?', b'?', ..] => (at + 2, Bond::Beside),
+        [b'|', b'|', b'=', ..] | [b'?', b'?', b'=', ..] => (at + 3, Bond::Fallback),
+        [b'|', b'|', ..] | [b'?', b'?', ..] => (at + 2, Bond::Fallback),
+        [b')', b' ', b'o', b'r', b' ', ..] | [b')', b' ', b'|', b'|', ..] if is_quoted => {
+            (at + 4, Bond::Fallback)
+        }
         // Markdown has the colon inside the bold type.
         [b':', b'*', b'*', b' ', ..] => (at + 3, Bond::Assigned),
         [b'=' | b':', ..] => (at + 1, Bond::Assigned),
@@ -370,6 +391,18 @@ fn looks_like_token(value: &[u8]) -> bool {
     let inner = &value[..value.len() - 1];
     let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     inner.len() >= 24 && inner.iter().all(is_in_token) && inner.iter().any(u8::is_ascii_digit)
+}
+
+/// A recovery phrase has 12 to 24 words of three to eight small letters, which prose hardly has.
+fn phrase(text: &[u8], start: usize) -> Option<Range<usize>> {
+    let near = &text[..text.len().min(start + 24 * 9)];
+    let end = run_end(near, start, |byte| {
+        byte.is_ascii_lowercase() || byte == b' '
+    });
+    let run = near.get(start..end)?.trim_ascii_end();
+    let words = || run.split(|byte| *byte == b' ');
+    let is_phrase = words().count() >= 12 && words().all(|word| (3..=8).contains(&word.len()));
+    is_phrase.then(|| start..start + run.len())
 }
 
 /// From the first to the last generated value in `a=…; b=…`.

@@ -58,6 +58,7 @@ pub(super) fn passwords_of_urls(text: &[u8], mut found: impl FnMut(Range<usize>)
         let password = password_of_url(text, start..end);
         password
             .or_else(|| password_with_slash(text, earlier..start, at))
+            .or_else(|| password_of_login(text, start..at))
             .map(&mut found);
     }
 }
@@ -85,6 +86,25 @@ fn password_with_slash(text: &[u8], before: Range<usize>, at: usize) -> Option<R
     let is_port = digits > 0 && password.get(digits) == Some(&b'/') && (is_web || digits > 1);
     let is_secret = !is_port && !is_template(password) && looks_generated(password);
     (is_secret && user.len() != 1 && is_user(&text[user.clone()])).then_some(user.end + 1..at)
+}
+
+/// Oracle's tools take `user/password@host`. Packages and actions are written like that too, with
+/// a version behind the `@` and no capital letters among their digits.
+fn password_of_login(text: &[u8], password: Range<usize>) -> Option<Range<usize>> {
+    let slash = password
+        .start
+        .checked_sub(1)
+        .filter(|at| text[*at] == b'/')?;
+    let user = run_start(text, slash, 128, |byte| {
+        byte.is_ascii_alphanumeric() || byte == b'_'
+    });
+    let begins = matches!(text[..user], [] | [.., b' ' | b'=' | b'"' | b'\'' | b'\n']);
+    let is_version = matches!(text[password.end + 1..], [b'v', b'0'..=b'9', ..]);
+    let value = &text[password.clone()];
+    let is_login = user < slash && begins && !is_version && value.len() <= LEAD_BYTES_MAX;
+    let has = |class: fn(&u8) -> bool| value.iter().any(class);
+    let is_mixed = || has(u8::is_ascii_uppercase) && has(u8::is_ascii_digit);
+    (is_login && is_mixed() && looks_generated(value)).then_some(password)
 }
 
 /// A regular expression for URLs, or a line of CSV, has these signs where a user's name would be.

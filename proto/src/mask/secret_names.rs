@@ -33,7 +33,9 @@ const STILL_SECRET: &str = "data base value string str text raw hex b base hash 
 const DESCRIBING: &str = "file path dir sock url uri endpoint host port name names user username \
     email id ids arn type kind mode method alg algorithm format header prefix scope scopes count \
     limit length size ttl timeout expiry expires lifetime version fingerprint issuer audience \
-    vault store backend provider policy command cmd helper enabled required";
+    vault store backend provider policy command cmd helper enabled required model algo";
+/// Behind the word for a password, these say which account it is for.
+const ACCOUNTS: &str = "admin root app ro rw read write only readonly reader writer replica master";
 /// These end like `pass`.
 const NO_PASSES: &str = "bypass compass encompass surpass overpass underpass trespass askpass \
     lowpass highpass bandpass subpass renderpass multipass";
@@ -50,6 +52,8 @@ pub(super) enum SecretName {
     Credential,
     /// The value has names and values of its own.
     Cookie,
+    /// The value is the list of words from which a wallet's keys are derived.
+    Phrase,
     /// Only a generated value is a secret, as in `STRIPE_KEY`.
     Doubtful,
 }
@@ -72,6 +76,11 @@ impl SecretName {
 
     fn of_words(words: &Words, is_variable: bool) -> Option<Self> {
         let words: SmallVec<[&str; 8]> = words.iter().collect();
+        match words[..] {
+            [.., "api", "hash"] => return Some(Self::Credential),
+            [.., "mnemonic"] | [.., "seed" | "recovery", "phrase"] => return Some(Self::Phrase),
+            _ => {}
+        }
         let at = words
             .iter()
             .rposition(|word| Self::of_word(word).is_some())?;
@@ -89,7 +98,8 @@ impl SecretName {
             "salt" | "pat" if !is_variable => return None,
             _ => Self::of_word(word)?,
         };
-        if behind.iter().all(|word| lists(STILL_SECRET, word)) {
+        let names_account = |word| kind == Self::Password && at > 0 && lists(ACCOUNTS, word);
+        if (behind.iter()).all(|word| lists(STILL_SECRET, word) || names_account(word)) {
             return Some(kind);
         }
         let may_be_followed = is_variable && !matches!(word, "auth" | "cookie" | "pat" | "pass");
@@ -144,15 +154,7 @@ pub fn names_secret(name: &str) -> bool {
     match SecretName::of_words(&words, true) {
         Some(SecretName::Doubtful) => words.iter().any(is_password),
         Some(_) => true,
-        None => {
-            let words: SmallVec<[&str; 8]> = words.iter().collect();
-            matches!(
-                words[..],
-                [.., "pin" | "mnemonic"]
-                    | [.., "api", "hash"]
-                    | [.., "seed" | "recovery", "phrase"]
-            )
-        }
+        None => words.iter().last() == Some("pin"),
     }
 }
 
@@ -259,14 +261,14 @@ mod tests {
     fn a_name_is_read_by_whole_words() {
         for name in "API_KEY apiKey x-api-key APIKey apikey JWT_SECRET SECRET_KEY_BASE STRIPE_KEY \
             spring.datasource.password DB_PASSWORD_EU MYSQL_PWD PGPASSWORD DBPASS SSH_PASSPHRASE \
-            _authToken client-key-data access_token API_KEY_2 auth"
+            _authToken client-key-data access_token API_KEY_2 auth DB_PASS_RO dbPasswordReadonly"
             .split(' ')
         {
             assert!(SecretName::of(name.as_bytes()).is_some(), "{name}");
         }
         for name in "key Key KEY node_key JIRA_PROJECT_KEY PUBLIC_KEY KEYSPACE author TOKEN_URL \
             API_KEY_ID nextPageToken $skiptoken confirmation_token token_type secret.name bypass \
-            AUTH_TENANT keys_url tokenizer"
+            AUTH_TENANT keys_url tokenizer PASS_RATE TOKEN_MODEL"
             .split(' ')
         {
             assert_eq!(SecretName::of(name.as_bytes()), None, "{name}");

@@ -70,7 +70,8 @@ static KEYWORDS: LazyLock<KeywordTable<Keyword>> = LazyLock::new(|| {
         })
     });
     let names = "pass Pass PASS pwd Pwd PWD _pw _PW ecret ECRET oken OKEN key Key KEY auth Auth AUTH \
-                 redential REDENTIAL ookie _PAT _SALT";
+                 redential REDENTIAL ookie _PAT _SALT API_HASH api_hash apiHash nemonic NEMONIC \
+                 _phrase _PHRASE Phrase";
     let keywords = tokens
         .chain([("PRIVATE KEY", Keyword::PrivateKey)])
         .chain(["uthorization", "UTHORIZATION"].map(|text| (text, Keyword::Authorization)))
@@ -296,6 +297,7 @@ mod tests {
     #[test]
     fn passwords_and_credentials_are_found_where_they_stand() {
         let key = "aB3/".repeat(10);
+        let phrase = ["kettle drum", "harbor"].repeat(4).join(" ");
         for (text, secret) in [
             ("postgres://app:s3cret!@db:5432/x", "s3cret!"),
             ("redis://:pw@cache", "pw"),
@@ -344,6 +346,12 @@ mod tests {
                 &key,
             ),
             (&format!("API_KEY ?= {key}\n"), &key),
+            (&format!("   7\tJWT_SECRET =\n   8\t  \"{key}\";"), &key),
+            (&format!("env.API_KEY ||\n  \"{key}\";"), &key),
+            (&format!("environ.get('API_KEY') or '{key}'"), &key),
+            (&format!("ENV['API_KEY'] ||= '{key}'"), &key),
+            (&format!("MNEMONIC=\"{phrase}\"\n"), &phrase),
+            (&format!("seed_phrase: {phrase}\nnext: 1"), &phrase),
             (&format!("aws_secret_access_key = {key}\n"), &key),
         ] {
             assert_eq!(secrets(text), [secret], "{text}");
@@ -418,6 +426,9 @@ mod tests {
             "https://host/a?access_token=VALUE&page=2",
             "//registry.example.com/:_authToken=VALUE",
             "machine host login ana password VALUE",
+            "TELEGRAM_API_HASH=VALUE",
+            "DB_PASS_ADMIN=VALUE",
+            "sqlplus hr/VALUE@db:1521/orcl",
         ] {
             let text = form.replace("VALUE", GENERATED);
             assert_eq!(secrets(&text), [GENERATED], "{form}");
@@ -456,6 +467,9 @@ mod tests {
             "https://acme.example,2026-03-01T10:30:00Z,ana@acme.example",
             "https://host:8080/VALUE/@scope",
             "docker run -u 1000:1000 -p 8080:80 VALUE",
+            "mnemonic: a short name for an instruction of the processor",
+            "uses: acme/VALUE@v4",
+            "import acme/tools/VALUE@latest",
         ] {
             let text = form.replace("VALUE", GENERATED);
             assert_eq!(secrets(&text), [""; 0], "{form}");

@@ -126,6 +126,7 @@ fn fields_reach_the_lines_and_tables_of_a_result_and_no_prose() {
         ),
         ("* **Salary**: 91000\n", true),
         ("**Salary:** 91000\n", true),
+        ("- `salary`: 91000\n", true),
         ("Date of Birth: 91000\n", true),
         (
             "We discussed name, salary, and title.\nThen we had lunch, 91000, and cake.",

@@ -107,8 +107,8 @@ impl Search<'_> {
             return None;
         }
         let (name, from) = pair_behind(text, sign).unwrap_or_else(|| {
-            // Markdown has the colon behind the bold type, or inside it.
-            let end = run_start(text, sign, 16, |byte| byte == b' ' || byte == b'*');
+            // Markdown has the colon behind the bold or code type, or inside it.
+            let end = run_start(text, sign, 16, |byte| b" *`".contains(&byte));
             let closing = [&b">"[..], b"** "]
                 .into_iter()
                 .find(|own| text[sign + 1..].starts_with(own));
