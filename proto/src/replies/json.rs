@@ -107,12 +107,10 @@ impl JsonReader {
     ) -> Result<(), String> {
         withheld.bytes.extend_from_slice(&piece);
         let length = withheld.bytes.len();
+        // The state of a task may contain its whole result, and tells how it has ended only then.
+        let needs_all = awaited.rules.is_some() || awaited.request == RequestKind::TaskState;
         if withheld.buffering == Buffering::IfShort
-            && length
-                > awaited
-                    .rules
-                    .map_or(SHORT_BYTES_MAX, |_| usize::MAX)
-                    .min(awaited.bytes_max)
+            && (length > awaited.bytes_max || length > SHORT_BYTES_MAX && !needs_all)
         {
             withheld.buffering = Buffering::UntilId;
         }

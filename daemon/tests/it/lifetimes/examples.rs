@@ -33,6 +33,11 @@ fn server_with_tasks() -> (Played, Arc<Mutex<Vec<Value>>>) {
             "tasks/get" if task == "done" => {
                 asked.result(json!({ "taskId": task, "status": "completed" }));
             }
+            "tasks/get" if task == "large" => asked.result(json!({
+                "taskId": task,
+                "status": "completed",
+                "result": { "content": ["x".repeat(6 << 20)], "isError": true },
+            })),
             "tasks/cancel" if task == "done" => asked.result(json!({})),
             "tasks/get" => asked.result(json!({ "taskId": task, "status": "failed" })),
             "tasks/cancel" if task != "stubborn" && task != "over" => {
@@ -88,6 +93,14 @@ fn a_failed_task_is_found_under_its_tool_and_counts_as_one_call() {
         &["audit", "--by", "tool", "--tool", "migrate", "--json"],
     );
     assert!(usage.replace(' ', "").contains(r#""calls":1"#), "{usage}");
+}
+
+#[test]
+fn a_task_that_fails_with_a_large_result_is_found_under_its_tool() {
+    let tasks = Tasks::begin(&["large"]);
+    tasks.ask("tasks/get", "large");
+    let is_its_end = |line: &Value| line["tool"] == "large" && line["result"] == "tool_error";
+    assert_eq!(tasks.gate.audit(1, is_its_end)[0]["method"], "tasks/get");
 }
 
 #[test]
@@ -309,6 +322,8 @@ fn a_cut_of_a_tool_reaches_the_requests_that_begin_its_task_or_fetch_its_result(
         received.contains("stopped") && !said.contains("may run on"),
         "{said}{received}"
     );
+    let fetched = gate.audit(1, |line| line["method"] == "tasks/result");
+    assert_eq!(fetched[0]["tool"], "export");
 
     let (said, _) = cut_during(
         &gate,

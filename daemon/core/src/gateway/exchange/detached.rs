@@ -124,16 +124,11 @@ pub fn find_tool(decision: &Decision, watch: &CutWatch) {
         noted.get_or_init(|| tool);
         return;
     }
-    // A request for the state does not wait, and its result is looked up when it comes.
     let permits = shared
         .in_flight
         .conclusions_of_grants
         .of(&decision.caller.grant.id);
-    let may_wait = matches!(decision.task, TaskRole::AsksResult(_));
-    if let Some(permit) = may_wait
-        .then(|| permits.try_take(shared.bounds().calls_grant))
-        .flatten()
-    {
+    if let Some(permit) = permits.try_take(shared.bounds().calls_grant) {
         spawn_local(async move {
             if let Some(tool) = claims.detached_tool(&claim).await {
                 noted.get_or_init(|| tool);
@@ -220,6 +215,15 @@ impl Exchange {
         let reply = stopped::cut_reply(Some(id), true, decision.era, self.recorder.request());
         self.end(Ending::Cut(CutCause::Stop));
         Some(reply.body)
+    }
+
+    /// Records a request that fetched the result of an earlier call under that call's tool.
+    #[cold]
+    pub(super) fn name_earlier_tool(&mut self) {
+        let noted = self.progress.cut.earlier_tool();
+        if let Some(tool) = noted.as_ref().and_then(|tool| tool.get()) {
+            self.recorder.fetched_result_of(tool);
+        }
     }
 
     /// A call that is cut before its reply may have become a task, whose id nobody will learn.

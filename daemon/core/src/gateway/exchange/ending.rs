@@ -33,6 +33,9 @@ impl Exchange {
         let (state, duty) = self.progress.state.after(ending);
         self.progress.state = state;
         self.recorder.ended(self.cause_of(ending));
+        if matches!(ending, Ending::Cut(_)) {
+            self.name_earlier_tool();
+        }
         if duty != Duty::None {
             self.carry_out(duty, ending);
         }

@@ -332,6 +332,11 @@ impl Recorder {
             self.concluded_tool = Some(tool.into());
         }
     }
+    /// Notes the tool of the earlier call that this request was about.
+    pub fn fetched_result_of(&mut self, tool: &str) {
+        let known = || ConcludedTool::Known(tool.to_owned()).into();
+        self.concluded_tool.get_or_insert_with(known);
+    }
     /// Gives the permit back until the end: a stream without an end of its own would keep others from theirs.
     pub fn lend_permit(&mut self, audit: &Audit) {
         if self.permit.take().is_some() {
