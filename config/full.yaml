@@ -158,6 +158,23 @@ policies:
     # A file with the policy's document. Default: none.
     file: policies/flux_generate_image.yaml
 
+# Rules for every grant on every server, beside the grant's own policy. Default: none.
+#baseline:
+  # What is restricted by the risk of each call: `open`, `ask` or `read-only`. Default: `open`.
+  #posture: ask
+  # Masks, as under `all_tools` in a policy. Default: none.
+  #mask: [{ find: [secrets] }]
+  # The size at which a result is cut, `1KiB` to `1GiB`. Default: none.
+  #result_max: 2MiB
+  # Whether the audit trail keeps the arguments of each call: `true`, or a list of paths. Default: `false`.
+  #audit_args: true
+  # Tools to which this posture does not apply, at most 1,000. Default: none.
+  #except:
+    # The name of one server. Required.
+    #- server: tickets
+      # The tool's own name, or a pattern with `*`. Required.
+      #tool: delete_ticket
+
 # Outside decision servers by name (up to 32 of `a-z 0-9 _ -`), for `authorize` in policies; at most 16. Default: none.
 #deciders:
   #cerbos:

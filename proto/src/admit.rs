@@ -10,8 +10,8 @@ use crate::{
     limit::{self, Charge, CounterKey, Limit},
     mcp::{self, Era, META_CAPABILITIES, Violation},
     policy::{
-        ArgumentTypes, Denial, Keys, METHODS_ALWAYS, Policy, Target, TargetKind, ToolCall, Usage,
-        Verdict,
+        ArgumentTypes, Denial, Keys, METHODS_ALWAYS, Policy, Rating, Target, TargetKind, ToolCall,
+        Usage, Verdict,
     },
     scan::{self, Envelope, Kind, Refusal, Value, splice},
 };
@@ -260,6 +260,14 @@ impl Usage for WithoutRefusals<'_> {
 
     fn claims(&self) -> Option<&Claims> {
         self.0.claims()
+    }
+
+    fn rating(&self, arguments: Option<&[u8]>) -> Rating {
+        self.0.rating(arguments)
+    }
+
+    fn asks_user(&self) -> bool {
+        self.0.asks_user()
     }
 }
 

@@ -234,7 +234,8 @@ impl Awaited<'_> {
     /// Whether a message must not pass unless it was searched by the masks and measured.
     #[inline]
     pub fn screens(&self) -> bool {
-        self.rules.is_some_and(ReplyRules::screens) && !self.policy.is_some_and(Policy::is_shadow)
+        self.rules.is_some_and(ReplyRules::screens)
+            && !self.policy.is_some_and(Policy::shadows_guards)
     }
 
     /// Whether a list may arrive in which the rules change something.

@@ -4,10 +4,11 @@ pub use crate::policy::report::one_call::Trial;
 
 use crate::{
     admit::{self, Subject},
+    held::audited_arguments,
     mcp::{self, Era},
     policy::{
         Loaded, Policy, Target,
-        report::{CallReport, one_call},
+        report::{CallReport, Circumstances, one_call},
     },
     replies::{Awaited, Reader, ReplyRules, RequestKind, ResponseKind},
     scan::{Bounds, Object},
@@ -16,8 +17,17 @@ use crate::{
 /// Evaluates one call as the gateway does. Its arguments are read as strictly; an error is the reason why they would be
 /// refused.
 pub fn trial(loaded: &Loaded, trial: &Trial<'_>) -> Result<CallReport, String> {
-    let policy = one_call::compiled(loaded)?;
-    let mut report = one_call::judged(loaded, &policy, trial, |message, facts| {
+    trial_in(Circumstances::default(), loaded, trial)
+}
+
+/// The same under a baseline, or with the tool's definition.
+pub fn trial_in(
+    around: Circumstances<'_>,
+    loaded: &Loaded,
+    trial: &Trial<'_>,
+) -> Result<CallReport, String> {
+    let policy = one_call::compiled(loaded, around)?;
+    let mut report = one_call::judged(loaded, &policy, trial, around.risk, |message, facts| {
         let subject =
             Subject::of(message, Era::Legacy, None, &[]).map_err(|_| "this is no call")?;
         let caller = admit::Caller {
@@ -28,6 +38,9 @@ pub fn trial(loaded: &Loaded, trial: &Trial<'_>) -> Result<CallReport, String> {
         let verdict = admit::admit(&subject, Some(&policy), &caller, facts);
         Ok(one_call::of_verdict(loaded, trial.target, verdict))
     })?;
+    let arguments = Some(trial.arguments.trim_ascii().as_bytes());
+    let recorded = audited_arguments(&policy, trial.target, arguments, &[]);
+    (report.effects).extend(recorded.map(|json| format!("the audit trail keeps {json}")));
     if let Some(reply) = trial.reply
         && report.may_reach_server()
     {

@@ -7,7 +7,7 @@ use super::{
     servers,
 };
 use crate::{
-    catalog::ToolDefinition,
+    catalog::{ToolDefinition, risk_of},
     clock,
     policy_form::draft,
     view::{DefinedIn, View},
@@ -23,7 +23,8 @@ use proto::{
     },
     control::{Control, Kind},
     doc,
-    policy::{self, report},
+    id::ServerName,
+    policy::{self, ToolRisk, report},
     time::rfc3339,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,7 +131,14 @@ pub(super) async fn draft(
     .await
 }
 
-pub(super) async fn try_call(request: TryCall, document: Bytes) -> Result<Tried, AdminError> {
+pub(super) async fn try_call(
+    state: &AdminState,
+    request: TryCall,
+    document: Bytes,
+) -> Result<Tried, AdminError> {
+    let baseline = state.views.load().map(|view| view.baseline.clone());
+    let server = request.server.unwrap_or_default();
+    let listed = state.catalog.last_assessed(&ServerName::new(&server));
     aside(move || {
         let text = doc::decode(&document).map_err(|problem| vec![problem]);
         let loaded = text
@@ -140,8 +148,17 @@ pub(super) async fn try_call(request: TryCall, document: Bytes) -> Result<Tried,
                 (StatusCode::UNPROCESSABLE_ENTITY, why.trim_end().to_owned())
             })?;
         let arguments = request.arguments.as_deref().unwrap_or("{}");
+        let risk = listed.map(|listed| {
+            let tool = listed.tools.iter().find(|tool| tool.name == request.tool);
+            tool.map_or_else(ToolRisk::unlisted, |tool| risk_of(&tool.clone().into()))
+        });
+        let around = report::Circumstances {
+            baseline: baseline.as_deref().map(|baseline| (baseline, &*server)),
+            risk: risk.as_ref(),
+        };
+        let unix_ms = clock::now().unix_ms;
         let report =
-            report::call(&loaded, &request.tool, arguments, clock::now().unix_ms).map_err(bad)?;
+            report::call_in(around, &loaded, &request.tool, arguments, unix_ms).map_err(bad)?;
         // Rules such as `(default deny)` are not written anywhere.
         let written = report
             .rule

@@ -168,7 +168,7 @@ handlers! { state, caller, body;
     admin::editor::GetPolicies as _ => super::policies::list(state, &*active(state)?);
     admin::editor::GetPolicy as request => super::policies::show(state, &*active(state)?, &request.name)?;
     admin::editor::DraftPolicy as request => super::policies::draft(state, caller, request).await?;
-    admin::editor::TryCall as request => super::policies::try_call(request, body).await?;
+    admin::editor::TryCall as request => super::policies::try_call(state, request, body).await?;
     admin::editor::CallAsGrant as request => super::call_as::call(state, caller, &*active(state)?, request, &body).await?;
     admin::editor::SealSecret as _ => super::sealed::seal(state, &*active(state)?, &body)?;
     admin::policies::ComparePolicy as request => super::history::compare(state, caller, request, &body).await?;
@@ -203,7 +203,7 @@ handlers! { state, caller, body;
     admin::stop::Resume as request => stop::resume(state, caller, request).await?;
 
     admin::trail::GetAudit as request => super::trail::find(state, caller, request).await?;
-    admin::trail::GetAuditPart as request => super::trail::part(state, &request).await?;
+    admin::trail::GetAuditPart as request => super::trail::part(state, caller, &request).await?;
     admin::trail::GetUsage as request => super::trail::usage(state, caller, request).await?;
 
     admin::figures::GetFigures as request => super::figures::figures(state, caller, request).await?;

@@ -382,6 +382,7 @@ pub(super) mod tests {
             access: Arc::default(),
             approvals: Arc::default(),
             deciders: Arc::default(),
+            baseline: Default::default(),
             rules: Default::default(),
             bounds: Arc::default(),
             hosts: Vec::new(),

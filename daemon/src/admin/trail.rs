@@ -25,6 +25,7 @@ use proto::{
     limit::{Identity, Scale},
     time::{parse_rfc3339, rfc3339},
 };
+use serde_json::{Map, Value};
 use std::time::{Duration, Instant};
 use tokio::{join, sync::Semaphore, task::spawn_blocking};
 
@@ -40,7 +41,7 @@ static READERS: Semaphore = Semaphore::const_new(4);
 
 pub(super) async fn find(
     state: &AdminState,
-    _: &Caller,
+    caller: &Caller,
     query: GetAudit,
 ) -> Result<AuditPage, AdminError> {
     let question = Question::new(&query).map_err(bad)?;
@@ -51,12 +52,17 @@ pub(super) async fn find(
         .as_deref()
         .is_some_and(|after| after != Cursor::START);
     let (own, others, departed) = join!(
-        part(state, &asked),
+        part(state, caller, &asked),
         others(state, &asked, asked.0.local),
         departed(state, asked.0.local || is_following)
     );
     let mut parts = vec![(own_name(state), own?)];
     parts.extend(others.replies);
+    if !caller.sees_arguments() {
+        parts[1..]
+            .iter_mut()
+            .for_each(|(_, part)| remove_arguments(part));
+    }
     let mut page = off_thread(move || {
         let nodes: Vec<String> = parts.iter().map(|(node, _)| node.clone()).collect();
         let merged = merge(&question, parts, now_ms);
@@ -90,13 +96,28 @@ pub(super) async fn find(
 
 pub(super) async fn part(
     state: &AdminState,
+    caller: &Caller,
     asked: &GetAuditPart,
 ) -> Result<AuditPart, AdminError> {
     let question = Question::new(&asked.0).map_err(bad)?;
-    read(state, move |trail, node, deadline| {
+    let reading = read(state, move |trail, node, deadline| {
         trail.part(question, node, deadline)
-    })
-    .await
+    });
+    let mut part = reading.await?;
+    if !caller.sees_arguments() {
+        remove_arguments(&mut part);
+    }
+    Ok(part)
+}
+
+/// Takes out what `audit_args` has recorded.
+fn remove_arguments(part: &mut AuditPart) {
+    let lines = part.steps.iter_mut().map(|step| &mut step.text);
+    for line in lines.filter(|line| line.contains("\"arguments\"")) {
+        let mut fields: Map<String, Value> = serde_json::from_str(line).unwrap_or_default();
+        fields.shift_remove("arguments");
+        *line = Value::Object(fields).to_string();
+    }
 }
 
 pub(super) async fn usage(

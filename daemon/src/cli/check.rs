@@ -156,6 +156,7 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
         return Ok(false);
     };
     let mut fine = true;
+    let mut definitions = live::Definitions::new();
     if args.live {
         let loaded = config::load(path, 1).map_err(|_| {
             anyhow!(
@@ -163,10 +164,12 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
                 path.display()
             )
         })?;
-        let problems = live::check(out, &loaded, args.cluster_of.as_deref())?;
+        let problems = live::check(out, &loaded, args.cluster_of.as_deref(), &mut definitions)?;
         fine &= out.problems(problems);
     }
-    fine &= args.trial.run(out, &new.policies)?;
+    fine &= args
+        .trial
+        .run(out, &new.policies, new.view.as_deref(), &definitions)?;
     if let Some(old) = &args.against {
         // The old file's warnings are not the change's fault.
         let warnings = out.warnings;
@@ -337,6 +340,9 @@ fn report_config(
         out.line(format!(
             "{file}: fine; servers: {servers}, grants: {grants}, tokens: {tokens}"
         ));
+        for effect in report::baseline_effects(&view.baseline) {
+            out.line(format!("{file}: the baseline {effect}"));
+        }
         if let Some(shared) = what_is_shared(view) {
             out.line(format!("{file}: {shared}"));
         }

@@ -5,12 +5,12 @@ use super::{login, remote::RemoteArgs, status::Gateway, table::table, unusable};
 use crate::{
     admin::ClientError,
     bounds::Bounds,
-    catalog::{Assessment, Lister, ToolDefinition},
+    catalog::{Assessment, Lister, ToolDefinition, risk_of},
     config, logs,
     view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
 use anyhow::{Context as _, anyhow};
-use proto::{admin::servers::GetTools, id::ServerName};
+use proto::{admin::servers::GetTools, id::ServerName, policy::Posture};
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
@@ -70,6 +70,8 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
                 "class": assessed.class_word(),
                 "risk": assessed.risk.as_str(),
                 "reason": assessed.reason,
+                "only_reads": !Posture::ReadOnly.restricts(risk_of(&tool).worst()),
+                "risky_values": risky_values(&tool),
             })
         });
         super::status::print_json(&serde_json::json!({ "tools": Value::from_iter(described) }))?;
@@ -78,13 +80,41 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
     let row = |tool: ToolDefinition| {
         let (assessed, arguments) = (Assessment::of(&tool), arguments(&tool));
         let (class, risk) = (assessed.class_word(), assessed.risk.as_str());
-        let reason = assessed.reason.into();
+        let values = risky_values(&tool);
+        let reason = if values.is_empty() {
+            assessed.reason.to_owned()
+        } else {
+            format!("{}, with {}", assessed.reason, values.join(" or "))
+        };
         [tool.name, class.into(), arguments, risk.into(), reason]
     };
     let rows = args.list()?.into_iter().map(row);
     let heading = ["TOOL", "CLASS", "ARGUMENTS (* REQUIRED)", "RISK", "BECAUSE"];
     print!("{}", table(&heading, &[], rows));
     Ok(ExitCode::SUCCESS)
+}
+
+/// The values that alone make a call's risk high, such as `method: delete`.
+fn risky_values(tool: &ToolDefinition) -> Vec<String> {
+    let risk = risk_of(tool);
+    let choices = risk
+        .choices
+        .iter()
+        .filter(|_| !Posture::Ask.restricts(risk.least));
+    let values = choices.flat_map(|choice| {
+        let risky = choice
+            .values
+            .iter()
+            .filter(|(_, rating)| Posture::Ask.restricts(*rating));
+        risky.map(|(value, _)| {
+            format!(
+                "{}: {}",
+                choice.argument,
+                value.to_string().trim_matches('"')
+            )
+        })
+    });
+    values.collect()
 }
 
 impl ToolsArgs {

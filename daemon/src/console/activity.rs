@@ -405,7 +405,11 @@ fn row(visit: &Visit, line: &AuditLine) -> Markup {
         .or(other(line, "by"))
         .or(other(line, "source"));
     let place = line.server.as_deref().or(other(line, "target"));
-    let why = match line.code.as_deref().or(other(line, "reason")) {
+    let why = match line
+        .code
+        .as_deref()
+        .or(other(line, "reason").filter(|_| line.decision.is_none()))
+    {
         Some(code) => reasons::sentence(code, line.rule.as_deref().unwrap_or_default()),
         None => other(line, "detail").unwrap_or_default().to_owned(),
     };
@@ -442,7 +446,10 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
         ("Code", line.code.as_deref()),
         ("Result", other(line, "result")),
         ("Issuer", other(line, "issuer")),
-        ("Reason", other(line, "reason")),
+        (
+            "Reason",
+            other(line, "reason").filter(|_| line.decision.is_none()),
+        ),
         ("By", other(line, "by")),
         ("Detail", other(line, "detail")),
         ("From", other(line, "source")),
@@ -472,7 +479,8 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
             @if !server.is_empty() {
                 dt { "Call" } dd { (ui::text(subject(line))) " on " a href=(servers::url(visit, server)) { (ui::text(server)) } }
             }
-            @if !keys.is_empty() { dt { "Arguments" } dd { code { (ui::text(&keys.join(", "))) } } }
+            @if let Some(arguments) = other(line, "arguments") { dt { "Arguments" } dd { code { (ui::text(arguments)) } } }
+            @else if !keys.is_empty() { dt { "Arguments" } dd { code { (ui::text(&keys.join(", "))) } } }
             @if !effects.is_empty() {
                 dt { "Effects" }
                 dd { @for effect in &effects { div {

@@ -260,6 +260,7 @@ impl ViewBuilder {
             access: summaries(&resources, files),
             approvals: files.view.approvals.clone(),
             deciders: files.view.deciders.clone(),
+            baseline: files.view.baseline.clone(),
             rules: Default::default(),
             bounds: files.view.bounds.clone(),
             hosts: files.view.hosts.clone(),

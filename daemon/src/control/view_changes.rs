@@ -2,15 +2,27 @@
 //! prints these sentences, and the audit line of a reload has the first few.
 
 use crate::view::{Grant, View};
-use proto::time::rfc3339;
+use proto::{policy::report::compare_baselines, time::rfc3339};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A sentence for each change, with all that may allow more first. Addresses and commands are left out: they can hold secrets.
 pub fn view_changes(old: &View, new: &View) -> Vec<String> {
-    let parts = [of_grants, of_tokens, of_order, of_peers, of_operators];
+    let parts = [
+        of_baseline,
+        of_grants,
+        of_tokens,
+        of_order,
+        of_peers,
+        of_operators,
+    ];
     let mut changes = parts.map(|part| part(old, new)).concat();
     changes.sort_by_key(|change| !change.contains(" more: "));
     changes
+}
+
+fn of_baseline(old: &View, new: &View) -> Vec<String> {
+    let changes = compare_baselines(&old.baseline, &new.baseline).into_iter();
+    changes.map(|what| format!("baseline: {what}")).collect()
 }
 
 fn of_grants(old: &View, new: &View) -> Vec<String> {

@@ -1,8 +1,14 @@
 //! A first policy for a server, from the classes of its tools.
 
+mod entry;
+
+use self::entry::DraftEntry;
 use super::{ALL_TOOLS, Field, PolicyForm, PolicySection, Refusal, text::Step, value, write::HIDE};
 use crate::catalog::{ToolClass, ToolDefinition};
-use proto::mask::{DataKind, MaskSide};
+use proto::{
+    mask::{DataKind, MaskSide},
+    policy::Posture,
+};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -34,6 +40,24 @@ pub fn draft(
     dialect: Dialect,
     arguments: impl Fn(&ToolDefinition) -> String,
 ) -> String {
+    written(tools, dialect, None, arguments)
+}
+
+/// What a posture decides about these tools, as rules in the native format.
+pub fn draft_of_posture(
+    tools: &[ToolDefinition],
+    posture: Posture,
+    arguments: impl Fn(&ToolDefinition) -> String,
+) -> String {
+    written(tools, Dialect::Native, Some(posture), arguments)
+}
+
+fn written(
+    tools: &[ToolDefinition],
+    dialect: Dialect,
+    posture: Option<Posture>,
+    arguments: impl Fn(&ToolDefinition) -> String,
+) -> String {
     let mut text = String::from(
         "# A draft: the class of each tool is a guess from what its server says. Read every rule before you rely on it.\n",
     );
@@ -56,21 +80,14 @@ pub fn draft(
         let description = tool.description.as_deref().unwrap_or("no description");
         let about =
             comment(&format!("{}: {description}", class.as_str())) + &comment(&arguments(tool));
-        let rule = match class {
-            ToolClass::Read => dialect.allow().to_owned(),
-            ToolClass::Write => dialect.limit(30),
-            ToolClass::Execute => dialect.limit(10),
-            ToolClass::Destructive if dialect != Dialect::Catalogue => {
-                hidden += &format!("{about}  - {name}\n");
-                continue;
+        match DraftEntry::of(tool, dialect, posture) {
+            DraftEntry::Hidden => hidden += &format!("{about}  - {name}\n"),
+            DraftEntry::Denied(rules) => listed += &format!("{about}  {name}: {rules}\n"),
+            DraftEntry::Listed(rules) => {
+                listed += &format!("{about}  {name}: {rules}\n");
+                pages.extend(tool.page().filter(|page| is_listable(page)));
             }
-            ToolClass::Destructive | ToolClass::Financial => dialect.deny().to_owned(),
-        };
-        listed += &format!("{about}  {name}: {rule}\n");
-        pages.extend(
-            tool.page()
-                .filter(|page| rule != dialect.deny() && is_listable(page)),
-        );
+        }
     }
     if dialect != Dialect::Catalogue {
         text += "version: \"1\"\n";
@@ -128,7 +145,11 @@ impl PolicyForm {
                 text.set(&[Step::Field(key)], section.clone())?;
             }
         }
-        let is_open = |tool: &str| self.listed.find(tool).or(self.hidden.find(tool)).is_none();
+        let is_open = |tool: &str| {
+            self.listed.find(tool).is_none()
+                && self.hidden.find(tool).is_none()
+                && self.position(tool).is_none()
+        };
         let hidden = draft.hide().iter().map(|hidden| &*hidden.name);
         let hidden = hidden.filter(|tool| is_open(tool)).map(value::text);
         let listed = draft.entries().iter().filter(|entry| is_open(&entry.key));
@@ -163,38 +184,6 @@ impl PolicyForm {
             row.set_masked(kind, true);
         }
         form.with_row(ALL_TOOLS, &row, &[])
-    }
-}
-
-impl Dialect {
-    fn allow(self) -> &'static str {
-        match self {
-            Self::Native => "{}",
-            Self::Intercept => "{ rules: [] }",
-            Self::Catalogue => "{ rules: [{ action: allow }] }",
-        }
-    }
-
-    fn limit(self, max: u32) -> String {
-        match self {
-            Self::Native => {
-                format!("{{ limits: [{{ counter: calls, window: minute, max: {max} }}] }}")
-            }
-            Self::Intercept => {
-                format!("{{ rules: [{{ name: calls, rate_limit: {max}/minute }}] }}")
-            }
-            Self::Catalogue => format!(
-                "{{ rules: [{{ action: allow, rate_limit: {{ max: {max}, window: 60 }} }}] }}"
-            ),
-        }
-    }
-
-    fn deny(self) -> &'static str {
-        match self {
-            Self::Native => "{ deny_if: [{ conditions: [] }] }",
-            Self::Intercept => "{ rules: [{ name: never, action: deny }] }",
-            Self::Catalogue => "{ rules: [{ action: deny }] }",
-        }
     }
 }
 

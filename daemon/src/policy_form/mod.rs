@@ -16,6 +16,7 @@ mod arguments;
 mod convert;
 pub mod draft;
 mod merge;
+mod posture;
 pub mod recorded_use;
 mod row;
 mod section;
@@ -55,8 +56,15 @@ pub struct PolicyForm {
     loaded: Arc<Loaded>,
     section: PolicySection,
     /// Indexes into the document's `tools` and `hide`.
-    listed: Arc<Names<usize>>,
+    listed: Arc<Names<EntryIndex>>,
     hidden: Arc<Names<usize>>,
+}
+
+/// Where an entry is among the tools of the text, and of the loaded policy.
+#[derive(Clone, Copy, Debug)]
+struct EntryIndex {
+    written: usize,
+    loaded: usize,
 }
 
 /// Why a tool's row is as it is, and what the row does not show.
@@ -78,11 +86,21 @@ impl PolicyForm {
             Dialect::Native => doc::read(&text)?.root,
             Dialect::Intercept | Dialect::Catalogue => convert::native(&loaded.policy),
         };
-        let listed = loaded.policy.tools.iter().map(|tool| &*tool.name);
+        let written = root
+            .field("tools")
+            .map_or(&[][..], Node::entries)
+            .iter()
+            .enumerate();
+        let written = written.filter(|(_, entry)| !policy::dialect::has_only_risk(&entry.value));
+        let listed = loaded.policy.tools.iter().enumerate().zip(written);
+        let listed =
+            Names::new(listed.map(|((loaded, tool), (written, _))| {
+                (&*tool.name, EntryIndex { written, loaded })
+            }));
         let hidden = loaded.policy.hide.iter().map(|hidden| &*hidden.name);
         Ok(Self {
             document: Arc::new(Text { text, root }),
-            listed: Arc::new(Names::new(listed.zip(0..))),
+            listed: Arc::new(listed),
             hidden: Arc::new(Names::new(hidden.zip(0..))),
             loaded: Arc::new(loaded),
             section: PolicySection::Tools,
@@ -135,7 +153,7 @@ impl PolicyForm {
         }
         let policy = &self.loaded.policy;
         let hidden = self.hidden_by(tool);
-        let listed = self.listed.find(tool).map(|at| &policy.tools[*at]);
+        let listed = self.listed.find(tool).map(|at| &policy.tools[at.loaded]);
         let mut notes = Vec::new();
         match (hidden, listed) {
             (Some(hidden), _) if hidden.name != tool => {
@@ -162,10 +180,18 @@ impl PolicyForm {
                 .filter_map(|entry| added_by_pattern(entry, tool))
                 .take(PATTERN_NOTES_MAX),
         );
+        let rated = Names::new(policy.risks.iter().map(|own| (&*own.name, own)));
+        if let Some(own) = rated.find(tool).filter(|own| own.name != tool) {
+            notes.push(format!(
+                "The pattern {} gives it a {} risk.",
+                own.name,
+                own.risk.as_str()
+            ));
+        }
         let place = hidden.map(|h| &h.place).or(listed.map(|l| &l.place));
         Standing {
             line: place.map(|place| place.at.line),
-            named: hidden.is_some_and(|h| h.name == tool) || listed.is_some_and(|l| l.name == tool),
+            named: hidden.is_some_and(|h| h.name == tool) || self.position(tool).is_some(),
             notes,
         }
     }
@@ -222,7 +248,7 @@ fn added_by_pattern(pattern: &doc::Entry, tool: &str) -> Option<String> {
         return None;
     }
     let keys = pattern.value.entries().iter().map(|entry| &*entry.key);
-    let keys: Vec<_> = keys.filter(|key| adds_up(key)).collect();
+    let keys: Vec<_> = keys.filter(|key| adds_up(key) && *key != "risk").collect();
     (!keys.is_empty()).then(|| format!("The pattern {name} adds: {}.", keys.join(", ")))
 }
 

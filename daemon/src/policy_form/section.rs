@@ -4,7 +4,10 @@
 use super::{Field, PolicyForm, Refusal, text::Step, value};
 use proto::{
     doc::{Entry, Node},
-    policy::ir::{self, Unlisted},
+    policy::{
+        dialect::has_only_risk,
+        ir::{self, Unlisted},
+    },
 };
 
 /// The name of the only row of [`PolicySection::AllTools`].
@@ -125,7 +128,8 @@ impl PolicyForm {
         self.reread(&text, Field::Row).ok()
     }
 
-    /// The section's entries as they are written, in the order of the loaded ones.
+    /// The section's entries as they are written. The loaded ones have the same order, and lack those
+    /// that have only `risk`.
     pub(super) fn entries(&self) -> &[Entry] {
         let entries = self
             .document
@@ -147,11 +151,18 @@ impl PolicyForm {
             .position(|entry| self.section == PolicySection::AllTools || entry.key == name)
     }
 
+    /// The index of the same entry in the loaded section.
+    pub(super) fn loaded_position(&self, name: &str) -> Option<usize> {
+        let (own, before) = self.entries()[..=self.position(name)?].split_last()?;
+        let is_loaded = |entry: &&Entry| !has_only_risk(&entry.value);
+        is_loaded(&own).then(|| before.iter().filter(is_loaded).count())
+    }
+
     /// The name or pattern that applies to a row, with its rules. Only tools have rows that follow a pattern, because only
     /// their names come from the server.
     pub(super) fn entry(&self, name: &str) -> Option<(&str, &Node)> {
         let at = match self.section {
-            PolicySection::Tools => *self.listed.find(name)?,
+            PolicySection::Tools => self.listed.find(name)?.written,
             PolicySection::AllTools => return Some((ALL_TOOLS, &self.entries().first()?.value)),
             PolicySection::Resources | PolicySection::Prompts => self.position(name)?,
         };
@@ -170,7 +181,7 @@ impl PolicyForm {
     pub(super) fn meaning(&self, name: &str) -> (bool, Option<String>) {
         let policy = &self.loaded.policy;
         let rules = self
-            .position(name)
+            .loaded_position(name)
             .and_then(|at| match self.section.of(policy) {
                 Some(section) => serde_json::to_string(section.tools.get(at)?).ok(),
                 None => serde_json::to_string(&(&policy.all, &policy.guards)).ok(),
@@ -194,7 +205,11 @@ impl PolicyForm {
         };
         if let Some(section) = section {
             section.hide.retain(|hidden| hidden.name != name);
-            if let Some(at) = self.position(name).filter(|at| *at < section.tools.len()) {
+            section.risks.retain(|own| own.name != name);
+            if let Some(at) = self
+                .loaded_position(name)
+                .filter(|at| *at < section.tools.len())
+            {
                 section.tools.remove(at);
             }
         }

@@ -23,10 +23,13 @@ pub enum SettingKey {
     Set,
     Authorize,
     Confirm,
+    AuditArgs,
+    /// `posture` writes it, because an entry that has only this key is no entry to the other rules.
+    Risk,
 }
 
 impl SettingKey {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Mask,
         Self::ResultMax,
         Self::Marks,
@@ -34,6 +37,8 @@ impl SettingKey {
         Self::Set,
         Self::Authorize,
         Self::Confirm,
+        Self::AuditArgs,
+        Self::Risk,
     ];
 
     pub fn name(self) -> &'static str {
@@ -45,6 +50,8 @@ impl SettingKey {
             Self::Set => "set",
             Self::Authorize => "authorize",
             Self::Confirm => "confirm",
+            Self::AuditArgs => "audit_args",
+            Self::Risk => "risk",
         }
     }
 
@@ -58,6 +65,7 @@ impl SettingKey {
     pub fn fits(self, section: PolicySection) -> bool {
         match self {
             Self::MarksLast => section == PolicySection::AllTools,
+            Self::Risk => section == PolicySection::Tools,
             Self::Set => section != PolicySection::Resources,
             _ => true,
         }
@@ -69,11 +77,14 @@ impl SettingKey {
     }
 
     /// The value of a field's text.
-    fn parse(self, typed: &str) -> Result<Node, String> {
+    pub(super) fn parse(self, typed: &str) -> Result<Node, String> {
         let typed = typed.trim();
         match self {
             _ if typed.is_empty() => Err("Enter a value.".to_owned()),
-            Self::ResultMax | Self::MarksLast => Ok(value::text(typed)),
+            Self::ResultMax | Self::MarksLast | Self::Risk => Ok(value::text(typed)),
+            Self::AuditArgs if matches!(typed, "true" | "false") => {
+                Ok(value::node(Value::Bool(typed == "true")))
+            }
             _ if typed.starts_with('[') => value::parse_line(typed),
             Self::Set if typed.starts_with('{') => value::parse_line(typed),
             Self::Set => value::parse_line(&format!("{{ {typed} }}")),
@@ -89,7 +100,7 @@ impl SettingKey {
     fn shown(self, node: &Node) -> String {
         match &node.value {
             Value::String(text) | Value::Number(text)
-                if matches!(self, Self::ResultMax | Self::MarksLast) =>
+                if matches!(self, Self::ResultMax | Self::MarksLast | Self::Risk) =>
             {
                 text.trim().to_owned()
             }
@@ -108,6 +119,7 @@ impl PolicyForm {
         let field = |key: SettingKey| {
             let parent = match key {
                 SettingKey::MarksLast => &self.document.root,
+                SettingKey::Risk => &self.entries()[self.position(name)?].value,
                 _ => entry.filter(|(own, _)| *own == name || !key.adds_up())?.1,
             };
             let shown = key.shown(parent.field(key.name())?);

@@ -5,8 +5,8 @@
 //! rules or limits is refused.
 
 use super::{
-    Action, Argument, Effect, Field, PolicyForm, PolicySection, Refusal, Row, text::Step, value,
-    write::HIDE,
+    Action, Argument, Effect, Field, PolicyForm, PolicySection, Refusal, Row, SettingKey,
+    text::Step, value, write::HIDE,
 };
 
 impl PolicyForm {
@@ -38,7 +38,8 @@ impl PolicyForm {
                 .switched(tool, now.action)
                 .is_ok_and(|form| form.meaning(tool) == self.meaning(tool))
         }) {
-            return start.switched(tool, row.action);
+            let risk = row.settings.get(&SettingKey::Risk);
+            return start.switched(tool, row.action)?.with_risk(tool, risk);
         }
         if self.switch_drops_work(tool, row) {
             let why = "This would remove a rule or a limit that is not saved yet: remove that first, or change the text.";
@@ -77,7 +78,8 @@ impl PolicyForm {
             return None;
         }
         let steps = |form: &Self| {
-            serde_json::to_string(&form.loaded.policy.tools[*form.listed.find(tool)?].steps).ok()
+            serde_json::to_string(&form.loaded.policy.tools[form.listed.find(tool)?.loaded].steps)
+                .ok()
         };
         self.without(tool)
             .ok()

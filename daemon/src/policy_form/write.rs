@@ -57,11 +57,28 @@ impl From<Obstacle> for Refusal {
 impl PolicyForm {
     /// The document in which a tool has this row. Another action replaces what made the former one.
     pub fn with_row(&self, tool: &str, row: &Row, arguments: &[Argument]) -> Result<Self, Refusal> {
-        let (now, mut text) = (self.row(tool), self.editable()?);
+        self.editable()?;
         if tool.contains('*') && !self.standing(tool).named {
             let why = "In a policy, * stands for any characters, so a rule for this name would cover other tools: write it in the text.";
             return Err(Refusal::new(Field::Row, why));
         }
+        let mut rules = row.clone();
+        let risk = rules.settings.remove(&SettingKey::Risk);
+        let mut now = self.row(tool);
+        let had_risk = now.settings.remove(&SettingKey::Risk).is_some();
+        if rules == now && (had_risk || risk.is_some()) {
+            return self.with_risk(tool, risk.as_ref());
+        }
+        let without_risk = self.with_risk(tool, None)?;
+        without_risk
+            .with_rules(tool, &rules, arguments)?
+            .with_risk(tool, risk.as_ref())
+    }
+
+    /// The same where neither the row nor the document has a `risk` for the tool.
+    fn with_rules(&self, tool: &str, row: &Row, arguments: &[Argument]) -> Result<Self, Refusal> {
+        let now = self.row(tool);
+        let mut text = self.editable()?;
         if row.action == Action::Hide && self.section != PolicySection::Tools {
             return Err(Refusal::new(
                 Field::Row,
@@ -162,7 +179,7 @@ impl PolicyForm {
         let replaced = |form: &Self| {
             let section = form.section.of(&form.loaded.policy);
             let own = section
-                .zip(form.position(name))
+                .zip(form.loaded_position(name))
                 .and_then(|(section, at)| section.tools.get(at));
             let all = section
                 .map(dialect::replacements)

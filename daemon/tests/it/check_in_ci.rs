@@ -29,6 +29,58 @@ fn check(project: &Project, line: &str, code: i32, part: &str) {
 }
 
 #[test]
+fn a_posture_is_tested_with_the_definitions_of_its_tools() {
+    let project = Project::with("ask.yaml", "version: '1'\ndefault: allow\nposture: ask\n");
+    project.write(
+        "tools.json",
+        r#"{"tools":[{"name":"get_row"},{"name":"delete_row"}]}"#,
+    );
+    let config =
+        "servers: { s: { url: 'http://127.0.0.1:9/mcp' } }\npolicies: { p: { file: open.yaml } }\n";
+    project.write("open.yaml", "version: '1'\ndefault: allow\n");
+    project.write("loose.yaml", config);
+    project.write(
+        "strict.yaml",
+        &format!("{config}baseline: {{ posture: read-only }}\n"),
+    );
+    for (line, code, part) in [
+        ("ask.yaml --call delete_row", 0, "cannot tell"),
+        (
+            "ask.yaml --call delete_row --expect hold",
+            1,
+            "is undetermined",
+        ),
+        (
+            "ask.yaml --call delete_row --definitions tools.json --expect hold",
+            0,
+            "it deletes",
+        ),
+        (
+            "ask.yaml --call get_row --definitions tools.json --expect allow",
+            0,
+            "admitted",
+        ),
+        (
+            "strict.yaml --call delete_row --definitions tools.json --expect deny",
+            0,
+            "by (baseline)",
+        ),
+        (
+            "open.yaml --strict --against ask.yaml",
+            1,
+            "posture: allows more",
+        ),
+        (
+            "loose.yaml --strict --against strict.yaml",
+            1,
+            "baseline: posture: allows more",
+        ),
+    ] {
+        check(&project, line, code, part);
+    }
+}
+
+#[test]
 fn a_policy_is_tested_by_what_it_decides_and_by_its_warnings() {
     let project = Project::with("guarded.yaml", GUARDED);
     project.write("open.yaml", OPEN);

@@ -1,8 +1,18 @@
 //! The classes that `tools` and `policy draft` give (docs/src/policies.md). The expected classes are model-labelled.
 
-use daemon::catalog::{
-    ToolClass::{self, *},
-    ToolDefinition,
+use daemon::{
+    catalog::{
+        ToolClass::{self, *},
+        ToolDefinition, risk_of,
+    },
+    policy_form::draft::{Dialect, draft, draft_of_posture},
+};
+use proto::{
+    doc::Severity,
+    policy::{
+        Posture, Risk,
+        report::{Circumstances, call_in},
+    },
 };
 use serde_json::{Value, json};
 use support::{
@@ -191,6 +201,120 @@ fn a_hint_settles_an_unclear_tool_and_may_take_one_from_the_reading_ones() {
             expected,
             "{name} {hints}"
         );
+    }
+}
+
+fn definition(name: &str, description: &str, arguments: &Value) -> ToolDefinition {
+    ToolDefinition {
+        name: name.into(),
+        description: Some(description.into()),
+        input_schema: json!({ "properties": arguments }),
+        ..ToolDefinition::default()
+    }
+}
+
+#[test]
+fn a_risk_is_high_for_what_sends_changes_production_or_access_or_returns_credentials() {
+    let risk = |name: &str| risk_of(&definition(name, "", &json!({}))).worst().risk;
+    for name in "send_email post_message merge_pull_request scale_deployment create_cluster update_webhook \
+                 set_config_value create_api_key add_user get_secret get_connection_string git_push remove_tag"
+        .split(' ')
+    {
+        assert!(risk(name) >= Risk::High, "{name}");
+    }
+    for name in "create_merge_request reply_to_comment push_files update_page remove_reaction list_clusters \
+                 start_search remove_label_from_issue manage_notification_subscription"
+        .split(' ')
+    {
+        assert!(risk(name) < Risk::High, "{name}");
+    }
+}
+
+#[test]
+fn a_draft_asks_about_a_critical_tool_and_about_the_harmful_value_of_an_everyday_one() {
+    let choice = |values: &[&str]| json!({ "type": "string", "enum": values });
+    let fields =
+        json!({ "type": "array", "items": { "properties": { "delete": { "type": "boolean" } } } });
+    let tools = [
+        definition(
+            "start_process",
+            "",
+            &json!({ "command": { "type": "string" } }),
+        ),
+        definition(
+            "issue_write",
+            "",
+            &json!({ "method": choice(&["create", "update"]), "fields": fields }),
+        ),
+        definition(
+            "label_write",
+            "Create or delete a label",
+            &json!({ "sub-action": choice(&["create", "delete"]) }),
+        ),
+        definition(
+            "get_rows",
+            "",
+            &json!({ "op": choice(&["list", "add"]), "purge": { "type": "boolean" } }),
+        ),
+    ];
+    let calls = [
+        (0, json!({ "command": "rm" })),
+        (1, json!({ "method": "update" })),
+        (2, json!({ "sub-action": "create" })),
+        (2, json!({ "sub-action": "delete" })),
+        (2, json!({})),
+        (3, json!({ "op": "list", "purge": false })),
+        (3, json!({ "op": "add", "purge": false })),
+        (3, json!({ "op": "list", "purge": true })),
+    ];
+    let decisions = |document: &str| {
+        let loaded = proto::policy::load(document).unwrap();
+        assert_eq!(
+            loaded
+                .remarks
+                .iter()
+                .find(|remark| remark.severity != Severity::Note),
+            None
+        );
+        let decision = |(tool, arguments): &(usize, Value)| {
+            let around = Circumstances {
+                baseline: None,
+                risk: Some(&risk_of(&tools[*tool])),
+            };
+            call_in(
+                around,
+                &loaded,
+                &tools[*tool].name,
+                &arguments.to_string(),
+                0,
+            )
+            .unwrap()
+            .code
+        };
+        calls.iter().map(decision).collect::<Vec<_>>().join(" ")
+    };
+    let asked = "approval admit admit approval approval admit admit approval";
+    assert_eq!(
+        decisions(&draft(&tools, Dialect::Native, |_| String::new())),
+        asked
+    );
+    for (posture, expected) in [
+        (Posture::Ask, asked),
+        (
+            Posture::ReadOnly,
+            "rule rule rule rule rule admit rule rule",
+        ),
+    ] {
+        assert_eq!(
+            decisions(&draft_of_posture(&tools, posture, |_| String::new())),
+            expected
+        );
+        let written = json!({ "version": "1", "default": "allow", "posture": posture });
+        assert_eq!(decisions(&written.to_string()), expected);
+    }
+    for dialect in [Dialect::Intercept, Dialect::Catalogue] {
+        let found = decisions(&draft(&tools, dialect, |_| String::new()));
+        assert!(found.starts_with("approval admit approval"), "{found}");
     }
 }
 

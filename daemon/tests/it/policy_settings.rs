@@ -98,11 +98,55 @@ fn a_mask_neither_allows_a_denied_tool_nor_is_lost_under_a_pattern() {
 }
 
 #[test]
+fn a_risk_changes_no_rule_and_no_rule_changes_a_risk() {
+    let text =
+        yaml("tools:\n  rated: { risk: low }\n  \"get_*\": { approve: [{}] }\n  plain: {}\n");
+    let saved = read(&text);
+    for (tool, action) in ["rated", "get_one", "plain", "unnamed"]
+        .into_iter()
+        .flat_map(|tool| Action::ALL.map(|action| (tool, action)))
+    {
+        let mut row = saved.row(tool);
+        row.settings.insert(SettingKey::Risk, "high".into());
+        let rated = saved.with_row_since(Some(&saved), tool, &row, &[]).unwrap();
+        assert_eq!(rated.row(tool), row, "{}", rated.text());
+        row.action = action;
+        let switched = rated.with_row_since(Some(&saved), tool, &row, &[]).unwrap();
+        let found = switched.row(tool);
+        assert_eq!(
+            (found.action, found.settings),
+            (action, row.settings),
+            "{}",
+            switched.text()
+        );
+    }
+}
+
+#[test]
+fn a_posture_is_one_click_and_the_trial_knows_the_tools_risk() {
+    let upstream = upstream();
+    let gate = before(&json!({ "url": upstream.url() }));
+    let open = "version: \"1\"\ndefault: allow\n";
+    put(&gate, open);
+    let mut tab = Screen::of(&gate);
+    tab.open(EDIT)
+        .set("posture", "ask")
+        .set("tool", "delete_customer")
+        .press("update");
+    tab.says("Needs approval").says("it deletes");
+    assert_eq!(*tab.field("text"), format!("{open}posture: ask\n"));
+    tab.set("posture", "open").press("update");
+    assert_eq!(tab.field("text"), open);
+}
+
+#[test]
 fn a_slip_in_a_setting_is_told_beside_its_field() {
     for (key, typed, why) in [
         (SettingKey::Mask, "find: [cards]", "card"),
         (SettingKey::Mask, "{ find: [card }", "YAML"),
         (SettingKey::ResultMax, "much", "size"),
+        (SettingKey::Risk, "grave", "critical"),
+        (SettingKey::AuditArgs, "path", "args."),
         (SettingKey::Marks, "one two", "one name"),
         (SettingKey::Marks, "a]\ndefault: [allow", "one line"),
         (SettingKey::Set, "args.user: { claims: sub }", "claim: NAME"),

@@ -69,13 +69,16 @@ pub struct TryCall {
     pub tool: String,
     /// A JSON object; none: an empty one.
     pub arguments: Option<String>,
+    /// The server whose definition of the tool a posture decides by; none: that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Tried {
     /// Whether the call would be forwarded at once.
     pub admitted: bool,
-    /// `admit`, `approval`, or the code of the denial.
+    /// `admit`, `approval`, `undetermined` if a posture lacks the definition, or the code of the denial.
     pub code: String,
     /// The rule that decided, and its line if it is in the document.
     pub rule: Option<String>,

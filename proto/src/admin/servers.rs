@@ -1,5 +1,7 @@
 //! How servers are doing, and which tools they have.
 
+pub use crate::policy::Risk;
+
 use super::Unheard;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -116,26 +118,4 @@ pub struct Tool {
     /// The URI of the page that shows its results, if it belongs to an MCP App.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page: Option<String>,
-}
-
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum Risk {
-    Low,
-    Medium,
-    High,
-    Critical,
-}
-
-impl Risk {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Low => "low",
-            Self::Medium => "medium",
-            Self::High => "high",
-            Self::Critical => "critical",
-        }
-    }
 }

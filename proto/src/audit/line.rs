@@ -111,6 +111,8 @@ impl RuleNotes {
     fn write_fields(&self, out: &mut Vec<u8>) {
         field!(out, "resource", if self.resource.as_deref().map(Cow::Borrowed));
         field!(out, "prompt", if self.prompt.as_deref().map(text));
+        field!(out, "arguments", if self.arguments.as_deref().map(Cow::Borrowed));
+        field!(out, "reason", if self.reason.as_deref().map(text));
         for (key, counts) in [
             ("found_in_args", &self.found_in_args),
             ("found_in_result", &self.found_in_result),

@@ -106,6 +106,10 @@ pub struct RuleNotes {
     pub marks: Vec<String>,
     /// The deciders that have allowed it.
     pub deciders: Vec<String>,
+    /// What `audit_args` keeps, as JSON text.
+    pub arguments: Option<String>,
+    /// Why a posture has denied or held it.
+    pub reason: Option<String>,
 }
 
 impl RuleNotes {

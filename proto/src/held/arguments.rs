@@ -57,13 +57,59 @@ fn write_canonical(value: Value<'_>, out: &mut Vec<u8>) {
 
 /// The arguments as JSON for a person, in the client's order; `None` if that is more than [`SHOWN_BYTES_MAX`].
 pub fn shown(arguments: Option<&[u8]>, hide: &[&Path]) -> Option<String> {
-    Writer::write(arguments, hide, SHOWN_BYTES_MAX, usize::MAX)
+    Writer::new(SHOWN_BYTES_MAX, usize::MAX).write(arguments, hide)
 }
 
 /// As much of the same as an approval keeps, for lists.
 pub fn excerpt(arguments: Option<&[u8]>, hide: &[&Path]) -> String {
-    let excerpt = Writer::write(arguments, hide, ARGUMENTS_BYTES_MAX, STRING_BYTES_MAX);
+    let excerpt = Writer::new(ARGUMENTS_BYTES_MAX, STRING_BYTES_MAX).write(arguments, hide);
     excerpt.unwrap_or_else(|| "\"(too many values for a list)\"".to_owned())
+}
+
+/// The same within `bytes_max`, for the audit trail. A string is cut between words, so that no mask
+/// is shown only the half of a secret. With `only`, all that is on no such path is left out.
+pub(super) fn abridged(
+    arguments: Option<&[u8]>,
+    only: Option<&[&Path]>,
+    hide: &[&Path],
+    bytes_max: usize,
+) -> Option<String> {
+    let selected = only.map(|paths| {
+        let paths = Vec::from_iter(paths.iter().map(|path| path.segments()));
+        select(Value::new(arguments.unwrap_or(b"{}")), &paths).unwrap_or_else(|| b"{}".into())
+    });
+    [2, 8, 32].into_iter().find_map(|parts| {
+        let mut writer = Writer::new(bytes_max, bytes_max / parts);
+        writer.cuts_between_words = true;
+        writer.write(selected.as_deref().or(arguments), hide)
+    })
+}
+
+/// What these paths lead to, in its place. An element that is left out becomes `null`, so that the
+/// others keep their indexes.
+fn select(value: Value<'_>, paths: &[&[Segment]]) -> Option<Vec<u8>> {
+    let joined =
+        |parts: Vec<Vec<u8>>, [open, close]: [&[u8]; 2]| [open, &parts.join(&b','), close].concat();
+    match value.kind() {
+        _ if paths.is_empty() => None,
+        _ if paths.iter().any(|rest| rest.is_empty()) => Some(value.raw().into()),
+        Type::Object => {
+            let members = value.members().filter_map(|(key, member)| {
+                let member = select(member, &below(paths, &key, false))?;
+                let key = serde_json::Value::from(key).to_string();
+                Some([key.as_bytes(), b":", &member].concat())
+            });
+            Some(joined(members.collect(), [b"{", b"}"]))
+        }
+        Type::Array => {
+            let elements = value.elements().enumerate().map(|(at, element)| {
+                select(element, &below(paths, &at.to_string(), true))
+                    .unwrap_or_else(|| b"null".into())
+            });
+            Some(joined(elements.collect(), [b"[", b"]"]))
+        }
+        Type::String | Type::Null | Type::Bool | Type::Number => None,
+    }
 }
 
 /// What [`shown`] has written, with a line for each member and for each line of a string. Numbers keep their digits.
@@ -123,23 +169,23 @@ struct Writer {
     out: String,
     bytes_max: usize,
     string_bytes_max: usize,
+    cuts_between_words: bool,
 }
 
 impl Writer {
-    fn write(
-        arguments: Option<&[u8]>,
-        hide: &[&Path],
-        bytes_max: usize,
-        string_bytes_max: usize,
-    ) -> Option<String> {
-        let hide: Vec<&[Segment]> = hide.iter().map(|path| path.segments()).collect();
-        let mut writer = Self {
+    fn new(bytes_max: usize, string_bytes_max: usize) -> Self {
+        Self {
             out: String::new(),
             bytes_max,
             string_bytes_max,
-        };
-        writer.value(Value::new(arguments.unwrap_or(b"{}")), &hide)?;
-        Some(writer.out)
+            cuts_between_words: false,
+        }
+    }
+
+    fn write(mut self, arguments: Option<&[u8]>, hide: &[&Path]) -> Option<String> {
+        let hide: Vec<&[Segment]> = hide.iter().map(|path| path.segments()).collect();
+        self.value(Value::new(arguments.unwrap_or(b"{}")), &hide)?;
+        Some(self.out)
     }
 
     /// `hide`: the rest of each path that leads here.
@@ -171,9 +217,14 @@ impl Writer {
 
     fn string(&mut self, text: &str) -> Option<()> {
         let is_long = text.len() > self.string_bytes_max;
-        let mut shown = spelled_out(match is_long {
-            true => &text[..text.floor_char_boundary(BEGINNING_BYTES)],
-            false => text,
+        let beginning = |bytes: usize| &text[..text.floor_char_boundary(bytes)];
+        let mut shown = spelled_out(if !is_long {
+            text
+        } else if self.cuts_between_words {
+            beginning(self.string_bytes_max)
+                .trim_end_matches(|c: char| c.is_ascii_graphic() && c != ',')
+        } else {
+            beginning(BEGINNING_BYTES)
         });
         if is_long {
             let _ = write!(shown, "… ({} bytes)", text.len());

@@ -16,11 +16,13 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 pub mod arguments;
+mod audited;
 mod call;
 mod inquiry;
 mod notice;
 mod progress;
 
+pub use audited::{AUDITED_BYTES_MAX, audited_arguments};
 pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Setting, Standing};
 pub use inquiry::Inquiry;
 pub use notice::Notice;

@@ -1,6 +1,6 @@
 //! What the evaluation of one call needs to know: the call, and how much of each counter is used.
 
-use super::{keys::Keys, schema::ArgumentTypes};
+use super::{keys::Keys, risk::Rating, schema::ArgumentTypes};
 use crate::{
     identity::Claims,
     limit::{CounterKey, Limit},
@@ -47,6 +47,14 @@ pub trait Usage {
     fn claims(&self) -> Option<&Claims> {
         None
     }
+    /// What the definition of the tool says about a call with these arguments.
+    fn rating(&self, _arguments: Option<&[u8]>) -> Rating {
+        Rating::unknown("its definition is not known")
+    }
+    /// Whether a posture asks the client's own user, and not an approver.
+    fn asks_user(&self) -> bool {
+        false
+    }
 }
 
 /// The counters, together with what is known of the caller.
@@ -83,5 +91,45 @@ impl Usage for CallerFacts<'_> {
 
     fn claims(&self) -> Option<&Claims> {
         self.claims
+    }
+}
+
+/// The other facts, together with what a posture needs to know.
+pub struct ToolFacts<'a> {
+    pub others: &'a dyn Usage,
+    /// See [`Usage::rating`].
+    pub rating: &'a dyn Fn(Option<&[u8]>) -> Rating,
+    pub asks_user: &'a dyn Fn() -> bool,
+}
+
+impl Usage for ToolFacts<'_> {
+    fn used(&self, limit: &Limit, key: CounterKey, unix_ms: u64) -> u64 {
+        self.others.used(limit, key, unix_ms)
+    }
+
+    fn known_refusal(
+        &self,
+        limit: &Limit,
+        key: CounterKey,
+        amount: u64,
+        unix_ms: u64,
+    ) -> Option<Option<u64>> {
+        self.others.known_refusal(limit, key, amount, unix_ms)
+    }
+
+    fn has_marks(&self, marks: &[String]) -> bool {
+        self.others.has_marks(marks)
+    }
+
+    fn claims(&self) -> Option<&Claims> {
+        self.others.claims()
+    }
+
+    fn rating(&self, arguments: Option<&[u8]>) -> Rating {
+        (self.rating)(arguments)
+    }
+
+    fn asks_user(&self) -> bool {
+        (self.asks_user)()
     }
 }

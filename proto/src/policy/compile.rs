@@ -5,6 +5,7 @@ use super::{
     condition::{Argument, Condition, Quantifier, ValueTest},
     ir::{self, Dialect, Guards, TargetKind},
     path::Path,
+    risk::{Posture, Risk},
     text,
     uri::UriPatterns,
     uses::Uses,
@@ -51,10 +52,15 @@ pub struct Policy {
     /// Whether a limit that is known to be used up denies at its position among the rules.
     pub(super) limits_in_place: bool,
     pub(super) shadow: bool,
+    pub(super) shadows_guards: bool,
+    /// `None`: neither the policy nor the baseline has a posture.
+    pub(super) postures: Option<Box<Postures>>,
     pub(super) list_denied: bool,
     pub(super) terse: bool,
     pub(super) reads_arguments: bool,
     pub(super) asks_people: bool,
+    /// The arguments that any of its rules hides.
+    pub(super) hidden_paths: Vec<Path>,
     pub(super) approvers: std::collections::BTreeSet<String>,
     /// See [`Policy::list_revision`].
     pub(super) list_revision: u64,
@@ -71,6 +77,32 @@ pub struct Policy {
     pub uses: Uses,
     /// The key of the digits in placeholders.
     pub mask_key: HashKey,
+}
+
+/// The postures of a policy and of the baseline.
+#[derive(Debug)]
+pub(super) struct Postures {
+    pub own: Posture,
+    pub risks: Names<Risk>,
+    pub baseline: Posture,
+    /// The tools to which the baseline's posture does not apply.
+    pub except: Names<()>,
+}
+
+impl Postures {
+    fn of(policy: &ir::Policy) -> Option<Box<Self>> {
+        let baseline = policy.baseline.as_ref();
+        let except = baseline.iter().flat_map(|baseline| &baseline.except);
+        let postures = Self {
+            own: policy.posture,
+            risks: Names::new(policy.risks.iter().map(|own| (&*own.name, own.risk))),
+            baseline: baseline
+                .map(|baseline| baseline.posture)
+                .unwrap_or_default(),
+            except: Names::new(except.map(|tool| (&**tool, ()))),
+        };
+        (!postures.own.max(postures.baseline).is_open()).then(|| postures.into())
+    }
 }
 
 /// What a call to one tool must pass.
@@ -190,7 +222,15 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
             .filter_map(|(_, step)| step.what.approval())
     };
     let guarded = policy.tools.iter().filter(|entry| !entry.guards.is_empty());
+    let postures = Postures::of(policy);
+    let asks_by_rules = approvals().next().is_some() || policy.posture == Posture::Ask;
+    let asks_people = !policy.shadow && asks_by_rules
+        || postures
+            .as_ref()
+            .is_some_and(|all| all.baseline == Posture::Ask);
     Ok(Policy {
+        postures,
+        shadows_guards: policy.shadows_guards(),
         kind: policy.kind,
         uris: (policy.kind == TargetKind::Resource)
             .then(|| UriPatterns::new(policy.tools.iter().map(|entry| &*entry.name)).into()),
@@ -200,6 +240,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         item_guards: Guards {
             masks: policy.guards.masks.clone(),
             result_max: policy.guards.result_max.clone(),
+            audit_args: policy.guards.audit_args.clone(),
             ..Guards::default()
         },
         entry_guards: Names::new(guarded.map(|entry| (&*entry.name, entry.guards.clone()))),
@@ -219,7 +260,8 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         list_denied: policy.list_denied,
         terse: policy.terse,
         reads_arguments,
-        asks_people: !policy.shadow && approvals().next().is_some(),
+        asks_people,
+        hidden_paths: approvals().flat_map(|rule| rule.hide.clone()).collect(),
         approvers: policy.approvers().map(str::to_owned).collect(),
         list_revision: list_revision(policy),
         limits,
@@ -294,7 +336,7 @@ fn list_revision(policy: &ir::Policy) -> u64 {
     hasher.write(sorted(shown).as_bytes());
     for (entry, guards) in policy
         .all_guards()
-        .filter(|(_, guards)| !policy.shadow && guards.masks.len() + guards.set.len() > 0)
+        .filter(|(_, guards)| !policy.shadows_guards() && guards.masks.len() + guards.set.len() > 0)
     {
         let fixed: Vec<_> = guards.set.iter().map(|fixed| &fixed.path).collect();
         hasher.write(&serde_json::to_vec(&(entry, &guards.masks, fixed)).unwrap_or_default());

@@ -27,7 +27,19 @@ type Charges<'a> = SmallVec<[Charge<'a>; 4]>;
 
 impl Policy {
     /// Evaluates one call.
+    #[inline]
     pub fn evaluate<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
+        match &self.postures {
+            None => self.by_rules(call, usage),
+            Some(postures) => {
+                let mut verdict = self.by_rules(call, usage);
+                self.restrict(postures, &mut verdict, call, usage);
+                verdict
+            }
+        }
+    }
+
+    fn by_rules<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
         let mut charges = Charges::new();
         match self.check_call(call, usage, &mut charges) {
             Ok(()) => {
@@ -86,9 +98,8 @@ impl Policy {
         }
         let mut hold = Box::new(Hold {
             charges,
-            questions: Vec::new(),
-            hide: Vec::new(),
-            after: Vec::new(),
+            hide: self.hidden_arguments(call.tool),
+            ..Hold::default()
         });
         if let Ok(plan) = self.plan(call.tool) {
             let arguments = &mut Arguments::new(call.arguments, call.types, &plan.paths);
@@ -98,8 +109,6 @@ impl Policy {
                     continue;
                 };
                 let approval = &rule.approval;
-                // What one rule hides is a secret whichever rule asks.
-                hold.hide.extend(&approval.hide);
                 if applies(
                     step,
                     usage,
@@ -229,6 +238,11 @@ impl Policy {
     /// Whether `denial_detail: code` hides rule, max and remaining from the agent.
     pub fn hides_detail(&self) -> bool {
         self.terse
+    }
+
+    /// Whether masks, `set` and `result_max` only record what they would do.
+    pub fn shadows_guards(&self) -> bool {
+        self.shadows_guards
     }
 
     /// Whether denials are recorded and not made (`mode: shadow`).

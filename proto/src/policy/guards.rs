@@ -2,10 +2,10 @@
 //! matches it, so a more specific entry cannot take one away.
 
 use super::{
-    compile::Policy,
+    compile::{Check, Policy},
     decision::{Code, Denial},
     ir::{FixedArgument, FixedValue, Guards, ResultMax, Target, TargetKind},
-    path::Segment,
+    path::{Path, Segment},
 };
 use crate::{
     identity::Claims,
@@ -96,6 +96,19 @@ impl Policy {
         names
     }
 
+    /// The arguments that one of a tool's rules keeps from people. They are a secret whichever rule
+    /// asks.
+    pub fn hidden_arguments(&self, tool: &str) -> Vec<&Path> {
+        let Ok(plan) = self.plan(tool) else {
+            return self.hidden_paths.iter().collect();
+        };
+        let hidden = plan.steps.iter().flat_map(|step| match &step.what {
+            Check::Approve(rule) => &rule.approval.hide[..],
+            Check::Deny | Check::Require(_) | Check::DenyIf(_) | Check::Charge(..) => &[],
+        });
+        hidden.collect()
+    }
+
     pub fn masker<'m>(&'m self, masks: &'m [Arc<Mask>], credentials: &'m [Box<str>]) -> Masker<'m> {
         Masker {
             masks,
@@ -122,7 +135,7 @@ impl Policy {
                 None
             }
         };
-        if self.shadow {
+        if self.shadows_guards {
             prepared.arguments = None;
             prepared.denial = prepared.denial.or(changed_by);
         }
@@ -242,7 +255,7 @@ impl Policy {
 
     /// Whether [`Self::listed_definition`] may change anything.
     pub fn edits_definitions(&self) -> bool {
-        !self.shadow && (self.uses.edits_arguments || !self.uses.result_masks.is_empty())
+        !self.shadows_guards && (self.uses.edits_arguments || !self.uses.result_masks.is_empty())
     }
 
     /// A tool or a prompt as the agent is shown it: without the arguments that `set` fixes, and with an `outputSchema` that

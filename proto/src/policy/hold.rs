@@ -1,6 +1,7 @@
 //! What a call needs from people before it is forwarded (docs/src/approvals.md).
 
 use super::{
+    decision::Denial,
     ir::{Approval, Asked},
     path::Path,
     text,
@@ -9,7 +10,7 @@ use crate::limit::Charge;
 use smallvec::SmallVec;
 
 /// A call that has passed every rule, and is forwarded once all of its questions have a yes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Hold<'a> {
     /// Taken after the last yes, in this order.
     pub charges: SmallVec<[Charge<'a>; 4]>,
@@ -19,6 +20,11 @@ pub struct Hold<'a> {
     pub hide: Vec<&'a Path>,
     /// The marks because of which its rules apply.
     pub after: Vec<&'a str>,
+    /// Why a posture holds it, if one does.
+    pub posture_reason: Option<String>,
+    /// Where the baseline holds a call under a policy in shadow mode: the denial that this would
+    /// have sent.
+    pub shadow: Option<Denial<'a>>,
 }
 
 /// What is asked for one rule, and for the rules that a yes to it satisfies too.

@@ -3,7 +3,12 @@
 //! `Serialize` writes the meaning without source locations: two documents with equal output mean the same.
 
 use super::{
-    directory::Directory, like::LikePattern, number::Decimal, path::Path, pattern::Pattern,
+    directory::Directory,
+    like::LikePattern,
+    number::Decimal,
+    path::Path,
+    pattern::Pattern,
+    risk::{Posture, Risk},
 };
 use crate::{
     doc::Pos,
@@ -78,6 +83,35 @@ pub struct Policy {
     pub prompts: Option<Box<Policy>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub marks_last_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Posture::is_open")]
+    pub posture: Posture,
+    #[serde(skip)]
+    pub posture_at: Pos,
+    /// An entry that has only `risk` is among these, and not among `tools`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub risks: Vec<DeclaredRisk>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<FoldedBaseline>,
+}
+
+/// The `risk` of an entry.
+#[derive(Clone, Debug, Serialize)]
+pub struct DeclaredRisk {
+    #[serde(skip)]
+    pub place: SourceLocation,
+    /// A name or a glob.
+    pub name: String,
+    pub risk: Risk,
+}
+
+/// What a policy has of the baseline on one server. The baseline's guards are among its own.
+#[derive(Clone, Debug, Serialize)]
+pub struct FoldedBaseline {
+    pub posture: Posture,
+    /// The names and globs of the tools to which that posture does not apply.
+    pub except: Vec<String>,
+    /// The baseline masks or cuts, which shadow mode must not lift.
+    pub has_guards: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +149,16 @@ pub struct Guards {
     pub set: Vec<FixedArgument>,
     /// `authorize`, sorted.
     pub deciders: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit_args: Option<AuditedArguments>,
+}
+
+/// The arguments that the audit trail keeps.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AuditedArguments {
+    All,
+    Only(Vec<Path>),
 }
 
 impl Guards {
@@ -124,6 +168,7 @@ impl Guards {
             && self.marks.is_empty()
             && self.set.is_empty()
             && self.deciders.is_empty()
+            && self.audit_args.is_none()
     }
 }
 
@@ -491,7 +536,16 @@ impl Policy {
             resources: None,
             prompts: None,
             marks_last_ms: None,
+            posture: Posture::Open,
+            posture_at: Pos::default(),
+            risks: Vec::new(),
+            baseline: None,
         }
+    }
+
+    /// Whether masks, `set` and `result_max` only record what they would do.
+    pub fn shadows_guards(&self) -> bool {
+        self.shadow && !self.baseline.as_ref().is_some_and(|own| own.has_guards)
     }
 
     /// Its `resources` and `prompts`.
@@ -536,7 +590,15 @@ impl Policy {
             .tools
             .iter()
             .map(|tool| (tool.name.clone(), tool.place.clone()));
-        hidden.chain(listed).collect()
+        let mut names = Vec::from_iter(hidden.chain(listed));
+        let places =
+            std::collections::BTreeSet::from_iter(self.tools.iter().map(|tool| tool.place.at));
+        let rated = self
+            .risks
+            .iter()
+            .filter(|own| !places.contains(&own.place.at));
+        names.extend(rated.map(|own| (own.name.clone(), own.place.clone())));
+        names
     }
 
     /// All steps with their tool; `None` = for every tool.

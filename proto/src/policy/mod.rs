@@ -8,17 +8,18 @@
 //!
 //! - `report`: what `tollgate check` prints
 //! - `conformance`: would a server read these arguments as an outside decider does?
-//! - `evaluate`, `guards`, `sections`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
+//! - `evaluate`, `posture`, `guards`, `sections`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
 //! - `compile`, `arguments`, `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on
 //! - `dialect`: how the three dialects are read
 //! - `validate`, `strictness`, `text`: what is wrong with a policy, which rule covers another, and how its rules read in English
-//! - `ir`: the one meaning of all dialects
-//! - `like`, `uri`, `path`, `pattern`, `directory`, `number`: its smallest parts
+//! - `baseline`, `ir`: the one meaning of all dialects, and what a configuration adds to it
+//! - `like`, `uri`, `path`, `pattern`, `directory`, `number`, `risk`: its smallest parts
 
 // A new operator, check or dialect compiles only when every place handles it.
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod arguments;
+mod baseline;
 mod call;
 pub mod compile;
 mod condition;
@@ -35,7 +36,9 @@ mod like;
 pub mod number;
 pub mod path;
 mod pattern;
+mod posture;
 pub mod report;
+mod risk;
 mod schema;
 mod sections;
 mod strictness;
@@ -46,7 +49,8 @@ mod validate;
 mod value;
 
 pub use crate::names::{Glob, Names};
-pub use call::{CallerFacts, ToolCall, Usage};
+pub use baseline::{Baseline, Exception};
+pub use call::{CallerFacts, ToolCall, ToolFacts, Usage};
 pub use compile::{Policy, compile};
 pub use conformance::contradiction;
 pub use decision::{Code, Denial, RPC_DENIED, Verdict};
@@ -56,5 +60,7 @@ pub use guards::PreparedArguments;
 pub use hold::{Hold, Question};
 pub use ir::{Dialect, Target, TargetKind};
 pub use keys::Keys;
+pub use posture::{BASELINE_RULE, POSTURE_RULE};
+pub use risk::{Choice, Posture, Rating, Risk, ToolRisk};
 pub use schema::ArgumentTypes;
 pub use uses::Uses;

@@ -5,11 +5,13 @@
 mod compare;
 mod guards;
 pub(crate) mod one_call;
+mod risks;
 mod schemas;
 
 pub use compare::{Change, CounterChange, compare};
 pub use guards::sentences as guard_sentences;
-pub use one_call::{CallReport, call};
+pub use one_call::{CallReport, Circumstances, UNDETERMINED, call, call_in};
+pub use risks::{baseline_effects, compare_baselines};
 pub use schemas::{Declared, unguarded_arguments, unmatched_paths};
 
 use super::{
@@ -259,10 +261,20 @@ fn summary(policy: &ir::Policy, compiled: &Policy, sessions_per_grant: u32) -> S
 }
 
 fn others(policy: &ir::Policy) -> Vec<(String, String)> {
-    let mut all: Vec<_> = policy
-        .all_guards()
-        .flat_map(|(entry, guards)| guards::sentences(entry, guards))
-        .collect();
+    let mut all = Vec::new();
+    if !policy.posture.is_open() {
+        all.push((
+            super::POSTURE_RULE.to_owned(),
+            policy.posture.effect().to_owned(),
+        ));
+    }
+    all.extend(policy.risks.iter().map(|own| {
+        (
+            format!("{}/risk", own.place.pointer),
+            format!("has a {} risk", own.risk.as_str()),
+        )
+    }));
+    all.extend((policy.all_guards()).flat_map(|(entry, guards)| guards::sentences(entry, guards)));
     for part in policy.parts() {
         let is_plain = |condition: &ir::Condition| {
             condition.test.claim().is_none()

@@ -18,6 +18,8 @@ pub struct Uses {
     /// Its callers may be given placeholders, or results that were cut.
     pub leaves_placeholders: bool,
     pub reads_claims: bool,
+    /// It has `audit_args`.
+    pub audits_arguments: bool,
     /// All masks for results.
     pub result_masks: Arc<[Arc<Mask>]>,
     /// The smallest of all.
@@ -66,9 +68,10 @@ impl Uses {
                 || !marks_read.is_empty()
                 || guards().any(|guards| !guards.is_empty()),
             edits_arguments: masks(MaskSide::Args).next().is_some() || fixed().next().is_some(),
-            leaves_placeholders: !policy.shadow
+            leaves_placeholders: !policy.shadows_guards()
                 && (result_max.is_some()
                     || masks(MaskSide::Result).any(|mask| mask.action != MaskAction::Record)),
+            audits_arguments: guards().any(|guards| guards.audit_args.is_some()),
             result_masks: different.cloned().collect(),
             marks_set: guards().flat_map(|guards| guards.marks.clone()).collect(),
             deciders: guards()

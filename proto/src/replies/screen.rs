@@ -56,9 +56,10 @@ pub(super) fn screened(
         awaited,
         reading,
     );
-    match policy.is_shadow() {
-        true => Ok(None),
-        false => changed,
+    if policy.shadows_guards() {
+        Ok(None)
+    } else {
+        changed
     }
 }
 

@@ -10,6 +10,7 @@ mod approvals;
 pub mod calls;
 mod judging;
 mod mutated;
+mod postures;
 mod replacements;
 mod report;
 mod revisions;

@@ -43,7 +43,7 @@ use proto::{
     grant::TokenHash,
     id::{GrantId, PolicyName, ServerName},
     identity::Who,
-    policy::{Keys, Policy},
+    policy::{Baseline, Keys, Policy},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -113,6 +113,8 @@ pub struct View {
     pub access: Arc<[AccessSummary]>,
     pub approvals: Arc<ApprovalSettings>,
     pub deciders: Arc<BTreeMap<String, Decider>>,
+    /// Only to be shown: the policies have it already.
+    pub baseline: Arc<Baseline>,
     /// [`ActiveView`] completes this in every view that takes effect.
     pub rules: RulesInUse,
     pub bounds: Arc<Bounds>,

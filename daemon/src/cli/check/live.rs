@@ -3,7 +3,7 @@
 use super::findings::Findings;
 use crate::{
     admin::{ClientError, crowded_endpoints},
-    catalog::{Lister, shown_name},
+    catalog::{Lister, ToolDefinition, shown_name},
     cli::{status::Gateway, tools::list_by_gateway},
     config::{FileProblem, Loaded, PolicyDocument},
     credentials::{AS_EACH_PERSON, USE_LOGIN},
@@ -15,7 +15,7 @@ use proto::{
     doc::Problem,
     id::ServerName,
     policy::{
-        TargetKind,
+        Glob, TargetKind,
         report::{self, Declared},
     },
 };
@@ -26,6 +26,9 @@ use std::{
     sync::Arc,
 };
 
+/// The tools that each server has listed.
+pub(super) type Definitions = BTreeMap<ServerName, Vec<ToolDefinition>>;
+
 /// A longer prefix takes more than a third of a shortened name.
 const PREFIX_BYTES_ADVISED: usize = 13;
 
@@ -35,10 +38,10 @@ pub(super) fn check(
     out: &mut Findings,
     loaded: &Loaded,
     socket: Option<&Path>,
+    definitions: &mut Definitions,
 ) -> anyhow::Result<Vec<FileProblem>> {
     let lister = Lister::start()?;
     let (view, mut tools, mut failed) = (&loaded.view, BTreeMap::new(), Vec::new());
-    let mut definitions = BTreeMap::new();
     let running = running(socket.or(loaded.settings.admin.unix.as_deref()));
     let of_files = view.servers.iter();
     let of_files = of_files.map(|(name, server)| {
@@ -115,6 +118,19 @@ pub(super) fn check(
                     "warning: server {name} has no tool `{own}`, so its override changes nothing"
                 ),
             );
+        }
+    }
+    for own in &view.baseline.except {
+        let glob = Glob::new(&own.tool);
+        if tools
+            .get(&*own.server)
+            .is_some_and(|all| !all.iter().any(|tool| glob.matches(tool)))
+        {
+            let warning = format!(
+                "warning: server {} has no tool `{}`, so the baseline's exception changes nothing",
+                own.server, own.tool
+            );
+            out.remark("warning", warning);
         }
     }
     let mut problems: Vec<FileProblem> = Vec::new();

@@ -1,16 +1,28 @@
 //! `tollgate check --call`, `--resource` and `--prompt`: what policies make of one request.
 
-use super::findings::Findings;
-use crate::{clock, config::PolicyDocument, file};
+use super::{findings::Findings, live::Definitions};
+use crate::{
+    catalog::{ToolDefinition, risk_of},
+    clock,
+    config::PolicyDocument,
+    file,
+    view::View,
+};
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     identity::Claims,
-    policy::{Target, TargetKind, report::CallReport},
+    policy::{
+        Target, TargetKind, ToolRisk,
+        report::{CallReport, Circumstances, UNDETERMINED},
+    },
     trial::{self, Trial},
 };
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
-/// Longest file for --reply, bytes.
+/// Longest file for --reply or --definitions, bytes.
 const REPLY_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -31,6 +43,9 @@ pub(super) struct TrialArgs {
     /// Show what the agent gets of the reply in this file: a JSON-RPC response, its result, or the text of a result
     #[arg(long, value_name = "FILE", requires = "target")]
     reply: Option<PathBuf>,
+    /// The server's tools, as `tollgate tools --json` prints them. A posture decides by these
+    #[arg(long, value_name = "FILE", requires = "call")]
+    definitions: Option<PathBuf>,
     /// The marks that the caller has
     #[arg(
         long,
@@ -63,11 +78,12 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    fn of(call: &CallReport) -> Self {
+    fn of(call: &CallReport) -> Option<Self> {
         match call.code {
-            _ if call.admitted => Self::Allow,
-            "approval" => Self::Hold,
-            _ => Self::Deny,
+            _ if call.admitted => Some(Self::Allow),
+            "approval" => Some(Self::Hold),
+            UNDETERMINED => None,
+            _ => Some(Self::Deny),
         }
     }
 
@@ -87,6 +103,8 @@ impl TrialArgs {
         &self,
         out: &mut Findings,
         policies: &[Arc<PolicyDocument>],
+        view: Option<&View>,
+        listed: &Definitions,
     ) -> anyhow::Result<bool> {
         let named = [
             (TargetKind::Tool, &self.call),
@@ -107,14 +125,12 @@ impl TrialArgs {
             .map(|json| Claims::read(json.as_bytes()))
             .transpose()
             .map_err(|what| anyhow!("--claims needs a JSON object; this is {what}"))?;
-        let reply = self.reply.as_ref().map(|path| {
-            let bytes = file::regular(path, REPLY_BYTES_MAX)
-                .with_context(|| format!("cannot read {}", path.display()))?;
-            let text = proto::doc::decode(&bytes)
-                .map_err(|problem| anyhow!("{}: {}", path.display(), problem.message))?;
-            anyhow::Ok(text.trim_start_matches('\u{feff}').to_owned())
-        });
-        let reply = reply.transpose()?;
+        let reply = self.reply.as_deref().map(read_text).transpose()?;
+        let given = self
+            .definitions
+            .as_deref()
+            .map(read_definitions)
+            .transpose()?;
         let marks: Vec<String> = self
             .marks
             .iter()
@@ -148,31 +164,105 @@ impl TrialArgs {
         let mut is_as_expected = true;
         for policy in policies.iter().filter(|policy| is_asked(&policy.name)) {
             super::announce(out, policy);
-            match trial::trial(&policy.loaded, &trial) {
-                Ok(answer) => {
-                    let name = if policy.name.is_empty() {
-                        &policy.file
-                    } else {
-                        &policy.name
-                    };
-                    out.decision(name, &answer);
-                    out.lines(&answer.to_text(&policy.file));
-                    let outcome = Outcome::of(&answer);
-                    if let Some(expected) = self.expect.filter(|expected| *expected != outcome) {
-                        let [is, expected] = [outcome, expected].map(Outcome::participle);
-                        out.remark(
-                            "error",
-                            format!("{name}: error: the request is {is}, and should be {expected}"),
-                        );
-                        is_as_expected = false;
-                    }
-                }
+            let answers = match answers(policy, &trial, view, given.as_deref(), listed) {
+                Ok(answers) => answers,
                 Err(why) => {
                     out.line(why);
                     return Ok(false);
                 }
+            };
+            for (servers, answer) in &answers {
+                if answers.len() > 1 {
+                    out.line(format!("at {}:", servers.join(", ")));
+                }
+                is_as_expected &= self.tell(out, policy, answer);
             }
         }
         Ok(is_as_expected)
     }
+
+    /// Prints an answer, and returns whether it is as expected.
+    fn tell(&self, out: &mut Findings, policy: &PolicyDocument, answer: &CallReport) -> bool {
+        let name = if policy.name.is_empty() {
+            &policy.file
+        } else {
+            &policy.name
+        };
+        out.decision(name, answer);
+        out.lines(&answer.to_text(&policy.file));
+        let outcome = Outcome::of(answer);
+        if outcome.is_none() {
+            out.line(
+                "  Give the definition with --definitions FILE, or for a configuration with --live"
+                    .into(),
+            );
+        }
+        let Some(expected) = self.expect.filter(|expected| Some(*expected) != outcome) else {
+            return true;
+        };
+        let is = outcome.map_or("undetermined", Outcome::participle);
+        let expected = expected.participle();
+        out.remark(
+            "error",
+            format!("{name}: error: the request is {is}, and should be {expected}"),
+        );
+        false
+    }
+}
+
+/// What a policy decides at each of its servers, whose definitions and exceptions may differ. Equal
+/// answers are given once, with their servers.
+fn answers<'v>(
+    policy: &PolicyDocument,
+    trial: &Trial<'_>,
+    view: Option<&'v View>,
+    given: Option<&[ToolDefinition]>,
+    listed: &Definitions,
+) -> Result<Vec<(Vec<&'v str>, CallReport)>, String> {
+    let bindings = view.iter().flat_map(|view| view.policies.keys());
+    let own = bindings.filter(|(name, _)| **name == *policy.name);
+    let mut servers = Vec::from_iter(own.map(|(_, server)| &**server));
+    if servers.is_empty() {
+        servers.push("");
+    }
+    let mut answers: Vec<(Vec<&str>, CallReport)> = Vec::new();
+    for server in servers {
+        let tools = given.or(listed.get(server).map(Vec::as_slice));
+        let risk = tools.map(|tools| {
+            let tool = tools.iter().find(|tool| tool.name == trial.target.name);
+            tool.map_or_else(ToolRisk::unlisted, risk_of)
+        });
+        let around = Circumstances {
+            baseline: view.map(|view| (&*view.baseline, server)),
+            risk: risk.as_ref(),
+        };
+        let answer = trial::trial_in(around, &policy.loaded, trial)?;
+        match answers.iter_mut().find(|(_, other)| *other == answer) {
+            Some((servers, _)) => servers.push(server),
+            None => answers.push((vec![server], answer)),
+        }
+    }
+    Ok(answers)
+}
+
+fn read_text(path: &Path) -> anyhow::Result<String> {
+    let bytes = file::regular(path, REPLY_BYTES_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    let text = proto::doc::decode(&bytes)
+        .map_err(|problem| anyhow!("{}: {}", path.display(), problem.message))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+fn read_definitions(path: &Path) -> anyhow::Result<Vec<ToolDefinition>> {
+    #[derive(serde::Deserialize)]
+    struct List {
+        tools: Vec<ToolDefinition>,
+    }
+    let list: List = serde_json::from_str(&read_text(path)?).with_context(|| {
+        format!(
+            "{} is no list of tools: write one with `tollgate tools --json`",
+            path.display()
+        )
+    })?;
+    Ok(list.tools)
 }

@@ -4,22 +4,26 @@ use crate::{
     audit::read::when,
     cli::tools::{ToolsArgs, arguments},
     policy_form::{
-        draft::{Dialect, draft},
+        draft::{Dialect, draft, draft_of_posture},
         recorded_use::RecordedUse,
     },
 };
 use anyhow::{Context as _, anyhow, ensure};
-use proto::printable;
+use proto::{policy::Posture, printable};
 use std::process::ExitCode;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tollgate policy draft github --from-audit 7d > github.yaml
+  tollgate policy draft github --posture ask > github.yaml
   tollgate policy draft -- npx -y @modelcontextprotocol/server-filesystem ~/notes > ~/files.yaml")]
 pub(super) struct DraftArgs {
     /// The format of the policy
     #[arg(long, value_enum, default_value = "native")]
     dialect: Dialect,
+    /// Write the decisions of this posture as rules: ask or read-only
+    #[arg(long, value_name = "POSTURE", conflicts_with_all = ["dialect", "from_audit"])]
+    posture: Option<Posture>,
     /// Allow only what the running gateway has recorded for SERVER since this time, such as 7d or 2031-03-01
     #[arg(long, value_name = "TIME", value_parser = |text: &str| when::parse(text, &when::zone()), conflicts_with_all = ["command", "headers", "RemoteArgs"])]
     from_audit: Option<u64>,
@@ -33,7 +37,11 @@ pub(super) fn run(args: &DraftArgs) -> anyhow::Result<ExitCode> {
     }
     let tools = args.server.list()?;
     ensure!(!tools.is_empty(), "the server has no tools");
-    print(args, &draft(&tools, args.dialect, arguments))
+    let document = match args.posture {
+        Some(posture) => draft_of_posture(&tools, posture, arguments),
+        None => draft(&tools, args.dialect, arguments),
+    };
+    print(args, &document)
 }
 
 fn print(args: &DraftArgs, document: &str) -> anyhow::Result<ExitCode> {

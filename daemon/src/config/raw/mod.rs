@@ -59,6 +59,10 @@ pub struct Config {
     /// Calls that wait for a person's approval.
     #[serde(deserialize_with = "or_default")]
     pub approvals: Approvals,
+    /// Rules for every grant on every server, beside the grant's own policy. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<proto::policy::dialect::BaselineDocument>")]
+    pub baseline: Option<serde_json::Value>,
     /// Outside decision servers by name, for `authorize` in policies. Default: none.
     #[serde(deserialize_with = "or_default")]
     pub deciders: Entries<Decider>,

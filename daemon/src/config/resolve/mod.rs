@@ -189,6 +189,7 @@ impl Resolver<'_> {
         let cluster = self.cluster(&config.cluster);
         let secret = self.secret(&config, &cluster.data_dir, running);
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
+        resources.compile.baseline = self.baseline(&config, &document).into();
         let (policies, policy_texts) = self.policies(&config, &document, &resources.compile);
         resources.policies = policies;
         self.earlier = Some(earlier.contents.clone());
@@ -240,6 +241,7 @@ impl Resolver<'_> {
             access: Arc::default(),
             approvals,
             deciders,
+            baseline: resources.compile.baseline.clone(),
             rules: Default::default(),
             bounds: Arc::new(bounds),
             hosts,

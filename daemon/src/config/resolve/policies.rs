@@ -7,13 +7,13 @@ use crate::{
     settings::Secret,
 };
 use proto::{
-    doc::{Document, Node, Pos, Problem, Severity, pointer_token},
+    doc::{Document, Node, Pos, Problem, Severity, pointer_token, suggest},
     id::ServerName,
     limit::HashKey,
-    policy::{self, Policy, compile::Site, dialect::Loaded},
+    policy::{self, Baseline, Policy, compile::Site, dialect::Loaded},
 };
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -35,6 +35,7 @@ pub struct PolicyDocument {
 pub(crate) struct CompileSettings {
     secret: HashKey,
     sessions_per_grant: u32,
+    pub(super) baseline: Arc<Baseline>,
 }
 
 impl CompileSettings {
@@ -42,6 +43,7 @@ impl CompileSettings {
         Self {
             secret: secret.key.clone(),
             sessions_per_grant: u32::try_from(bounds.session_limit_factor).unwrap_or(u32::MAX),
+            baseline: Arc::default(),
         }
     }
 }
@@ -78,13 +80,40 @@ impl PolicyDocument {
             secret: &settings.secret,
             sessions_per_grant: settings.sessions_per_grant,
         };
-        let policy = Arc::new(policy::compile(&self.loaded.policy, site)?);
+        let folded = settings.baseline.over(&self.loaded.policy, server);
+        let policy = Arc::new(policy::compile(&folded, site)?);
         compiled.insert(server.clone(), policy.clone());
         Ok(policy)
     }
 }
 
 impl Resolver<'_> {
+    pub(super) fn baseline(&mut self, config: &raw::Config, document: &Document) -> Baseline {
+        let Some(node) = document.root.field("baseline") else {
+            return Baseline::default();
+        };
+        let (baseline, problems) = policy::dialect::load_baseline(node, &document.doubts)
+            .unwrap_or_else(|problems| (Baseline::default(), problems));
+        self.add_all(below("/baseline", problems));
+        let known = || config.servers.iter().map(|(name, _)| name.as_str());
+        let named = BTreeSet::from_iter(baseline.except.iter().map(|own| &*own.server));
+        for server in named
+            .into_iter()
+            .filter(|name| known().all(|own| own != *name))
+        {
+            let message =
+                format!("`except` names the server `{server}`, which the files do not have");
+            match suggest(server, known()) {
+                Some(meant) => self.warning(node.at, format!("{message}; did you mean `{meant}`?")),
+                None => self.note(
+                    node.at,
+                    format!("{message}, so it applies only to a stored one"),
+                ),
+            }
+        }
+        baseline
+    }
+
     /// Also returns the text of each.
     pub(super) fn policies(
         &mut self,

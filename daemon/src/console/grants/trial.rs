@@ -21,6 +21,7 @@ use proto::admin::{
     editor::{CallAsGrant, Called, GetPolicy, TryCall},
     servers::GetTools,
 };
+use proto::policy::report::UNDETERMINED;
 use serde_json::Value;
 
 const PATH: &str = "grants/try";
@@ -167,6 +168,7 @@ impl TrialCall<'_> {
                 TryCall {
                     tool: self.tool.to_owned(),
                     arguments: Some(self.arguments.clone()),
+                    server: Some(self.binding.server.clone()),
                 },
                 document,
             )
@@ -179,12 +181,16 @@ impl TrialCall<'_> {
                 "The policy is in shadow mode, so this call runs. It would stop the call otherwise.",
             ),
             "approval" => (Tone::Warn, "The policy holds this call."),
+            UNDETERMINED => (
+                Tone::Plain,
+                "The decision depends on the tool's definition.",
+            ),
             _ => (Tone::Bad, "The policy denies this call."),
         };
         Ok(html! {
             (ui::notice(tone, html! {
                 b { (verdict) " " }
-                @if tried.code != "admit" { (reasons::sentence(&tried.code, rule)) " " }
+                @if !["admit", UNDETERMINED].contains(&&*tried.code) { (reasons::sentence(&tried.code, rule)) " " }
                 a href=(policy_url(visit, policy, &self.binding.server, rule)) {
                     "See the policy " (ui::text(policy)) @if let Some(line) = tried.line { ", line " (line) }
                 }

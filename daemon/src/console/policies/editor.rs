@@ -245,11 +245,12 @@ async fn answer(visit: &Visit, mut sent: Sent, mut around: Surroundings, rule: &
     if work.form.is_ok() && !work.state.tool.trim().is_empty() {
         let arguments = Some(work.state.arguments.clone()).filter(|text| !text.trim().is_empty());
         let tool = work.state.tool.trim().to_owned();
-        around.tried = Some(
-            visit
-                .call_with(TryCall { tool, arguments }, work.state.text.clone())
-                .await,
-        );
+        let request = TryCall {
+            tool,
+            arguments,
+            server: Some(work.state.server.clone()).filter(|server| !server.is_empty()),
+        };
+        around.tried = Some(visit.call_with(request, work.state.text.clone()).await);
     }
     Ok(page::show(visit, &work, &around)
         .refused_if(around.is_held_back)

@@ -47,6 +47,8 @@ pub(super) struct Sent {
     pub button: String,
     /// The sections whose default was changed, each with whether it shall allow.
     pub defaults: Vec<(PolicySection, bool)>,
+    /// Set if it was changed.
+    pub posture: Option<proto::policy::Posture>,
     pub rows: Vec<SentRow>,
 }
 
@@ -177,6 +179,10 @@ impl Sent {
                 .filter(|section| is_changed(default_field(*section)))
                 .map(|section| (section, text(default_field(section)) == "allow"))
                 .collect(),
+            posture: text("posture")
+                .parse()
+                .ok()
+                .filter(|_| is_changed("posture")),
             rows: keys
                 .filter_map(|key| fields.row(key))
                 .take(ROWS_MAX)

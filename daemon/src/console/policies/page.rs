@@ -25,7 +25,7 @@ use proto::{
         editor::{PolicyUse, Tried},
     },
     doc::{Problem, Severity},
-    policy::Dialect,
+    policy::{Dialect, report::UNDETERMINED},
 };
 
 /// Most errors and warnings that are listed below the text, and most changed lines that are marked beside it.
@@ -69,6 +69,7 @@ pub(super) fn show(visit: &Visit, work: &Work, around: &Surroundings) -> Page {
             div.stack.tight #notices { (notices(visit, work, around)) }
             div.editor #panes {
                 div.stack #sections {
+                    (sections::posture(work))
                     (sections::all_tools(work))
                     (tools(work))
                     @for (section, typed) in PolicySection::OPTIONAL.into_iter().zip(&state.new_entries) { (sections::card(work, section, typed)) }
@@ -350,6 +351,7 @@ fn verdict(tried: &Result<Tried, Failure>) -> Markup {
         (true, "admit") => (Tone::Good, "Allowed"),
         (true, _) => (Tone::Warn, "Allowed only by shadow mode"),
         (false, "approval") => (Tone::Warn, "Needs approval"),
+        (false, UNDETERMINED) => (Tone::Plain, "Choose a server to see what is decided"),
         (false, _) => (Tone::Bad, "Denied"),
     };
     html! {

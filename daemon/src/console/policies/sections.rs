@@ -1,4 +1,5 @@
-//! The editor's cards for `all_tools`, resources and prompts, and the choice of a section's default.
+//! The editor's cards for the posture, `all_tools`, resources and prompts, and the choice of a
+//! section's default.
 
 use super::{fields::default_field, row, work::Work};
 use crate::{
@@ -10,6 +11,7 @@ use crate::{
     policy_form::PolicySection,
 };
 use maud::{Markup, html};
+use proto::policy::Posture;
 
 /// The rows of a section, followed by `more`.
 pub(super) fn rows(work: &Work, section: PolicySection, label: &str, more: Markup) -> Markup {
@@ -34,6 +36,31 @@ pub(super) fn default(work: &Work, section: PolicySection) -> Markup {
                 div { h3 { (title) } p.muted { (words::capital(section.key())) " without a rule, and those that the server adds later." } }
                 (segments(name, &title, &[("allow", "Allow"), ("deny", "Deny")], chosen))
                 (hidden(&format!("{name}.shown"), chosen))
+            }
+        }
+    }
+}
+
+pub(super) fn posture(work: &Work) -> Markup {
+    let options = Posture::ALL.map(|posture| {
+        let label = match posture {
+            Posture::Open => "Open",
+            Posture::Ask => "Ask before harm",
+            Posture::ReadOnly => "Read only",
+        };
+        (posture.as_str(), label)
+    });
+    html! {
+        section.card #posture {
+            @if let Ok(form) = &work.form {
+                @let chosen = form.loaded().policy.posture;
+                fieldset.rows aria-label="Posture" disabled[!form.is_native()] {
+                    div.tool.others {
+                        div { h3 { "Posture" } p.muted { "Beside the rules below, it " (chosen.effect()) "." } }
+                        (segments("posture", "Posture", &options, chosen.as_str()))
+                        (hidden("posture.shown", chosen.as_str()))
+                    }
+                }
             }
         }
     }

@@ -20,6 +20,8 @@ fn wording(key: SettingKey) -> (&'static str, &'static str) {
             "args.repo: acme/app, args.user: { claim: sub }",
         ),
         SettingKey::Authorize => ("Ask a decider", "its name under deciders"),
+        SettingKey::Risk => ("Risk", "high"),
+        SettingKey::AuditArgs => ("Record arguments", "true"),
         SettingKey::Confirm => ("User confirms", "{ conditions: [] }"),
     }
 }

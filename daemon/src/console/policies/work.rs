@@ -85,7 +85,7 @@ impl Work {
         let typed = rows
             .filter_map(|(row, is_stale)| work.apply(row, is_stale, &saved_form))
             .collect();
-        if let Err(refusal) = work.apply_to_sections(&sent.button, &sent.defaults) {
+        if let Err(refusal) = work.apply_to_sections(&sent.button, &sent.defaults, sent.posture) {
             work.outcome = Some((Tone::Bad, refusal.message));
         }
         work.drop_idle_sections(&saved_form, &touched);
@@ -213,15 +213,19 @@ impl Work {
         }
     }
 
-    /// Changes defaults, and adds the entry that a button asks for.
+    /// Changes the posture and defaults, and adds the entry that a button asks for.
     fn apply_to_sections(
         &mut self,
         button: &str,
         defaults: &[(PolicySection, bool)],
+        posture: Option<proto::policy::Posture>,
     ) -> Result<(), Refusal> {
         let Ok(form) = &mut self.form else {
             return Ok(());
         };
+        if let Some(posture) = posture {
+            *form = form.with_posture(posture)?;
+        }
         for (section, allows) in defaults {
             *form = form
                 .in_section(*section)

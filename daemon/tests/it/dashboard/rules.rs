@@ -28,6 +28,23 @@ fn office(role: &str, server: &Value, tools: &Value, more: &str) -> (Office, Cli
 }
 
 #[test]
+fn recorded_arguments_are_shown_from_the_role_approver_on() {
+    let upstream = upstream();
+    for (role, is_shown) in [("viewer", false), ("approver", true)] {
+        let more = "baseline: { audit_args: true }\n";
+        let (office, client) = office(role, &json!({ "url": upstream.url() }), &json!({}), more);
+        client.call("echo", json!({ "message": "<b>quarterly" }));
+        office.gate.audit(1, |line| line["arguments"].is_string());
+        let page = Tab::sign_in(office.address, &office.token).page("activity");
+        assert!(
+            page.contains("echo") && !page.contains("<b>quarterly"),
+            "{page}"
+        );
+        assert_eq!(page.contains("quarterly"), is_shown, "{role}");
+    }
+}
+
+#[test]
 fn an_admin_accepts_exactly_the_definitions_that_the_page_has_shown() {
     const CHANGES: &str = "servers/definitions?name=s";
     let description = Arc::new(Mutex::new("The first text."));

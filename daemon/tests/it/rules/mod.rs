@@ -11,6 +11,7 @@ mod long_replies;
 mod marks;
 mod marks_in_time;
 mod masks;
+mod postures;
 
 use serde_json::Value;
 use support::setups::rules::policy;

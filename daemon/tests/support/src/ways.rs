@@ -72,6 +72,11 @@ impl World {
 
     /// With this time for which a call waits for a person.
     pub fn holding(policies: Vec<Value>, hold: &str) -> Self {
+        Self::with(policies, hold, "")
+    }
+
+    /// With `more` at the end of the gateway's configuration.
+    pub fn with(policies: Vec<Value>, hold: &str, more: &str) -> Self {
         let servers = [
             ("both", only(Eras::Both)),
             ("legacy", only(Eras::Legacy)),
@@ -102,7 +107,7 @@ impl World {
             .map(|(key, value)| format!("{key}: {value}\n"))
             .collect();
         Self {
-            gate: Gate::start(&config),
+            gate: Gate::start(&(config + more)),
             servers,
             policies,
             tokens,

@@ -1,4 +1,4 @@
-//! `mask`, `result_max`, `marks`, `set` and `authorize`, as the native dialect writes them.
+//! `mask`, `result_max`, `marks`, `set`, `authorize` and `audit_args`, as the native dialect writes them.
 
 use super::{Diagnostics, below, condition, idle_rules};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     mask::{DataKind, Mask, MaskAction, MaskSide, NamedPattern},
     names::Glob,
     policy::{
-        ir::{FixedArgument, FixedValue, Guards, ResultMax, SourceLocation},
+        ir::{AuditedArguments, FixedArgument, FixedValue, Guards, ResultMax, SourceLocation},
         path::Segment,
     },
 };
@@ -69,6 +69,16 @@ pub(super) struct GuardsIn {
     pub marks: Option<NamesIn>,
     pub set: Option<Spanned<Entries<Spanned<Any>>>>,
     pub authorize: Option<NamesIn>,
+    pub audit_args: Option<Spanned<Any>>,
+}
+
+/// The schema of `audit_args`.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum AuditArgsSchema {
+    All(bool),
+    Paths(Vec<String>),
 }
 
 pub(super) fn guards(read: GuardsIn, pointer: &str, diagnostics: &mut Diagnostics) -> Guards {
@@ -92,6 +102,8 @@ pub(super) fn guards(read: GuardsIn, pointer: &str, diagnostics: &mut Diagnostic
         &below(pointer, "authorize"),
         diagnostics,
     );
+    guards.audit_args = (read.audit_args)
+        .and_then(|written| audit_args(written, &below(pointer, "audit_args"), diagnostics));
     if let Some(set) = read.set {
         let pointer = below(pointer, "set");
         check_count(set.0.len(), ITEMS_MAX, set.at, &pointer, diagnostics);
@@ -102,6 +114,36 @@ pub(super) fn guards(read: GuardsIn, pointer: &str, diagnostics: &mut Diagnostic
             .collect();
     }
     guards
+}
+
+fn audit_args(
+    written: Spanned<Any>,
+    pointer: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<AuditedArguments> {
+    const FORM: &str = "`audit_args` is true, or a list of paths such as [args.path, args.repo]";
+    let items = match written.value {
+        Any::Bool(is_on) => return is_on.then_some(AuditedArguments::All),
+        Any::List(items) => items,
+        Any::Null | Any::Number(_) | Any::String(_) | Any::Map(_) => {
+            diagnostics.error(written.at, pointer, FORM);
+            return None;
+        }
+    };
+    check_count(items.len(), ITEMS_MAX, written.at, pointer, diagnostics);
+    let path = |(index, Spanned { value, at }): (usize, Spanned<Any>)| {
+        let Any::String(value) = value else {
+            diagnostics.error(at, below(pointer, index), FORM);
+            return None;
+        };
+        condition::argument(&Spanned { value, at }, below(pointer, index), diagnostics)
+    };
+    let paths = items
+        .into_iter()
+        .take(ITEMS_MAX)
+        .enumerate()
+        .filter_map(path);
+    Some(AuditedArguments::Only(paths.collect()))
 }
 
 fn check_count(

@@ -5,6 +5,7 @@
 //! ```
 
 mod approval;
+mod baseline;
 mod catalogue;
 mod condition;
 mod detect;
@@ -22,6 +23,7 @@ mod replaced_rules;
 mod spelling;
 mod stored;
 
+pub use baseline::{BaselineDocument, load_baseline};
 pub use replaced_rules::{Replacement, replacements};
 
 use super::{
@@ -79,6 +81,13 @@ pub fn load_node(node: &Node) -> Result<Loaded, Vec<Problem>> {
 /// Whether a text is the rules of tools without their indentation, which may be no YAML at all.
 pub fn is_unindented(text: &str) -> bool {
     flat::read(text).is_some()
+}
+
+/// Whether an entry under `tools` declares a risk and nothing else. It then neither allows its tool
+/// nor takes it out of a pattern's rules.
+pub fn has_only_risk(rules: &Node) -> bool {
+    let is_written = |entry: &&doc::Entry| entry.value.value != Value::Null;
+    rules.field("risk").is_some() && rules.entries().iter().filter(is_written).count() == 1
 }
 
 /// What becomes of a policy with a faulty rule.
@@ -163,7 +172,14 @@ fn read(
     diagnostics: &mut Diagnostics,
 ) -> Result<ir::Policy, Vec<Problem>> {
     Ok(match form.dialect {
-        Dialect::Native => native::policy(doc::from_node(node)?, form.all_first, diagnostics),
+        Dialect::Native => {
+            let mut policy = native::policy(doc::from_node(node)?, form.all_first, diagnostics);
+            let written = node.field("tools").map_or(&[][..], Node::entries).iter();
+            let rated = written.filter(|entry| has_only_risk(&entry.value));
+            let rated: HashSet<&str> = rated.map(|entry| &*entry.key).collect();
+            policy.tools.retain(|tool| !rated.contains(&*tool.name));
+            policy
+        }
         Dialect::Intercept => intercept::policy(doc::from_node(node)?, diagnostics),
         Dialect::Catalogue => {
             catalogue::policy(doc::from_node(node)?, form.tools_pointer(), diagnostics)

@@ -15,8 +15,12 @@ use crate::{
     doc::{Any, Entries, Spanned},
     limit::Window,
     marks::{LAST_MS_MAX, MARKS_MAX},
-    policy::ir::{
-        self, Check, Dialect, Guards, Hidden, Policy, SourceLocation, Step, Tool, Unlisted,
+    policy::{
+        ir::{
+            self, Check, DeclaredRisk, Dialect, Guards, Hidden, Policy, SourceLocation, Step, Tool,
+            Unlisted,
+        },
+        risk::{Posture, Risk},
     },
 };
 use limits::LimitIn;
@@ -33,6 +37,8 @@ pub(in crate::policy) struct Document {
     version: Spanned<String>,
     /// What happens to a tool that is not listed under `tools`. Required.
     default: Allow,
+    /// What is restricted by the risk of each call, beside all other rules. Default: `open`.
+    posture: Option<Spanned<Posture>>,
     /// Tools that are removed from `tools/list` and denied when called; names or globs, `"*"` hides everything.
     /// Default: none.
     #[serde(default)]
@@ -153,6 +159,13 @@ struct Rules {
     set: Option<Spanned<Entries<Spanned<Any>>>>,
     /// The `deciders` of the configuration that must allow each call. Default: none.
     authorize: Option<NamesIn>,
+    /// Whether the audit trail keeps the arguments of each call, with secrets masked: `true`, or a
+    /// list of paths. Default: `false`.
+    #[schemars(with = "Option<guards::AuditArgsSchema>")]
+    audit_args: Option<Spanned<Any>>,
+    /// The risk by which the posture judges the tool; `low` says that it only reads. An entry with
+    /// only this key changes nothing else. Default: it is guessed from the tool's definition.
+    risk: Option<Spanned<Risk>>,
     /// The patterns whose rules this entry replaces on purpose, so that `check` does not warn of
     /// that. Default: none.
     instead_of: Option<NamesIn>,
@@ -186,9 +199,15 @@ pub(super) fn policy(document: Document, all_first: bool, diagnostics: &mut Diag
         .all_tools
         .map(|read| rules(read, "/all_tools", diagnostics))
         .unwrap_or_default();
-    let tools = document.tools.0.into_iter().map(|(name, rules)| {
+    let mut risks = Vec::new();
+    let tools = document.tools.0.into_iter().map(|(name, mut rules)| {
         let pointer = below("/tools", &name.value);
         names::check(&name, name.at, &pointer, diagnostics);
+        risks.extend(rules.risk.take().map(|risk| DeclaredRisk {
+            place: SourceLocation::new(name.at, pointer.as_str()),
+            name: name.value.clone(),
+            risk: risk.value,
+        }));
         entry(
             name.value,
             rules,
@@ -201,6 +220,7 @@ pub(super) fn policy(document: Document, all_first: bool, diagnostics: &mut Diag
         all,
         all_first,
         tools: tools.collect(),
+        risks,
         shadow: document.mode == Mode::Shadow,
         list_denied: document.list_denied == ListDenied::Show,
         terse: document.denial_detail == DenialDetail::Code,
@@ -213,6 +233,10 @@ pub(super) fn policy(document: Document, all_first: bool, diagnostics: &mut Diag
             .and_then(|last| marks_last_ms(&last, diagnostics)),
         ..Policy::new(Dialect::Native, document.default.unlisted())
     };
+    if let Some(posture) = document.posture {
+        policy.posture = posture.value;
+        policy.posture_at = posture.at;
+    }
     policy.resources = document
         .resources
         .map(|read| sections::resources(read, &policy, diagnostics));
@@ -263,7 +287,12 @@ fn rules(mut read: Rules, pointer: &str, diagnostics: &mut Diagnostics) -> (Vec<
         let message = "`all_tools` applies beside every entry, and replaces none";
         diagnostics.error(names.at, below(pointer, "instead_of"), message);
     }
+    if let Some(risk) = &read.risk {
+        let message = "only an entry under `tools` has a `risk`; its name may be a pattern";
+        diagnostics.error(risk.at, below(pointer, "risk"), message);
+    }
     let guards = GuardsIn {
+        audit_args: read.audit_args.take(),
         mask: read.mask.take(),
         result_max: read.result_max.take(),
         marks: read.marks.take(),

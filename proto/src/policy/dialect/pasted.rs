@@ -4,7 +4,7 @@ use super::below;
 use crate::doc::{Entry, Node, Pos, Problem, Value};
 
 /// Keys of a whole document, in any dialect.
-pub(super) const OF_DOCUMENTS: [&str; 14] = [
+pub(super) const OF_DOCUMENTS: [&str; 15] = [
     "version",
     "description",
     "default",
@@ -19,9 +19,10 @@ pub(super) const OF_DOCUMENTS: [&str; 14] = [
     "resources",
     "prompts",
     "marks_last",
+    "posture",
 ];
 /// Keys of a tool that only the native form has.
-pub(super) const NATIVE: [&str; 11] = [
+pub(super) const NATIVE: [&str; 13] = [
     "limits",
     "require",
     "deny_if",
@@ -33,9 +34,18 @@ pub(super) const NATIVE: [&str; 11] = [
     "set",
     "authorize",
     "instead_of",
+    "risk",
+    "audit_args",
 ];
 /// Those of them that add up over all entries that match.
-pub(super) const GUARDS: [&str; 5] = ["mask", "result_max", "marks", "set", "authorize"];
+pub(super) const GUARDS: [&str; 6] = [
+    "mask",
+    "result_max",
+    "marks",
+    "set",
+    "authorize",
+    "audit_args",
+];
 
 /// The one problem of a document that is only a part of a policy, or whose parts are not where they belong.
 pub(super) fn problem(node: &Node) -> Option<Problem> {

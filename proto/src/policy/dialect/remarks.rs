@@ -1,7 +1,7 @@
 //! Warnings and notes about policies without errors.
 
 use super::{Diagnostics, Dialect, below};
-use crate::names::{Glob, PAIRS_MAX};
+use crate::names::{Glob, Names, PAIRS_MAX};
 use crate::{
     doc::suggest,
     limit::Scope,
@@ -20,6 +20,7 @@ pub(super) fn add(policy: &Policy, diagnostics: &mut Diagnostics) {
     hidden_tools(policy, diagnostics);
     globs(policy, diagnostics);
     guards_alone(policy, diagnostics);
+    risks_alone(policy, diagnostics);
     uris_among_tools(policy, diagnostics);
     unset_marks(policy, diagnostics);
     super::idle_rules::add(policy, diagnostics);
@@ -42,6 +43,7 @@ fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
     let everywhere = demanded_paths(&policy.all);
     for steps in groups(policy) {
         let own = demanded_paths(steps);
+        let held = held_without(steps);
         let firing = steps.iter().filter_map(|step| match &step.what {
             Check::DenyIf(conditions) => Some(("denied", conditions)),
             Check::Approve(approval) => Some(("held", &approval.conditions)),
@@ -58,6 +60,7 @@ fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
             let demanded = own.contains(path.as_str()) || everywhere.contains(path.as_str());
             if !matches!(condition.test, Test::Exists(_) | Test::NotLike(_))
                 && !demanded
+                && !(verb == "held" && held.contains(path.as_str()))
                 && policy.kind != TargetKind::Resource
             {
                 diagnostics.warning(
@@ -72,6 +75,16 @@ fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
             }
         }
     }
+}
+
+/// The paths without which these steps hold a call.
+fn held_without(steps: &[Step]) -> HashSet<&str> {
+    let always = steps.iter().filter(|step| step.after.is_empty());
+    let paths = always.filter_map(|step| match &step.what.approval()?.conditions[..] {
+        [only] if matches!(only.test, Test::Exists(false)) => argument(&only.subject),
+        _ => None,
+    });
+    paths.map(Path::as_str).collect()
 }
 
 /// The paths without which these steps deny a call.
@@ -234,6 +247,24 @@ fn guards_alone(policy: &Policy, diagnostics: &mut Diagnostics) {
         match Glob::is_glob(&entry.name) {
             true => diagnostics.warning(entry.place.at, entry.place.pointer.as_str(), message),
             false => diagnostics.note(entry.place.at, entry.place.pointer.as_str(), message),
+        }
+    }
+}
+
+/// Whoever writes `{ risk: low }` into a list of allowed tools may mean to allow that tool.
+fn risks_alone(policy: &Policy, diagnostics: &mut Diagnostics) {
+    if let Some(first) = policy.risks.first().filter(|_| policy.posture.is_open()) {
+        let message = "without a `posture`, a `risk` has no effect, except that it can raise one for the baseline";
+        diagnostics.note(first.place.at, first.place.pointer.as_str(), message);
+    }
+    if policy.unlisted == Unlisted::Allow || policy.risks.is_empty() {
+        return;
+    }
+    let listed = Names::new(policy.tools.iter().map(|tool| (&*tool.name, ())));
+    for rated in policy.risks.iter().filter(|own| !Glob::is_glob(&own.name)) {
+        if listed.find(&rated.name).is_none() {
+            let message = "an entry with only `risk` does not allow its tool, so `default: deny` denies it: add `require: []` to allow it";
+            diagnostics.warning(rated.place.at, rated.place.pointer.as_str(), message);
         }
     }
 }

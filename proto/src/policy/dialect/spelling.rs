@@ -216,6 +216,8 @@ impl Speller<'_> {
                         "resources",
                         "prompts",
                         "marks_last",
+                        "posture",
+                        "risk",
                         "in",
                         "find",
                         "fields",

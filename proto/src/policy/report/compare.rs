@@ -78,8 +78,12 @@ pub enum CounterChange {
 /// All changes, those that allow more first. Within both groups, those of the whole policy come first, then tools by name,
 /// then limits.
 pub fn compare(old: &Loaded, new: &Loaded) -> Vec<Change> {
-    let (old, new) = (&old.policy, &new.policy);
+    of_policies(&old.policy, &new.policy)
+}
+
+pub(super) fn of_policies(old: &ir::Policy, new: &ir::Policy) -> Vec<Change> {
     let mut changes = whole(old, new);
+    changes.extend(super::risks::changes(old, new));
     changes.extend(entries(old, new, &new.guards));
     let of_items = ir::Guards {
         masks: new.guards.masks.clone(),
@@ -231,6 +235,11 @@ fn whole(old: &ir::Policy, new: &ir::Policy) -> Vec<Change> {
             "default",
             both.map(|policy| word(policy.unlisted == ir::Unlisted::Allow, "allow", "deny")),
             new.unlisted == ir::Unlisted::Allow,
+        ),
+        (
+            "posture",
+            both.map(|policy| policy.posture.as_str().to_owned()),
+            new.posture < old.posture,
         ),
         (
             "mode",

@@ -1,10 +1,11 @@
-//! Masks, `result_max`, `marks`, `set` and `authorize` in sentences, and what changes in them between two policies.
+//! Masks, `result_max`, `marks`, `set`, `authorize` and `audit_args` in sentences, and what changes
+//! in them between two policies.
 
 use crate::{
     mask::{Mask, MaskAction, MaskSide},
     names::{Glob, Names},
     policy::{
-        ir::{self, FixedValue, Guards, Policy},
+        ir::{self, AuditedArguments, FixedValue, Guards, Policy},
         strictness::json,
     },
 };
@@ -17,6 +18,7 @@ enum Guard<'p> {
     Mark(&'p str),
     Set(&'p str, &'p FixedValue),
     Decider(&'p str),
+    Audit(&'p AuditedArguments),
 }
 
 /// Each guard with the end of its rule's id.
@@ -52,6 +54,12 @@ fn each(guards: &Guards) -> impl Iterator<Item = (&str, Guard<'_>)> {
                 .iter()
                 .map(|decider| ("/authorize", Guard::Decider(decider))),
         )
+        .chain(
+            guards
+                .audit_args
+                .iter()
+                .map(|which| ("/audit_args", Guard::Audit(which))),
+        )
 }
 
 impl Guard<'_> {
@@ -66,6 +74,11 @@ impl Guard<'_> {
             Self::Set(path, FixedValue::Json(value)) => format!("sets {path} to {value}"),
             Self::Set(path, FixedValue::Claim(claim)) => {
                 format!("sets {path} to the caller's claim `{claim}`")
+            }
+            Self::Audit(AuditedArguments::All) => "records the arguments".to_owned(),
+            Self::Audit(AuditedArguments::Only(paths)) => {
+                let paths = Vec::from_iter(paths.iter().map(|path| path.as_str()));
+                format!("records {}", paths.join(", "))
             }
             Self::Decider(decider) => format!("needs the consent of the decider {decider}"),
         }
@@ -167,6 +180,7 @@ pub(super) fn compare(
                 .chain([everywhere]);
             let is_replaced = covering
                 .any(|guards| each(guards).any(|(_, guard)| guard.covers(gone)))
+                || matches!(gone, Guard::Audit(_))
                 || matches!(gone, Guard::Mask(mask) if mask.action == MaskAction::Record);
             tell(
                 name.unwrap_or("*"),

@@ -6,8 +6,9 @@ use crate::{
     identity::Claims,
     limit::{CounterKey, Kind, Limit},
     policy::{
-        CallerFacts, Code, Denial, Loaded, Policy, Question, Target, TargetKind, ToolCall, Usage,
-        Verdict, compile, ir, text,
+        BASELINE_RULE, Baseline, CallerFacts, Code, Denial, Loaded, POSTURE_RULE, Policy, Question,
+        Rating, Risk, Target, TargetKind, ToolCall, ToolFacts, ToolRisk, Usage, Verdict, compile,
+        ir, text,
     },
     scan::{self, Body, Bounds, Envelope},
 };
@@ -25,6 +26,18 @@ pub struct Trial<'a> {
     pub reply: Option<&'a str>,
     pub unix_ms: u64,
 }
+
+/// What a gateway knows about a call besides its policy and its caller.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Circumstances<'a> {
+    /// The baseline, and the name of the server.
+    pub baseline: Option<(&'a Baseline, &'a str)>,
+    /// What is guessed from the tool's definition.
+    pub risk: Option<&'a ToolRisk>,
+}
+
+/// The code of a report about a call that a posture decides by a definition which was not given.
+pub const UNDETERMINED: &str = "undetermined";
 
 /// The result of one call while all counters are zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,8 +58,10 @@ pub struct CallReport {
     pub effects: Vec<String>,
 }
 
-pub(crate) fn compiled(loaded: &Loaded) -> Result<Policy, String> {
-    compile(&loaded.policy, NOWHERE).map_err(|problems| problems_text(&problems, "policy"))
+pub(crate) fn compiled(loaded: &Loaded, around: Circumstances<'_>) -> Result<Policy, String> {
+    let folded = (around.baseline).map(|(baseline, server)| baseline.over(&loaded.policy, server));
+    compile(folded.as_deref().unwrap_or(&loaded.policy), NOWHERE)
+        .map_err(|problems| problems_text(&problems, "policy"))
 }
 
 /// Applies `set` and the masks to a call's arguments, and lets `judge` decide about the message that results.
@@ -54,7 +69,8 @@ pub(crate) fn judged(
     loaded: &Loaded,
     policy: &Policy,
     trial: &Trial<'_>,
-    judge: impl FnOnce(&Envelope<'_>, &dyn Usage) -> Result<CallReport, String>,
+    risk: Option<&ToolRisk>,
+    judge: impl Fn(&Envelope<'_>, &dyn Usage) -> Result<CallReport, String>,
 ) -> Result<CallReport, String> {
     let (target, sent) = (
         trial.target,
@@ -74,13 +90,31 @@ pub(crate) fn judged(
         has_marks: &|marks| Some(marks.iter().all(|mark| trial.marks.contains(mark))),
         lacks_marks: false.into(),
     };
-    let mut report = judge(&read(&forwarded, arguments)?, &facts)?;
-    if let Some(denial) = prepared
-        .denial
-        .as_ref()
-        .filter(|_| matches!(report.code, "admit" | "approval"))
-    {
-        report = denied(loaded, denial, policy.is_shadow());
+    let judge_with = |rating: &dyn Fn(Option<&[u8]>) -> Rating| {
+        let facts = ToolFacts {
+            others: &facts,
+            rating,
+            asks_user: &|| false,
+        };
+        judge(&read(&forwarded, arguments)?, &facts)
+    };
+    let mut report = match risk {
+        Some(risk) => judge_with(&|arguments| risk.of_call(arguments))?,
+        None => {
+            let mildest = judge_with(&|_| Rating::declared(Risk::Low))?;
+            let gravest = judge_with(&|_| Rating::declared(Risk::Critical))?;
+            if (mildest.admitted, mildest.code) == (gravest.admitted, gravest.code) {
+                mildest
+            } else {
+                undetermined(gravest)
+            }
+        }
+    };
+    if let Some(denial) = (prepared.denial.as_ref()).filter(|_| {
+        matches!(report.code, "admit" | "approval" | UNDETERMINED)
+            || report.admitted && !policy.shadows_guards()
+    }) {
+        report = denied(loaded, denial, policy.shadows_guards());
     }
     let unread = trial
         .marks
@@ -118,8 +152,31 @@ pub(crate) fn judged(
     Ok(report)
 }
 
+fn undetermined(gravest: CallReport) -> CallReport {
+    let message = "The posture decides by the tool's definition, which is not known here";
+    CallReport {
+        admitted: false,
+        code: UNDETERMINED,
+        message: Some(message.to_owned()),
+        charges: Vec::new(),
+        questions: Vec::new(),
+        ..gravest
+    }
+}
+
 /// Tries a call of a tool by a caller without marks or claims.
 pub fn call(
+    loaded: &Loaded,
+    tool: &str,
+    arguments: &str,
+    unix_ms: u64,
+) -> Result<CallReport, String> {
+    call_in(Circumstances::default(), loaded, tool, arguments, unix_ms)
+}
+
+/// The same under a baseline, or with the tool's definition.
+pub fn call_in(
+    around: Circumstances<'_>,
     loaded: &Loaded,
     tool: &str,
     arguments: &str,
@@ -137,8 +194,8 @@ pub fn call(
         reply: None,
         unix_ms,
     };
-    let policy = compiled(loaded)?;
-    judged(loaded, &policy, &trial, |message, facts| {
+    let policy = compiled(loaded, around)?;
+    judged(loaded, &policy, &trial, around.risk, |message, facts| {
         let call = ToolCall {
             tool,
             arguments: message.arguments,
@@ -248,6 +305,9 @@ fn listed(loaded: &Loaded, target: Target<'_>) -> Option<(String, Pos)> {
 fn place(loaded: &Loaded, rule: &str) -> Pos {
     let start = Pos { line: 1, column: 1 };
     let policy = &loaded.policy;
+    if rule == POSTURE_RULE {
+        return policy.posture_at;
+    }
     // The longest match counts: `…/limits/a/key` belongs to `…/limits/a`.
     let steps = policy
         .parts()
@@ -305,7 +365,7 @@ fn charge_text(charge: &crate::limit::Charge<'_>) -> String {
 
 impl CallReport {
     pub(crate) fn may_reach_server(&self) -> bool {
-        self.admitted || self.code == Code::Approval.as_str()
+        self.admitted || self.code == Code::Approval.as_str() || self.code == UNDETERMINED
     }
 
     pub fn to_text(&self, file: &str) -> String {
@@ -313,11 +373,15 @@ impl CallReport {
             (true, "admit") => "admitted".to_owned(),
             (true, "approval") => "admitted in shadow mode; would be held".to_owned(),
             (false, "approval") => "held".to_owned(),
+            (false, UNDETERMINED) => "cannot tell: it is decided".to_owned(),
             (true, code) => format!("admitted in shadow mode; would be denied ({code})"),
             (false, code) => format!("denied ({code})"),
         };
         if let Some((rule, at)) = &self.rule {
-            let _ = write!(out, " by {rule} at {file}:{at}");
+            let _ = write!(out, " by {rule}");
+            if rule != BASELINE_RULE {
+                let _ = write!(out, " at {file}:{at}");
+            }
         }
         out.push('\n');
         for line in self

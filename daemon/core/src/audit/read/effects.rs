@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use std::sync::LazyLock;
 
 /// The fields of a record that name a resource or a prompt, or say what these rules did.
-pub const RULE_FIELDS: [&str; 11] = [
+pub const RULE_FIELDS: [&str; 12] = [
     "resource",
     "prompt",
     "found_in_args",
@@ -17,18 +17,19 @@ pub const RULE_FIELDS: [&str; 11] = [
     "set",
     "marks",
     "authorized_by",
+    "arguments",
 ];
 
 /// The fields of a record, if it has one of [`RULE_FIELDS`]. Most records have none, and a search for the names saves parsing them.
 pub fn rule_fields(line: &str) -> Map<String, Value> {
     static NAMES: LazyLock<[Finder<'static>; RULE_FIELDS.len()]> =
         LazyLock::new(|| RULE_FIELDS.map(|name| Finder::new(&format!("\"{name}\"")).into_owned()));
-    match NAMES
-        .iter()
-        .any(|name| name.find(line.as_bytes()).is_some())
-    {
-        true => serde_json::from_str(line).unwrap_or_default(),
-        false => Map::new(),
+    static REASON: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"reason\""));
+    let mut names = NAMES.iter().chain([&*REASON]);
+    if names.any(|name| name.find(line.as_bytes()).is_some()) {
+        serde_json::from_str(line).unwrap_or_default()
+    } else {
+        Map::new()
     }
 }
 
@@ -70,7 +71,15 @@ pub fn rule_effects<'r>(
         true => Some("withheld"),
         false => rule("masked_by").map(|_| "masked"),
     };
+    // The other events have a `reason` too, and no decision.
+    let of_posture = decision
+        .and(rule("reason"))
+        .and_then(|reason| reason.split_once(": "));
     let effects = [
+        (
+            of_posture.map(|(_, clause)| format!("because {clause}")),
+            None,
+        ),
         (masked.map(|how| format!("result {how}")), rule("masked_by")),
         (
             listed("found_in_result").map(|finds| format!("found {finds} in the result")),

@@ -1,6 +1,7 @@
 //! Everything that depends on the operating system. Two sides have the same names: `linux`, and `portable` for macOS,
 //! which uses POSIX alone. The feature `portable` selects that side on Linux too, so that tests can run it there.
 
+pub mod desktop;
 pub mod files;
 pub mod guarded_child;
 pub mod standard_io;

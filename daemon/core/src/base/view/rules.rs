@@ -201,6 +201,9 @@ impl View {
         let mut sentences = self.misplaced_rules();
         let used = || self.policies.values().map(|used| &*used.policy);
         for policy in used() {
+            if policy.has_posture() && policy.check_method("tools/list").is_err() {
+                sentences.insert(format!("policy {}: it denies tools/list, so a posture may not learn the definitions of tools, and then treats each as critical", policy.name));
+            }
             if !policy.uses.deciders.is_empty() && policy.check_method("tools/list").is_err() {
                 sentences.insert(format!("policy {}: it denies tools/list, so the types of arguments may not be checked before its deciders are asked", policy.name));
             }

@@ -277,6 +277,7 @@ pub(crate) fn view(binding: Binding, label: String, hold: Duration, bounds: Boun
         access: Arc::default(),
         approvals: approvals.into(),
         deciders: Arc::default(),
+        baseline: Arc::default(),
         rules: Default::default(),
         bounds: bounds.into(),
         hosts: Vec::new(),

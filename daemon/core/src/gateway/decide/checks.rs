@@ -48,6 +48,7 @@ pub struct Checks<'a> {
     pub binding: &'a Binding,
     pub prepared: Option<&'a Prepared>,
     pub target: &'a route::Target,
+    pub protocol: &'a route::ClientProtocol,
     /// It continues a call that is charged and in flight.
     pub is_resumed: bool,
     /// The server asks its own questions of 2026-07-28. Those of a Legacy server are the bridge's, which keeps the call open.
@@ -125,15 +126,16 @@ impl<'a> Checks<'a> {
             let body = subject.denied(denial, policy, id, self.era, recorder.request());
             LocalReply::denied(denial, id.is_some(), body)
         };
-        let mut verdict = match self.view.rules.any {
-            false => admit(&subject, policy, &caller, limiter.usage()),
-            true => match self.judge(&subject, &caller, session, recorder) {
+        let mut verdict = if self.view.rules.any || policy.is_some_and(Policy::has_posture) {
+            match self.judge(&subject, &caller, session, recorder) {
                 Ok(verdict) => verdict,
                 Err(_) if of_grant.is_none() => {
                     return Err(self.reject(error::CALLS_GRANT, Code::Overloaded, recorder));
                 }
                 Err(fact) => return Ok(Checked::Waits(MissingFact::Fact(fact.into()))),
-            },
+            }
+        } else {
+            admit(&subject, policy, &caller, limiter.usage())
         };
         let (charges, shadow) = match &mut verdict {
             Verdict::Deny(denial) => {
@@ -156,7 +158,7 @@ impl<'a> Checks<'a> {
             }
             Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
             Verdict::Hold(hold) => match rarely(|| self.unapproved(hold, &subject)).await {
-                Ok(None) => (&mut hold.charges, None),
+                Ok(None) => (&mut hold.charges, hold.shadow.as_ref()),
                 Ok(Some(call)) => return Ok(Checked::Waits(MissingFact::Approval(call))),
                 Err(denial) => return Err(denied(&denial, recorder)),
             },

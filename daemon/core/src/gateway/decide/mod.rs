@@ -11,6 +11,7 @@ pub mod edits;
 mod marking;
 pub mod outgoing;
 pub mod prepare;
+mod rating;
 pub mod reply_rules;
 pub mod rules;
 pub mod step_up;
@@ -106,6 +107,7 @@ pub async fn decide(
         view,
         prepared: message.prepared,
         target: &message.target,
+        protocol: &message.protocol,
         binding,
         is_resumed: matches!(message.target, Target::Waiting(_)),
         may_be_asked: era == Era::Modern && !message.target.is_legacy_bridge(),

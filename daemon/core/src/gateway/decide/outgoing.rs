@@ -313,8 +313,8 @@ pub async fn learn_tools(
         .await;
 }
 
-/// Whether the catalog needs the reply, for the types that a policy or its deciders rely on, or for
-/// the `Mcp-Param-*` headers.
+/// Whether the catalog needs the reply, for the definitions that a policy or its deciders rely on,
+/// or for the `Mcp-Param-*` headers.
 pub fn notes_tools(
     shared: &SharedState,
     caller: &Caller,
@@ -323,7 +323,10 @@ pub fn notes_tools(
 ) -> bool {
     let policy = binding.policy.as_ref();
     policy.is_some_and(|policy| {
-        policy.reads_arguments() || policy.names_tools() || !policy.uses.deciders.is_empty()
+        policy.reads_arguments()
+            || policy.has_posture()
+            || policy.names_tools()
+            || !policy.uses.deciders.is_empty()
     }) || caller.is_member
         || shared.tenancy().notes_every_list
         || direct.is_none()

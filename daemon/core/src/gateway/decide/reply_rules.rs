@@ -100,7 +100,9 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
     if !findings.found.is_empty() || findings.cut.is_some() {
         exchange.recorder.screened(
             findings,
-            policy.as_ref().is_some_and(|policy| policy.is_shadow()),
+            policy
+                .as_ref()
+                .is_some_and(|policy| policy.shadows_guards()),
         );
     }
 }

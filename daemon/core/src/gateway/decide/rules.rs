@@ -19,8 +19,12 @@ use crate::{
 use proto::{
     admit::{self, Subject},
     generation::Generation,
+    held::audited_arguments,
     mcp::DefinitionKind,
-    policy::{CallerFacts, Code, Denial, Policy, Target, TargetKind, Verdict, contradiction},
+    policy::{
+        CallerFacts, Code, Denial, Policy, Rating, Target, TargetKind, ToolFacts, Verdict,
+        contradiction,
+    },
 };
 use std::cell::Cell;
 
@@ -41,8 +45,35 @@ pub fn pin_reader(caller: &Caller, session: Option<u64>, generation: Option<Gene
 }
 
 impl<'a> Checks<'a> {
+    /// Also notes in the record why a posture has acted, and what `audit_args` keeps.
     #[inline(never)]
     pub fn judge(
+        &self,
+        subject: &Subject<'a>,
+        caller: &admit::Caller<'a>,
+        session: Option<&Session>,
+        recorder: &mut Recorder,
+    ) -> Result<Verdict<'a>, NeededFact> {
+        let verdict = self.verdict(subject, caller, session, recorder);
+        if let Some(reason) = verdict.as_ref().ok().and_then(Verdict::posture_reason) {
+            recorder.notes().reason = Some(reason.to_owned());
+        }
+        if let Some(policy) = self.binding.policy.as_deref()
+            && policy.uses.audits_arguments
+            && verdict.is_ok()
+            && let Some(target) = subject.target()
+        {
+            let credentials = &self.binding.server.rules.credentials;
+            let arguments = audited_arguments(policy, target, self.message.arguments, credentials);
+            if arguments.is_some() {
+                recorder.notes().arguments = arguments;
+            }
+        }
+        verdict
+    }
+
+    #[inline]
+    fn verdict(
         &self,
         subject: &Subject<'a>,
         caller: &admit::Caller<'a>,
@@ -79,9 +110,25 @@ impl<'a> Checks<'a> {
             has_marks: &has_marks,
             lacks_marks: false.into(),
         };
-        let mut verdict = admit::admit(subject, policy, caller, &known);
+        let lacking = Cell::new(None);
+        let rating = |arguments: Option<&[u8]>| {
+            let rating = self.rating(subject.tool().unwrap_or_default(), arguments, facts);
+            rating.unwrap_or_else(|fact| {
+                lacking.set(Some(fact));
+                Rating::unknown("")
+            })
+        };
+        let with_tool = ToolFacts {
+            others: &known,
+            rating: &rating,
+            asks_user: &|| self.asks_user(),
+        };
+        let mut verdict = admit::admit(subject, policy, caller, &with_tool);
         if known.lacks_marks.get() {
             return Err(NeededFact::Marks);
+        }
+        if let Some(fact) = lacking.take() {
+            return Err(fact);
         }
         let doubt = match facts.marks {
             Some(Err(_)) => Some("The caller's marks cannot be read now, so it counts as marked"),
@@ -110,7 +157,9 @@ impl<'a> Checks<'a> {
         let masked = self.prepared.and_then(|prepared| prepared.denial.clone());
         let denial = match (masked, target) {
             (_, None) => None,
-            (Some(denial), Some(_)) if !policy.is_shadow() => Some(denial),
+            (Some(denial), Some(_)) if !policy.shadows_guards() => {
+                return Ok(Verdict::Deny(denial));
+            }
             (recorded, Some(target)) => self
                 .authorized(policy, target, facts, recorder)?
                 .or(recorded),
@@ -121,6 +170,10 @@ impl<'a> Checks<'a> {
                     charges,
                     shadow: shadow.or(Some(denial)),
                 }
+            }
+            (Some(denial), Verdict::Hold(mut hold)) if policy.is_shadow() => {
+                hold.shadow.get_or_insert(denial);
+                Verdict::Hold(hold)
             }
             (Some(denial), _) => Verdict::Deny(denial),
             (None, verdict) => verdict,

@@ -8,7 +8,7 @@
 use crate::{
     audit::DirectoryTrail,
     auth::credentials::SharedSignIn,
-    base::{clock, logs::tell_user, metrics::HTTP_ERROR, tasks::spawn},
+    base::{clock, logs::tell_user, metrics::HTTP_ERROR, sys::desktop, tasks::spawn},
     servers::{
         sessions::Access,
         upstream::{Connection, duplex::CANCEL_GRACE},
@@ -21,6 +21,7 @@ use proto::{
     audit::Record,
     held::Notice,
     mcp::{self, Era, Violation},
+    policy::{BASELINE_RULE, POSTURE_RULE},
     scan::Envelope,
 };
 use std::{
@@ -116,6 +117,13 @@ impl SoleClient {
             approval.id,
             directory.display().to_string().replace('\'', r"'\''")
         ));
+        // Whoever has chosen a posture does not expect to watch a log for its questions.
+        if [POSTURE_RULE, BASELINE_RULE].contains(&&*approval.question.rule) {
+            desktop::show_notice(&format!(
+                "{:.80} waits for your approval. In a terminal, run: tollgate approvals approve {}",
+                approval.question.tool, approval.id
+            ));
+        }
     }
 
     /// Notes that the process is ending, so that requests without a reply are recorded as cut.

@@ -26,6 +26,8 @@ pub struct Tenancy {
     /// An agent is told the id of its approval. A sole client is not, because an agent with a shell
     /// on the same machine could then approve its own call.
     pub names_approvals: bool,
+    /// A posture asks the client's user where that is possible, because the user is the operator.
+    pub asks_user_for_postures: bool,
     /// The catalog gets every list of tools, and not only those that a rule needs.
     pub notes_every_list: bool,
     /// A mark names its server after the policy's file, because the server has no name of its own.
@@ -46,6 +48,7 @@ impl Tenancy {
         outlasts_client: true,
         takes_turns: true,
         names_approvals: true,
+        asks_user_for_postures: false,
         notes_every_list: false,
         names_server_by_policy: false,
         may_front_gateway: false,
@@ -62,6 +65,7 @@ impl Tenancy {
         outlasts_client: false,
         takes_turns: false,
         names_approvals: false,
+        asks_user_for_postures: true,
         notes_every_list: true,
         names_server_by_policy: true,
         may_front_gateway: true,

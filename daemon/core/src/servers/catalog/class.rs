@@ -1,11 +1,15 @@
-//! What a tool probably does, guessed from its definition. For people and drafts: no call is decided by it.
+//! What a tool probably does, guessed from its definition. Drafts and postures rest on this.
 //!
-//! Its name, its arguments and its description each give a class or none, and the most dangerous counts. The server's
-//! hints come last, because they are the easiest to get wrong.
+//! Its name, its arguments and its description each give a class or none, and the most dangerous
+//! counts. The server's hints come last, because they are the easiest to get wrong. `risk` then
+//! rates the class by what it acts on, and `choices` each value of an argument that selects the
+//! action.
 
+mod choices;
 mod risk;
 mod words;
 
+pub use choices::{risk_of, risk_of_definition};
 pub use risk::Assessment;
 
 use super::ToolDefinition;
@@ -15,8 +19,17 @@ use words::{Vocabulary, Words, is_in, is_verb};
 
 /// How deep arguments inside arguments are looked for.
 const DEPTH_MAX: usize = 6;
+/// How much of a definition is read. A call may be waiting for the guess.
+const TEXT_BYTES_MAX: usize = 4 << 10;
+const ARGUMENTS_MAX: usize = 512;
 /// Words that show that a text is a program.
 const PROGRAM: &str = "javascript js typescript python shell bash script snippet";
+/// Words before the verb of a description.
+const FILLERS: &str = "this tool will use it to can permanently recursively purpose";
+const PROGRAM_RUNNERS: &str = "shell bash terminal powershell";
+/// With these, the description of a tool with many operations admits that some change things.
+const MANAGES: &str = "manage managing create creating update updating delete deleting send sending \
+                       deploy deploying provision provisioning execute executing";
 const RUNS: &str = "run execute executed evaluate evaluated eval";
 /// Words that mean a loss of data in any sentence. One also removes a highlight, or clears a selection.
 const DELETES: &str = "delete destroy erase wipe purge prune truncate drop";
@@ -33,7 +46,12 @@ pub enum ToolClass {
 
 impl ToolClass {
     pub fn of(tool: &ToolDefinition) -> Self {
-        Signs::of(tool).class(tool)
+        Signs::of(tool).class()
+    }
+
+    /// The class of the calls that choose no harmful value.
+    pub fn of_mildest_call(tool: &ToolDefinition) -> Self {
+        choices::split(tool).0.class()
     }
 
     pub fn as_str(self) -> &'static str {
@@ -49,38 +67,52 @@ impl ToolClass {
 
 /// What a tool says of itself.
 struct Signs<'a> {
+    hints: &'a Value,
     name: Words,
     description: &'a str,
     /// The words of the name and of the description.
     about: Words,
     arguments: Vec<(Words, &'a Value)>,
     vocabulary: Vocabulary,
+    /// The classes of the actions that an argument selects among. Those are rated apart, although
+    /// the description names them too.
+    selectable: Vec<ToolClass>,
 }
 
 impl<'a> Signs<'a> {
     fn of(tool: &'a ToolDefinition) -> Self {
         let description = tool.description.as_deref().unwrap_or_default();
+        let description = beginning(description);
         let mut arguments = Vec::new();
         collect_arguments(&tool.input_schema, DEPTH_MAX, &mut arguments);
         let about = prose(description, &tool.name);
         let names = arguments.iter().flat_map(|(name, _)| &name.0);
         let context = Words(about.0.iter().chain(names).cloned().collect());
+        let name = Words::of(beginning(&tool.name));
         Self {
-            name: Words::of(&tool.name),
+            vocabulary: Vocabulary::new(&name, &context),
+            name,
+            hints: &tool.annotations,
+            selectable: Vec::new(),
             description,
             about,
             arguments,
-            vocabulary: Vocabulary::new(&context),
         }
     }
 
-    fn class(&self, tool: &ToolDefinition) -> ToolClass {
+    fn class(&self) -> ToolClass {
         let name = self.by_name();
-        let found = [name, self.by_arguments(name), self.by_description(name)];
-        let (read_only, destructive) = (
-            tool.annotations["readOnlyHint"].as_bool(),
-            tool.annotations["destructiveHint"] == true,
-        );
+        let described = self.by_description(name);
+        let described = described.map(|class| {
+            if self.selectable.contains(&class) {
+                class.min(Write)
+            } else {
+                class
+            }
+        });
+        let found = [name, self.by_arguments(name), described];
+        let read_only = self.hints["readOnlyHint"].as_bool();
+        let destructive = self.hints["destructiveHint"] == true;
         let class = match found.into_iter().flatten().max() {
             Some(class) => class,
             None if read_only == Some(true) => Read,
@@ -105,10 +137,14 @@ impl<'a> Signs<'a> {
     fn of_action(&self, words: &[String]) -> Option<ToolClass> {
         let class = |word: &String| self.vocabulary.class(word);
         let reading = words.iter().position(|word| class(word) == Some(Read));
-        let reading = reading.filter(|at| *at == 0 || at + 1 < words.len());
+        let is_described = || self.first_verb().and_then(|verb| class(&verb)) == Some(Read);
+        let reading = reading.filter(|at| *at == 0 || at + 1 < words.len() || is_described());
+        // In `subscription_list`, only the verb says what is done.
+        let is_last = reading.is_some_and(|at| at > 0 && at + 1 == words.len());
         let (before, behind) = words.split_at(reading.unwrap_or(words.len()));
         let verbs = behind.iter().filter(|word| is_verb(word));
-        let classes = before.iter().chain(verbs).filter_map(class);
+        let before = before.iter().filter(|word| !is_last || is_verb(word));
+        let classes = before.chain(verbs).filter_map(class);
         let strictest = classes.filter(|class| *class != Read).max();
         strictest.or(reading.map(|_| Read))
     }
@@ -123,16 +159,19 @@ impl<'a> Signs<'a> {
 
     fn of_argument(&self, name: &Words, schema: &Value) -> Option<ToolClass> {
         let last = name.0.last()?;
-        if let Some(choices) = schema["enum"].as_array() {
-            let is_action = is_in(last, "action operation op method command");
-            let choices = choices.iter().filter_map(Value::as_str);
-            let choices = choices.filter_map(|choice| self.of_action(&Words::of(choice).0));
-            return choices.max().filter(|class| is_action && *class != Read);
+        let values = choices::values(schema);
+        if !values.is_empty() {
+            let classes = values
+                .iter()
+                .filter_map(|value| self.of_action(&Words::of(beginning(value)).0));
+            return classes
+                .max()
+                .filter(|class| choices::is_selector(name) && *class != Read);
         }
         match schema["type"].as_str() {
             Some("boolean") => {
                 return name
-                    .has("delete destroy purge prune wipe")
+                    .has("delete destroy purge prune wipe drop")
                     .then_some(Destructive);
             }
             Some("integer" | "number" | "object") => return None,
@@ -154,6 +193,16 @@ impl<'a> Signs<'a> {
                 (false, false) => Some(Destructive),
             };
         }
+        if is_in(last, "command") && self.is_dispatcher() {
+            return Some(if self.about.has(MANAGES) {
+                Execute
+            } else {
+                Write
+            });
+        }
+        if choices::is_selector(name) && own.has(DELETES) {
+            return Some(Destructive);
+        }
         // There are also postal codes, regular expressions and the names of functions.
         let is_program = is_in(last, "command cmd script javascript js")
             || is_in(last, "code expression function source") && (own.has(PROGRAM) || says(RUNS))
@@ -161,27 +210,49 @@ impl<'a> Signs<'a> {
         is_program.then_some(Execute)
     }
 
+    /// Whether `command` names one of the tool's own operations, and no line for a shell.
+    fn is_dispatcher(&self) -> bool {
+        let mut objects = self
+            .arguments
+            .iter()
+            .filter(|(_, schema)| schema["type"] == "object");
+        objects.any(|(name, _)| name.has("parameter param"))
+            && self.about.has("router dispatcher subcommand")
+            && !self.about.has(PROGRAM_RUNNERS)
+    }
+
     /// Whether the tool says that it runs one of these.
     fn runs(&self, what: &str) -> bool {
         self.about.has(RUNS) && self.about.has(what)
     }
 
-    fn by_description(&self, name: Option<ToolClass>) -> Option<ToolClass> {
-        // Later sentences tend to speak of other tools. Generated descriptions begin with `Product |`.
+    /// Later sentences tend to speak of other tools. Generated descriptions begin with `Product |`.
+    fn first_sentence(&self) -> Words {
         let line = self.description.trim().lines().next().unwrap_or_default();
         let sentence = line.split(". ").next().unwrap_or_default();
-        let sentence = prose(
+        prose(
             sentence.split_once('|').map_or(sentence, |parts| parts.1),
             "",
-        );
-        let fillers = "this tool will use it to can permanently recursively";
+        )
+    }
+
+    fn first_verb(&self) -> Option<String> {
+        self.first_sentence()
+            .0
+            .into_iter()
+            .find(|word| !is_in(word, FILLERS))
+    }
+
+    fn by_description(&self, name: Option<ToolClass>) -> Option<ToolClass> {
+        let sentence = self.first_sentence();
         let clauses = sentence.0.split(|word| is_in(word, "and or then"));
-        let mut verbs = clauses.map(|clause| clause.iter().find(|word| !is_in(word, fillers)));
+        let mut verbs = clauses.map(|clause| clause.iter().find(|word| !is_in(word, FILLERS)));
         let first = verbs.next().flatten().and_then(|verb| {
             Some(match self.vocabulary.class(verb)? {
                 // One also runs a search.
                 Execute if !sentence.has(PROGRAM) && !sentence.has("code command") => {
-                    name.unwrap_or(Execute)
+                    let only_reads = self.hints["readOnlyHint"] == true;
+                    name.unwrap_or(if only_reads { Read } else { Execute })
                 }
                 Destructive if name.is_some_and(|class| class != Read) && !is_in(verb, DELETES) => {
                     Write
@@ -203,8 +274,15 @@ impl<'a> Signs<'a> {
 
 /// The words of a text, after those of a name. In a text, capital letters begin no word: `JavaScript`.
 fn prose(text: &str, name: &str) -> Words {
-    let text = text.to_lowercase().replace("read-only", "readonly");
+    let name = beginning(name);
+    let text = beginning(text)
+        .to_lowercase()
+        .replace("read-only", "readonly");
     Words([Words::of(name).0, Words::of(&text).0].concat())
+}
+
+fn beginning(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
 /// The names and schemas of all arguments, those inside others too.
@@ -213,7 +291,11 @@ fn collect_arguments<'a>(schema: &'a Value, depth: usize, into: &mut Vec<(Words,
         return;
     };
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        into.push((Words::of(name), property));
+        // A flag inside a value clears a part of what is edited.
+        let is_inner_flag = depth + 1 < DEPTH_MAX && property["type"] == "boolean";
+        if !is_inner_flag && into.len() < ARGUMENTS_MAX {
+            into.push((Words::of(beginning(name)), property));
+        }
         collect_arguments(property, depth, into);
     }
     let choices = ["anyOf", "oneOf", "allOf"].into_iter();

@@ -3,19 +3,22 @@
 //! A server may list other tools for each [`ListReader`], so each has its own [`Tools`]. The server's newest list stands in for
 //! a reader that has none, unless the server tells callers apart: then that list may be another account's.
 
-use super::store::{Catalog, List, digest};
+use super::{
+    class::risk_of_definition,
+    store::{Catalog, List, digest},
+};
 use foldhash::fast::RandomState;
 use proto::{
     id::ServerName,
     mcp::params::{self, ParamHeader},
-    policy::ArgumentTypes,
+    policy::{ArgumentTypes, ToolRisk},
     scan::Value,
 };
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet, HashMap},
     hash::{Hash, Hasher},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 const LOG: &str = "daemon::catalog::declared";
@@ -44,12 +47,16 @@ pub struct Tools {
     is_whole: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Hash)]
+#[derive(Clone, Debug)]
 struct Declarations {
     /// `None`: the tool has no schema.
     types: Option<Arc<ArgumentTypes>>,
-    /// As the server wrote it, for the check before a decider is asked.
-    schema: Arc<[u8]>,
+    /// As the server wrote it.
+    definition: Arc<[u8]>,
+    /// Its page has the name twice, differently.
+    is_ambiguous: bool,
+    /// Computed for the first call that a posture judges.
+    risk: OnceLock<Arc<ToolRisk>>,
     param_headers: Vec<ParamHeader>,
     /// How many schemas its own contains; at least one.
     schemas: usize,
@@ -156,7 +163,22 @@ impl Tools {
     }
 
     pub fn schema(&self, tool: &str) -> Option<&[u8]> {
-        Some(&self.by_name.get(tool)?.schema)
+        let schema = Value::new(&self.by_name.get(tool)?.definition).get("inputSchema");
+        Some(schema.map_or(b"{}", |schema| schema.raw()))
+    }
+
+    #[inline]
+    pub fn risk(&self, tool: &str) -> Option<&ToolRisk> {
+        let tool = self.by_name.get(tool)?;
+        let readable = if tool.is_ambiguous {
+            &[][..]
+        } else {
+            &tool.definition
+        };
+        Some(
+            tool.risk
+                .get_or_init(|| risk_of_definition(readable).into()),
+        )
     }
 
     /// The `Mcp-Param-*` headers that a tool declares. `None`: no list has shown this tool.
@@ -178,9 +200,16 @@ impl Tools {
             let Some(name) = tool.get("name").and_then(|name| name.as_str()) else {
                 continue;
             };
-            let Some(declarations) = Declarations::read(tool, &mut schemas_left) else {
+            let Some(mut declarations) = Declarations::read(tool, &mut schemas_left) else {
                 return (tools, false);
             };
+            if tools
+                .by_name
+                .get(&*name)
+                .is_some_and(|other| *other != declarations)
+            {
+                declarations.is_ambiguous = true;
+            }
             tools.by_name.insert(name.into_owned(), declarations);
         }
         let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
@@ -200,15 +229,31 @@ impl Declarations {
         let header_bytes: usize = param_headers.iter().map(ParamHeader::bytes).sum();
         Some(Self {
             types: declared.map(|_| types.into()),
-            schema: schema.raw().into(),
+            definition: tool.raw().into(),
+            is_ambiguous: false,
+            risk: OnceLock::new(),
             param_headers,
             schemas,
             // The types keep the names of properties, which cannot be longer than the schema.
             bytes: size_of::<Self>()
                 + schemas * SCHEMA_BYTES
-                + 2 * schema.raw().len()
+                + schema.raw().len()
+                + tool.raw().len()
                 + header_bytes,
         })
+    }
+}
+
+/// All else follows from the definition.
+impl PartialEq for Declarations {
+    fn eq(&self, other: &Self) -> bool {
+        self.definition == other.definition && self.is_ambiguous == other.is_ambiguous
+    }
+}
+
+impl Hash for Declarations {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.definition.hash(state);
     }
 }
 

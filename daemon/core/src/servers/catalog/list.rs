@@ -26,7 +26,7 @@ const PAGES_MAX: usize = 100;
 pub struct ToolDefinition {
     pub name: String,
     pub description: Option<String>,
-    #[serde(default)]
+    #[serde(default, alias = "input_schema")]
     pub input_schema: Value,
     #[serde(default)]
     pub annotations: Value,

@@ -19,7 +19,7 @@ mod rank;
 mod result;
 mod store;
 
-pub use class::{Assessment, ToolClass};
+pub use class::{Assessment, ToolClass, risk_of, risk_of_definition};
 pub use declared::{ListReader, Tools};
 pub use described::{AssessedTools, describe};
 pub use list::{Lister, ToolDefinition};

@@ -201,6 +201,19 @@ impl PinDocument {
                 .is_some_and(|pin| pin.accepts_in_other_era(definition))
     }
 
+    /// If a tool has ever changed: the form that was accepted last, and those that wait.
+    pub(super) fn forms_of_changed_tool(&self, name: &str) -> impl Iterator<Item = &str> {
+        let pin = self.pin(DefinitionKind::Tool, name);
+        let changed = pin.filter(|pin| pin.accepted.len() + pin.changes.len() > 1);
+        changed.into_iter().flat_map(|pin| {
+            let waiting = pin.changes.iter().filter(|change| change.is_current());
+            pin.text
+                .as_deref()
+                .into_iter()
+                .chain(waiting.map(|change| &*change.text))
+        })
+    }
+
     fn pin(&self, kind: DefinitionKind, name: &str) -> Option<&Pin> {
         self.kinds.get(&kind)?.pins.get(name)
     }

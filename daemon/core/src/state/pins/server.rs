@@ -5,7 +5,11 @@ use super::{
     served::{ChangesInResult, ServedChanges},
 };
 use crate::{base::clock, lock};
-use proto::{mcp::DefinitionKind, replies::AcceptedDefinitions};
+use proto::{
+    mcp::DefinitionKind,
+    policy::{Rating, ToolRisk},
+    replies::AcceptedDefinitions,
+};
 use std::{
     collections::HashMap,
     sync::Mutex,
@@ -41,6 +45,8 @@ pub(super) struct KnownPins {
     served: ServedChanges,
     /// By reader. Only `enforce` keeps these.
     lists: HashMap<(String, DefinitionKind), ReadersList>,
+    /// The risks of the forms of each changed tool that has been called since the document changed.
+    risks: HashMap<String, Vec<ToolRisk>>,
     reports: Vec<Instant>,
     /// When the server last said that its lists have changed.
     outdated: Option<Instant>,
@@ -101,6 +107,9 @@ impl KnownPins {
             document.observe(&sighting);
             *document != before
         });
+        if is_news {
+            self.risks.clear();
+        }
         if let Some(reader) = reader {
             self.note_list(reader, &sighting);
         }
@@ -164,6 +173,7 @@ impl KnownPins {
         if version != self.version {
             self.results.clear();
         }
+        self.risks.clear();
         (self.document, self.version) = (Some(document), version);
     }
 
@@ -212,6 +222,33 @@ impl ServerPins {
             None if has_listed => PinStanding::Unlisted,
             None => PinStanding::Unknown,
         }
+    }
+
+    /// The worst that the accepted form of a tool, or a change of it, says about a call. `None`: the
+    /// pins have not been read.
+    pub fn worst_rating(
+        &self,
+        tool: &str,
+        arguments: Option<&[u8]>,
+        listed: Rating,
+        risk_of: fn(&[u8]) -> ToolRisk,
+    ) -> Option<Rating> {
+        let known = &mut *lock(&self.0);
+        let document = known.document.as_ref()?;
+        if document.changes_seen == 0 {
+            return Some(listed);
+        }
+        let mut forms = document.forms_of_changed_tool(tool).peekable();
+        if forms.peek().is_some() && !known.risks.contains_key(tool) {
+            let risks = forms.map(|form| risk_of(form.as_bytes()));
+            known.risks.insert(tool.to_owned(), risks.collect());
+        }
+        let risks = known.risks.get(tool).into_iter().flatten();
+        Some(
+            risks
+                .map(|risk| risk.of_call(arguments))
+                .fold(listed, Rating::worse),
+        )
     }
 
     /// Makes the next call of each reader list first.

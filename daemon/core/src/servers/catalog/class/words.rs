@@ -6,11 +6,11 @@ use super::ToolClass::{self, *};
 #[rustfmt::skip]
 const VERBS: [(ToolClass, &str); 5] = [
     (Read, "get list read search find fetch retrieve show describe view lookup check count status screenshot extract \
-            inspect returns"),
+            inspect returns scan download preview"),
     (Write, "add append create edit insert modify rename replace save send submit update upsert write"),
     (Execute, "execute exec eval evaluate invoke spawn"),
     (Destructive, "delete del remove rm rmdir destroy drop purge prune truncate wipe erase clear reset revoke terminate \
-                   uninstall unlink cancel kill discard forget"),
+                   uninstall unlink cancel kill discard forget expire"),
     (Financial, "pay buy sell withdraw"),
 ];
 
@@ -21,7 +21,8 @@ const VERBS_OR_NOUNS: [(ToolClass, &str); 4] = [
              publish push put reply restore set type upload"),
     (Execute, "run trigger deploy shell bash powershell terminal ssh script command launch install start stop restart"),
     (Destructive, "empty flush trash"),
-    (Financial, "payment charge refund transfer purchase checkout payout subscribe subscription invoice order trade"),
+    (Financial, "payment charge refund transfer purchase checkout payout subscribe subscription invoice order trade \
+                 transaction"),
 ];
 
 /// Words with a second meaning, and what shows that it is meant: `git_checkout` only writes.
@@ -33,7 +34,7 @@ const SECOND_MEANINGS: [(&str, &str); 7] = [
     ("order", "sort sorting reorder"),
     ("transfer", "file issue repository ticket"),
     ("subscribe subscription", "event topic channel notification webhook feed resource"),
-    ("start stop", "trace tracing recording screencast video timer"),
+    ("start stop", "trace tracing recording screencast video timer search"),
 ];
 
 /// Words that rule out a second meaning.
@@ -82,11 +83,11 @@ pub(super) struct Vocabulary {
 }
 
 impl Vocabulary {
-    /// `context` is all that the tool says of itself.
-    pub(super) fn new(context: &Words) -> Self {
-        let is_grave = context.has(GRAVE);
+    /// `context` is all that the tool says of itself. What its name shows needs no more.
+    pub(super) fn new(name: &Words, context: &Words) -> Self {
+        let shows = |words: &Words, signs: &str| words.has(signs) && !words.has(GRAVE);
         let meant = SECOND_MEANINGS.iter();
-        let meant = meant.filter(|(_, signs)| !is_grave && context.has(signs));
+        let meant = meant.filter(|(_, signs)| shows(name, signs) || shows(context, signs));
         Self {
             mild: meant.map(|(words, _)| *words).collect(),
         }

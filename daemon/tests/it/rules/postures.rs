@@ -1,0 +1,274 @@
+//! Postures, the baseline and `audit_args` in a running gateway (docs/src/postures.md).
+
+use super::{on_every_way, token};
+use serde_json::{Value, json};
+use std::{
+    os::unix::fs::PermissionsExt,
+    sync::{Arc, Mutex},
+};
+use support::{
+    piped::Piped,
+    played::{Played, played},
+    setups::{
+        rules::{Changing, code, config, digest, done, policy},
+        wrap::{Home, demo},
+    },
+    ways::{Entry, World},
+    *,
+};
+
+#[track_caller]
+fn assert_stopped(response: &Value, expected: &str, reason: &str) {
+    let is_told = response.to_string().contains(reason);
+    assert!(code(response) == Some(expected) && is_told, "{response}");
+}
+
+#[test]
+fn under_ask_reading_and_editing_pass_and_harm_waits_for_a_person() {
+    let keys =
+        json!({ "posture": "ask", "tools": { "delete_*": {}, "img2img": { "risk": "high" } } });
+    on_every_way(keys, |_, mut agent| {
+        for tool in ["list_customers", "generate_image"] {
+            let response = agent.call(tool, json!({ "prompt": "a" }));
+            assert!(
+                code(&response).is_none() && response["result"].is_object(),
+                "{response}"
+            );
+        }
+        assert_stopped(&agent.call("img2img", json!({})), "approval", "a high risk");
+        let customer = format!("{:?}", agent.way);
+        let arguments = json!({ "customer_id": customer });
+        assert_stopped(
+            &agent.call("delete_customer", arguments.clone()),
+            "approval",
+            "it deletes",
+        );
+        let approval = agent.approver.asked(&customer);
+        assert!(approval.message.contains("it deletes"), "{approval:?}");
+        agent.approver.approve(&customer);
+        assert_eq!(code(&agent.call("delete_customer", arguments)), None);
+    });
+}
+
+#[test]
+fn under_read_only_all_else_is_denied() {
+    let keys =
+        json!({ "posture": "read-only", "tools": { "slow": { "risk": "low" }, "inpaint": {} } });
+    on_every_way(keys, |_, mut agent| {
+        assert_eq!(code(&agent.call("list_customers", json!({}))), None);
+        assert_eq!(code(&agent.call("slow", json!({ "ms": 0 }))), None);
+        for tool in ["inpaint", "create_charge"] {
+            assert_stopped(&agent.call(tool, json!({})), "rule", "Only reading");
+        }
+    });
+}
+
+#[test]
+fn no_policy_lifts_the_baseline() {
+    let loose = json!({
+        "mode": "shadow",
+        "all_tools": { "mask": [{ "find": ["secrets", "email"] }], "set": { "args.message": "set" } },
+        "tools": { "delete_*": { "risk": "low" } },
+    });
+    let except = ["both", "legacy", "modern", "command"]
+        .map(|name| json!({ "server": name, "tool": "delete_account" }));
+    let baseline = json!({ "posture": "ask", "mask": [{ "find": ["secrets"] }], "audit_args": true, "except": except });
+    let world = World::with(
+        vec![policy(loose)],
+        "0s",
+        &format!("baseline: {baseline}\n"),
+    );
+    for mut agent in world
+        .agents(0)
+        .filter(|agent| agent.way.entry != Entry::Wrap)
+    {
+        assert_stopped(
+            &agent.call("delete_customer", json!({})),
+            "approval",
+            "it deletes",
+        );
+        assert_eq!(code(&agent.call("delete_account", json!({}))), None);
+        let echoed = agent.call(
+            "echo",
+            json!({ "message": format!("{} ana@example.com", token()) }),
+        );
+        let echoed = echoed.to_string();
+        assert!(
+            !echoed.contains(&token()) && echoed.contains("ana@example.com"),
+            "{echoed}"
+        );
+    }
+    let held = &world
+        .gate
+        .audit(1, |line| line["tool"] == "delete_customer")[0];
+    assert!(
+        held["rule"] == "(baseline)" && held["reason"].as_str().unwrap().contains("it deletes"),
+        "{held}"
+    );
+    let echoed = &world.gate.audit(1, |line| line["tool"] == "echo")[0];
+    let arguments = echoed["arguments"].as_str().unwrap();
+    assert!(
+        arguments.contains("masked secret") && !arguments.contains(&token()),
+        "{echoed}"
+    );
+    assert!(done(&world.gate, "audit --denied").contains("because it deletes"));
+}
+
+/// A server with the tool `labels`, and the methods that it is asked for. Without a list it fails.
+fn labels(has_list: bool) -> (Played, Arc<Mutex<Vec<String>>>) {
+    let methods = Arc::<Mutex<Vec<String>>>::default();
+    let noted = methods.clone();
+    let server = played(true, move |asked| {
+        noted.lock().unwrap().push(asked.method.to_owned());
+        let method = json!({ "type": "string", "enum": ["create", "delete"] });
+        let tool = json!({
+            "name": "labels",
+            "description": "Create or delete a label.",
+            "inputSchema": { "type": "object", "properties": { "method": method } },
+        });
+        match asked.method {
+            "tools/list" if has_list => asked.result(json!({ "tools": [tool] })),
+            "tools/call" => asked.text("done"),
+            _ => asked.error(-32603),
+        }
+    });
+    (server, methods)
+}
+
+fn asking(server: &Played) -> (Gate, Client) {
+    let grant = new_token();
+    let config = config(&server.entry(), json!({ "posture": "ask" }), &[&grant]);
+    let gate = Gate::start(&(config + "approvals: { hold: 0s }\n"));
+    let client = gate.client("s", &grant);
+    (gate, client)
+}
+
+#[test]
+fn a_tool_is_listed_once_and_only_its_harmful_value_waits() {
+    let (server, methods) = labels(true);
+    let (_gate, client) = asking(&server);
+    let call = |arguments: Value| client.call("labels", arguments).message();
+    for arguments in [
+        json!({ "method": "delete" }),
+        json!({}),
+        json!({ "method": "Create" }),
+    ] {
+        assert_stopped(&call(arguments), "approval", "it deletes");
+    }
+    assert_eq!(code(&call(json!({ "method": "create" }))), None);
+    let count = |method: &str| {
+        methods
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|own| *own == method)
+            .count()
+    };
+    assert_eq!([count("tools/list"), count("tools/call")], [1, 1]);
+    assert_stopped(
+        &client.call("get_other", json!({})).message(),
+        "approval",
+        "does not list it",
+    );
+}
+
+#[test]
+fn a_tool_whose_list_fails_is_critical() {
+    let (server, _) = labels(false);
+    let (_gate, client) = asking(&server);
+    let response = client
+        .call("labels", json!({ "method": "create" }))
+        .message();
+    assert_stopped(&response, "approval", "list of tools has failed");
+}
+
+#[test]
+fn a_changed_definition_raises_a_risk_at_once_and_lowers_it_once_it_is_accepted() {
+    let _simulation = Simulation::start();
+    let server = Changing::start(true);
+    let (gate, client) = asking(&server.server);
+    let described = |text: &str| {
+        server.describe(text);
+        client.modern("tools/list", json!({})).message();
+        code(&client.call("weather", json!({})).message()).map(str::to_owned)
+    };
+    let accept = |text: &str| {
+        let mut diff = String::new();
+        eventually("the change is recorded", || {
+            diff = told(&ask(&gate, &["server", "diff", "s"]));
+            diff.contains(text)
+        });
+        done(
+            &gate,
+            &format!("server accept s --digest {}", digest(&diff)),
+        );
+    };
+    assert_eq!(described("Tells the weather."), None);
+    assert_eq!(
+        described("Deletes the forecast.").as_deref(),
+        Some("approval")
+    );
+    accept("Deletes the forecast.");
+    assert_eq!(described("Gets the forecast.").as_deref(), Some("approval"));
+    accept("Gets the forecast.");
+    assert_eq!(described("Gets the forecast."), None);
+}
+
+fn asking_home() -> Home {
+    let home = Home::with(&json!({}));
+    std::fs::write(
+        home.path("policy.json"),
+        policy(json!({ "posture": "ask" })).to_string(),
+    )
+    .unwrap();
+    home
+}
+
+#[test]
+fn wrap_asks_the_clients_user_where_it_can() {
+    let home = asking_home();
+    let mut wrap = home.wrap(&demo());
+    let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": { "elicitation": {} }, "clientInfo": { "name": "t", "version": "1" } });
+    wrap.request("initialize", &hello);
+    let question = wrap.call("delete_customer", &json!({ "customer_id": "c1" }));
+    assert!(
+        question["params"]["message"]
+            .as_str()
+            .unwrap()
+            .contains("it deletes"),
+        "{question}"
+    );
+    wrap.send(json!({ "jsonrpc": "2.0", "id": question["id"], "result": { "action": "accept" } }));
+    let response = wrap.receive();
+    assert!(
+        code(&response).is_none() && response["result"].is_object(),
+        "{response}"
+    );
+}
+
+#[test]
+fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
+    let home = asking_home();
+    for name in ["notify-send", "osascript"] {
+        std::fs::write(home.path(name), "#!/bin/sh\necho \"$@\" > notice\n").unwrap();
+        std::fs::set_permissions(home.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let mut command = home.command(&["wrap", "-c", "policy.json", "--hold", "0s"]);
+    let mut wrap = Piped::start(command.args(demo()).env("PATH", home.path(""))).initialized();
+    assert_stopped(
+        &wrap.call("delete_customer", &json!({})),
+        "approval",
+        "it deletes",
+    );
+    let mut notice = String::new();
+    eventually("the notice is shown", || {
+        notice = std::fs::read_to_string(home.path("notice")).unwrap_or_default();
+        notice.ends_with('\n')
+    });
+    let id = notice.split_whitespace().last().unwrap();
+    assert!(
+        notice.contains("delete_customer")
+            && home.output(&["approvals", "list", "--wrap"]).contains(id),
+        "{notice}"
+    );
+}

@@ -1,0 +1,76 @@
+//! The arguments of a call as `audit_args` puts them into its audit line (docs/src/audit.md).
+
+use super::arguments::abridged;
+use crate::{
+    mask::{DataKind, Mask, MaskAction, MaskSide},
+    policy::{Policy, Target, ir::AuditedArguments},
+};
+use std::sync::{Arc, LazyLock};
+
+/// Most bytes of the arguments in one audit line.
+pub const AUDITED_BYTES_MAX: usize = 4 << 10;
+/// Placeholders may be longer than what they replace, so the arguments are first cut to this.
+const UNMASKED_BYTES_MAX: usize = 3 << 10;
+const TOO_LARGE: &str = "\"(too many values)\"";
+
+/// Arguments whose values are masked whatever they look like.
+const SECRET_FIELDS: &str =
+    "*password *passwd *passphrase *secret *apikey *privatekey *accesstoken token authorization";
+
+/// The masks are those for results, which also read the files that an argument contains.
+static SECRETS: LazyLock<Arc<Mask>> = LazyLock::new(|| {
+    Arc::new(Mask {
+        rule: String::new(),
+        side: MaskSide::Result,
+        action: MaskAction::Mask,
+        find: vec![DataKind::Secrets],
+        fields: SECRET_FIELDS.split(' ').map(Mask::field).collect(),
+        patterns: Vec::new(),
+        except: Vec::new(),
+    })
+});
+
+/// JSON text, if the policy asks for it. It has no secret, nothing that one of the call's masks
+/// finds, and nothing that a rule hides. `credentials` are those that the server was given.
+pub fn audited_arguments(
+    policy: &Policy,
+    target: Target<'_>,
+    arguments: Option<&[u8]>,
+    credentials: &[Box<str>],
+) -> Option<String> {
+    let guards = policy.guards(target);
+    let mut asked = guards
+        .iter()
+        .flat_map(|guards| &guards.audit_args)
+        .peekable();
+    asked.peek()?;
+    let arguments = Some(arguments?);
+    let only = asked.try_fold(Vec::new(), |mut all, asked| match asked {
+        AuditedArguments::All => None,
+        AuditedArguments::Only(paths) => {
+            all.extend(paths);
+            Some(all)
+        }
+    });
+    let section = policy.section(target.kind);
+    let hide = section
+        .map(|own| own.hidden_arguments(target.name))
+        .unwrap_or_default();
+    let own = guards.iter().flat_map(|guards| &guards.masks).map(|mask| {
+        Arc::new(Mask {
+            side: MaskSide::Result,
+            action: MaskAction::Mask,
+            ..Mask::clone(mask)
+        })
+    });
+    let masks = Vec::from_iter(own.chain([SECRETS.clone()]));
+    let masked = abridged(arguments, only.as_deref(), &hide, UNMASKED_BYTES_MAX).and_then(|json| {
+        let masked = policy.masker(&masks, credentials).value(json.as_bytes());
+        masked
+            .ok()?
+            .bytes
+            .map_or(Some(json), |bytes| String::from_utf8(bytes).ok())
+    });
+    let fitting = masked.filter(|json| json.len() <= AUDITED_BYTES_MAX);
+    Some(fitting.unwrap_or_else(|| TOO_LARGE.to_owned()))
+}

@@ -1,0 +1,87 @@
+//! The rules that hold for every grant on every server (docs/src/postures.md). They are folded into
+//! each policy before it is compiled, so that a call still meets one policy.
+
+use super::{
+    ir::{AuditedArguments, FoldedBaseline, Guards, Policy},
+    risk::Posture,
+};
+use crate::mask::{Mask, MaskAction};
+use std::{borrow::Cow, sync::Arc};
+
+#[derive(Clone, Debug, Default)]
+pub struct Baseline {
+    pub posture: Posture,
+    /// Only masks, `result_max` and `audit_args`.
+    pub guards: Guards,
+    pub except: Vec<Exception>,
+}
+
+/// A tool to which the baseline's posture does not apply.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Exception {
+    pub server: String,
+    /// A name or a glob.
+    pub tool: String,
+}
+
+impl Baseline {
+    pub fn is_empty(&self) -> bool {
+        self.posture.is_open() && self.guards.is_empty()
+    }
+
+    /// The policy as it is enforced on a server.
+    pub fn over<'p>(&self, policy: &'p Policy, server: &str) -> Cow<'p, Policy> {
+        if self.is_empty() {
+            return Cow::Borrowed(policy);
+        }
+        let mut policy = policy.clone();
+        let has_guards = !self.guards.masks.is_empty() || self.guards.result_max.is_some();
+        if policy.shadow && has_guards {
+            disarm(&mut policy);
+        }
+        add(&mut policy.guards, &self.guards);
+        let of_server = self.except.iter().filter(|own| own.server == server);
+        policy.baseline = Some(FoldedBaseline {
+            posture: self.posture,
+            except: of_server.map(|own| own.tool.clone()).collect(),
+            has_guards,
+        });
+        Cow::Owned(policy)
+    }
+}
+
+/// A message is edited by all of its guards or by none. So where the baseline's must act, those of
+/// a policy in shadow mode are left with counting their finds.
+fn disarm(policy: &mut Policy) {
+    let of_entries = policy.tools.iter_mut().map(|entry| &mut entry.guards);
+    for guards in of_entries.chain([&mut policy.guards]) {
+        guards.result_max = None;
+        guards.set.clear();
+        for mask in &mut guards.masks {
+            *mask = Arc::new(Mask {
+                action: MaskAction::Record,
+                ..Mask::clone(mask)
+            });
+        }
+    }
+    for section in policy.resources.iter_mut().chain(&mut policy.prompts) {
+        disarm(section);
+    }
+}
+
+fn add(guards: &mut Guards, more: &Guards) {
+    guards.masks.extend(more.masks.iter().cloned());
+    let sizes = guards
+        .result_max
+        .take()
+        .into_iter()
+        .chain(more.result_max.clone());
+    guards.result_max = sizes.min_by_key(|max| max.bytes);
+    guards.audit_args = match (guards.audit_args.take(), more.audit_args.clone()) {
+        (Some(AuditedArguments::Only(own)), Some(AuditedArguments::Only(more))) => {
+            Some(AuditedArguments::Only([own, more].concat()))
+        }
+        (Some(_), Some(_)) => Some(AuditedArguments::All),
+        (own, more) => own.or(more),
+    };
+}

@@ -1,0 +1,154 @@
+//! Restricts a call that a policy's rules let pass, by its risk (docs/src/postures.md).
+
+use super::{
+    call::{ToolCall, Usage},
+    compile::{Policy, Postures},
+    decision::{Code, Denial, Verdict},
+    hold::{Hold, Question},
+    ir::{APPROVAL_MS, Asked},
+    risk::{Posture, Rating},
+};
+use std::cell::LazyCell;
+
+/// The rule in denials, approvals and records, for a policy's own posture.
+pub const POSTURE_RULE: &str = "/posture";
+/// The same for all that the baseline does.
+pub const BASELINE_RULE: &str = "(baseline)";
+
+/// What a posture makes of a call that it restricts.
+struct Restriction {
+    posture: Posture,
+    rule: &'static str,
+    rating: Rating,
+}
+
+impl Restriction {
+    fn of(posture: Posture, rule: &'static str, rating: impl FnOnce() -> Rating) -> Option<Self> {
+        let rating = (!posture.is_open()).then(rating)?;
+        posture.restricts(rating).then_some(Self {
+            posture,
+            rule,
+            rating,
+        })
+    }
+
+    fn denial(&self) -> Denial<'static> {
+        let reason = self.rating.reason;
+        if self.posture == Posture::ReadOnly {
+            let message = format!("Only reading is allowed, and this call may do more: {reason}");
+            Denial::new(Code::Rule, self.rule, message)
+        } else {
+            let message = format!("This call needs a person's approval: {reason}");
+            Denial::new(Code::Approval, self.rule, message)
+        }
+    }
+}
+
+impl Policy {
+    /// Whether its verdicts depend on the definitions of tools.
+    #[inline]
+    pub fn has_posture(&self) -> bool {
+        self.postures.is_some()
+    }
+
+    /// A posture only restricts: it denies or holds what `verdict` lets pass.
+    #[inline]
+    pub(super) fn restrict<'a>(
+        &'a self,
+        postures: &Postures,
+        verdict: &mut Verdict<'a>,
+        call: &ToolCall<'a>,
+        usage: &dyn Usage,
+    ) {
+        if matches!(verdict, Verdict::Deny(_)) {
+            return;
+        }
+        let guess = LazyCell::new(|| usage.rating(call.arguments));
+        let risks = Some(&postures.risks).filter(|risks| !risks.is_empty());
+        let declared = risks.and_then(|risks| Some(Rating::declared(*risks.find(call.tool)?)));
+        let own = Restriction::of(postures.own, POSTURE_RULE, || {
+            declared.unwrap_or_else(|| *guess)
+        });
+        let is_excepted = !postures.except.is_empty() && postures.except.find(call.tool).is_some();
+        let baseline = if is_excepted {
+            Posture::Open
+        } else {
+            postures.baseline
+        };
+        // A policy can raise a tool's risk for the baseline, and never lower it.
+        let of_baseline = Restriction::of(baseline, BASELINE_RULE, || {
+            let raised = declared.filter(|_| !self.shadow);
+            raised.map_or(*guess, |raised| guess.worse(raised))
+        });
+        if own.is_some() || of_baseline.is_some() {
+            self.apply(own, of_baseline, verdict, call, usage);
+        }
+    }
+
+    #[cold]
+    fn apply<'a>(
+        &'a self,
+        mut own: Option<Restriction>,
+        of_baseline: Option<Restriction>,
+        verdict: &mut Verdict<'a>,
+        call: &ToolCall<'a>,
+        usage: &dyn Usage,
+    ) {
+        if let Some(recorded) = own.take_if(|_| self.shadow)
+            && let Verdict::Admit { shadow, .. } = verdict
+        {
+            shadow.get_or_insert_with(|| recorded.denial());
+        }
+        let Some(strictest) = own
+            .into_iter()
+            .chain(of_baseline)
+            .max_by_key(|one| one.posture)
+        else {
+            return;
+        };
+        let denial = strictest.denial();
+        let message = denial.message.to_string();
+        let mut hold = match std::mem::replace(verdict, Verdict::Deny(denial)) {
+            _ if strictest.posture == Posture::ReadOnly => return,
+            Verdict::Deny(_) => return,
+            Verdict::Hold(hold) => hold,
+            Verdict::Admit { charges, shadow } => Box::new(Hold {
+                charges,
+                hide: self.hidden_arguments(call.tool),
+                shadow,
+                ..Hold::default()
+            }),
+        };
+        hold.posture_reason = Some(message.clone());
+        hold.add(Question {
+            rule: strictest.rule,
+            message,
+            asked: if usage.asks_user() {
+                Asked::User
+            } else {
+                Asked::Approvers
+            },
+            by: &[],
+            needs: 1,
+            excludes_caller: false,
+            counts_accounts: false,
+            expires_ms: APPROVAL_MS,
+            meaning: format!("posture: {}", strictest.rating.reason),
+        });
+        *verdict = Verdict::Hold(hold);
+    }
+}
+
+impl Verdict<'_> {
+    /// Why a posture denies or holds the call, or would outside shadow mode.
+    pub fn posture_reason(&self) -> Option<&str> {
+        let denial = match self {
+            Self::Hold(hold) => return hold.posture_reason.as_deref(),
+            Self::Admit { shadow, .. } => shadow.as_ref()?,
+            Self::Deny(denial) => denial,
+        };
+        let is_of_posture =
+            denial.code != Code::Mask && [POSTURE_RULE, BASELINE_RULE].contains(&&*denial.rule);
+        is_of_posture.then_some(&denial.message)
+    }
+}
