@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Get started", &["demo", "import", "serve", "service", "dashboard"]),
+    ("Get started", &["protect", "demo", "import", "serve", "service", "dashboard"]),
     ("Try things out", &["check", "tools", "call"]),
     ("Say who may do what", &["server", "policy", "grant", "access", "apply", "reload"]),
     ("Watch and step in", &["status", "audit", "approvals", "limits", "marks", "sessions", "stop", "resume"]),

@@ -14,10 +14,14 @@ mod names;
 mod origin;
 mod placeholders;
 mod plan;
+mod protect;
 mod server;
 mod setup;
 mod wrap;
 mod yaml;
+
+pub use protect::{ProtectArgs, run as protect};
+pub(super) use protect::{ProtectedArgs, ProtectedServer, protected_states};
 
 use crate::{cli::exposure, config, file};
 use anyhow::{Context, bail};

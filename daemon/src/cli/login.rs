@@ -197,6 +197,18 @@ pub fn login(args: &LoginArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Whether `tollgate login` has signed the user in at this URL.
+pub(super) fn is_signed_in(url: &str) -> bool {
+    let server = RemoteArgs::default()
+        .server(url, &[])
+        .map(|server| with_account(&server, None));
+    let found = server.and_then(|server| {
+        let target = server.http().context("the server has no URL")?;
+        block_on(async { Ok(Credentials::of_user().has_sign_in(target).await) })
+    });
+    found.unwrap_or(false)
+}
+
 /// Runs `tollgate logout`.
 pub fn logout(args: &LogoutArgs) -> anyhow::Result<ExitCode> {
     let server = with_account(&args.remote.server(&args.url, &[])?, args.account.clone());

@@ -100,6 +100,8 @@ pub enum Command {
     Check(check::CheckArgs),
     /// Put the servers of an MCP client's file (.mcp.json) behind Tollgate
     Import(import::ImportArgs),
+    /// Make the MCP servers of your clients safe: reading passes, dangerous calls ask, and secrets are masked
+    Protect(import::ProtectArgs),
     /// Create, list, rotate and revoke agents' grants
     #[command(after_help = grant::EXAMPLES)]
     Grant(grant::GrantArgs),
@@ -194,6 +196,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
         Command::Tools(args) => tools::run(&args),
         Command::Check(args) => check::run(args),
         Command::Import(args) => import::run(args),
+        Command::Protect(args) => import::protect(&args),
         Command::Grant(args) => grant::run(args),
         Command::Auth(args) => auth::run(args),
         Command::Vault(args) => vault::run(&args),

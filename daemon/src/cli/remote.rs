@@ -13,7 +13,7 @@ use std::{
 };
 
 // The keys of a server with a `url`, as flags.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct RemoteArgs {
     /// What the URL speaks: streamable HTTP, or HTTP+SSE [default: auto]
     #[arg(long, value_parser = ["auto", "http", "sse"])]

@@ -1,6 +1,10 @@
 //! `tollgate wrap`
 
-use super::{login::SignInArgs, remote::RemoteArgs};
+use super::{
+    import::{ProtectedArgs, ProtectedServer, protected_states},
+    login::SignInArgs,
+    remote::RemoteArgs,
+};
 use crate::{
     audit::DirectoryTrail,
     bounds::Bounds,
@@ -10,14 +14,14 @@ use crate::{
     pins::PinStore,
     state_file::StateFile,
     view::{ApprovalSettings, PinMode, ServerRules},
-    wrap::{self, RuleSetup, Setup, WrappedServer},
+    wrap::{self, PolicySource, RuleSetup, Setup, WrappedServer},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use proto::{
     doc::{Problem, Severity},
     limit::HashKey,
-    policy::{self, Policy, compile::Site, report::problems_text},
+    policy::{self, Baseline, Policy, compile::Site, report::problems_text},
 };
 use std::{
     env,
@@ -36,8 +40,14 @@ use std::{
 )]
 pub struct WrapArgs {
     /// The policy, in any of the three formats
-    #[arg(short = 'c', long, visible_alias = "config", value_name = "FILE")]
-    policy: PathBuf,
+    #[arg(
+        short = 'c',
+        long,
+        visible_alias = "config",
+        value_name = "FILE",
+        required_unless_present = "protected"
+    )]
+    policy: Option<PathBuf>,
     /// Where limits are counted and calls recorded [default: a directory for the policy in ~/.local/state/tollgate/wrap]
     #[arg(long, alias = "state-dir", value_name = "DIR")]
     state: Option<PathBuf>,
@@ -63,17 +73,64 @@ pub struct WrapArgs {
         conflicts_with = "command"
     )]
     headers: Vec<String>,
+    /// Like --upstream, with the URL in this environment variable
+    #[arg(long, value_name = "VARIABLE", conflicts_with_all = ["command", "upstream"])]
+    upstream_env: Option<String>,
+    /// Like --header, with the whole value in this environment variable
+    #[arg(
+        long = "header-env",
+        value_name = "NAME=VARIABLE",
+        conflicts_with = "command"
+    )]
+    headers_env: Vec<String>,
     #[command(flatten)]
     remote: RemoteArgs,
     /// The server's command
     #[arg(
         last = true,
-        required_unless_present = "upstream",
+        required_unless_present_any = ["upstream", "upstream_env"],
         conflicts_with_all = ["RemoteArgs", "SignInArgs"]
     )]
     command: Vec<OsString>,
     #[command(flatten)]
     sign_in: SignInArgs,
+    #[command(flatten)]
+    entry: ProtectedArgs,
+}
+
+impl WrapArgs {
+    /// Brings the options that `protect` writes into their usual form.
+    fn resolve(&mut self) -> anyhow::Result<()> {
+        if let Some(name) = &self.upstream_env {
+            let url = env::var(name).with_context(|| format!("--upstream-env: {name}"))?;
+            self.upstream = Some(url);
+        }
+        for pair in &self.headers_env {
+            let (name, variable) = pair
+                .split_once('=')
+                .context("write --header-env NAME=VARIABLE")?;
+            self.headers.push(format!("{name}: ${{{variable}}}"));
+        }
+        // Some clients expand `~` in the name of their program, which now is an argument.
+        if let Some(program) = self.command.first_mut().filter(|_| self.entry.is_given())
+            && let Ok(below) = Path::new(program).strip_prefix("~")
+            && let Some(home) = env::home_dir()
+        {
+            *program = home.join(below).into();
+        }
+        Ok(())
+    }
+}
+
+/// A policy with the places that go with it.
+pub(super) struct PolicyInUse {
+    pub policy: Policy,
+    pub state: PathBuf,
+    /// What records call the server.
+    pub server: String,
+    /// The client and the project that they name.
+    pub origin: Option<(String, String)>,
+    pub later_policies: Option<PolicySource>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -86,7 +143,8 @@ enum Recording {
 }
 
 /// Runs `tollgate wrap`.
-pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
+pub fn run(mut args: WrapArgs) -> anyhow::Result<ExitCode> {
+    args.resolve()?;
     let mut setup = setup(&args)?;
     let server = match &args.upstream {
         Some(url) => {
@@ -99,7 +157,11 @@ pub fn run(args: WrapArgs) -> anyhow::Result<ExitCode> {
     let credentials = match &server {
         WrappedServer::Remote(server, _) => given_secrets::of_transport(&server.transport, &[]),
         // The command inherits the whole environment.
-        WrappedServer::Command(_) if setup.policy.uses.result_masks.is_empty() => {
+        WrappedServer::Command(_)
+            if setup.policy.uses.result_masks.is_empty()
+                && !setup.policy.uses.audits_arguments
+                && !args.entry.is_given() =>
+        {
             Default::default()
         }
         WrappedServer::Command(command) => {
@@ -209,35 +271,61 @@ fn server_identity(args: &WrapArgs) -> (String, String) {
     )
 }
 
-/// Records call the server by the name of its policy's file.
-fn trail(args: &WrapArgs, policy: &Policy, state: &Path) -> anyhow::Result<Option<DirectoryTrail>> {
-    let recording = args.audit;
+fn trail(recording: Recording, used: &PolicyInUse) -> anyhow::Result<Option<DirectoryTrail>> {
     if recording == Recording::Off {
         return Ok(None);
     }
-    let server = args
-        .policy
-        .file_stem()
-        .unwrap_or_default()
-        .to_string_lossy();
-    let opened = DirectoryTrail::open(state, &server, &policy.limits).with_context(|| {
-        format!(
-            "no audit trail can be kept in {} (--state names another directory)",
-            state.display()
-        )
-    });
+    let state = &used.state;
+    let opened =
+        DirectoryTrail::open(state, &used.server, &used.policy.limits).with_context(|| {
+            format!(
+                "no audit trail can be kept in {} (--state names another directory)",
+                state.display()
+            )
+        });
     match opened {
         // A policy without limits needs no directory, and works where there is none to write to.
         Err(error) if recording == Recording::Auto => {
             remark!("tollgate: warning: calls are not recorded: {error:#}");
             Ok(None)
         }
-        opened => opened.map(Some),
+        opened => {
+            let mut trail = opened?;
+            trail.origin.clone_from(&used.origin);
+            Ok(Some(trail))
+        }
     }
 }
 
-fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
-    let path = &args.policy;
+/// Reads a policy's text, which is that of the `file`, and tells its warnings.
+pub(super) fn compile(text: &str, file: &str, baseline: &Baseline) -> anyhow::Result<Policy> {
+    let unusable = |problems: Vec<Problem>| {
+        anyhow!(
+            "the policy cannot be used\n{}",
+            problems_text(&problems, file).trim_end()
+        )
+    };
+    let loaded = policy::load(text).map_err(unusable)?;
+    let warnings = loaded
+        .remarks
+        .iter()
+        .filter(|remark| remark.severity == Severity::Warning);
+    for line in problems_text(&warnings.cloned().collect::<Vec<_>>(), file).lines() {
+        remark!("tollgate: {line}");
+    }
+    let folded = baseline.over(&loaded.policy, wrap::NAME);
+    let mut policy = policy::compile(&folded, site(file)?).map_err(unusable)?;
+    fit_to_wrap(&mut policy)?;
+    if policy.approvers().next().is_some() {
+        remark!(
+            "tollgate: warning: only you answer here, by your user's name: leave `by` and `needs` out of the policy"
+        );
+    }
+    Ok(policy)
+}
+
+/// The policy of `--policy`. Records call the server by the name of its file.
+fn named_policy(args: &WrapArgs, path: &Path) -> anyhow::Result<PolicyInUse> {
     // Clients start their servers in directories that their users do not expect.
     let absolute = std::path::absolute(path)?;
     let text = crate::file::document(path)
@@ -246,27 +334,7 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
         .canonicalize()
         .context("the policy must be a file and no pipe, because its path names its counters")?;
     let file = file.display().to_string();
-    let unusable = |problems: Vec<Problem>| {
-        anyhow!(
-            "the policy cannot be used\n{}",
-            problems_text(&problems, &file).trim_end()
-        )
-    };
-    let loaded = policy::load(&text).map_err(unusable)?;
-    let warnings = loaded
-        .remarks
-        .iter()
-        .filter(|remark| remark.severity == Severity::Warning);
-    for line in problems_text(&warnings.cloned().collect::<Vec<_>>(), &file).lines() {
-        remark!("tollgate: {line}");
-    }
-    let mut policy = policy::compile(&loaded.policy, site(&file)?).map_err(unusable)?;
-    fit_to_wrap(&mut policy)?;
-    if policy.approvers().next().is_some() {
-        remark!(
-            "tollgate: warning: only you answer here, by your user's name: leave `by` and `needs` out of the policy"
-        );
-    }
+    let policy = compile(&text, &file, &Baseline::default())?;
     let state = args
         .state
         .clone()
@@ -283,9 +351,30 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
     for warning in super::exposure::of_command(arguments, dir.as_deref(), &files) {
         remark!("tollgate: warning: {warning}");
     }
-    let (server_identity, server_label) = server_identity(args);
+    Ok(PolicyInUse {
+        policy,
+        state,
+        server: path
+            .file_stem()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned(),
+        origin: None,
+        later_policies: None,
+    })
+}
+
+fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
     // The same server is started from many folders.
     let address = format!("{:?}", (&args.upstream, &args.command));
+    let mut used = match &args.policy {
+        Some(path) => named_policy(args, path)?,
+        None => ProtectedServer::find(&args.entry)?.start(fingerprint(&address))?,
+    };
+    let (server_identity, mut server_label) = server_identity(args);
+    if let Some((client, project)) = &used.origin {
+        server_label = format!("{} of {client} in {project}", used.server);
+    }
     let label = server_label
         .rsplit_once(" in ")
         .map_or(&*server_label, |(server, _)| server);
@@ -294,15 +383,16 @@ fn setup(args: &WrapArgs) -> anyhow::Result<Setup> {
             pin: args.pin,
             ..ServerRules::default()
         },
-        pins: PinStore::in_directory(&state, &address, label),
+        pins: PinStore::in_directory(&used.state, &address, label),
         shared_directory: default_states(),
+        later_policies: used.later_policies.take(),
     };
     Ok(Setup {
         rules: Some(rules),
-        trail: trail(args, &policy, &state)?,
-        policy,
+        trail: trail(args.audit, &used)?,
+        policy: used.policy,
         extra_methods: Some(args.extra_methods.clone()),
-        state_directory: state,
+        state_directory: used.state,
         hold: args
             .hold
             .map_or(ApprovalSettings::default().hold, |hold| hold.0),
@@ -328,6 +418,13 @@ pub(super) fn default_states() -> Option<PathBuf> {
     let base = named.filter(|base| base.is_absolute());
     let base = base.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
     Some(base.join("tollgate/wrap"))
+}
+
+/// That directory, and the one of the servers that `protect` has wrapped if it is another.
+pub(super) fn all_states() -> Vec<PathBuf> {
+    let mut all = Vec::from_iter(default_states().into_iter().chain(protected_states().ok()));
+    all.dedup();
+    all
 }
 
 /// Runs work on the files of `wrap`s for another command.

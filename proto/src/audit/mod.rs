@@ -110,6 +110,9 @@ pub struct RuleNotes {
     pub arguments: Option<String>,
     /// Why a posture has denied or held it.
     pub reason: Option<String>,
+    /// For a server that `protect` has wrapped: the client that has started it, and in which project.
+    pub client: Option<String>,
+    pub project: Option<String>,
 }
 
 impl RuleNotes {

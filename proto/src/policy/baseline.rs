@@ -14,6 +14,8 @@ pub struct Baseline {
     /// Only masks, `result_max` and `audit_args`.
     pub guards: Guards,
     pub except: Vec<Exception>,
+    /// Parts of paths, in lower case. A call that names one waits for a person under any posture.
+    pub guarded_files: Vec<String>,
 }
 
 /// A tool to which the baseline's posture does not apply.
@@ -26,7 +28,7 @@ pub struct Exception {
 
 impl Baseline {
     pub fn is_empty(&self) -> bool {
-        self.posture.is_open() && self.guards.is_empty()
+        self.posture.is_open() && self.guards.is_empty() && self.guarded_files.is_empty()
     }
 
     /// The policy as it is enforced on a server.
@@ -45,6 +47,7 @@ impl Baseline {
             posture: self.posture,
             except: of_server.map(|own| own.tool.clone()).collect(),
             has_guards,
+            guarded_files: self.guarded_files.clone(),
         });
         Cow::Owned(policy)
     }

@@ -87,6 +87,7 @@ pub(super) struct Postures {
     pub baseline: Posture,
     /// The tools to which the baseline's posture does not apply.
     pub except: Names<()>,
+    pub guarded_files: Vec<String>,
 }
 
 impl Postures {
@@ -100,8 +101,12 @@ impl Postures {
                 .map(|baseline| baseline.posture)
                 .unwrap_or_default(),
             except: Names::new(except.map(|tool| (&**tool, ()))),
+            guarded_files: baseline
+                .map(|own| own.guarded_files.clone())
+                .unwrap_or_default(),
         };
-        (!postures.own.max(postures.baseline).is_open()).then(|| postures.into())
+        let is_open = postures.own.max(postures.baseline).is_open();
+        (!is_open || !postures.guarded_files.is_empty()).then(|| postures.into())
     }
 }
 
@@ -227,7 +232,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
     let asks_people = !policy.shadow && asks_by_rules
         || postures
             .as_ref()
-            .is_some_and(|all| all.baseline == Posture::Ask);
+            .is_some_and(|all| all.baseline == Posture::Ask || !all.guarded_files.is_empty());
     Ok(Policy {
         postures,
         shadows_guards: policy.shadows_guards(),

@@ -112,6 +112,8 @@ pub struct FoldedBaseline {
     pub except: Vec<String>,
     /// The baseline masks or cuts, which shadow mode must not lift.
     pub has_guards: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub guarded_files: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

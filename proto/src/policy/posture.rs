@@ -4,10 +4,12 @@ use super::{
     call::{ToolCall, Usage},
     compile::{Policy, Postures},
     decision::{Code, Denial, Verdict},
+    guarded_files,
     hold::{Hold, Question},
     ir::{APPROVAL_MS, Asked},
     risk::{Posture, Rating},
 };
+use crate::scan::Value;
 use std::cell::LazyCell;
 
 /// The rule in denials, approvals and records, for a policy's own posture.
@@ -20,6 +22,21 @@ struct Restriction {
     posture: Posture,
     rule: &'static str,
     rating: Rating,
+}
+
+const OF_GUARDED_FILE: Restriction = Restriction {
+    posture: Posture::Ask,
+    rule: BASELINE_RULE,
+    rating: Rating::unknown(
+        "it names a file of Tollgate, or one that says which servers a client starts",
+    ),
+};
+
+#[inline]
+fn names_guarded_file(postures: &Postures, call: &ToolCall<'_>) -> bool {
+    let parts = &postures.guarded_files;
+    let arguments = call.arguments.filter(|_| !parts.is_empty());
+    arguments.is_some_and(|arguments| guarded_files::are_named(parts, Value::new(arguments)))
 }
 
 impl Restriction {
@@ -80,6 +97,10 @@ impl Policy {
             let raised = declared.filter(|_| !self.shadow);
             raised.map_or(*guess, |raised| guess.worse(raised))
         });
+        let of_baseline = of_baseline
+            .filter(|one| one.posture == Posture::ReadOnly || !names_guarded_file(postures, call));
+        let of_baseline =
+            of_baseline.or_else(|| names_guarded_file(postures, call).then_some(OF_GUARDED_FILE));
         if own.is_some() || of_baseline.is_some() {
             self.apply(own, of_baseline, verdict, call, usage);
         }

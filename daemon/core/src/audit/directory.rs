@@ -32,7 +32,9 @@ pub struct DirectoryTrail {
     file: SharedFile,
     server: ServerName,
     /// Those of the policy. Lines name them, because no gateway can explain this trail.
-    limits: Vec<Arc<Limit>>,
+    limits: Mutex<Vec<Arc<Limit>>>,
+    /// The client and the project that each record names.
+    pub origin: Option<(String, String)>,
     unwritten: Mutex<VecDeque<Vec<u8>>>,
     journal: Journal,
     forwarded: Mutex<Vec<(RequestId, JournalSlot)>>,
@@ -55,9 +57,15 @@ impl DirectoryTrail {
             forwarded: Mutex::default(),
             file,
             server: ServerName::new(server),
-            limits: limits.to_vec(),
+            limits: limits.to_vec().into(),
+            origin: None,
             unwritten: Mutex::default(),
         })
+    }
+
+    /// Takes the limits of another policy.
+    pub fn set_limits(&self, limits: &[Arc<Limit>]) {
+        *lock(&self.limits) = limits.to_vec();
     }
 
     /// Enters a call in the journal, before its server can have it.
@@ -100,8 +108,14 @@ impl DirectoryTrail {
         record.label = None;
         record.status = 0;
         record.upstream_status = None;
+        if let Some((client, project)) = &self.origin {
+            let notes = record.notes.get_or_insert_default();
+            notes.client = Some(client.clone());
+            notes.project = Some(project.clone());
+        }
+        let known = lock(&self.limits);
         let charged = record.limits.iter().filter_map(|line| {
-            let mut limits = self.limits.iter();
+            let mut limits = known.iter();
             limits.find(|limit| limit.identity.0 == line.identity)
         });
         let mut line = Vec::with_capacity(1_024);

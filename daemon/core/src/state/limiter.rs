@@ -106,6 +106,13 @@ impl Limiter {
         }
     }
 
+    /// Tells a limiter in a directory that this policy takes the place of the last one.
+    pub fn follow_in_directory(&self, policy: &Policy) {
+        if let Some(directory) = &self.directory {
+            directory.follow(policy);
+        }
+    }
+
     /// Reports to these metrics from now on.
     pub fn count_in(&self, ledger: Arc<Ledger>) {
         self.shared.metrics.count_in(ledger);

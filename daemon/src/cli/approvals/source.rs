@@ -3,7 +3,7 @@
 use super::details;
 use crate::{
     approvals::ApprovalStore,
-    cli::{status::Gateway, wrap::default_states},
+    cli::{status::Gateway, wrap::all_states},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
@@ -32,9 +32,9 @@ impl Source {
         if self.state.is_some() || self.gateway.is_named() {
             return Vec::from_iter(self.state.clone());
         }
-        let entries = default_states().and_then(|states| fs::read_dir(states).ok());
-        let paths = entries
+        let paths = all_states()
             .into_iter()
+            .flat_map(fs::read_dir)
             .flatten()
             .flatten()
             .map(|entry| entry.path());

@@ -214,6 +214,11 @@ impl Output {
             (Some(person), Some(grant)) => Some(format!("{person} ({grant})")),
             (person, grant) => person.or(grant).or(entry.by).or(entry.source),
         };
+        let named = |field: &str| fields.get(field).and_then(Value::as_str);
+        let who = named("client").map_or(who, |client| {
+            let project = named("project").and_then(|path| path.rsplit('/').next());
+            Some(format!("{client} ({})", project.unwrap_or_default()))
+        });
         let count = entry
             .suppressed
             .map(|count| format!("{count} more requests"));

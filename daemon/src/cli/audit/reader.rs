@@ -7,7 +7,10 @@ use crate::{
         SharedFile,
         read::{Census, Question, Source, merge, rotated_files},
     },
-    cli::{status::Gateway, wrap::default_states},
+    cli::{
+        status::Gateway,
+        wrap::{all_states, default_states},
+    },
     clock,
 };
 use anyhow::{Context as _, anyhow, ensure};
@@ -38,9 +41,17 @@ impl<'a> Reader<'a> {
     pub(super) fn new(args: &'a AuditArgs) -> anyhow::Result<Self> {
         let mut directories: Vec<PathBuf> = args.state.iter().cloned().collect();
         if args.wrap {
-            directories.push(
-                default_states().context("there is no home directory: name the wrap's --state")?,
-            );
+            let used = all_states()
+                .into_iter()
+                .filter(|states| !trails_in(states).is_empty());
+            let used = Vec::from_iter(used);
+            if used.is_empty() {
+                directories.push(
+                    default_states()
+                        .context("there is no home directory: name the wrap's --state")?,
+                );
+            }
+            directories.extend(used);
         }
         let (named, mut files): (Vec<_>, Vec<_>) =
             args.files.iter().cloned().partition(|path| path.is_dir());

@@ -29,6 +29,8 @@ pub(super) struct Client {
     pub project_files: &'static [&'static str],
     /// The ends of the paths of its files that belong to no project. Those with `~/` are whole paths.
     pub user_files: &'static [&'static str],
+    /// More of those, below `~/.config` on Linux and `~/Library/Application Support` on macOS.
+    pub desktop_files: &'static [&'static str],
     /// Whether it combines the keys of entries that have one name in several files. Otherwise one entry wins.
     pub merges_entries: bool,
     /// Its own names for keys of an entry, each with the name that most clients use.
@@ -70,6 +72,7 @@ const USUAL: Client = Client {
     format: Format::Json,
     project_files: &[],
     user_files: &[],
+    desktop_files: &[],
     merges_entries: false,
     own_keys: &[],
     http_type: None,
@@ -112,6 +115,7 @@ impl App {
             Self::ClaudeDesktop => Client {
                 name: "Claude Desktop",
                 user_files: &["claude_desktop_config.json"],
+                desktop_files: &["Claude/claude_desktop_config.json"],
                 http_keys: None,
                 passes_environment: false,
                 ..USUAL
@@ -126,6 +130,9 @@ impl App {
             Self::Cline => Client {
                 name: "Cline",
                 user_files: &["cline_mcp_settings.json"],
+                desktop_files: &[
+                    "Code/User/globalStorage/saoudrizwan.claude-dev/settings/cline_mcp_settings.json",
+                ],
                 http_type: Some("streamableHttp"),
                 timeout_key: TIMEOUT_IN_SECONDS,
                 passes_environment: false,
@@ -180,7 +187,7 @@ impl App {
             Self::Goose => Client {
                 name: "Goose",
                 format: Format::Yaml,
-                user_files: &["goose/config.yaml"],
+                user_files: &["~/.config/goose/config.yaml", "goose/config.yaml"],
                 own_keys: &[("cmd", "command"), ("envs", "env"), ("uri", "url")],
                 http_type: Some("streamable_http"),
                 timeout_key: TIMEOUT_IN_SECONDS,
@@ -219,6 +226,9 @@ impl App {
                 name: "Roo Code",
                 project_files: &[".roo/mcp.json"],
                 user_files: &["rooveterinaryinc.roo-cline/settings/*"],
+                desktop_files: &[
+                    "Code/User/globalStorage/rooveterinaryinc.roo-cline/settings/mcp_settings.json",
+                ],
                 http_type: Some("streamable-http"),
                 timeout_key: TIMEOUT_IN_SECONDS,
                 passes_environment: false,
@@ -227,14 +237,15 @@ impl App {
             },
             Self::Vscode => Client {
                 name: "VS Code",
-                project_files: &[".vscode/*"],
+                project_files: &[".vscode/mcp.json", ".vscode/settings.json", ".vscode/*"],
+                desktop_files: &["Code/User/mcp.json", "Code/User/settings.json"],
                 http_type: Some("http"),
                 transports: Transports::Both,
                 ..USUAL
             },
             Self::Windsurf => Client {
                 name: "Windsurf",
-                user_files: &["mcp_config.json"],
+                user_files: &["~/.codeium/windsurf/mcp_config.json", "mcp_config.json"],
                 http_keys: Some(("serverUrl", "headers")),
                 transports: Transports::Both,
                 ..USUAL

@@ -17,6 +17,11 @@ pub(super) struct CommandLine {
 
 impl CommandLine {
     pub(super) fn of(entry: &Value) -> anyhow::Result<Self> {
+        Self::read(&Self::words(entry)?)
+    }
+
+    /// The program and its arguments, as the client starts them.
+    pub(super) fn words(entry: &Value) -> anyhow::Result<Vec<String>> {
         let (command, args) = app::command(entry);
         let word = |word: &Value| match word {
             Value::String(text) => Ok(text.clone()),
@@ -27,11 +32,8 @@ impl CommandLine {
             Value::Array(args) => args.iter().map(word).collect::<anyhow::Result<_>>()?,
             _ => bail!("its `args` are not a list"),
         };
-        Self::read(command.as_str().context("its `command` is not text")?, args)
-    }
-
-    /// Some clients split `command` as a shell does. A path with a space is no such line.
-    fn read(command: &str, args: Vec<String>) -> anyhow::Result<Self> {
+        let command = command.as_str().context("its `command` is not text")?;
+        // Some clients split `command` as a shell does. A path with a space is no such line.
         let mut words = match command.split_once(' ') {
             Some((first, _)) if !first.contains('/') || Path::new(first).is_file() => {
                 shlex::split(command).context("a quote in its command is not closed")?
@@ -39,7 +41,12 @@ impl CommandLine {
             _ => vec![command.to_owned()],
         };
         words.extend(args);
-        let (mut words, mut env, mut policy) = (&words[..], Vec::new(), None);
+        Ok(words)
+    }
+
+    fn read(mut words: &[String]) -> anyhow::Result<Self> {
+        let mut env = Vec::new();
+        let mut policy = None;
         let is_named = |word: &str, name| {
             word.rsplit('/')
                 .next()

@@ -117,9 +117,18 @@ fn replace_in_toml(file: &Document, new: &Replacements<'_>) -> anyhow::Result<St
 
 /// The client's file with its imported entries as the backup has them. Whatever else was changed since stays.
 pub(super) fn restore(file: &Document, backup: &Document) -> anyhow::Result<String> {
+    restore_some(file, backup, |_| true)
+}
+
+/// The same for those of the entries that are chosen.
+pub(super) fn restore_some(
+    file: &Document,
+    backup: &Document,
+    is_chosen: impl Fn(&Entry) -> bool,
+) -> anyhow::Result<String> {
     let originals = backup.entries.iter().filter(|entry| !entry.is_imported());
     let originals: HashMap<_, _> = originals.map(|entry| (&entry.keys, entry)).collect();
-    let pairs = file.imported();
+    let pairs = file.imported().filter(|entry| is_chosen(entry));
     let pairs = pairs.filter_map(|entry| Some((entry, *originals.get(&entry.keys)?)));
     let pairs: Vec<(&Entry, &Entry)> = pairs.collect();
     if file.origin.app.client().format != Format::Json {

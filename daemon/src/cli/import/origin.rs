@@ -147,10 +147,30 @@ pub(super) fn user_files(app: App) -> Vec<PathBuf> {
         });
         moved.or_else(|| Some(env::home_dir()?.join(below)))
     };
-    app.client().user_files.iter().filter_map(path).collect()
+    let client = app.client();
+    let of_desktop = ["~/.config", "~/Library/Application Support"]
+        .iter()
+        .flat_map(|folder| {
+            client
+                .desktop_files
+                .iter()
+                .map(move |file| format!("{folder}/{file}"))
+        });
+    let of_desktop = Vec::from_iter(of_desktop);
+    let patterns = client
+        .user_files
+        .iter()
+        .copied()
+        .chain(of_desktop.iter().map(String::as_str));
+    let named = env::var_os("CLAUDE_CONFIG_DIR").filter(|_| app == App::ClaudeCode);
+    let moved = named.map(|folder| Path::new(&folder).join(".claude.json"));
+    patterns
+        .filter_map(|pattern| path(&pattern))
+        .chain(moved)
+        .collect()
 }
 
-fn is_home(path: &Path) -> bool {
+pub(super) fn is_home(path: &Path) -> bool {
     env::home_dir().is_some_and(|home| is_same(&home, path))
 }
 

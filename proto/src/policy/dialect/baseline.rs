@@ -97,6 +97,7 @@ pub fn load_baseline(
         posture: policy.posture,
         guards,
         except: except.collect(),
+        guarded_files: Vec::new(),
     };
     Ok((baseline, problems))
 }

@@ -4,8 +4,8 @@ use memchr::memmem::Finder;
 use serde_json::{Map, Value};
 use std::sync::LazyLock;
 
-/// The fields of a record that name a resource or a prompt, or say what these rules did.
-pub const RULE_FIELDS: [&str; 12] = [
+/// The fields of a record that name a resource, a prompt or a client, or say what these rules did.
+pub const RULE_FIELDS: [&str; 14] = [
     "resource",
     "prompt",
     "found_in_args",
@@ -18,6 +18,8 @@ pub const RULE_FIELDS: [&str; 12] = [
     "marks",
     "authorized_by",
     "arguments",
+    "client",
+    "project",
 ];
 
 /// The fields of a record, if it has one of [`RULE_FIELDS`]. Most records have none, and a search for the names saves parsing them.

@@ -232,3 +232,11 @@ fn open(link: &str) {
         std::thread::spawn(move || child.wait());
     }
 }
+
+impl Credentials {
+    /// Whether the user has a sign-in for this server. No request is sent.
+    pub async fn has_sign_in(self: &Arc<Self>, target: &HttpTarget) -> bool {
+        let stored = self.place(target, SHARED).read().await;
+        stored.is_ok_and(|(record, _)| record.connection.is_some())
+    }
+}

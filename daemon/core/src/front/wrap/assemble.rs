@@ -1,6 +1,6 @@
 //! Builds the gateway of one client: its bounds, its view, and its state in memory and in a directory.
 
-use super::{NAME, PLACEHOLDER_KEY, Setup};
+use super::{NAME, PLACEHOLDER_KEY, Setup, follow::PolicyFollower};
 use crate::{
     audit::Audit,
     auth::credentials::{Credentials, SharedSignIn, user::Browser},
@@ -38,6 +38,7 @@ use proto::{
     grant::TokenHash,
     id::{GrantId, PolicyName, ServerName},
     limit::HashKey,
+    policy::Policy,
 };
 use std::{path::Path, rc::Rc, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
@@ -64,6 +65,7 @@ pub enum Upstream<'a> {
 pub struct Gateway {
     worker: Rc<Worker>,
     client: Arc<SoleClient>,
+    pub(super) follower: Option<Rc<PolicyFollower>>,
 }
 
 /// The client and the server are the user's own, so the bounds only keep a runaway from taking all memory.
@@ -154,7 +156,9 @@ impl Gateway {
         let client = Arc::new(client);
         shared.sole_client = Some(client.clone());
         let is_of_sole_client = setup.rules.is_some();
+        let mut later_policies = None;
         if let Some(rules) = setup.rules {
+            later_policies = rules.later_policies;
             let directory = rules
                 .shared_directory
                 .as_ref()
@@ -183,7 +187,19 @@ impl Gateway {
             shared: shared.into(),
         });
         spawn_local(keep_sweeping(worker.clone(), sweep));
-        Self { worker, client }
+        let follower = later_policies.map(|source| {
+            let follower = Rc::new(PolicyFollower {
+                source: source.into(),
+                shared: worker.shared.clone(),
+            });
+            spawn_local(follower.clone().keep_looking());
+            follower
+        });
+        Self {
+            worker,
+            client,
+            follower,
+        }
     }
 
     /// The front that sends the client's lines to `out`.
@@ -282,6 +298,25 @@ pub(crate) fn view(binding: Binding, label: String, hold: Duration, bounds: Boun
         bounds: bounds.into(),
         hosts: Vec::new(),
         origins: Vec::new(),
+    }
+}
+
+/// The same view under another policy.
+pub(super) fn with_policy(earlier: &View, policy: Policy) -> View {
+    let binding = Binding {
+        server: earlier.servers[NAME].clone(),
+        policy: Some(policy.into()),
+        keys: Default::default(),
+    };
+    let label = earlier.grants[&TOKEN].label.as_deref().unwrap_or_default();
+    View {
+        rules: earlier.rules,
+        ..view(
+            binding,
+            label.to_owned(),
+            earlier.approvals.hold,
+            Bounds::clone(&earlier.bounds),
+        )
     }
 }
 

@@ -1,7 +1,10 @@
 //! The client's lines on standard input and output. Each direction has a task, so that a full pipe in one never stops the
 //! other.
 
-use super::assemble::{Gateway, MESSAGE_BYTES_MAX};
+use super::{
+    assemble::{Gateway, MESSAGE_BYTES_MAX},
+    follow::PolicyFollower,
+};
 use crate::{
     base::{
         clock,
@@ -44,7 +47,11 @@ impl StdioClient {
         let mut streams = StandardIo::default();
         let (out, lines) = mpsc::channel(LINES_MAX);
         let front = gateway.front(out.clone())?;
-        let reader = spawn_local(read(streams.input()?, front.clone()));
+        let reader = spawn_local(read(
+            streams.input()?,
+            front.clone(),
+            gateway.follower.clone(),
+        ));
         let is_writing = Rc::new(Cell::new(false));
         let writer = spawn_local(write(streams.output()?, lines, is_writing.clone()));
         let client = Self {
@@ -87,7 +94,7 @@ impl StdioClient {
     }
 }
 
-async fn read(mut input: PipeReader, front: Rc<LineFront>) {
+async fn read(mut input: PipeReader, front: Rc<LineFront>, follower: Option<Rc<PolicyFollower>>) {
     let mut splitter = LineSplitter::new(MESSAGE_BYTES_MAX);
     let mut buffer = vec![0; READ_BYTES];
     let mut lines = Vec::new();
@@ -95,6 +102,9 @@ async fn read(mut input: PipeReader, front: Rc<LineFront>) {
         let split = splitter.push(&buffer[..length], |line| {
             lines.push(Bytes::copy_from_slice(line));
         });
+        if let Some(follower) = follower.as_ref().filter(|_| !lines.is_empty()) {
+            follower.look();
+        }
         for line in lines.drain(..) {
             front.accept(line).await;
         }

@@ -12,7 +12,10 @@
 pub(crate) mod assemble;
 mod client;
 mod command;
+mod follow;
 mod remote;
+
+pub use follow::PolicySource;
 
 use crate::{
     audit::DirectoryTrail,
@@ -63,6 +66,8 @@ pub struct RuleSetup {
     pub pins: PinStore,
     /// The directory that all `wrap`s of the user share; `None`: the user has no home.
     pub shared_directory: Option<PathBuf>,
+    /// `None`: the policy stays as it is.
+    pub later_policies: Option<PolicySource>,
 }
 
 /// The file with the key of placeholders, in the shared directory.

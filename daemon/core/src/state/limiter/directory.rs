@@ -20,7 +20,10 @@ use proto::{
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 /// The counters while this process has their lock, or why it cannot have them.
@@ -30,9 +33,9 @@ type LockedCounters = io::Result<(CounterFile, Counters)>;
 pub(super) struct DirectoryQuota {
     directory: Arc<Path>,
     /// Whether the policy has a limit with a window. Without one, the directory is never touched.
-    has_windows: bool,
+    has_windows: AtomicBool,
     /// A policy in shadow mode denies nothing, even if its calls cannot be counted.
-    is_shadow: bool,
+    is_shadow: AtomicBool,
     locked: Arc<Mutex<Option<LockedCounters>>>,
     in_flight: PermitsBy<u128>,
 }
@@ -47,21 +50,31 @@ pub(super) struct StoredCharge {
 
 impl DirectoryQuota {
     pub(super) fn new(directory: PathBuf, policy: &Policy) -> Self {
-        let mut limits = policy.limits.iter();
-        Self {
+        let quota = Self {
             directory: directory.into(),
-            has_windows: limits.any(|limit| limit.kind != Kind::InFlight),
-            is_shadow: policy.is_shadow(),
+            has_windows: AtomicBool::default(),
+            is_shadow: AtomicBool::default(),
             locked: Arc::default(),
             in_flight: PermitsBy::default(),
-        }
+        };
+        quota.follow(policy);
+        quota
+    }
+
+    pub(super) fn follow(&self, policy: &Policy) {
+        let has_windows = policy
+            .limits
+            .iter()
+            .any(|limit| limit.kind != Kind::InFlight);
+        self.has_windows.store(has_windows, Relaxed);
+        self.is_shadow.store(policy.is_shadow(), Relaxed);
     }
 
     /// Takes all charges or none, and saves them before it returns.
     pub(super) fn reserve(&self, charges: &[Charge<'_>]) -> Result<Reservation, ReserveError> {
         let locked = lock(&self.locked).take();
         let mut reservation = self.take_permits(charges)?;
-        if !self.has_windows {
+        if !self.has_windows.load(Relaxed) {
             return Ok(reservation);
         }
         let locked = locked.unwrap_or_else(|| CounterFile::open(&self.directory));
@@ -113,7 +126,7 @@ impl DirectoryQuota {
         tell_user(format_args!(
             "the counters in {directory} cannot be used: {error}"
         ));
-        match self.is_shadow {
+        match self.is_shadow.load(Relaxed) {
             true => Ok(Reservation::default()),
             false => Err(ReserveError::of(Code::Unreachable)),
         }
@@ -122,7 +135,7 @@ impl DirectoryQuota {
     /// Reads the counters, and keeps their lock for [`Self::reserve`]. If they cannot be read, that call fails.
     fn read<T>(&self, read: impl FnOnce(&Counters, u64) -> T) -> T {
         let mut locked = lock(&self.locked);
-        if locked.is_none() && self.has_windows {
+        if locked.is_none() && self.has_windows.load(Relaxed) {
             *locked = Some(CounterFile::open(&self.directory));
             // A call that is denied or must wait reserves nothing now. The runtime has one thread, so this task runs when the
             // task of that call has ended or waits.

@@ -1,0 +1,269 @@
+//! `tollgate protect`: puts `tollgate wrap` before the servers in all files of a user's clients
+//! (docs/src/protect.md).
+//!
+//! `discovery` finds the files, `entry` rewrites one entry, and `plan` or `undo` collects all
+//! changes, which are written together or not at all. When a client starts such an entry, `server`
+//! finds its folders, and `rules` reads the baseline, its policy and its exceptions.
+
+mod discovery;
+mod entry;
+mod exceptions;
+mod plan;
+mod remote;
+mod rules;
+mod server;
+mod undo;
+
+pub(in crate::cli) use server::{ProtectedArgs, ProtectedServer, protected_states};
+
+use super::{changes::Changes, document::Document, read};
+use crate::cli::{status::print_json, table::table};
+use anyhow::{bail, ensure};
+use proto::policy::Posture;
+use serde::Serialize;
+use serde_json::json;
+use std::{
+    env,
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// Arguments of `tollgate protect`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Your clients go on starting their own servers, and no daemon runs. Run it again after you add a server.
+
+Examples:
+  tollgate protect
+  tollgate protect --dry-run
+  tollgate protect --posture read-only --yes ~/.cursor/mcp.json
+  tollgate protect --allow github/merge_pull_request
+  tollgate protect --undo"
+)]
+pub struct ProtectArgs {
+    /// Files of clients [default: your own, and those of the project around the working directory]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// What holds for all your servers: ask, read-only or open [default: as it is, and at first ask]
+    #[arg(long, value_name = "POSTURE")]
+    posture: Option<Posture>,
+    /// Also protect this server at a URL, although it may need a sign-in. May be repeated
+    #[arg(long, value_name = "SERVER")]
+    include: Vec<String>,
+    /// Let one tool of a protected server pass without asking, until its command or URL changes
+    #[arg(long, value_name = "SERVER/TOOL", conflicts_with_all = ["posture", "include", "undo", "yes", "dry_run", "json"])]
+    allow: Option<String>,
+    /// Take Tollgate out of these files again
+    #[arg(long, conflicts_with_all = ["posture", "include"])]
+    undo: bool,
+    /// Change the files without asking
+    #[arg(short, long)]
+    yes: bool,
+    /// Only show what would be changed
+    #[arg(long)]
+    dry_run: bool,
+    /// Print one JSON object, with `servers`, `changed` and `remarks`
+    #[arg(long)]
+    json: bool,
+}
+
+/// What becomes of an entry, or of a file that cannot be read.
+#[derive(Debug, PartialEq, Serialize)]
+struct ServerRow {
+    client: &'static str,
+    file: PathBuf,
+    name: Option<String>,
+    state: State,
+    /// Why it is not protected, and what to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum State {
+    /// This run protects it.
+    New,
+    Protected,
+    NotProtected,
+    /// This run takes Tollgate out of it.
+    Restored,
+}
+
+impl ServerRow {
+    fn new(file: &Document, name: String, state: State) -> Self {
+        Self {
+            client: file.origin.app.client().name,
+            file: file.path.clone(),
+            name: Some(name),
+            state,
+            why: None,
+            policy: None,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Plan {
+    servers: Vec<ServerRow>,
+    /// The clients' files that change, each with the text that it must still have.
+    changed: Vec<(PathBuf, String)>,
+    changes: Changes,
+    remarks: Vec<String>,
+    /// What the baseline will do, as a sentence.
+    effect: String,
+    changes_baseline: bool,
+}
+
+/// Runs `tollgate protect`.
+pub fn run(args: &ProtectArgs) -> anyhow::Result<ExitCode> {
+    if let Some(named) = &args.allow {
+        return exceptions::allow(named, &discovery::files(&args.files)?.0);
+    }
+    let make = || {
+        if args.undo {
+            undo::plan(args)
+        } else {
+            plan::make(args)
+        }
+    };
+    let mut plan = make()?;
+    if !args.json {
+        plan.show();
+    }
+    let has_work = !plan.changed.is_empty() || plan.changes_baseline;
+    if has_work && !args.dry_run && !args.yes {
+        ensure!(
+            !args.json,
+            "nothing was changed: --json needs --yes or --dry-run"
+        );
+        confirm(&plan.question(), "give --yes")?;
+        // A client may have written its file while the question was open.
+        let shown = std::mem::replace(&mut plan, make()?);
+        ensure!(
+            shown.servers == plan.servers,
+            "nothing was changed: the files have changed meanwhile, so run this again"
+        );
+    }
+    let report = json!({
+        "servers": plan.servers,
+        "changed": Vec::from_iter(plan.changed.iter().map(|(path, _)| path)),
+        "remarks": plan.remarks,
+        "dry_run": args.dry_run,
+    });
+    let closing = plan.closing(args, has_work);
+    if !args.dry_run {
+        plan.commit()?;
+    }
+    if args.json {
+        print_json(&report)?;
+    } else {
+        closing.iter().for_each(|line| report!("{line}"));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Plan {
+    fn show(&self) {
+        let is_listed = |row: &&ServerRow| row.state != State::NotProtected;
+        let listed = Vec::from_iter(self.servers.iter().filter(is_listed));
+        let rows = listed
+            .chunk_by(|one, other| one.file == other.file)
+            .map(|rows| {
+                let names = rows.iter().map(|row| {
+                    let is_old = row.state == State::Protected && !self.changed.is_empty();
+                    let name = row.name.as_deref().unwrap_or_default();
+                    format!("{name}{}", if is_old { " (protected already)" } else { "" })
+                });
+                [
+                    rows[0].client.to_owned(),
+                    shown(&rows[0].file),
+                    Vec::from_iter(names).join(", "),
+                ]
+            });
+        if !listed.is_empty() {
+            print!("{}", table(&["CLIENT", "FILE", "SERVERS"], &[], rows));
+        }
+        for row in self.servers.iter().filter(|row| !is_listed(row)) {
+            let name = row.name.clone().unwrap_or_else(|| shown(&row.file));
+            let why = row.why.as_deref().unwrap_or_default();
+            report!("Not protected: {name} ({}): {why}", row.client);
+        }
+        self.remarks.iter().for_each(|remark| remark!("{remark}"));
+    }
+
+    fn question(&self) -> String {
+        let what = match self.changed.len() {
+            0 => "Change the baseline?".to_owned(),
+            1 => "Change 1 file?".to_owned(),
+            count => format!("Change {count} files?"),
+        };
+        format!("{} {what}", self.effect)
+    }
+
+    fn closing(&self, args: &ProtectArgs, has_work: bool) -> Vec<String> {
+        let is_protected = |row: &ServerRow| matches!(row.state, State::New | State::Protected);
+        let mut lines = vec![String::new()];
+        if args.dry_run && has_work {
+            lines.push(format!(
+                "{} Nothing was changed, because of --dry-run.",
+                self.effect
+            ));
+        } else if !self.changed.is_empty() {
+            lines.push(format!("{} Restart your clients.", self.effect));
+        } else if self.servers.iter().any(is_protected) || has_work {
+            lines.push(format!("{} No client's file needs a change.", self.effect));
+        } else {
+            lines.push("Nothing was changed.".to_owned());
+        }
+        if self.servers.iter().any(is_protected) && !args.dry_run {
+            lines.extend(
+                [
+                    "  tollgate audit --wrap      shows what your agents have done",
+                    "  tollgate approvals list    shows the calls that wait for you",
+                    "  tollgate protect --undo    puts your files back",
+                    "The baseline and a policy for each server are in ~/.config/tollgate.",
+                ]
+                .map(String::from),
+            );
+        }
+        lines
+    }
+
+    fn commit(self) -> anyhow::Result<()> {
+        for (path, text) in &self.changed {
+            ensure!(
+                read(path)?.as_ref() == Some(text),
+                "nothing was changed: its client has just written {}, so run this again",
+                path.display()
+            );
+        }
+        self.changes.commit(|| Ok(()))
+    }
+}
+
+/// `otherwise` says what to do without a terminal.
+fn confirm(question: &str, otherwise: &str) -> anyhow::Result<()> {
+    ensure!(
+        io::stdin().is_terminal(),
+        "nothing was changed, because there is no terminal to ask in: {otherwise}"
+    );
+    eprint!("\n{} [y/N] ", proto::printable::line(question));
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    if !["y", "yes"].contains(&&*line.trim().to_lowercase()) {
+        bail!("nothing was changed");
+    }
+    Ok(())
+}
+
+/// A path with `~` for the user's home.
+fn shown(path: &Path) -> String {
+    match env::home_dir().and_then(|home| path.strip_prefix(home).ok()) {
+        Some(below) => format!("~/{}", below.display()),
+        None => path.display().to_string(),
+    }
+}
