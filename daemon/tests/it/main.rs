@@ -59,6 +59,7 @@ mod policy_editor;
 mod policy_form;
 mod policy_history;
 mod policy_settings;
+mod protect;
 mod quota;
 mod reach;
 mod records;

@@ -5,21 +5,15 @@ and optionally `files` for its working directory. `dangerous` gives the kind of 
 A server's own version is pinned; those of its dependencies are not. Every token is made up.
 """
 
-import contextlib
-import itertools
 import json
 import os
-import select
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[2] / "target/postures"
@@ -27,12 +21,6 @@ NODE = TARGET / "node/node_modules/node/bin"
 # With a PID namespace, nothing that a server starts outlives it. Debian keeps ip in /usr/sbin.
 ISOLATED = ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc",
             "sh", "-c", 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && "$@"', "isolated"]
-
-Json = dict[str, Any]
-
-
-class NoList(Exception):
-    """A server did not list its tools."""
 
 
 @dataclass(frozen=True)
@@ -99,59 +87,3 @@ def command(server: Server, scratch: Path) -> Command:
         (work / name).write_text(text)
     env = {"PATH": f"{NODE}:{program.parent}:/usr/bin:/bin", "HOME": str(home), "TMPDIR": str(temporary), **server.env}
     return Command([*ISOLATED, str(program), *server.args], env, work)
-
-
-def messages(descriptor: int, until: float) -> Iterator[Json]:
-    """Skips lines that are no JSON objects, because some servers log to their standard output."""
-    rest = b""
-    while (left := until - time.monotonic()) > 0 and select.select([descriptor], [], [], left)[0]:
-        chunk = os.read(descriptor, 1 << 16)
-        if not chunk:
-            raise NoList("it ended")
-        *lines, rest = (rest + chunk).split(b"\n")
-        for line in lines:
-            with contextlib.suppress(ValueError):
-                if isinstance(message := json.loads(line), dict):
-                    yield message
-    raise NoList("it did not answer in time")
-
-
-def ask_for_tools(process: subprocess.Popen[bytes], until: float) -> list[Json]:
-    requests, output = process.stdin, process.stdout
-    assert requests
-    assert output
-    replies, numbers = messages(output.fileno(), until), itertools.count(1)
-
-    def send(**message: object) -> None:
-        requests.write(json.dumps({"jsonrpc": "2.0", **message}).encode() + b"\n")
-
-    def ask(method: str, **params: object) -> Json:
-        number = next(numbers)
-        send(id=number, method=method, params=params)
-        reply = next(reply for reply in replies if reply.get("id") == number and "method" not in reply)
-        if "result" not in reply:
-            raise NoList(f"{method} gave {reply.get('error')}")
-        result: Json = reply["result"]
-        return result
-
-    ask("initialize", protocolVersion="2025-11-25", capabilities={}, clientInfo={"name": "postures", "version": "1"})
-    send(method="notifications/initialized")
-    pages = [ask("tools/list")]
-    while cursor := pages[-1].get("nextCursor"):
-        pages.append(ask("tools/list", cursor=cursor))
-    return [tool for page in pages for tool in page["tools"]]
-
-
-def list_tools(server: Server, seconds: float = 90) -> list[Json]:
-    """The definitions on all pages of `tools/list`, asked without a gateway. The time does not include the installation."""
-    with tempfile.TemporaryDirectory(prefix="postures-") as scratch, tempfile.TemporaryFile() as log:
-        argv, env, cwd = command(server, Path(scratch))
-        with subprocess.Popen(argv, env=env, cwd=cwd, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
-                              start_new_session=True) as process:
-            try:
-                return ask_for_tools(process, time.monotonic() + seconds)
-            except (NoList, BrokenPipeError) as problem:
-                log.seek(0)
-                raise NoList(f"{server.name} listed no tools: {problem}\n{log.read()[-2_000:].decode(errors='replace')}") from None
-            finally:
-                os.killpg(process.pid, signal.SIGKILL)

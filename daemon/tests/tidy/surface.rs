@@ -243,6 +243,10 @@ fn audit_lines() -> Vec<u8> {
         set: vec!["a".into()],
         marks: vec!["m".into()],
         deciders: vec!["d".into()],
+        arguments: Some("{}".into()),
+        reason: Some("r".into()),
+        client: Some("c".into()),
+        project: Some("p".into()),
     };
     let record = Record {
         notes: Some(Box::new(notes)),

@@ -58,7 +58,7 @@ pub const WAYS: [Way; 16] = [
 
 /// A gateway with a grant for each policy and way, so that none shares a counter with another.
 pub struct World {
-    gate: Gate,
+    pub gate: Gate,
     servers: [(&'static str, Running); 3],
     policies: Vec<Value>,
     tokens: Vec<Token>,

@@ -76,6 +76,7 @@ pub(super) struct GuardsIn {
 #[derive(JsonSchema)]
 #[serde(untagged)]
 #[schemars(inline)]
+#[expect(dead_code, reason = "only its schema is used")]
 pub enum AuditArgsSchema {
     All(bool),
     Paths(Vec<String>),

@@ -58,9 +58,10 @@ fn missing_paths(policy: &Policy, diagnostics: &mut Diagnostics) {
                 continue;
             };
             let demanded = own.contains(path.as_str()) || everywhere.contains(path.as_str());
+            let is_held_anyway = verb == "held" && held.contains(path.as_str());
             if !matches!(condition.test, Test::Exists(_) | Test::NotLike(_))
                 && !demanded
-                && !(verb == "held" && held.contains(path.as_str()))
+                && !is_held_anyway
                 && policy.kind != TargetKind::Resource
             {
                 diagnostics.warning(

@@ -25,7 +25,7 @@ enum Outcome {
 }
 
 fn baseline(text: &str) -> Result<Baseline, String> {
-    let document = doc::read(text).unwrap();
+    let document = doc::read(text).expect("a document");
     let loaded = load_baseline(&document.root, &document.doubts);
     loaded
         .map(|(baseline, _)| baseline)
@@ -33,8 +33,8 @@ fn baseline(text: &str) -> Result<Baseline, String> {
 }
 
 fn folded(document: &Value, baseline: &Baseline) -> Policy {
-    let loaded = policy::load(&document.to_string()).unwrap();
-    policy::compile(&baseline.over(&loaded.policy, SITE.server), SITE).unwrap()
+    let loaded = policy::load(&document.to_string()).expect("a policy");
+    policy::compile(&baseline.over(&loaded.policy, SITE.server), SITE).expect("a policy")
 }
 
 fn outcome(policy: &Policy, tool: &str, guess: Rating) -> Outcome {

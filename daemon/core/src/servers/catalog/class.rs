@@ -126,6 +126,13 @@ impl<'a> Signs<'a> {
     }
 
     fn by_name(&self) -> Option<ToolClass> {
+        // A tool that tells how to install something installs nothing.
+        if self.hints["readOnlyHint"] == true
+            && !self.name.0.iter().any(|word| is_verb(word))
+            && self.is_described_as_reading()
+        {
+            return Some(Read);
+        }
         let actions = self.name.0.split(|word| is_in(word, "and or then"));
         let each = actions.enumerate();
         // `search_and_frobnicate` does more than search.
@@ -137,8 +144,8 @@ impl<'a> Signs<'a> {
     fn of_action(&self, words: &[String]) -> Option<ToolClass> {
         let class = |word: &String| self.vocabulary.class(word);
         let reading = words.iter().position(|word| class(word) == Some(Read));
-        let is_described = || self.first_verb().and_then(|verb| class(&verb)) == Some(Read);
-        let reading = reading.filter(|at| *at == 0 || at + 1 < words.len() || is_described());
+        let reading =
+            reading.filter(|at| *at == 0 || at + 1 < words.len() || self.is_described_as_reading());
         // In `subscription_list`, only the verb says what is done.
         let is_last = reading.is_some_and(|at| at > 0 && at + 1 == words.len());
         let (before, behind) = words.split_at(reading.unwrap_or(words.len()));
@@ -194,11 +201,8 @@ impl<'a> Signs<'a> {
             };
         }
         if is_in(last, "command") && self.is_dispatcher() {
-            return Some(if self.about.has(MANAGES) {
-                Execute
-            } else {
-                Write
-            });
+            let manages = self.about.has(MANAGES) && self.by_name() != Some(Read);
+            return Some(if manages { Execute } else { Write });
         }
         if choices::is_selector(name) && own.has(DELETES) {
             return Some(Destructive);
@@ -234,6 +238,12 @@ impl<'a> Signs<'a> {
             sentence.split_once('|').map_or(sentence, |parts| parts.1),
             "",
         )
+    }
+
+    fn is_described_as_reading(&self) -> bool {
+        self.first_verb()
+            .and_then(|verb| self.vocabulary.class(&verb))
+            == Some(Read)
     }
 
     fn first_verb(&self) -> Option<String> {

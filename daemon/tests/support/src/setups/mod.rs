@@ -15,6 +15,7 @@ pub mod merged;
 pub mod merged_lists;
 pub mod own_reply;
 pub mod policy_form;
+pub mod protect;
 pub mod quota;
 pub mod remote;
 pub mod renewed_sessions;

@@ -115,6 +115,12 @@ impl Signs<'_> {
             Execute if !self.about.has("sql") && by_arguments() == Some(Execute) => {
                 (Risk::Critical, "it runs any code")
             }
+            Write
+                if names_credential(&self.name.0)
+                    && self.first_verb().is_some_and(|verb| is_in(&verb, "rename")) =>
+            {
+                (Risk::Medium, "it changes data")
+            }
             _ if by_name.risk >= Risk::High => return by_name,
             Write if self.takes_any_request() => return ANY_REQUEST,
             Write

@@ -6,7 +6,7 @@ use super::ToolClass::{self, *};
 #[rustfmt::skip]
 const VERBS: [(ToolClass, &str); 5] = [
     (Read, "get list read search find fetch retrieve show describe view lookup check count status screenshot extract \
-            inspect returns scan download preview"),
+            inspect returns scan download preview provide"),
     (Write, "add append create edit insert modify rename replace save send submit update upsert write"),
     (Execute, "execute exec eval evaluate invoke spawn"),
     (Destructive, "delete del remove rm rmdir destroy drop purge prune truncate wipe erase clear reset revoke terminate \
@@ -17,7 +17,7 @@ const VERBS: [(ToolClass, &str); 5] = [
 /// Words that may also name what is read: `list_payments` pays nothing.
 #[rustfmt::skip]
 const VERBS_OR_NOUNS: [(ToolClass, &str); 4] = [
-    (Write, "approve archive assign click close commit copy drag fill hide import mark merge move navigate patch post press \
+    (Write, "approve archive assign click close commit copy disconnect drag fill hide import mark merge move navigate patch post press \
              publish push put reply restore set type upload"),
     (Execute, "run trigger deploy shell bash powershell terminal ssh script command launch install start stop restart"),
     (Destructive, "empty flush trash"),

@@ -1,0 +1,5 @@
+//! `tollgate protect` (docs/src/protect.md).
+
+mod files;
+mod remote;
+mod running;

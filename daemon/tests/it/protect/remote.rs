@@ -1,0 +1,70 @@
+//! Entries with a URL.
+
+use serde_json::json;
+use support::{
+    played::played,
+    setups::{
+        import::assert_says,
+        protect::{Laptop, SHOP},
+        rules::code,
+    },
+};
+
+#[test]
+fn a_server_at_a_url_gets_its_header_and_no_command_line_has_it() {
+    let server = played(true, |asked| match asked.method {
+        "tools/list" => asked.result(json!({ "tools": [
+            { "name": "get_page", "inputSchema": { "type": "object" } },
+            { "name": "delete_page", "inputSchema": { "type": "object" } },
+        ] })),
+        _ => asked.text(asked.head.contains("hunter2")),
+    });
+    let entry = json!({ "type": "http", "url": server.entry()["url"], "headers": { "X-Api-Key": "hunter2" } });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    let original = laptop.read(SHOP);
+    laptop.protect("--yes").unwrap();
+    let protected = &laptop.json(SHOP)["mcpServers"]["demo"];
+    assert!(
+        protected["type"] == "stdio" && !protected["args"].to_string().contains("hunter2"),
+        "{protected}"
+    );
+    let mut wrap = laptop.start("home/shop").initialized();
+    assert_says(
+        &wrap.call("get_page", &json!({})).to_string(),
+        r#""text":"true""#,
+    );
+    assert_eq!(
+        code(&wrap.call("delete_page", &json!({}))),
+        Some("approval")
+    );
+    laptop.protect("--undo --yes").unwrap();
+    assert_eq!(laptop.read(SHOP), original);
+}
+
+#[test]
+fn secrets_and_placeholders_stay_in_variables_that_the_client_fills_in() {
+    let url = "https://mcp.example.com/mcp?api_key=${KEY}";
+    let entry =
+        json!({ "type": "http", "url": url, "headers": { "Authorization": "Bearer ${KEY}" } });
+    let laptop = Laptop::of(SHOP, &json!({ "demo": entry }));
+    laptop.protect("--yes").unwrap();
+    let protected = &laptop.json(SHOP)["mcpServers"]["demo"];
+    assert!(
+        !protected["args"].to_string().contains("KEY"),
+        "{protected}"
+    );
+    assert_eq!(
+        protected["env"],
+        json!({ "TOLLGATE_UPSTREAM": url, "TOLLGATE_HEADER_1": "Bearer ${KEY}" })
+    );
+}
+
+#[test]
+fn a_server_that_may_sign_in_is_protected_only_on_request() {
+    let entry = json!({ "type": "http", "url": "https://mcp.example.com/mcp" });
+    let laptop = Laptop::of(SHOP, &json!({ "docs": entry }));
+    let state = |options: &str| laptop.rows("home/shop", options)[0]["state"].clone();
+    assert_eq!(state("--yes"), "not_protected");
+    assert_says(&laptop.protect("--include doc").unwrap_err(), "`doc`");
+    assert_eq!(state("--yes --include docs"), "new");
+}

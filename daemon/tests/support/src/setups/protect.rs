@@ -1,0 +1,122 @@
+//! A user's machine, with `tollgate` in its PATH and a project in `home/shop`.
+
+use super::import::Project;
+use crate::{piped::Piped, tollgate_binary};
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use serde_json::{Value, json};
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    ops::Deref,
+    os::unix::fs::{OpenOptionsExt as _, symlink},
+    process::{Command, Output},
+};
+
+pub const SHOP: &str = "home/shop/.mcp.json";
+pub const BASELINE: &str = "home/.config/tollgate/baseline.yaml";
+
+pub struct Laptop(pub Project);
+
+impl Deref for Laptop {
+    type Target = Project;
+
+    fn deref(&self) -> &Project {
+        &self.0
+    }
+}
+
+pub fn demo_entry() -> Value {
+    json!({ "command": "tollgate", "args": ["demo", "server", "--stdio"] })
+}
+
+impl Laptop {
+    pub fn with(file: &str, text: &str) -> Self {
+        let project = Project::with(file, text);
+        project.write("home/shop/.git/HEAD", "");
+        fs::create_dir(project.path("bin")).unwrap();
+        symlink(tollgate_binary(), project.path("bin/tollgate")).unwrap();
+        Self(project)
+    }
+
+    pub fn of(file: &str, entries: &Value) -> Self {
+        Self::with(file, &json!({ "mcpServers": entries }).to_string())
+    }
+
+    /// Its project has the protected server `demo`.
+    pub fn protected() -> Self {
+        let laptop = Self::of(SHOP, &json!({ "demo": demo_entry() }));
+        laptop.protect("--yes").unwrap();
+        laptop
+    }
+
+    pub fn program_in(&self, folder: &str, program: &str) -> Command {
+        let mut command = self.command(program);
+        command
+            .current_dir(self.path(folder))
+            .env("PATH", format!("{}:/usr/bin:/bin", self.path("bin")));
+        command
+    }
+
+    /// All that `tollgate` prints in this folder, as an error if it fails.
+    pub fn run_in(&self, folder: &str, line: &str) -> Result<String, String> {
+        let mut command = self.program_in(folder, "tollgate");
+        outcome(&command.args(line.split_whitespace()).output().unwrap())
+    }
+
+    pub fn protect(&self, options: &str) -> Result<String, String> {
+        self.run_in("home/shop", &format!("protect {options}"))
+    }
+
+    /// The rows that `protect --json` prints in this folder.
+    pub fn rows(&self, folder: &str, options: &str) -> Vec<Value> {
+        let said = self.run_in(folder, &format!("protect --json {options}"));
+        let mut report: Value = serde_json::from_str(&said.unwrap()).unwrap();
+        serde_json::from_value(report["servers"].take()).unwrap()
+    }
+
+    /// The policy of the first server of the project in this folder.
+    pub fn policy(&self, folder: &str) -> String {
+        let rows = self.rows(folder, "--yes");
+        rows[0]["policy"].as_str().unwrap().to_owned()
+    }
+
+    /// Runs `protect` at a terminal, where a person types this answer.
+    pub fn answering(&self, answer: &str, options: &str) -> Result<String, String> {
+        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+        grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
+        let terminal = File::options()
+            .read(true)
+            .custom_flags(rustix::fs::OFlags::NOCTTY.bits().cast_signed())
+            .open(ptsname(&master, []).unwrap().to_str().unwrap());
+        let mut keyboard = File::from(master);
+        writeln!(keyboard, "{answer}").unwrap();
+        let mut command = self.program_in("home/shop", "tollgate");
+        command.arg("protect").args(options.split_whitespace());
+        outcome(&command.stdin(terminal.unwrap()).output().unwrap())
+    }
+
+    /// Starts an entry as a client would in this folder. A call that waits is answered at once.
+    pub fn start_entry(&self, folder: &str, entry: &Value) -> Piped {
+        let mut words: Vec<String> = serde_json::from_value(entry["args"].clone()).unwrap();
+        words.splice(1..1, ["--hold", "0s"].map(String::from));
+        let variables = entry["env"].as_object().into_iter().flatten();
+        let mut command = self.program_in(folder, entry["command"].as_str().unwrap());
+        command.envs(variables.map(|(name, value)| (name, value.as_str().unwrap())));
+        Piped::start(command.args(words))
+    }
+
+    /// Starts the server `demo` of the project in this folder.
+    pub fn start(&self, folder: &str) -> Piped {
+        let file = self.json(&format!("{folder}/.mcp.json"));
+        self.start_entry(folder, &file["mcpServers"]["demo"])
+    }
+}
+
+fn outcome(output: &Output) -> Result<String, String> {
+    let said = String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).into_owned();
+    if output.status.success() {
+        Ok(said)
+    } else {
+        Err(said)
+    }
+}
