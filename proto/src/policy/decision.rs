@@ -1,6 +1,6 @@
 //! Verdicts, and the messages that agents receive for denials.
 
-use super::{Policy, compile::Methods, hold::Hold, text};
+use super::{Policy, compile::Methods, hold::Question, path::Path, text};
 use crate::{
     id::RequestId,
     limit::{Charge, Kind, Limit},
@@ -97,6 +97,30 @@ pub enum Verdict<'a> {
     Deny(Denial<'a>),
     /// The call waits for a person.
     Hold(Box<Hold<'a>>),
+}
+
+/// A call that has passed every rule, and is forwarded once all of its questions have a yes.
+#[derive(Debug, Default)]
+pub struct Hold<'a> {
+    /// Taken after the last yes, in this order.
+    pub charges: SmallVec<[Charge<'a>; 4]>,
+    /// At least one. A question for the client's user is the first.
+    pub questions: Vec<Question<'a>>,
+    /// The arguments that nobody is shown.
+    pub hide: Vec<&'a Path>,
+    /// The marks because of which its rules apply.
+    pub after: Vec<&'a str>,
+    /// Why a posture holds it, if one does.
+    pub posture_reason: Option<String>,
+    /// Where the baseline holds a call under a policy in shadow mode: the denial that this would
+    /// have sent.
+    pub shadow: Option<Denial<'a>>,
+}
+
+impl<'a> Hold<'a> {
+    pub(super) fn add(&mut self, question: Question<'a>) {
+        question.add_to(&mut self.questions);
+    }
 }
 
 impl Policy {

@@ -6,8 +6,8 @@ use super::{
     call::{ToolCall, Usage},
     compile::{Amount, Check, LimitCharge, Methods, Plan, Step},
     condition::{self, Argument, Condition, counter_fits},
-    decision::{Code, Denial, Verdict},
-    hold::{Hold, Question},
+    decision::{Code, Denial, Hold, Verdict},
+    hold::Question,
     schema, text,
     value::{self, ValueRefusal},
 };

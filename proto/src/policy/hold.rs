@@ -1,31 +1,9 @@
 //! What a call needs from people before it is forwarded (docs/src/approvals.md).
 
 use super::{
-    decision::Denial,
     ir::{Approval, Asked},
-    path::Path,
     text,
 };
-use crate::limit::Charge;
-use smallvec::SmallVec;
-
-/// A call that has passed every rule, and is forwarded once all of its questions have a yes.
-#[derive(Debug, Default)]
-pub struct Hold<'a> {
-    /// Taken after the last yes, in this order.
-    pub charges: SmallVec<[Charge<'a>; 4]>,
-    /// At least one. A question for the client's user is the first.
-    pub questions: Vec<Question<'a>>,
-    /// The arguments that nobody is shown.
-    pub hide: Vec<&'a Path>,
-    /// The marks because of which its rules apply.
-    pub after: Vec<&'a str>,
-    /// Why a posture holds it, if one does.
-    pub posture_reason: Option<String>,
-    /// Where the baseline holds a call under a policy in shadow mode: the denial that this would
-    /// have sent.
-    pub shadow: Option<Denial<'a>>,
-}
 
 /// What is asked for one rule, and for the rules that a yes to it satisfies too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +57,24 @@ impl<'a> Question<'a> {
         self.meaning += &other.meaning;
     }
 
+    /// Every rule that matches must be satisfied, but nobody is asked twice where one yes will do.
+    pub(super) fn add_to(mut self, questions: &mut Vec<Self>) {
+        if let Some(stricter) = questions.iter_mut().find(|own| own.covers(&self)) {
+            return stricter.absorb(&self);
+        }
+        questions.retain(|own| {
+            let is_covered = self.covers(own);
+            if is_covered {
+                self.absorb(own);
+            }
+            !is_covered
+        });
+        match self.asked {
+            Asked::User => questions.insert(0, self),
+            Asked::Approvers => questions.push(self),
+        }
+    }
+
     /// `the approval of 2 of ana, ben, cy within 30m`
     pub fn demand(&self) -> String {
         text::demand(&Approval {
@@ -91,25 +87,5 @@ impl<'a> Question<'a> {
             expires_ms: self.expires_ms,
             hide: Vec::new(),
         })
-    }
-}
-
-impl<'a> Hold<'a> {
-    /// Every rule that matches must be satisfied, but nobody is asked twice where one yes will do.
-    pub(super) fn add(&mut self, mut question: Question<'a>) {
-        if let Some(stricter) = self.questions.iter_mut().find(|own| own.covers(&question)) {
-            return stricter.absorb(&question);
-        }
-        self.questions.retain(|own| {
-            let is_covered = question.covers(own);
-            if is_covered {
-                question.absorb(own);
-            }
-            !is_covered
-        });
-        match question.asked {
-            Asked::User => self.questions.insert(0, question),
-            Asked::Approvers => self.questions.push(question),
-        }
     }
 }

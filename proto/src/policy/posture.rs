@@ -3,9 +3,9 @@
 use super::{
     call::{ToolCall, Usage},
     compile::{Policy, Postures},
-    decision::{Code, Denial, Verdict},
+    decision::{Code, Denial, Hold, Verdict},
     guarded_files,
-    hold::{Hold, Question},
+    hold::Question,
     ir::{APPROVAL_MS, Asked},
     risk::{Posture, Rating},
 };

@@ -12,7 +12,7 @@ use support::{
 
 #[test]
 fn a_server_at_a_url_gets_its_header_and_no_command_line_has_it() {
-    let server = played(true, |asked| match asked.method {
+    let server = played(false, |asked| match asked.method {
         "tools/list" => asked.result(json!({ "tools": [
             { "name": "get_page", "inputSchema": { "type": "object" } },
             { "name": "delete_page", "inputSchema": { "type": "object" } },

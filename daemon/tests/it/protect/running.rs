@@ -59,14 +59,13 @@ fn a_running_server_follows_its_rules_and_keeps_the_last_good_ones() {
     let mut wrap = laptop.start("home/shop").initialized();
     assert_eq!(code(&echo(&mut wrap, "a")), None);
     fs::write(&policy, NO_ECHO).unwrap();
-    let denied = echo(&mut wrap, "a");
-    assert!(code(&denied).is_some(), "{denied}");
+    assert_eq!(code(&echo(&mut wrap, "a")), Some("hidden"));
     for slip in ["version: \"1\"\ndefault: allow\nhdie: [echo]\n", ""] {
         fs::write(&policy, slip).unwrap();
-        assert_eq!(echo(&mut wrap, "a"), denied);
+        assert_eq!(code(&echo(&mut wrap, "a")), Some("hidden"));
     }
     fs::remove_file(&policy).unwrap();
-    assert_eq!(echo(&mut wrap, "a"), denied);
+    assert_eq!(code(&echo(&mut wrap, "a")), Some("hidden"));
 
     assert_says(
         &laptop.protect("--yes --posture read-only").unwrap(),

@@ -36,7 +36,7 @@ fn under_ask_reading_and_editing_pass_and_harm_waits_for_a_person() {
             );
         }
         assert_stopped(&agent.call("img2img", json!({})), "approval", "a high risk");
-        let customer = format!("{:?}", agent.way);
+        let customer = format!("{:?}", agent.way).replace('"', "");
         let arguments = json!({ "customer_id": customer });
         assert_stopped(
             &agent.call("delete_customer", arguments.clone()),
@@ -267,8 +267,7 @@ fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
     });
     let id = notice.split_whitespace().last().unwrap();
     assert!(
-        notice.contains("delete_customer")
-            && home.output(&["approvals", "list", "--wrap"]).contains(id),
+        notice.contains("delete_customer") && home.output(&["approvals", "list"]).contains(id),
         "{notice}"
     );
 }

@@ -29,7 +29,7 @@ pub struct BaselineDocument {
     /// What is restricted by the risk of each call. Default: `open`.
     posture: Option<Posture>,
     /// Masks, as under `all_tools` in a policy. Default: none.
-    #[schemars(with = "Option<Vec<serde_json::Value>>")]
+    #[schemars(with = "Option<Vec<serde_json::Map<String, serde_json::Value>>>")]
     mask: Option<Any>,
     /// The size at which a result is cut, `1KiB` to `1GiB`. Default: none.
     #[schemars(with = "Option<String>")]

@@ -48,7 +48,8 @@ pub struct Checks<'a> {
     pub binding: &'a Binding,
     pub prepared: Option<&'a Prepared>,
     pub target: &'a route::Target,
-    pub protocol: &'a route::ClientProtocol,
+    /// The client's own user answers for a posture. Otherwise an approver does.
+    pub asks_user: bool,
     /// It continues a call that is charged and in flight.
     pub is_resumed: bool,
     /// The server asks its own questions of 2026-07-28. Those of a Legacy server are the bridge's, which keeps the call open.

@@ -107,7 +107,9 @@ pub async fn decide(
         view,
         prepared: message.prepared,
         target: &message.target,
-        protocol: &message.protocol,
+        asks_user: shared.tenancy().asks_user_for_postures
+            && context.batch_index.is_none()
+            && message.protocol.capabilities(Some(envelope)).shows_forms(),
         binding,
         is_resumed: matches!(message.target, Target::Waiting(_)),
         may_be_asked: era == Era::Modern && !message.target.is_legacy_bridge(),

@@ -48,11 +48,4 @@ impl Checks<'_> {
             worst => Ok(worst.unwrap_or(PINS_UNREAD)),
         }
     }
-
-    /// Whether the client's own user answers for a posture. Otherwise an approver does.
-    pub(super) fn asks_user(&self) -> bool {
-        self.shared.tenancy().asks_user_for_postures
-            && self.context.batch_index.is_none()
-            && self.protocol.capabilities(Some(self.message)).shows_forms()
-    }
 }

@@ -121,7 +121,7 @@ impl<'a> Checks<'a> {
         let with_tool = ToolFacts {
             others: &known,
             rating: &rating,
-            asks_user: &|| self.asks_user(),
+            asks_user: &|| self.asks_user,
         };
         let mut verdict = admit::admit(subject, policy, caller, &with_tool);
         if known.lacks_marks.get() {
