@@ -5,3 +5,4 @@ mod f283558;
 mod gateway;
 mod ledger;
 mod pins_and_marks;
+mod protect;
