@@ -1,7 +1,7 @@
 //! People of `admin.people` who sign in to the dashboard with their account at the identity provider.
 
 use super::{
-    Api,
+    AdminState, Api,
     guard::{Caller, CallerAccount},
     operate::{ChangeError, ChangeResult, audited},
 };
@@ -81,15 +81,16 @@ fn caller(person: &AdminPerson, issuer: &str, account: &Account) -> Caller {
 
 impl Api {
     pub fn offers_accounts(&self) -> bool {
-        self.0.views.load().is_some_and(|view| {
+        self.view().is_some_and(|view| {
             view.auth.for_browsers().is_some()
                 && view.admin_people.iter().any(|person| person.who.is_some())
         })
     }
 
-    fn view_for_sign_in(&self) -> Result<Arc<View>, SignInError> {
-        let view = self.0.views.load().filter(|_| self.offers_accounts());
-        view.ok_or(SignInError::NotConfigured)
+    fn view_for_sign_in(&self) -> Result<(&AdminState, Arc<View>), SignInError> {
+        let view = self.view().filter(|_| self.offers_accounts());
+        let state = self.gateway().map(|state| &**state);
+        state.zip(view).ok_or(SignInError::NotConfigured)
     }
 
     pub async fn begin_sign_in(
@@ -97,8 +98,8 @@ impl Api {
         redirect_uri: &str,
         carried: &str,
     ) -> Result<Departure, SignInError> {
-        let view = self.view_for_sign_in()?;
-        SignIn::new(&self.0.identities, &view, redirect_uri)?
+        let (state, view) = self.view_for_sign_in()?;
+        SignIn::new(&state.identities, &view, redirect_uri)?
             .begin(carried)
             .await
     }
@@ -110,8 +111,8 @@ impl Api {
         query: &str,
         cookies: &str,
     ) -> Result<SignedIn, SignInError> {
-        let view = self.view_for_sign_in()?;
-        let sign_in = SignIn::new(&self.0.identities, &view, redirect_uri)?;
+        let (state, view) = self.view_for_sign_in()?;
+        let sign_in = SignIn::new(&state.identities, &view, redirect_uri)?;
         let arrival = sign_in.finish(query, cookies).await?;
         let (identity, claims) = (&arrival.identity, arrival.identity.claims());
         let subject = &*identity.subject;
@@ -126,8 +127,8 @@ impl Api {
                 proto::printable::line(subject)
             ))
         })?;
-        self.0.views.accounts.note(&view, &claims);
-        if self.0.views.would_raise_role(person, &claims) {
+        state.views.accounts.note(&view, &claims);
+        if state.views.would_raise_role(person, &claims) {
             entry.insert_str(0, AS_VIEWER);
         }
         let names = claims.names();
@@ -139,7 +140,7 @@ impl Api {
         };
         let caller = caller(person, &identity.issuer, &account);
         let account = async {
-            if self.0.views.is_account_revoked(&claims, None) {
+            if state.views.is_account_revoked(&claims, None) {
                 let why = "your access to this gateway is revoked".to_owned();
                 return Err(ChangeError::refused((StatusCode::FORBIDDEN, why)));
             }
@@ -149,14 +150,7 @@ impl Api {
             }
             Ok(ChangeResult::plain(account))
         };
-        let account = audited(
-            &self.0,
-            &caller,
-            "dashboard.sign_in",
-            Some(subject),
-            account,
-        )
-        .await;
+        let account = audited(state, &caller, "dashboard.sign_in", Some(subject), account).await;
         Ok(SignedIn {
             account: account.map_err(|(_, why)| SignInError::Refused(why))?,
             carried: arrival.carried,
@@ -166,7 +160,7 @@ impl Api {
 
     /// With the role of this moment; none: its entry has changed, or a revocation may cover it.
     pub fn caller_of(&self, account: &Account) -> Option<Caller> {
-        let view = self.0.views.load()?;
+        let view = self.view()?;
         let issuer = &view.auth.for_browsers()?.name;
         let (person, _) = view
             .account_entries(issuer)

@@ -1,16 +1,71 @@
 //! The admin API for callers in this process.
 
-use super::{AdminState, error::AdminError, guard::Caller, people, routes::Handler};
-use crate::{control::ReloadState, tasks::spawn_local};
+use super::{
+    AdminState,
+    error::AdminError,
+    guard::Caller,
+    local::{self, LocalAdmin},
+    people,
+    routes::Handler,
+};
+use crate::{control::ReloadState, tasks::spawn_local, view::View};
 use bytes::Bytes;
 use http::StatusCode;
 use std::sync::Arc;
 
 /// Makes typed calls. Its futures can be sent, but must be polled on the admin plane's thread.
 #[derive(Clone)]
-pub struct Api(pub(super) Arc<AdminState>);
+pub enum Api {
+    Gateway(Arc<AdminState>),
+    Local(Arc<dyn LocalAdmin>),
+}
 
 impl Api {
+    pub(super) fn gateway(&self) -> Option<&Arc<AdminState>> {
+        match self {
+            Self::Gateway(state) => Some(state),
+            Self::Local(_) => None,
+        }
+    }
+
+    pub(super) fn view(&self) -> Option<Arc<View>> {
+        self.gateway()?.views.load()
+    }
+
+    pub fn has_gateway(&self) -> bool {
+        self.gateway().is_some()
+    }
+
+    /// Whether the call with this path is answered at all.
+    pub fn offers(&self, path: &str) -> bool {
+        match self {
+            Self::Gateway(_) => true,
+            Self::Local(local) => local.offers(path),
+        }
+    }
+
+    /// See [`LocalAdmin::always_allow`].
+    pub async fn always_allow(&self, approval: String) -> Result<(), AdminError> {
+        match self {
+            Self::Gateway(_) => Err((
+                StatusCode::NOT_FOUND,
+                "a gateway's exceptions are under `baseline.except` in its configuration"
+                    .to_owned(),
+            )),
+            Self::Local(local) => {
+                local::aside(local, move |local| local.always_allow(&approval)).await
+            }
+        }
+    }
+
+    /// What the baseline of a user's `wrap`s does, as a sentence.
+    pub fn local_baseline(&self) -> Option<String> {
+        match self {
+            Self::Gateway(_) => None,
+            Self::Local(local) => Some(local.baseline()),
+        }
+    }
+
     /// Fails as the same call over HTTP would, also when the caller's role is too low.
     pub async fn call<C: Handler>(
         &self,
@@ -33,7 +88,11 @@ impl Api {
     where
         C::Reply: Send,
     {
-        let (state, caller) = (self.0.clone(), caller.clone());
+        let state = match self {
+            Self::Gateway(state) => state.clone(),
+            Self::Local(local) => return local::call(local, request, document).await,
+        };
+        let caller = caller.clone();
         // A task that returned the reply would be compiled again for each call.
         let (sender, reply) = tokio::sync::oneshot::channel();
         spawn_local(
@@ -55,10 +114,11 @@ impl Api {
 
     /// Records a sign-in to the dashboard. `None`: it was refused.
     pub fn note_sign_in(&self, caller: Option<&Caller>, source: std::net::IpAddr) {
-        let (audit, Some(caller)) = (self.0.audit.clone(), caller.cloned()) else {
-            self.0
-                .audit
-                .rejected("admin_sign_in", source, "/sign-in", 403);
+        let Some(audit) = self.gateway().map(|state| state.audit.clone()) else {
+            return;
+        };
+        let Some(caller) = caller.cloned() else {
+            audit.rejected("admin_sign_in", source, "/sign-in", 403);
             return;
         };
         // The sign-in of an account is recorded where it is checked.
@@ -75,12 +135,12 @@ impl Api {
 
     /// Whether this is a single gateway, which no other node can join.
     pub fn is_alone(&self) -> bool {
-        self.0.is_alone
+        self.gateway().is_none_or(|state| state.is_alone)
     }
 
     /// The gateway's URL by `auth.url`, and its first name in `hosts` that is not of this machine.
     pub fn public_names(&self) -> (Option<String>, Option<String>) {
-        let Some(view) = self.0.views.load() else {
+        let Some(view) = self.view() else {
             return (None, None);
         };
         let is_public = |host: &&String| {
@@ -97,11 +157,11 @@ impl Api {
 
     /// Whether somebody can answer an approval under this name.
     pub fn can_answer(&self, name: &str) -> bool {
-        self.0.views.load().is_none_or(|view| view.can_answer(name))
+        self.view().is_none_or(|view| view.can_answer(name))
     }
 
     /// What the last reload could not do.
-    pub fn reload_state(&self) -> &ReloadState {
-        &self.0.reload_state
+    pub fn reload_state(&self) -> Option<&ReloadState> {
+        Some(&self.gateway()?.reload_state)
     }
 }

@@ -73,17 +73,20 @@ impl Api {
     /// Whoever a request to the API would be with this token, which may be empty, and the browser's certificate.
     pub fn caller_at(&self, browser: &Browser, token: &str) -> Option<Caller> {
         let token = (!token.is_empty()).then(|| hash_token(token.as_bytes()));
-        people::identify(&self.0, token, browser.certificate)
+        people::identify(self.gateway()?, token, browser.certificate)
     }
 
     /// Whether this node has been without this proof at any moment since then.
     pub fn was_withdrawn(&self, proof: &str, since_ms: u64) -> bool {
-        self.0.views.was_withdrawn(proof, since_ms)
+        self.gateway()
+            .is_some_and(|state| state.views.was_withdrawn(proof, since_ms))
     }
 
     /// Whether the caller's person may have been revoked at any moment since then.
     pub fn was_revoked(&self, caller: &Caller, since_ms: u64) -> bool {
-        let views = &self.0.views;
+        let Some(AdminState { views, .. }) = self.gateway().map(|state| &**state) else {
+            return false;
+        };
         match &caller.account {
             Some(account) => views.may_have_revoked(account.names.as_deref(), since_ms),
             None => views
@@ -94,18 +97,21 @@ impl Api {
 
     /// Ends a session of the dashboard on all nodes. Returns whether the cluster has stored that.
     pub async fn sign_out(&self, caller: &Caller, session: &str) -> bool {
+        let Some(state) = self.gateway() else {
+            return false;
+        };
         let locate = Locate {
             key: sign_out_key(caller, session),
             expected: None,
             new: Arc::new([1]),
             life_ms: DASHBOARD_SESSION_S * 1_000,
         };
-        self.0.peers.locate(locate).await.is_some()
+        state.peers.locate(locate).await.is_some()
     }
 
     /// `None`: the cluster does not answer.
     pub async fn is_signed_out(&self, caller: &Caller, session: &str) -> Option<bool> {
-        let cluster = &self.0.cluster;
+        let cluster = &self.gateway()?.cluster;
         if quorum::no_leader(cluster, &cluster.members().await).is_some() {
             return None;
         }
@@ -119,7 +125,7 @@ impl Api {
 
     /// Whether `hosts` in the configuration has this name.
     pub fn serves_host(&self, name: &str) -> bool {
-        let view = self.0.views.load();
+        let view = self.view();
         view.is_some_and(|view| view.hosts.iter().any(|host| host == name))
     }
 }
@@ -139,7 +145,7 @@ fn sign_out_key(caller: &Caller, session: &str) -> LocationKey {
 
 pub(super) fn start(state: &Arc<AdminState>) {
     if let Some(pages) = state.pages.clone() {
-        pages.start(Api(state.clone()));
+        pages.start(Api::Gateway(state.clone()));
     }
 }
 
@@ -160,7 +166,7 @@ pub(super) async fn reply(
                 browser.certificate = *certificate;
             }
             pages
-                .serve(Api(state.clone()), request.map(Body::new), browser)
+                .serve(Api::Gateway(state.clone()), request.map(Body::new), browser)
                 .await
         }
         None => routes::reply(request, state, peer).await.map(Body::new),

@@ -54,6 +54,21 @@ pub(super) async fn compare(
     })
 }
 
+/// The same without a gateway. `version` is that of the old document.
+pub async fn compare_alone(
+    name: &str,
+    version: u64,
+    [old, new]: [&[u8]; 2],
+) -> Result<Compared, AdminError> {
+    let remarks = check_alone(name, new.into()).await?;
+    let texts = [old, new].map(|text| Some(text.into()));
+    let compared = compare::compare(None, name, Some(version), texts).await;
+    Ok(Compared {
+        remarks,
+        ..compared
+    })
+}
+
 async fn check_as_put(
     state: &AdminState,
     caller: &Caller,

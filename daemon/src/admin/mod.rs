@@ -3,7 +3,7 @@
 //! `listen` makes the sockets, `people` finds who calls and `guard` knows what a role allows, `routes` has a line for each call; `operate`
 //! writes an audit line for each change; `quorum` tells why the cluster cannot make one; `client` sends requests,
 //! and `earlier` completes the replies of earlier releases for it. `api` makes the same calls in this process, and `fleet`
-//! on other nodes.
+//! on other nodes. `local` stands in for a gateway where a user has only `wrap`s.
 
 mod accounts;
 mod api;
@@ -31,6 +31,7 @@ mod limits;
 mod link;
 mod listen;
 mod lists;
+mod local;
 mod marks;
 mod names;
 mod openapi;
@@ -61,12 +62,15 @@ pub use dashboard::{Browser, Pages};
 pub use error::AdminError;
 pub use figures::FleetFigures;
 pub use guard::Caller;
+pub use history::compare_alone;
 pub use listen::Listeners;
+pub use local::LocalAdmin;
 pub(crate) use openapi::DOCUMENT as OPENAPI_DOCUMENT;
 pub use openapi::openapi;
+pub use policies::tried;
 pub use remote::RemoteAdmin;
 pub use routes::Handler;
-pub use servers::Servers;
+pub use servers::{Servers, page_of_tools};
 pub use show::shortened;
 pub use warnings::{ToolNames, crowded_endpoints, warnings};
 

@@ -19,12 +19,12 @@ use proto::{
         editor::{
             DraftPolicy, Drafted, GRANTS_NAMED_MAX, Policies, PolicyText, PolicyUse, Tried, TryCall,
         },
-        servers::GetTools,
+        servers::{GetTools, Tool},
     },
     control::{Control, Kind},
     doc,
     id::ServerName,
-    policy::{self, ToolRisk, report},
+    policy::{self, Baseline, ToolRisk, report},
     time::rfc3339,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,43 +137,60 @@ pub(super) async fn try_call(
     document: Bytes,
 ) -> Result<Tried, AdminError> {
     let baseline = state.views.load().map(|view| view.baseline.clone());
-    let server = request.server.unwrap_or_default();
+    let server = request.server.clone().unwrap_or_default();
     let listed = state.catalog.last_assessed(&ServerName::new(&server));
     aside(move || {
-        let text = doc::decode(&document).map_err(|problem| vec![problem]);
-        let loaded = text
-            .and_then(|text| policy::load(&text))
-            .map_err(|problems| {
-                let why = report::problems_text(&problems, "policy");
-                (StatusCode::UNPROCESSABLE_ENTITY, why.trim_end().to_owned())
-            })?;
-        let arguments = request.arguments.as_deref().unwrap_or("{}");
-        let risk = listed.map(|listed| {
-            let tool = listed.tools.iter().find(|tool| tool.name == request.tool);
-            tool.map_or_else(ToolRisk::unlisted, |tool| risk_of(&tool.clone().into()))
-        });
-        let around = report::Circumstances {
-            baseline: baseline.as_deref().map(|baseline| (baseline, &*server)),
-            risk: risk.as_ref(),
-        };
-        let unix_ms = clock::now().unix_ms;
-        let report =
-            report::call_in(around, &loaded, &request.tool, arguments, unix_ms).map_err(bad)?;
-        // Rules such as `(default deny)` are not written anywhere.
-        let written = report
-            .rule
-            .as_ref()
-            .filter(|(rule, _)| rule.starts_with('/'));
-        Ok(Tried {
-            admitted: report.admitted,
-            code: report.code.to_owned(),
-            line: written.map(|(_, at)| at.line),
-            rule: report.rule.map(|(rule, _)| rule),
-            message: report.message,
-            details: [report.questions, report.charges, report.effects].concat(),
-        })
+        let baseline = baseline.as_deref().map(|baseline| (baseline, &*server));
+        tried(
+            &request,
+            &document,
+            baseline,
+            listed.as_ref().map(|listed| &listed.tools[..]),
+        )
     })
     .await
+}
+
+/// Decides a call by a document. `baseline` comes with the name of the server, and `listed` has its
+/// tools if they are known.
+pub fn tried(
+    request: &TryCall,
+    document: &[u8],
+    baseline: Option<(&Baseline, &str)>,
+    listed: Option<&[Tool]>,
+) -> Result<Tried, AdminError> {
+    let text = doc::decode(document).map_err(|problem| vec![problem]);
+    let loaded = text
+        .and_then(|text| policy::load(&text))
+        .map_err(|problems| {
+            let why = report::problems_text(&problems, "policy");
+            (StatusCode::UNPROCESSABLE_ENTITY, why.trim_end().to_owned())
+        })?;
+    let arguments = request.arguments.as_deref().unwrap_or("{}");
+    let risk = listed.map(|listed| {
+        let tool = listed.iter().find(|tool| tool.name == request.tool);
+        tool.map_or_else(ToolRisk::unlisted, |tool| risk_of(&tool.clone().into()))
+    });
+    let around = report::Circumstances {
+        baseline,
+        risk: risk.as_ref(),
+    };
+    let unix_ms = clock::now().unix_ms;
+    let report =
+        report::call_in(around, &loaded, &request.tool, arguments, unix_ms).map_err(bad)?;
+    // Rules such as `(default deny)` are not written anywhere.
+    let written = report
+        .rule
+        .as_ref()
+        .filter(|(rule, _)| rule.starts_with('/'));
+    Ok(Tried {
+        admitted: report.admitted,
+        code: report.code.to_owned(),
+        line: written.map(|(_, at)| at.line),
+        rule: report.rule.map(|(rule, _)| rule),
+        message: report.message,
+        details: [report.questions, report.charges, report.effects].concat(),
+    })
 }
 
 /// Revocations run on this thread, and a document can be long. Work that has begun keeps its turn although its

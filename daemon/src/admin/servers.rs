@@ -20,7 +20,7 @@ use proto::{
     admin::{
         people::AdminRole,
         servers::{
-            GetHealth, GetTools, Health, HealthList, HealthState, TestServer, Tested, Tools,
+            GetHealth, GetTools, Health, HealthList, HealthState, TestServer, Tested, Tool, Tools,
         },
     },
     control::Kind,
@@ -278,13 +278,7 @@ pub(super) async fn tools(
             return Err((StatusCode::BAD_GATEWAY, why));
         }
     };
-    let search = request.search.unwrap_or_default().trim().to_lowercase();
-    let matching = all.tools.iter();
-    let matching: Vec<_> = matching
-        .filter(|tool| search.is_empty() || tool.name.to_lowercase().contains(&search))
-        .collect();
-    let page = matching.iter().skip(request.skip);
-    let page = page.take(request.limit.unwrap_or(usize::MAX));
+    let page = page_of_tools(&all.tools, &request);
     let overridden = |name: &String| {
         let own = server.rules.overrides.as_ref()?.0.get(name)?;
         let texts = [
@@ -302,12 +296,34 @@ pub(super) async fn tools(
     };
     Ok(Tools {
         overrides: page
-            .clone()
+            .tools
+            .iter()
             .filter_map(|tool| overridden(&tool.name))
             .collect(),
-        tools: page.map(|tool| (*tool).clone()).collect(),
-        total: matching.len(),
+        ..page
     })
+}
+
+/// The tools that a request asks for, without overrides.
+pub fn page_of_tools(all: &[Tool], request: &GetTools) -> Tools {
+    let search = request
+        .search
+        .as_deref()
+        .unwrap_or_default()
+        .trim()
+        .to_lowercase();
+    let matching = all
+        .iter()
+        .filter(|tool| search.is_empty() || tool.name.to_lowercase().contains(&search));
+    let page = matching.clone().skip(request.skip);
+    Tools {
+        overrides: Default::default(),
+        tools: page
+            .take(request.limit.unwrap_or(usize::MAX))
+            .cloned()
+            .collect(),
+        total: matching.count(),
+    }
 }
 
 async fn listed(

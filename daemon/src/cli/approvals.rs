@@ -1,5 +1,6 @@
 //! `tollgate approvals`
 
+pub(super) mod directory;
 mod source;
 
 use self::source::Source;

@@ -1,11 +1,24 @@
 //! `tollgate dashboard`
 
-use super::status::Gateway;
-use proto::admin::dashboard::NewLink;
-use std::process::ExitCode;
+use super::{import::WrapAdmin, status::Gateway};
+use crate::{
+    admin::{Api, ClientError, Pages as _},
+    clock,
+    console::{Console, Site},
+    seal::Sealer,
+};
+use anyhow::{anyhow, ensure};
+use proto::{admin::dashboard::NewLink, limit::HashKey};
+use std::{
+    io::{self, IsTerminal as _},
+    process::ExitCode,
+    sync::Arc,
+};
 
 pub const EXAMPLES: &str = "The link works once, within a minute, and signs you in as an admin for 12 hours. The gateway listens on \
 127.0.0.1 for it, until nobody has used the dashboard for 30 minutes.
+
+Without a gateway, this command itself serves the dashboard of the servers that `tollgate protect` has wrapped, until Ctrl-C.
 
 Examples:
   tollgate dashboard
@@ -20,6 +33,9 @@ pub struct DashboardArgs {
     /// The port on 127.0.0.1, for a tunnel [default: a free one]
     #[arg(long)]
     port: Option<u16>,
+    /// Show your protected servers and other wraps, even if a gateway runs
+    #[arg(long, conflicts_with_all = ["socket", "config", "admin_url", "json"])]
+    wrap: bool,
 }
 
 /// Runs `tollgate dashboard`.
@@ -28,11 +44,55 @@ pub fn run(args: &DashboardArgs) -> anyhow::Result<ExitCode> {
         port: args.port,
         valid_s: None,
     };
-    let link = args
-        .gateway
-        .show(&request, |link| format!("{}\n", link.url))?;
-    if !args.gateway.json() {
-        remark!("Open it within {} seconds. It works once.", link.valid_s);
+    if args.wrap {
+        return serve_wraps(&request);
+    }
+    let gateway = &args.gateway;
+    match gateway.show(&request, |link| format!("{}\n", link.url)) {
+        Ok(_) if gateway.json() => {}
+        Ok(link) => remark!("Open it within {} seconds. It works once.", link.valid_s),
+        Err(error) => {
+            let has_none = matches!(error.downcast_ref(), Some(ClientError::NoGateway { .. }));
+            let is_for_wraps = has_none && !gateway.is_named() && !gateway.json();
+            return if is_for_wraps && WrapAdmin::has_wraps() {
+                serve_wraps(&request)
+            } else {
+                Err(error)
+            };
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn serve_wraps(request: &NewLink) -> anyhow::Result<ExitCode> {
+    // Whoever reads the link can approve calls, and the output of an agent's command is a pipe.
+    ensure!(
+        io::stdout().is_terminal(),
+        "without a gateway, the dashboard's link is shown only in a terminal: run this in one"
+    );
+    let sealer = Sealer::new(&HashKey(clock::random()));
+    let console = Console::new(Site::default(), sealer, None);
+    let by = format!("uid:{}", rustix::process::geteuid().as_raw());
+    let (pressed, mut enter) = tokio::sync::mpsc::channel(1);
+    std::thread::spawn(move || {
+        let mut lines = io::stdin().lines().map_while(Result::ok);
+        lines.try_for_each(|_| pressed.blocking_send(()))
+    });
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        console.clone().start(Api::Local(Arc::new(WrapAdmin)));
+        loop {
+            let link = console.clone().link(&by, request).map_err(|why| anyhow!(why))?;
+            println!("{}", link.url);
+            remark!(
+                "Open it within {} seconds. It works once. Enter prints a new link, and Ctrl-C ends the dashboard.",
+                link.valid_s
+            );
+            if enter.recv().await.is_none() {
+                std::future::pending::<()>().await;
+            }
+        }
+    })
 }

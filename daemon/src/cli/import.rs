@@ -21,7 +21,7 @@ mod wrap;
 mod yaml;
 
 pub use protect::{ProtectArgs, run as protect};
-pub(super) use protect::{ProtectedArgs, ProtectedServer, protected_states};
+pub(super) use protect::{ProtectedArgs, ProtectedServer, WrapAdmin, protected_states};
 
 use crate::{cli::exposure, config, file};
 use anyhow::{Context, bail};

@@ -156,30 +156,35 @@ impl Filter {
             .map_or("", |(name, _)| name)
     }
 
-    fn form(&self, problems: &Problems) -> Markup {
+    fn form(&self, visit: &Visit, problems: &Problems) -> Markup {
         let field = |name, label, value, example| {
             Field::new(name, label, value)
                 .placeholder(example)
                 .problems(problems)
         };
+        let has_grants = visit.api.has_gateway();
+        let mut groups = GROUPS.to_vec();
+        groups.retain(|(by, _)| has_grants || !by.contains("grant") && !by.contains("person"));
         html! {
             form.filters #filters role="search" aria-label="Filters" data-auto {
                 (field("tool", "Tool", &self.tool, "delete_*"))
                 (field("server", "Server", &self.server, "any"))
-                (field("grant", "Grant", &self.grant, "any"))
-                (field("person", "Person", &self.person, "any"))
+                @if has_grants {
+                    (field("grant", "Grant", &self.grant, "any"))
+                    (field("person", "Person", &self.person, "any"))
+                }
                 (field("since", "Since", &self.since, if self.by.is_empty() { "1h or a date" } else { "24h" }))
                 (field("until", "Until", &self.until, "now"))
                 (field("request", "Request", &self.request, "its id"))
                 (Field::new("show", "Show", &self.show).select(&SHOWN))
-                (Field::new("by", "Count", &self.by).select(&GROUPS))
+                (Field::new("by", "Count", &self.by).select(&groups))
                 button.button.no-script { "Filter" }
             }
         }
     }
 }
 
-async fn show(visit: Visit) -> Reply {
+pub(super) async fn show(visit: Visit) -> Reply {
     let filter: Filter = visit.query()?;
     let found = match filter.by.is_empty() {
         true => lines(&visit, &filter).await,
@@ -187,7 +192,8 @@ async fn show(visit: Visit) -> Reply {
     };
     let mut problems = Problems::default();
     let found = found.map_err(|failure| problems.add(filter.blame(&failure), failure.message));
-    let body = html! { (filter.form(&problems)) (problems.general()) (found.unwrap_or_default()) };
+    let body =
+        html! { (filter.form(&visit, &problems)) (problems.general()) (found.unwrap_or_default()) };
     let page = Page::new(Section::Activity, "Activity", body)
         .about(html! { "The audit trail, newest first." });
     let export = visit.url(&format!("activity.csv?{}", visit.parts().1));
@@ -401,6 +407,7 @@ fn row(visit: &Visit, line: &AuditLine) -> Markup {
     let who = line
         .person
         .as_deref()
+        .or(other(line, "client"))
         .or(line.grant.as_deref())
         .or(other(line, "by"))
         .or(other(line, "source"));
@@ -443,6 +450,8 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
                 .as_deref()
                 .filter(|method| line.tool.is_none() && *method != subject(line)),
         ),
+        ("Client", other(line, "client")),
+        ("Project", other(line, "project")),
         ("Code", line.code.as_deref()),
         ("Result", other(line, "result")),
         ("Issuer", other(line, "issuer")),
@@ -471,7 +480,7 @@ fn details(visit: &Visit, line: &AuditLine) -> Markup {
                 }
             }
             @if let Some(id) = &line.approval { dt { "Approval" } dd { a href=(approvals::url(visit, id)) { (ui::text(id)) } } }
-            @if let Some(grant) = &line.grant {
+            @if let Some(grant) = line.grant.as_ref().filter(|_| visit.api.has_gateway()) {
                 dt { "Grant" }
                 dd { a href=(grants::url(visit, grant)) { (ui::text(grant)) } @if let Some(label) = &line.label { span.muted { " · " (ui::text(label)) } } }
             }

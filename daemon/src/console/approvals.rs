@@ -1,7 +1,7 @@
 //! Approvals: the calls that wait for a person's yes, and those that did.
 
 use super::{
-    Page, Reply, Section, Visit, activity, grants, policy_url, servers,
+    Failure, Page, Reply, Section, Visit, activity, grants, policy_url, servers,
     ui::{
         self, Icon, Tone,
         field::{Field, Problems, hidden},
@@ -16,7 +16,11 @@ use axum::{
 use http::StatusCode;
 use maud::{Markup, html};
 use proto::admin::approvals::{AnswerApproval, Approval, GetApproval, GetApprovals};
-use proto::{admin::approvals::Answer, held::arguments::readable};
+use proto::{
+    admin::approvals::Answer,
+    held::arguments::readable,
+    policy::{BASELINE_RULE, GUARDED_FILE_REASON},
+};
 use serde::Deserialize;
 
 /// Open approvals on a page. Each may have 16 KiB of arguments.
@@ -63,7 +67,7 @@ async fn open(visit: Visit) -> Reply {
         limit: Some(OPEN_ROWS as u32),
     };
     let found = visit.call(request).await?;
-    let advice = "A call waits here when its policy says Approve. It appears without a reload.";
+    let advice = "A call waits here when its policy or a posture asks for a person. It appears without a reload.";
     let list = html! {
         @for approval in &found.approvals { (card(&visit, approval, "", &Problems::default())) }
         @if found.total == 0 {
@@ -96,7 +100,7 @@ async fn closed(visit: Visit) -> Reply {
     let columns = [
         ("Call", ""),
         ("State", ""),
-        ("Grant", "wide"),
+        ("Asked by", "wide"),
         ("Answered by", "wide"),
         ("Asked", "num"),
     ];
@@ -198,6 +202,9 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
                     footer {
                         (Field::new("note", "Note", note).id(id).hide_label().placeholder("Note (the agent reads it after a no)").problems(problems))
                         button.button.danger name="yes" value="false" { (Icon::Close) "Refuse" }
+                        @if may_approve && can_be_excepted(visit, approval) {
+                            button.button name="yes" value="always" title="Approves this call, and stops asking about this tool of this server" { "Always allow this tool" }
+                        }
                         @if may_approve { button.button.primary name="yes" value="true" { (Icon::Check) "Approve" } }
                         @if approval.is_excerpt && is_listed { a.button.primary href=(url(visit, id)) { "Read all arguments" } }
                     }
@@ -207,6 +214,13 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
     }
 }
 
+/// An exception lifts the posture of a user's own baseline, and nothing else.
+fn can_be_excepted(visit: &Visit, approval: &Approval) -> bool {
+    !visit.api.has_gateway()
+        && approval.rule == BASELINE_RULE
+        && !approval.message.contains(GUARDED_FILE_REASON)
+}
+
 fn facts(visit: &Visit, approval: &Approval) -> Markup {
     html! {
         dl.facts {
@@ -214,7 +228,7 @@ fn facts(visit: &Visit, approval: &Approval) -> Markup {
             dd { b { (ui::text(&approval.tool)) } " on " a href=(servers::url(visit, &approval.server)) { (ui::text(&approval.server)) } }
             dt { "Asked by" }
             dd {
-                a href=(grants::url(visit, &approval.grant)) { (ui::text(&approval.grant)) }
+                (grants::link(visit, &approval.grant))
                 @if let Some(label) = &approval.label { span.muted { " · " (ui::text(label)) } }
             }
             @if let Some(person) = &approval.person { dt { "Person" } dd { (ui::text(person)) } }
@@ -241,20 +255,43 @@ fn facts(visit: &Visit, approval: &Approval) -> Markup {
 }
 
 async fn answer(visit: Visit) -> Reply {
+    #[derive(PartialEq, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Button {
+        True,
+        False,
+        Always,
+    }
     #[derive(Deserialize)]
     struct Form {
         id: String,
-        yes: bool,
+        yes: Button,
         #[serde(default)]
         note: String,
     }
-    let Form { id, yes, note } = visit.form()?;
+    let Form {
+        id,
+        yes: button,
+        note,
+    } = visit.form()?;
+    let yes = button != Button::False;
     let request = AnswerApproval {
         id: id.clone(),
         yes,
         note: note.trim().to_owned(),
     };
     match visit.call(request).await {
+        Ok(answered) if button == Button::Always => {
+            let tool = answered.tool;
+            let excepted = visit.api.always_allow(id).await;
+            visit.go_back(match excepted {
+                Ok(()) => Ok(format!("Approved, and `{tool}` no longer asks.")),
+                Err((status, why)) => Err(Failure::new(
+                    status,
+                    format!("This call is approved, but the next will ask again: {why}"),
+                )),
+            })
+        }
         Ok(answered) => visit.go_back(Ok(match (yes, answered.state.as_str()) {
             (false, _) => format!("Refused: `{}` is not called.", answered.tool),
             (true, "open") => "Your approval is counted. The call waits for more.".to_owned(),

@@ -244,7 +244,7 @@ pub(super) fn welcome(api: &Api, listener: &Listener, head: &Parts, next: &str) 
     let body = html! {
         @match listener {
             Listener::Loopback(_) => {
-                p.muted { "Run this on the gateway's machine, and open the link that it prints." }
+                p.muted { "Run this" @if api.has_gateway() { " on the gateway's machine" } ", and open the link that it prints." }
                 (ui::code("command", "Terminal", "tollgate dashboard"))
             }
             Listener::Tcp(_) => (token_form(api, listener, next, &Problems::default())),

@@ -208,7 +208,7 @@ pub(super) async fn frame(visit: &Visit, page: Page) -> Markup {
                 }
             }
         }
-        (toasts(notice))
+        (toasts(visit, notice))
     };
     match waiting {
         0 => document(&page.title, body),
@@ -218,7 +218,9 @@ pub(super) async fn frame(visit: &Visit, page: Page) -> Markup {
 
 /// What the files say and the gateway does not do. That may be a withdrawn token, so every page shows it.
 fn reload_banners(visit: &Visit) -> Markup {
-    let state = visit.api.reload_state();
+    let Some(state) = visit.api.reload_state() else {
+        return html! {};
+    };
     let waiting = state.needs_restart();
     html! {
         @if state.error().is_some_and(|why| ReloadState::is_partial(&why)) {
@@ -242,9 +244,13 @@ fn reload_banners(visit: &Visit) -> Markup {
 }
 
 fn navigation(visit: &Visit, current: Section, waiting: u32) -> Markup {
+    let of_gateway = [Section::Overview, Section::Grants, Section::Cluster];
+    let sections = SECTIONS.into_iter();
+    let sections =
+        sections.filter(|(section, ..)| visit.api.has_gateway() || !of_gateway.contains(section));
     html! {
         nav aria-label="Screens" {
-            @for (section, name, path, icon, key) in SECTIONS {
+            @for (section, name, path, icon, key) in sections {
                 a href=(visit.url(path)) aria-current=[(section == current).then_some("page")] data-key=(key) {
                     (icon) @if section == Section::Cluster && visit.api.is_alone() { "Status" } @else { (name) }
                     @if section == Section::Approvals && waiting > 0 { span.count { (waiting) span.unseen { " waiting" } } }
@@ -265,7 +271,7 @@ fn person(visit: &Visit) -> Markup {
     }
 }
 
-fn toasts(notice: Option<(Tone, String)>) -> Markup {
+fn toasts(visit: &Visit, notice: Option<(Tone, String)>) -> Markup {
     html! {
         div.toasts role="status" {
             div #said {
@@ -278,7 +284,11 @@ fn toasts(notice: Option<(Tone, String)>) -> Markup {
             }
             div.toast.bad #gone hidden {
                 (Icon::Alert)
-                p { b { "The gateway does not answer. " } "This page shows what it knew last. If the gateway was restarted, " code { "tollgate dashboard" } " prints a new link." }
+                @if visit.api.has_gateway() {
+                    p { b { "The gateway does not answer. " } "This page shows what it knew last. If the gateway was restarted, " code { "tollgate dashboard" } " prints a new link." }
+                } @else {
+                    p { b { "The dashboard has ended. " } "Your servers stay protected, and " code { "tollgate dashboard" } " prints a new link." }
+                }
             }
             div.toast.bad #signed-out hidden {
                 (Icon::Alert)

@@ -62,7 +62,7 @@ pub struct Console {
 }
 
 /// What the pages know of the gateway's settings.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Site {
     /// Where clients connect, and whether with TLS.
     clients: Option<(SocketAddr, bool)>,

@@ -47,6 +47,9 @@ async fn first(visit: &Visit, kind: Kind) -> Result<SearchPage, Failure> {
 }
 
 async fn show(visit: Visit) -> Reply {
+    if !visit.api.has_gateway() {
+        return super::activity::show(visit).await;
+    }
     let figures = visit.call(GetFigures::default()).await;
     let is_quiet = !figures
         .as_ref()

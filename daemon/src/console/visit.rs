@@ -15,7 +15,7 @@ use axum::{
 use bytes::Bytes;
 use http::{StatusCode, header, request::Parts, uri::Authority};
 use maud::{Markup, html};
-use proto::admin::AdminCall;
+use proto::admin::{AdminCall, control::Put};
 use serde::de::DeserializeOwned;
 use std::{ops::Deref, sync::Arc};
 use url::form_urlencoded;
@@ -86,7 +86,12 @@ impl Visit {
 
     /// Whether the person's role allows this call. What it does not allow is not offered.
     pub fn may<C: AdminCall>(&self) -> bool {
-        self.caller.role >= C::ROLE
+        self.caller.role >= C::ROLE && self.api.offers(C::PATH)
+    }
+
+    /// Whether servers, policies and grants can be added. Without a gateway, `tollgate protect` does that.
+    pub fn may_add(&self) -> bool {
+        self.may::<Put>() && self.api.has_gateway()
     }
 
     /// For the page of a form that would be refused in the end.

@@ -16,6 +16,9 @@ use std::cell::LazyCell;
 pub const POSTURE_RULE: &str = "/posture";
 /// The same for all that the baseline does.
 pub const BASELINE_RULE: &str = "(baseline)";
+/// Why the baseline holds a call whatever its tool.
+pub const GUARDED_FILE_REASON: &str =
+    "it names a file of Tollgate, or one that says which servers a client starts";
 
 /// What a posture makes of a call that it restricts.
 struct Restriction {
@@ -27,9 +30,7 @@ struct Restriction {
 const OF_GUARDED_FILE: Restriction = Restriction {
     posture: Posture::Ask,
     rule: BASELINE_RULE,
-    rating: Rating::unknown(
-        "it names a file of Tollgate, or one that says which servers a client starts",
-    ),
+    rating: Rating::unknown(GUARDED_FILE_REASON),
 };
 
 #[inline]

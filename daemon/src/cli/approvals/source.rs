@@ -1,20 +1,18 @@
 //! Where `tollgate approvals` finds calls that wait: at a gateway, and in the state directories of the user's wraps.
 
-use super::details;
-use crate::{
-    approvals::ApprovalStore,
-    cli::{status::Gateway, wrap::all_states},
+use super::{
+    details,
+    directory::{self, all_pages},
 };
-use anyhow::{Context as _, anyhow, ensure};
+use crate::cli::status::Gateway;
+use anyhow::{anyhow, ensure};
 use proto::{
-    admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval, GetApprovals},
+    admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval},
     approval::ApprovalId,
-    grant::TokenHash,
 };
 use std::{
-    fs,
     io::{self, IsTerminal as _},
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 #[derive(Debug, clap::Args)]
@@ -32,27 +30,14 @@ impl Source {
         if self.state.is_some() || self.gateway.is_named() {
             return Vec::from_iter(self.state.clone());
         }
-        let paths = all_states()
-            .into_iter()
-            .flat_map(fs::read_dir)
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path());
-        paths
-            .filter(|path| path.join("approvals.json").exists())
-            .collect()
+        directory::all()
     }
 
     pub(super) fn list(&self, closed: bool) -> anyhow::Result<Approvals> {
         let directories = self.directories();
         let mut lists = Vec::new();
         for directory in &directories {
-            let listed = all_pages(closed, |request| {
-                let page = with_store(directory, async |store| {
-                    Ok(store.read(request.query()).await?)
-                })?;
-                Ok(Approvals::new(&page, true))
-            });
+            let listed = directory::list(directory, closed);
             match listed {
                 Err(error) if self.state.is_none() => {
                     remark!("warning: {}: {error:#}", directory.display())
@@ -75,7 +60,7 @@ impl Source {
     fn directory_of(&self, id: &str) -> anyhow::Result<Option<(PathBuf, ApprovalId)>> {
         let id = id.parse().map_err(|why: &str| anyhow!(why))?;
         let has_it =
-            |directory: &PathBuf| self.state.is_some() || in_directory(directory, id).is_ok();
+            |directory: &PathBuf| self.state.is_some() || directory::get(directory, id).is_ok();
         Ok(self
             .directories()
             .into_iter()
@@ -85,7 +70,7 @@ impl Source {
 
     pub(super) fn get(&self, id: String) -> anyhow::Result<Approval> {
         match self.directory_of(&id)? {
-            Some((directory, id)) => in_directory(&directory, id),
+            Some((directory, id)) => directory::get(&directory, id),
             None => self.gateway.call(&GetApproval { id }),
         }
     }
@@ -95,72 +80,10 @@ impl Source {
             return self.gateway.call(&AnswerApproval { id, yes, note });
         };
         if yes {
-            confirm(&in_directory(&directory, id)?)?;
+            confirm(&directory::get(&directory, id)?)?;
         }
-        let user = ["USER", "LOGNAME"]
-            .map(std::env::var)
-            .into_iter()
-            .flatten()
-            .next();
-        let by = user.unwrap_or_else(|| format!("uid:{}", rustix::process::getuid().as_raw()));
-        let answered = with_store(&directory, async |store| {
-            store.answer(id, &by, yes, &note).await.context(id)
-        })?;
-        let answered = Approval::new(&answered, true);
-        ensure!(
-            answered.state != "used",
-            "{id}: it is used: the call is on its way or has run. If it cannot be sent, your refusal holds"
-        );
-        Ok(answered)
+        directory::answer(&directory, id, yes, &note)
     }
-}
-
-fn all_pages(
-    closed: bool,
-    page: impl Fn(GetApprovals) -> anyhow::Result<Approvals>,
-) -> anyhow::Result<Approvals> {
-    let page = |skip: usize| {
-        page(GetApprovals {
-            closed,
-            skip: skip as u32,
-            limit: None,
-        })
-    };
-    let mut all = page(0)?;
-    while all.approvals.len() < all.total as usize {
-        let next = page(all.approvals.len())?;
-        if next.approvals.is_empty() {
-            break;
-        }
-        all.approvals.extend(next.approvals);
-    }
-    Ok(all)
-}
-
-/// One approval of a wrap, with its whole arguments if they are there.
-fn in_directory(directory: &Path, id: ApprovalId) -> anyhow::Result<Approval> {
-    with_store(directory, async |store| {
-        let found = store.get(id).await.context(id)?;
-        let mut shown = Approval::new(&found, true);
-        let whole = found.details.terms.and_then(|terms| terms.whole_arguments);
-        if let Some(whole) = whole.and_then(|whole| store.arguments(TokenHash(whole.sha256))) {
-            (shown.arguments, shown.is_excerpt) = (Some(whole.to_string()), false);
-        }
-        Ok(shown)
-    })
-}
-
-fn with_store<T>(
-    state: &Path,
-    work: impl AsyncFnOnce(ApprovalStore) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    ensure!(
-        state.is_dir(),
-        "{} is no directory: `tollgate wrap` names its state directory when a call waits",
-        state.display()
-    );
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    runtime.block_on(work(ApprovalStore::in_directory(state.to_owned())))
 }
 
 /// Nothing else tells the user from an agent of that user who has come across the command.

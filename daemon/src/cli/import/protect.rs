@@ -3,8 +3,10 @@
 //!
 //! `discovery` finds the files, `entry` rewrites one entry, and `plan` or `undo` collects all
 //! changes, which are written together or not at all. When a client starts such an entry, `server`
-//! finds its folders, and `rules` reads the baseline, its policy and its exceptions.
+//! finds its folders, and `rules` reads the baseline, its policy and its exceptions. `admin` shows
+//! all of them to the dashboard.
 
+mod admin;
 mod discovery;
 mod entry;
 mod exceptions;
@@ -14,6 +16,7 @@ mod rules;
 mod server;
 mod undo;
 
+pub(in crate::cli) use admin::WrapAdmin;
 pub(in crate::cli) use server::{ProtectedArgs, ProtectedServer, protected_states};
 
 use super::{changes::Changes, document::Document, read};
@@ -222,8 +225,7 @@ impl Plan {
         if self.servers.iter().any(is_protected) && !args.dry_run {
             lines.extend(
                 [
-                    "  tollgate audit --wrap      shows what your agents have done",
-                    "  tollgate approvals list    shows the calls that wait for you",
+                    "  tollgate dashboard         shows what your agents do, and the calls that wait for you",
                     "  tollgate protect --undo    puts your files back",
                     "The baseline and a policy for each server are in ~/.config/tollgate.",
                 ]

@@ -58,6 +58,11 @@ pub(super) fn url(visit: &Visit, id: &str) -> String {
     visit.url_with("grants/show", &[("name", id)])
 }
 
+/// A grant's name, which leads to its page if there is one.
+pub(super) fn link(visit: &Visit, id: &str) -> Markup {
+    html! { @if visit.api.has_gateway() { a href=(url(visit, id)) { (ui::text(id)) } } @else { (ui::text(id)) } }
+}
+
 fn state(grant: &Resource, is_stopped: bool) -> Markup {
     match grant.state.as_str() {
         "active" if is_stopped => ui::state(Tone::Bad, "stopped"),

@@ -11,7 +11,7 @@ use crate::console::{
 use maud::{Markup, html};
 use proto::{
     admin::{
-        control::{Delete, Put},
+        control::Delete,
         editor::{GetPolicies, PolicyUse},
     },
     control::Kind,
@@ -25,7 +25,7 @@ pub(super) async fn show(visit: Visit) -> Reply {
     let listing: Listing = visit.query()?;
     let mut policies = visit.call(GetPolicies {}).await?.policies;
     let new = html! {
-        @if visit.may::<Put>() { (ui::primary_link(&visit.url("policies/new"), Icon::Plus, "New policy")) }
+        @if visit.may_add() { (ui::primary_link(&visit.url("policies/new"), Icon::Plus, "New policy")) }
     };
     if policies.is_empty() {
         let advice = "A policy says which tools of a server an agent may call, how often, and which calls need a person's approval.";
@@ -50,9 +50,14 @@ pub(super) async fn show(visit: Visit) -> Reply {
             @else { (table(&columns, rows)) (listing.pager(&visit, policies.len())) }
         }
     };
-    Ok(Page::new(Section::Policies, "Policies", body)
-        .actions(new)
-        .into())
+    let page = Page::new(Section::Policies, "Policies", body).actions(new);
+    Ok(match visit.api.local_baseline() {
+        Some(baseline) => {
+            page.about(html! { "Your baseline applies as well: " (ui::message(&baseline)) })
+        }
+        None => page,
+    }
+    .into())
 }
 
 fn row(visit: &Visit, policy: &PolicyUse) -> Markup {
@@ -79,7 +84,8 @@ pub(super) fn names(visit: &Visit, list: &str, names: &[String], total: usize) -
     html! {
         @for (at, name) in names[..named].iter().enumerate() {
             @if at > 0 { ", " }
-            a.plain href=(visit.url_with(list, &[("q", name)])) { (ui::text(name)) }
+            @if list == "grants" && !visit.api.has_gateway() { (ui::text(name)) }
+            @else { a.plain href=(visit.url_with(list, &[("q", name)])) { (ui::text(name)) } }
         }
         @if total > named { span.muted { " and " (words::count((total - named) as u64)) " more" } }
     }

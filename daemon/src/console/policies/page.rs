@@ -100,6 +100,7 @@ fn about(visit: &Visit, policy: &PolicyUse) -> Markup {
         @if policy.grants_total == 0 { "No grant has it yet." }
         @else { "Used by " (list::names(visit, "grants", &policy.grants, policy.grants_total)) "." }
         @if policy.changed.is_some() { " Saved " (list::changed(policy)) "." }
+        @if let Some(baseline) = visit.api.local_baseline() { " Your baseline applies as well: " (ui::message(&baseline)) }
     }
 }
 
@@ -108,7 +109,7 @@ fn actions(visit: &Visit, policy: &PolicyUse, state: &State) -> Markup {
     let grant = visit.url_with("grants/new", &[("server", &state.server), ("policy", name)]);
     html! {
         @if policy.grants_total == 0 && visit.may::<Put>() { (ui::link_button(&grant, Icon::Key, "Create a grant")) }
-        @if let Some(version) = policy.version {
+        @if let Some(version) = policy.version.filter(|_| visit.api.has_gateway()) {
             (ui::link_button(&visit.url_with("policies/history", &[("name", name)]), Icon::History, "History"))
             @if visit.may::<Delete>() {
                 (Confirm {

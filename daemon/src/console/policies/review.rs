@@ -161,6 +161,9 @@ async fn catch_up(visit: &Visit, state: &mut State, around: &Surroundings) -> Ma
             state.text = merged;
             "Your text has that change too now. Below is what yours adds to it."
         }
+        None if !visit.api.has_gateway() => {
+            "Below is what saving would do to that version, of which no copy is kept."
+        }
         None => {
             "The two changes cannot be joined. Below is what saving would do to that version, which stays in the history."
         }
@@ -205,7 +208,7 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
             (Icon::Key)
             @if compared.grants_total == 0 { span { "No grant has this policy yet." } }
             @else { span {
-                b { (words::counted(compared.grants_total, "grant")) " affected: " }
+                b { (words::counted(compared.grants_total, if visit.api.has_gateway() { "grant" } else { "client" })) " affected: " }
                 (list::names(visit, "grants", &compared.grants, compared.grants_total))
             } }
         }

@@ -7,7 +7,7 @@ mod pasted;
 mod save;
 
 use super::{
-    Failure, Page, Reply, Section, Visit, activity, resources, stops,
+    Failure, Page, Reply, Section, Visit, activity, policy_url, resources, stops,
     ui::{
         self, Confirm, Icon, Tone,
         field::hidden,
@@ -23,7 +23,7 @@ use maud::{Markup, html};
 use proto::{
     admin::{
         EndSession, GetSessions, SessionRow,
-        control::{Delete, Put, Resource},
+        control::{Delete, Resource},
         servers::{
             GetHealth, GetTools, Health, HealthState, Risk, TestServer, Tested, Tool, Tools,
         },
@@ -124,11 +124,22 @@ async fn list(visit: Visit) -> Reply {
         ("Errors", "num wide"),
         ("p99", "num wider"),
     ];
-    let add = html! { @if visit.may::<Put>() { (ui::primary_link(&visit.url("servers/new"), Icon::Plus, "Add server")) } };
+    let add = html! { @if visit.may_add() { (ui::primary_link(&visit.url("servers/new"), Icon::Plus, "Add server")) } };
     let is_empty = found.total == 0 && listing.q.is_empty();
+    let (about, advice) = if visit.api.has_gateway() {
+        (
+            "The MCP servers behind this gateway, and how they did in the last minutes.",
+            "Add the MCP servers that your agents call. Each gets an endpoint at this gateway.",
+        )
+    } else {
+        (
+            "The MCP servers that you have protected, and how they did in the last minutes.",
+            "Run `tollgate protect` in your project.",
+        )
+    };
     let body = html! {
         @if is_empty {
-            div.card { (ui::empty(Icon::Server, "No servers yet", "Add the MCP servers that your agents call. Each gets an endpoint at this gateway.", add.clone())) }
+            div.card { (ui::empty(Icon::Server, "No servers yet", advice, add.clone())) }
         } @else {
             (listing.search("Search servers", html! {}))
             (ui::gaps(&health.unheard, &[]))
@@ -138,9 +149,7 @@ async fn list(visit: Visit) -> Reply {
             }
         }
     };
-    let page = Page::new(Section::Servers, "Servers", body).about(
-        html! { "The MCP servers behind this gateway, and how they did in the last minutes." },
-    );
+    let page = Page::new(Section::Servers, "Servers", body).about(html! { (about) });
     Ok(if is_empty { page } else { page.actions(add) }
         .live(3_000)
         .into())
@@ -191,8 +200,7 @@ async fn show(visit: Visit) -> Reply {
         (recent)
         @if !sessions.is_empty() { (session_card(&visit, &sessions)) }
     };
-    let about =
-        html! { code { (ui::text(target(&server))) } " · " (resources::provenance(&server)) };
+    let about = html! { code { (ui::text(target(&server))) } @if visit.api.has_gateway() { " · " (resources::provenance(&server)) } };
     let page = Page::new(Section::Servers, &name, body)
         .about(about)
         .back(visit.url("servers"), "Servers");
@@ -209,7 +217,7 @@ fn actions(visit: &Visit, server: &Resource, is_stopped: bool) -> Markup {
         @if visit.may::<TestServer>() {
             form method="post" action=(visit.url("servers/test")) data-in-place { (fields()) button.button { (Icon::Refresh) "Test" } }
         }
-        @if visit.may::<Put>() { (ui::link_button(&visit.url_with("servers/change", &[("name", name)]), Icon::Edit, "Change")) }
+        @if visit.may_add() { (ui::link_button(&visit.url_with("servers/change", &[("name", name)]), Icon::Edit, "Change")) }
         @if !is_stopped { (stops::button(visit, StopScope::Server, name, "Stop")) }
         @if visit.may::<Delete>() && server.origin != "file" {
             (Confirm {
@@ -221,7 +229,8 @@ fn actions(visit: &Visit, server: &Resource, is_stopped: bool) -> Markup {
                 fields: fields(),
             })
         }
-        @if visit.may::<Put>() { (ui::primary_link(&visit.url_with("policies/new", &[("server", name)]), Icon::Policy, "New policy")) }
+        @if visit.may_add() { (ui::primary_link(&visit.url_with("policies/new", &[("server", name)]), Icon::Policy, "New policy")) }
+        @if !visit.api.has_gateway() { (ui::primary_link(&policy_url(visit, name, name, ""), Icon::Policy, "Edit its policy")) }
     }
 }
 

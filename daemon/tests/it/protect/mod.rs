@@ -1,5 +1,6 @@
 //! `tollgate protect` (docs/src/protect.md).
 
+mod dashboard;
 mod files;
 mod remote;
 mod running;

@@ -205,13 +205,13 @@ impl PinDocument {
     pub(super) fn forms_of_changed_tool(&self, name: &str) -> impl Iterator<Item = &str> {
         let pin = self.pin(DefinitionKind::Tool, name);
         let changed = pin.filter(|pin| pin.accepted.len() + pin.changes.len() > 1);
-        changed.into_iter().flat_map(|pin| {
-            let waiting = pin.changes.iter().filter(|change| change.is_current());
-            pin.text
-                .as_deref()
-                .into_iter()
-                .chain(waiting.map(|change| &*change.text))
-        })
+        changed.into_iter().flat_map(Pin::forms)
+    }
+
+    /// The same forms of each tool, by name.
+    pub fn tools(&self) -> impl Iterator<Item = impl Iterator<Item = &str>> {
+        let known = self.kinds.get(&DefinitionKind::Tool).into_iter();
+        known.flat_map(|known| known.pins.values()).map(Pin::forms)
     }
 
     fn pin(&self, kind: DefinitionKind, name: &str) -> Option<&Pin> {
@@ -356,6 +356,12 @@ impl PinDocument {
 }
 
 impl Pin {
+    fn forms(&self) -> impl Iterator<Item = &str> {
+        let waiting = self.changes.iter().filter(|change| change.is_current());
+        let accepted = self.text.as_deref().into_iter();
+        accepted.chain(waiting.map(|change| &*change.text))
+    }
+
     /// Whether this form is known. It also notes whether the server lists a change or has taken it back.
     fn recognises(&mut self, definition: &Definition, sighting: &Sighting) -> bool {
         let digest = &definition.digest;

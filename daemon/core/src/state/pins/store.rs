@@ -48,14 +48,13 @@ pub type Versioned = (PinDocument, u64);
 impl PinStore {
     /// The store of the server that a `wrap` reaches by this command or URL.
     pub fn in_directory(directory: &Path, address: &str, label: &str) -> Self {
-        Self::File(
-            file(
-                directory
-                    .join(FOLDER)
-                    .join(format!("{}.json", fingerprint(address))),
-            ),
-            label.to_owned(),
-        )
+        Self::by_fingerprint(directory, &fingerprint(address), label)
+    }
+
+    /// The same for whoever knows only the fingerprint of that command or URL.
+    pub fn by_fingerprint(directory: &Path, fingerprint: &str, label: &str) -> Self {
+        let path = directory.join(FOLDER).join(format!("{fingerprint}.json"));
+        Self::File(file(path), label.to_owned())
     }
 
     /// The stores of all servers that have pins in a state directory.

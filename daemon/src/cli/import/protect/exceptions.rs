@@ -29,7 +29,7 @@ struct ExceptionFile {
 
 #[derive(PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StoredException {
+pub(super) struct StoredException {
     tool: String,
     /// The fingerprint of the command or the URL for which it was given.
     command: String,
@@ -63,10 +63,6 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
     let (name, tool) = named
         .rsplit_once('/')
         .context("write --allow SERVER/TOOL")?;
-    ensure!(
-        !tool.is_empty() && !tool.contains(['*', ',', ' ']),
-        "--allow takes the name of one tool"
-    );
     let entries = files
         .iter()
         .flat_map(|file| file.entries.iter().map(move |entry| (file, entry)));
@@ -86,13 +82,7 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
         }
     };
     let server = ProtectedServer::of(identity, Some(&file.path))?;
-    let command = server.registration.command.clone();
-    let command = command.with_context(|| {
-        format!("`{name}` has not run under protection yet: start its client first")
-    })?;
-    let path = server.exceptions();
-    let mut exceptions =
-        parse(read(&path)?.as_deref()).with_context(|| path.display().to_string())?;
+    let new = StoredException::new(&server, tool)?;
     let question = format!(
         "Let {tool} of {name} ({}) always run without asking you?",
         shown(&file.path)
@@ -101,10 +91,37 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
         &question,
         "a person gives an exception, so run this in a terminal",
     )?;
-    let new = StoredException {
-        tool: tool.to_owned(),
-        command,
-    };
+    add(&server, new)?;
+    report!(
+        "{tool} no longer asks. {} has the exception.",
+        shown(&server.exceptions())
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+impl StoredException {
+    pub(super) fn new(server: &ProtectedServer, tool: &str) -> anyhow::Result<Self> {
+        ensure!(
+            !tool.is_empty() && !tool.contains(['*', ',', ' ']),
+            "an exception names one tool, without `*`, a comma or a space"
+        );
+        let command = server.registration.command.clone().with_context(|| {
+            format!(
+                "`{}` has not run under protection yet: start its client first",
+                server.name
+            )
+        })?;
+        Ok(Self {
+            tool: tool.to_owned(),
+            command,
+        })
+    }
+}
+
+pub(super) fn add(server: &ProtectedServer, new: StoredException) -> anyhow::Result<()> {
+    let path = server.exceptions();
+    let mut exceptions =
+        parse(read(&path)?.as_deref()).with_context(|| path.display().to_string())?;
     exceptions.retain(|own| *own != new);
     exceptions.push(new);
     let stored = ExceptionFile {
@@ -118,7 +135,5 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
         HEADING.to_owned() + &config::yaml(&serde_json::to_value(stored)?),
         Access::Private,
     );
-    changes.commit(|| Ok(()))?;
-    report!("{tool} no longer asks. {} has the exception.", shown(&path));
-    Ok(ExitCode::SUCCESS)
+    changes.commit(|| Ok(()))
 }

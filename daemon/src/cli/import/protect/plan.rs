@@ -262,7 +262,7 @@ fn replacement(
     }
 }
 
-fn effect(baseline: &Baseline) -> String {
+pub(super) fn effect(baseline: &Baseline) -> String {
     let calls = match baseline.posture {
         Posture::Ask => "Reading and editing pass, dangerous calls ask you",
         Posture::ReadOnly => "Reading passes, all other calls are denied",

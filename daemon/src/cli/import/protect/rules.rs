@@ -47,6 +47,11 @@ impl BaselineFile {
         })
     }
 
+    pub(super) fn text(&self) -> anyhow::Result<String> {
+        let written = present_or_new(&self.path, self.marker.exists())?;
+        Ok(written.unwrap_or_else(|| BASELINE.to_owned()))
+    }
+
     pub(super) fn parse(&self, text: &str) -> anyhow::Result<Baseline> {
         let file = self.path.display().to_string();
         let unusable = |problems: Vec<_>| {
@@ -158,7 +163,23 @@ impl ProtectedServer {
         })
     }
 
+    /// The baseline as it applies to this server now.
+    pub(super) fn present_baseline(&self) -> anyhow::Result<Baseline> {
+        let file = BaselineFile::new()?;
+        let texts = RuleTexts {
+            baseline: file.text()?,
+            policy: String::new(),
+            exceptions: read(&self.exceptions())?,
+        };
+        self.baseline(&file, &texts)
+    }
+
     fn compile(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Policy> {
+        let path = self.policy().display().to_string();
+        wrap::compile(&texts.policy, &path, &self.baseline(file, texts)?)
+    }
+
+    fn baseline(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Baseline> {
         let mut baseline = file.parse(&texts.baseline)?;
         let tools = exceptions::in_force(
             texts.exceptions.as_deref(),
@@ -172,11 +193,7 @@ impl ProtectedServer {
         let own = [CONFIG_FOLDER, STATE_FOLDER].map(String::from);
         let all = BTreeSet::from_iter(discovery::path_endings().chain(own).chain(self.file_name()));
         baseline.guarded_files = all.into_iter().collect();
-        wrap::compile(
-            &texts.policy,
-            &self.policy().display().to_string(),
-            &baseline,
-        )
+        Ok(baseline)
     }
 }
 

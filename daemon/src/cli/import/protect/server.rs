@@ -68,7 +68,10 @@ impl ProtectedArgs {
 pub(super) struct Registration {
     version: u32,
     /// The client's file, if it is known.
-    file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
+    /// The values of `--client` and `--name`.
+    client: Option<String>,
+    name: Option<String>,
     /// Its policy was there once, so its absence is an error.
     pub has_policy: bool,
     /// The fingerprint of the command or the URL with which it was last started.
@@ -77,7 +80,7 @@ pub(super) struct Registration {
 
 pub(in crate::cli) struct ProtectedServer {
     /// The name of its state directory and of its policy.
-    label: String,
+    pub(super) label: String,
     pub(super) name: String,
     pub(super) client: App,
     /// The project whose file has it, if it was found from there.
@@ -174,11 +177,45 @@ impl ProtectedServer {
             registration: Registration {
                 version: VERSION,
                 file: file.or(earlier.file),
+                client: client
+                    .to_possible_value()
+                    .map(|value| value.get_name().to_owned()),
+                name: Some(name.clone()),
                 ..earlier
             },
             stored,
             home: home()?,
         })
+    }
+
+    /// The server with this state directory, if `protect` has wrapped it.
+    pub(super) fn in_directory(state: &Path) -> Option<Self> {
+        let stored: Registration = registration_file(state).read().ok()??;
+        Some(Self {
+            label: state.file_name()?.to_str()?.to_owned(),
+            name: stored.name.clone()?,
+            client: App::from_str(stored.client.as_ref()?, false).ok()?,
+            project: None,
+            registration: stored.clone(),
+            stored: Some(stored),
+            home: home().ok()?,
+        })
+    }
+
+    /// Whether its client's file has been seen without it, as after an undo.
+    pub(super) fn has_left_its_file(&self) -> bool {
+        let text = self
+            .registration
+            .file
+            .as_deref()
+            .map(file::document_to_edit);
+        // The label is the name, the id, and perhaps a number.
+        let id = self
+            .label
+            .rsplit('-')
+            .find(|part| part.parse::<u32>().is_err());
+        text.zip(id)
+            .is_some_and(|(text, id)| !text.is_ok_and(|text| text.contains(id)))
     }
 
     /// The name of its client's file in lower case, unless that is too common to be guarded.

@@ -1,15 +1,18 @@
 //! A user's machine, with `tollgate` in its PATH and a project in `home/shop`.
 
 use super::import::Project;
-use crate::{piped::Piped, tollgate_binary};
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use crate::{dashboard::Tab, piped::Piped, tollgate_binary};
+use rustix::{
+    fs::{Mode, OFlags},
+    pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt},
+};
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
-    io::Write as _,
+    io::{BufRead as _, BufReader, Write as _},
     ops::Deref,
-    os::unix::fs::{OpenOptionsExt as _, symlink},
-    process::{Command, Output},
+    os::unix::fs::symlink,
+    process::{Child, Command, Output, Stdio},
 };
 
 pub const SHOP: &str = "home/shop/.mcp.json";
@@ -82,17 +85,34 @@ impl Laptop {
 
     /// Runs `protect` at a terminal, where a person types this answer.
     pub fn answering(&self, answer: &str, options: &str) -> Result<String, String> {
-        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
-        grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
-        let terminal = File::options()
-            .read(true)
-            .custom_flags(rustix::fs::OFlags::NOCTTY.bits().cast_signed())
-            .open(ptsname(&master, []).unwrap().to_str().unwrap());
-        let mut keyboard = File::from(master);
+        let (mut keyboard, terminal) = terminal();
         writeln!(keyboard, "{answer}").unwrap();
         let mut command = self.program_in("home/shop", "tollgate");
         command.arg("protect").args(options.split_whitespace());
-        outcome(&command.stdin(terminal.unwrap()).output().unwrap())
+        outcome(&command.stdin(terminal).output().unwrap())
+    }
+
+    /// Starts `tollgate dashboard` at a terminal, and follows its link.
+    pub fn dashboard(&self) -> Dashboard {
+        let (screen, terminal) = terminal();
+        let mut command = self.program_in("home", "tollgate");
+        command
+            .arg("dashboard")
+            .stdin(Stdio::null())
+            .stderr(Stdio::null());
+        let child = command.stdout(terminal).spawn().unwrap();
+        drop(command);
+        let mut link = String::new();
+        BufReader::new(&screen).read_line(&mut link).unwrap();
+        let process = DashboardProcess {
+            child,
+            _screen: screen,
+        };
+        Dashboard {
+            tab: Tab::follow(link.trim()),
+            link: link.trim().to_owned(),
+            _process: process,
+        }
     }
 
     /// Starts an entry as a client would in this folder. A call that waits is answered at once.
@@ -110,6 +130,34 @@ impl Laptop {
         let file = self.json(&format!("{folder}/.mcp.json"));
         self.start_entry(folder, &file["mcpServers"]["demo"])
     }
+}
+
+pub struct Dashboard {
+    pub tab: Tab,
+    pub link: String,
+    _process: DashboardProcess,
+}
+
+struct DashboardProcess {
+    child: Child,
+    _screen: File,
+}
+
+impl Drop for DashboardProcess {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// The two ends of a terminal: the person's, and the program's.
+fn terminal() -> (File, File) {
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
+    let name = ptsname(&master, []).unwrap();
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let slave = rustix::fs::open(name, flags, Mode::empty()).unwrap();
+    (master.into(), slave.into())
 }
 
 fn outcome(output: &Output) -> Result<String, String> {

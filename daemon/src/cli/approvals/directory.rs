@@ -1,0 +1,102 @@
+//! The approvals in the state directories of a user's wraps.
+
+use crate::{approvals::ApprovalStore, cli::wrap::all_states};
+use anyhow::{Context as _, ensure};
+use proto::{
+    admin::approvals::{Approval, Approvals, GetApprovals},
+    approval::ApprovalId,
+    grant::TokenHash,
+};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The default directories that have approvals.
+pub(in crate::cli) fn all() -> Vec<PathBuf> {
+    let entries = all_states().into_iter().flat_map(fs::read_dir).flatten();
+    let paths = entries.flatten().map(|entry| entry.path());
+    paths
+        .filter(|path| path.join("approvals.json").exists())
+        .collect()
+}
+
+pub(in crate::cli) fn list(directory: &Path, closed: bool) -> anyhow::Result<Approvals> {
+    all_pages(closed, |request| {
+        let page = with_store(directory, async |store| {
+            Ok(store.read(request.query()).await?)
+        })?;
+        Ok(Approvals::new(&page, true))
+    })
+}
+
+pub(in crate::cli) fn answer(
+    directory: &Path,
+    id: ApprovalId,
+    yes: bool,
+    note: &str,
+) -> anyhow::Result<Approval> {
+    let user = ["USER", "LOGNAME"]
+        .map(std::env::var)
+        .into_iter()
+        .flatten()
+        .next();
+    let by = user.unwrap_or_else(|| format!("uid:{}", rustix::process::getuid().as_raw()));
+    let answered = with_store(directory, async |store| {
+        store.answer(id, &by, yes, note).await.context(id)
+    })?;
+    let answered = Approval::new(&answered, true);
+    ensure!(
+        answered.state != "used",
+        "{id}: it is used: the call is on its way or has run. If it cannot be sent, your refusal holds"
+    );
+    Ok(answered)
+}
+
+pub(super) fn all_pages(
+    closed: bool,
+    page: impl Fn(GetApprovals) -> anyhow::Result<Approvals>,
+) -> anyhow::Result<Approvals> {
+    let page = |skip: usize| {
+        page(GetApprovals {
+            closed,
+            skip: skip as u32,
+            limit: None,
+        })
+    };
+    let mut all = page(0)?;
+    while all.approvals.len() < all.total as usize {
+        let next = page(all.approvals.len())?;
+        if next.approvals.is_empty() {
+            break;
+        }
+        all.approvals.extend(next.approvals);
+    }
+    Ok(all)
+}
+
+/// One approval of a wrap, with its whole arguments if they are there.
+pub(in crate::cli) fn get(directory: &Path, id: ApprovalId) -> anyhow::Result<Approval> {
+    with_store(directory, async |store| {
+        let found = store.get(id).await.context(id)?;
+        let mut shown = Approval::new(&found, true);
+        let whole = found.details.terms.and_then(|terms| terms.whole_arguments);
+        if let Some(whole) = whole.and_then(|whole| store.arguments(TokenHash(whole.sha256))) {
+            (shown.arguments, shown.is_excerpt) = (Some(whole.to_string()), false);
+        }
+        Ok(shown)
+    })
+}
+
+fn with_store<T>(
+    state: &Path,
+    work: impl AsyncFnOnce(ApprovalStore) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    ensure!(
+        state.is_dir(),
+        "{} is no directory: `tollgate wrap` names its state directory when a call waits",
+        state.display()
+    );
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    runtime.block_on(work(ApprovalStore::in_directory(state.to_owned())))
+}

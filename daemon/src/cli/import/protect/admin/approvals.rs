@@ -1,0 +1,111 @@
+//! The approvals of all wraps as one list.
+
+use super::{Wraps, refusal};
+use crate::cli::{
+    approvals::directory,
+    import::protect::exceptions::{self, StoredException},
+};
+use anyhow::{Context as _, ensure};
+use http::StatusCode;
+use proto::{
+    admin::approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
+    approval::ApprovalId,
+    policy::{BASELINE_RULE, GUARDED_FILE_REASON},
+};
+use std::path::{Path, PathBuf};
+
+/// A wrap has no names for its grant, its server and its policy, so those of its entry stand in.
+fn named(wraps: &Wraps, directory: &Path, mut approval: Approval) -> Approval {
+    if let Some(entry) = wraps.entry_in(directory) {
+        let client = entry.server.client.client().name;
+        let project = approval
+            .label
+            .as_ref()
+            .and_then(|label| label.split_once(&format!(" of {client} ")));
+        approval.label = project.map(|(_, project)| project.to_owned());
+        client.clone_into(&mut approval.grant);
+        approval.server.clone_from(&entry.title);
+        approval.policy.clone_from(&entry.title);
+    }
+    approval
+}
+
+pub(super) fn list(wraps: &Wraps, request: GetApprovals) -> anyhow::Result<Approvals> {
+    let mut all = Vec::new();
+    let mut open = 0;
+    let mut failure = None;
+    for path in directory::all() {
+        match directory::list(&path, request.closed).with_context(|| path.display().to_string()) {
+            Ok(listed) => {
+                open += listed.open;
+                all.extend(
+                    listed
+                        .approvals
+                        .into_iter()
+                        .map(|approval| named(wraps, &path, approval)),
+                );
+            }
+            Err(error) => failure = Some(error),
+        }
+    }
+    // One damaged file must neither hide the calls of other servers, nor pass for an empty list.
+    if let Some(error) = failure.filter(|_| all.is_empty()) {
+        return Err(error);
+    }
+    all.sort_by(|one, other| one.asked.cmp(&other.asked));
+    if request.closed {
+        all.reverse();
+    }
+    let total = u32::try_from(all.len())?;
+    let page = all.into_iter().skip(request.skip as usize);
+    Ok(Approvals {
+        approvals: page
+            .take(request.limit.unwrap_or(u32::MAX) as usize)
+            .collect(),
+        total,
+        open,
+    })
+}
+
+fn find(id: &str) -> anyhow::Result<(PathBuf, ApprovalId, Approval)> {
+    let found = id.parse().ok().and_then(|id| {
+        let mut directories = directory::all().into_iter();
+        directories.find_map(|path| {
+            directory::get(&path, id)
+                .ok()
+                .map(|approval| (path, id, approval))
+        })
+    });
+    found.ok_or_else(|| {
+        refusal((
+            StatusCode::NOT_FOUND,
+            "There is no such approval.".to_owned(),
+        ))
+    })
+}
+
+pub(super) fn get(wraps: &Wraps, id: &str) -> anyhow::Result<Approval> {
+    let (path, _, approval) = find(id)?;
+    Ok(named(wraps, &path, approval))
+}
+
+pub(super) fn answer(wraps: &Wraps, request: &AnswerApproval) -> anyhow::Result<Approval> {
+    let (path, id, asked) = find(&request.id)?;
+    ensure!(
+        !(request.yes && asked.is_excerpt && asked.state == "open"),
+        "its arguments cannot be read whole, so it cannot be approved: they come back when the agent repeats its call"
+    );
+    let answered = directory::answer(&path, id, request.yes, &request.note)?;
+    Ok(named(wraps, &path, answered))
+}
+
+pub(super) fn always_allow(wraps: &Wraps, id: &str) -> anyhow::Result<()> {
+    let (path, _, approval) = find(id)?;
+    let is_of_posture =
+        approval.rule == BASELINE_RULE && !approval.message.contains(GUARDED_FILE_REASON);
+    let entry = wraps.entry_in(&path).filter(|_| is_of_posture);
+    let server = &entry
+        .context("only the baseline's posture has exceptions")?
+        .server;
+    exceptions::add(server, StoredException::new(server, &approval.tool)?)
+}

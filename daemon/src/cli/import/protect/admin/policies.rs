@@ -1,0 +1,154 @@
+//! The policy files of protected entries.
+
+use super::{Entry, Wraps, refusal};
+use crate::{
+    admin,
+    catalog::ToolDefinition,
+    cli::{
+        import::{
+            changes::{Access, Changes},
+            protect::{rules::POLICY, shown},
+            read,
+        },
+        wrap::{self, block_on},
+    },
+    hash::sha256,
+    lock,
+    policy_form::draft,
+};
+use anyhow::ensure;
+use proto::{
+    admin::{
+        control::{Put, Written},
+        editor::{Drafted, Policies, PolicyText, PolicyUse, Tried, TryCall},
+        policies::Compared,
+    },
+    control::Kind,
+    policy,
+    time::rfc3339,
+};
+use std::{sync::Mutex, time::UNIX_EPOCH};
+
+/// A file has no versions, so its content stands for one. 0 would mean that there is no policy.
+fn version(text: &str) -> u64 {
+    u64::from_le_bytes(sha256(text.as_bytes()).as_chunks().0[0]) | 1
+}
+
+pub(super) fn list(wraps: &Wraps) -> Policies {
+    let policies = wraps.entries.iter().map(Entry::policy_use).collect();
+    Policies { policies }
+}
+
+pub(super) fn try_call(wraps: &Wraps, request: &TryCall, document: &[u8]) -> anyhow::Result<Tried> {
+    let entry = wraps.entry(request.server.as_deref().unwrap_or_default())?;
+    let baseline = entry.server.present_baseline()?;
+    let baseline = Some((&baseline, crate::wrap::NAME));
+    admin::tried(request, document, baseline, entry.tools().ok().as_deref()).map_err(refusal)
+}
+
+pub(super) fn save(wraps: &Wraps, request: &Put, document: &[u8]) -> anyhow::Result<Written> {
+    static SAVING: Mutex<()> = Mutex::new(());
+    ensure!(
+        request.kind == Kind::Policy,
+        "only `tollgate protect` adds servers"
+    );
+    let entry = wraps.entry(&request.name)?;
+    let text = str::from_utf8(document)?;
+    let path = entry.server.policy();
+    wrap::compile(text, &shown(&path), &entry.server.present_baseline()?)?;
+    let _turn = lock(&SAVING);
+    ensure!(
+        request.if_version == Some(version(&entry.text()?)),
+        "the policy has changed meanwhile"
+    );
+    let mut changes = Changes::default();
+    changes.folder(path.parent().unwrap_or(&path).to_owned(), 0o700);
+    changes.file(
+        path.canonicalize().unwrap_or(path),
+        text,
+        Access::AsBefore(0o600),
+    );
+    changes.commit(|| Ok(()))?;
+    Ok(Written {
+        version: version(text),
+        active: true,
+        in_force: true,
+        remarks: Vec::new(),
+        compared: None,
+        nodes: None,
+    })
+}
+
+impl Entry {
+    fn text(&self) -> anyhow::Result<String> {
+        Ok(read(&self.server.policy())?.unwrap_or_else(|| POLICY.to_owned()))
+    }
+
+    /// Why its rules keep it from starting.
+    pub(super) fn problem(&self) -> Option<String> {
+        let path = self.server.policy();
+        let check = || {
+            self.server.present_baseline()?;
+            ensure!(
+                path.exists() || !self.server.registration.has_policy,
+                "{} has vanished: put it back, or save a new policy",
+                shown(&path)
+            );
+            ensure!(
+                policy::load(&self.text()?).is_ok(),
+                "{} has an error",
+                shown(&path)
+            );
+            Ok(())
+        };
+        check().err().map(|error| format!("{error:#}"))
+    }
+
+    fn policy_use(&self) -> PolicyUse {
+        let path = self.server.policy();
+        let changed = path.metadata().and_then(|about| about.modified()).ok();
+        let changed = changed.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        PolicyUse {
+            name: self.title.clone(),
+            origin: "protect".to_owned(),
+            file: Some(shown(&path)),
+            version: self.text().ok().as_deref().map(version),
+            changed: changed.map(|since| rfc3339(since.as_secs() * 1_000)),
+            by: None,
+            why: Vec::from_iter(self.problem()),
+            servers: vec![self.title.clone()],
+            grants: vec![self.server.client.client().name.to_owned()],
+            grants_total: 1,
+        }
+    }
+
+    pub(super) fn policy(&self) -> anyhow::Result<PolicyText> {
+        let document = self.text()?;
+        let policy = PolicyUse {
+            version: Some(version(&document)),
+            ..self.policy_use()
+        };
+        Ok(PolicyText { policy, document })
+    }
+
+    pub(super) fn draft(&self) -> anyhow::Result<Drafted> {
+        let tools = Vec::from_iter(self.tools()?.into_iter().map(ToolDefinition::from));
+        let document = draft::draft(&tools, draft::Dialect::Native, |_| String::new());
+        Ok(Drafted { document })
+    }
+
+    pub(super) fn compare(&self, new: &[u8]) -> anyhow::Result<Compared> {
+        let old = self.text()?;
+        let compared = admin::compare_alone(&self.title, version(&old), [old.as_bytes(), new]);
+        let PolicyUse {
+            grants,
+            grants_total,
+            ..
+        } = self.policy_use();
+        Ok(Compared {
+            grants,
+            grants_total,
+            ..block_on(compared)?.map_err(refusal)?
+        })
+    }
+}
