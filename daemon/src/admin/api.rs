@@ -11,6 +11,7 @@ use super::{
 use crate::{control::ReloadState, tasks::spawn_local, view::View};
 use bytes::Bytes;
 use http::StatusCode;
+use proto::policy::Posture;
 use std::sync::Arc;
 
 /// Makes typed calls. Its futures can be sent, but must be polled on the admin plane's thread.
@@ -58,12 +59,18 @@ impl Api {
         }
     }
 
-    /// What the baseline of a user's `wrap`s does, as a sentence.
-    pub fn local_baseline(&self) -> Option<String> {
-        match self {
-            Self::Gateway(_) => None,
-            Self::Local(local) => Some(local.baseline()),
-        }
+    /// The posture of the baseline, and the tools of this server that it excepts.
+    pub fn baseline_at(&self, server: &str) -> (Posture, Vec<String>) {
+        let (baseline, server) = match self {
+            Self::Gateway(_) => (self.view().map(|view| view.baseline.clone()), server),
+            Self::Local(local) => (local.baseline(server).map(Arc::new), crate::wrap::NAME),
+        };
+        let baseline = baseline.unwrap_or_default();
+        let except = baseline.except.iter().filter(|own| own.server == server);
+        (
+            baseline.posture,
+            except.map(|own| own.tool.clone()).collect(),
+        )
     }
 
     /// Fails as the same call over HTTP would, also when the caller's role is too low.

@@ -3,7 +3,7 @@
 use super::error::AdminError;
 use bytes::Bytes;
 use http::StatusCode;
-use proto::admin::AdminCall;
+use proto::{admin::AdminCall, policy::Baseline};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ pub trait LocalAdmin: Send + Sync {
     /// Excepts the tool of an approval from the baseline's posture.
     fn always_allow(&self, approval: &str) -> Result<(), AdminError>;
 
-    /// What the baseline does, as a sentence.
-    fn baseline(&self) -> String;
+    /// The user's baseline with the exceptions of this server, if it can be read.
+    fn baseline(&self, server: &str) -> Option<Baseline>;
 }
 
 fn failed<E>(_: E) -> AdminError {

@@ -26,6 +26,9 @@ use proto::{
 use std::{
     env,
     ffi::OsString,
+    fs::File,
+    io::Read as _,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
@@ -109,7 +112,7 @@ impl WrapArgs {
             let (name, variable) = pair
                 .split_once('=')
                 .context("write --header-env NAME=VARIABLE")?;
-            self.headers.push(format!("{name}: ${{{variable}}}"));
+            self.headers.push(format!("{name}: ${{{variable}:-}}"));
         }
         // Some clients expand `~` in the name of their program, which now is an argument.
         if let Some(program) = self.command.first_mut().filter(|_| self.entry.is_given())
@@ -118,8 +121,31 @@ impl WrapArgs {
         {
             *program = home.join(below).into();
         }
+        // Clients run a script without `#!` in the shell, as `execvp` does.
+        if self.entry.is_given()
+            && self
+                .command
+                .first()
+                .is_some_and(|program| is_bare_script(program.as_ref()))
+        {
+            self.command.insert(0, "/bin/sh".into());
+        }
         Ok(())
     }
+}
+
+fn is_bare_script(program: &Path) -> bool {
+    let is_executable = program
+        .metadata()
+        .is_ok_and(|about| about.is_file() && about.mode() & 0o111 != 0);
+    let mut head = Vec::new();
+    program.components().count() > 1
+        && is_executable
+        && File::open(program)
+            .and_then(|file| file.take(128).read_to_end(&mut head))
+            .is_ok()
+        && !head.starts_with(b"#!")
+        && !head.contains(&0)
 }
 
 /// A policy with the places that go with it.

@@ -1,9 +1,10 @@
 //! The arguments of a call as `audit_args` puts them into its audit line (docs/src/audit.md).
 
-use super::arguments::abridged;
+use super::{arguments::abridged, labelled::without_labelled_secrets};
 use crate::{
     mask::{DataKind, Mask, MaskAction, MaskSide},
     policy::{Policy, Target, ir::AuditedArguments},
+    scan::Value,
 };
 use std::sync::{Arc, LazyLock};
 
@@ -65,6 +66,7 @@ pub fn audited_arguments(
     });
     let masks = Vec::from_iter(own.chain([SECRETS.clone()]));
     let masked = abridged(arguments, only.as_deref(), &hide, UNMASKED_BYTES_MAX).and_then(|json| {
+        let json = without_labelled_secrets(json);
         let masked = policy.masker(&masks, credentials).value(json.as_bytes());
         masked
             .ok()?
@@ -73,4 +75,13 @@ pub fn audited_arguments(
     });
     let fitting = masked.filter(|json| json.len() <= AUDITED_BYTES_MAX);
     Some(fitting.unwrap_or_else(|| TOO_LARGE.to_owned()))
+}
+
+/// Whether the name of an argument is a secret. A record must not list the names then.
+pub fn has_secret_name(policy: &Policy, arguments: &[u8], credentials: &[Box<str>]) -> bool {
+    let names = Value::new(arguments).members().map(|(name, _)| name);
+    let names = serde_json::Value::from_iter(names).to_string();
+    let masks = [SECRETS.clone()];
+    let masked = policy.masker(&masks, credentials).value(names.as_bytes());
+    !masked.is_ok_and(|masked| masked.counts.is_empty())
 }

@@ -19,10 +19,11 @@ pub mod arguments;
 mod audited;
 mod call;
 mod inquiry;
+mod labelled;
 mod notice;
 mod progress;
 
-pub use audited::{AUDITED_BYTES_MAX, audited_arguments};
+pub use audited::{AUDITED_BYTES_MAX, audited_arguments, has_secret_name};
 pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Setting, Standing};
 pub use inquiry::Inquiry;
 pub use notice::Notice;

@@ -19,14 +19,16 @@ const PASSWORD_BYTES_MIN: usize = 8;
 const TOKEN_BYTES_MIN: usize = 12;
 
 /// Commands that take a password behind an option whose name says nothing.
-const SHORT_OPTIONS: [(&str, &str); 7] = [
+const SHORT_OPTIONS: [(&str, &str); 9] = [
     ("mysql", " -p"),
     ("mariadb", " -p"),
     ("sshpass", " -p"),
     (" login", " -p"),
     ("mongo", " -p"),
     ("redis-cli", " -a"),
+    ("sqlcmd", " -P"),
     ("curl", " -u"),
+    ("curl", " --user"),
 ];
 
 /// How firmly a value belongs to the name before it.
@@ -156,7 +158,7 @@ pub(super) fn of_short_option(text: &[u8], option: Range<usize>) -> Option<Range
     });
     let near = &text[..text.len().min(option.end + GAP_BYTES_MAX)];
     let mut start = run_end(near, option.end, |byte| b" \\\"'".contains(&byte));
-    if text[option].ends_with(b"u") {
+    if matches!(text[option], [.., b'u' | b'r']) {
         start = run_end(near, start, |byte| byte > b' ' && byte != b':') + 1;
         near.get(start - 1).filter(|byte| **byte == b':')?;
     }
@@ -204,7 +206,17 @@ fn behind_sign(text: &[u8], name: &Range<usize>, kind: SecretName) -> Option<(us
     let closed = run_end(near, name.end, |byte| b"\"'`]*".contains(&byte));
     let at = run_end(near, closed, |byte| byte == b' ');
     let is_quoted = closed > name.end;
+    let fallbacks = [", default=", ").unwrap_or("].into_iter();
+    if let Some(sign) = fallbacks
+        .filter(|_| is_quoted)
+        .find(|sign| near[at..].starts_with(sign.as_bytes()))
+    {
+        return Some((at + sign.len(), Bond::Fallback));
+    }
     Some(match near[at..] {
+        [b',', b'\r' | b'\n', ..] if is_quoted && matches!(text[..name.start], [.., b'(', _]) => {
+            (at + 1, Bond::Fallback)
+        }
         [b'=', b'=', ..] | [b':', b':', ..] | [b':', b'/', b'/', ..] => return None,
         [b':' | b'?', b'=', ..] | [b'=', b'>', ..] => (at + 2, Bond::Assigned),
         [b'|', b'|', b'=', ..] | [b'?', b'?', b'=', ..] => (at + 3, Bond::Fallback),

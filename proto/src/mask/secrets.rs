@@ -71,7 +71,7 @@ static KEYWORDS: LazyLock<KeywordTable<Keyword>> = LazyLock::new(|| {
     });
     let names = "pass Pass PASS pwd Pwd PWD _pw _PW ecret ECRET oken OKEN key Key KEY auth Auth AUTH \
                  redential REDENTIAL ookie _PAT _SALT API_HASH api_hash apiHash nemonic NEMONIC \
-                 _phrase _PHRASE Phrase";
+                 phrase _PHRASE Phrase";
     let keywords = tokens
         .chain([("PRIVATE KEY", Keyword::PrivateKey)])
         .chain(["uthorization", "UTHORIZATION"].map(|text| (text, Keyword::Authorization)))
@@ -80,7 +80,7 @@ static KEYWORDS: LazyLock<KeywordTable<Keyword>> = LazyLock::new(|| {
                 .map(|text| (text, Keyword::SecretAccessKey)),
         )
         .chain(private_keys::ENCODED_LABELS.map(|text| (text, Keyword::EncodedPrivateKey)))
-        .chain([" -p", " -a", " -u"].map(|text| (text, Keyword::ShortOption)))
+        .chain([" -p", " -P", " -a", " -u", " --user"].map(|text| (text, Keyword::ShortOption)))
         .chain(names.split(' ').map(|text| (text, Keyword::Name)));
     KeywordTable::new(keywords)
 });
@@ -220,7 +220,10 @@ pub(super) fn is_jwt(token: &[u8]) -> bool {
 fn with_word_before(text: &[u8], name: &Range<usize>) -> Range<usize> {
     let is_one_word = text[name.clone()].iter().all(u8::is_ascii_alphabetic);
     match text[..name.start] {
-        [.., b'A'..=b'Z' | b'a'..=b'z', b' '] if is_one_word && name.len() <= 5 => {
+        [.., b'A'..=b'Z' | b'a'..=b'z', b' ']
+            if is_one_word
+                && (name.len() <= 5 || text[name.clone()].eq_ignore_ascii_case(b"phrase")) =>
+        {
             name_start(text, name.start - 1)..name.end
         }
         _ => name.clone(),
@@ -350,6 +353,14 @@ mod tests {
             (&format!("env.API_KEY ||\n  \"{key}\";"), &key),
             (&format!("environ.get('API_KEY') or '{key}'"), &key),
             (&format!("ENV['API_KEY'] ||= '{key}'"), &key),
+            (&format!("os.getenv('SECRET_KEY', default='{key}')"), &key),
+            (&format!("os.getenv(\"API_KEY\",\n    \"{key}\")"), &key),
+            (
+                &format!("var(\"API_KEY\").unwrap_or(\"{key}\".into())"),
+                &key,
+            ),
+            (&format!("Recovery phrase: {phrase}\n"), &phrase),
+            (&format!("Secret Recovery Phrase: {phrase}"), &phrase),
             (&format!("MNEMONIC=\"{phrase}\"\n"), &phrase),
             (&format!("seed_phrase: {phrase}\nnext: 1"), &phrase),
             (&format!("aws_secret_access_key = {key}\n"), &key),
@@ -426,6 +437,8 @@ mod tests {
             "https://host/a?access_token=VALUE&page=2",
             "//registry.example.com/:_authToken=VALUE",
             "machine host login ana password VALUE",
+            "curl --user bob:VALUE https://host",
+            "sqlcmd -U sa -P VALUE",
             "TELEGRAM_API_HASH=VALUE",
             "DB_PASS_ADMIN=VALUE",
             "sqlplus hr/VALUE@db:1521/orcl",

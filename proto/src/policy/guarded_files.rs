@@ -6,25 +6,35 @@ use crate::scan::{Value, value::Type};
 /// A longer text, or one of several lines, is the content of a file and not its name.
 const PATH_BYTES_MAX: usize = 4 << 10;
 
-/// Whether a text among the arguments contains one of these parts of a path, in lower case.
-pub(super) fn are_named(parts: &[String], arguments: Value<'_>) -> bool {
-    match arguments.kind() {
-        Type::Object => arguments
-            .members()
-            .any(|(key, member)| is_named(parts, &key) || are_named(parts, member)),
-        Type::Array => arguments
-            .elements()
-            .any(|element| are_named(parts, element)),
-        Type::String => arguments
-            .as_str()
-            .is_some_and(|text| is_named(parts, &text)),
-        Type::Null | Type::Bool | Type::Number => false,
-    }
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Named {
+    #[default]
+    Nothing,
+    /// A hidden folder that has such a file. Whoever moves it can edit the file under another path.
+    Folder,
+    File,
 }
 
-fn is_named(parts: &[String], text: &str) -> bool {
+/// `parts` are parts of paths, in lower case.
+pub(super) fn named(parts: &[String], arguments: Value<'_>) -> Named {
+    let found = match arguments.kind() {
+        Type::Object => arguments
+            .members()
+            .map(|(key, member)| named_by(parts, &key).max(named(parts, member)))
+            .max(),
+        Type::Array => arguments
+            .elements()
+            .map(|element| named(parts, element))
+            .max(),
+        Type::String => arguments.as_str().map(|text| named_by(parts, &text)),
+        Type::Null | Type::Bool | Type::Number => None,
+    };
+    found.unwrap_or_default()
+}
+
+fn named_by(parts: &[String], text: &str) -> Named {
     if text.len() > PATH_BYTES_MAX || text.trim().contains('\n') {
-        return false;
+        return Named::Nothing;
     }
     let lower = text.to_lowercase();
     let plain = lower
@@ -40,9 +50,25 @@ fn is_named(parts: &[String], text: &str) -> bool {
         }
     }
     let resolved = segments.join("/");
-    parts
+    let is_folder_of = |part: &String| {
+        let mut folders = part.match_indices('/').map(|(end, _)| &part[..end]);
+        part.starts_with('.')
+            && folders.any(|folder| {
+                resolved
+                    .strip_suffix(folder)
+                    .is_some_and(|above| above.is_empty() || above.ends_with('/'))
+            })
+    };
+    if parts
         .iter()
         .any(|part| plain.contains(part) || resolved.contains(part))
+    {
+        Named::File
+    } else if parts.iter().any(is_folder_of) {
+        Named::Folder
+    } else {
+        Named::Nothing
+    }
 }
 
 #[cfg(test)]
@@ -53,18 +79,32 @@ mod tests {
     fn a_file_is_found_in_each_spelling_of_its_path_and_not_in_a_document() {
         let parts = [".config/tollgate".to_owned(), ".mcp.json".to_owned()];
         for (arguments, expected) in [
-            (r#"{"path":"~/.config/tollgate/baseline.yaml"}"#, true),
+            (
+                r#"{"path":"~/.config/tollgate/baseline.yaml"}"#,
+                Named::File,
+            ),
             (
                 r#"{"paths":["a","/home/ana/.config//./x/../Tollgate"]}"#,
-                true,
+                Named::File,
             ),
-            (r#"{"edits":[{"uri":"file:///shop/%2Emcp.json"}]}"#, true),
-            (r#"{"files":{"\u002emcp.json":"{}"}}"#, true),
-            (r#"{"path":"src/tollgate/config.rs","lines":3}"#, false),
-            (r#"{"content":"Servers are listed in\n.mcp.json"}"#, false),
+            (
+                r#"{"edits":[{"uri":"file:///shop/%2Emcp.json"}]}"#,
+                Named::File,
+            ),
+            (r#"{"files":{"\u002emcp.json":"{}"}}"#, Named::File),
+            (r#"{"source":"/home/ana/.config/"}"#, Named::Folder),
+            (r#"{"source":"app.config"}"#, Named::Nothing),
+            (
+                r#"{"path":"src/tollgate/config.rs","lines":3}"#,
+                Named::Nothing,
+            ),
+            (
+                r#"{"content":"Servers are listed in\n.mcp.json"}"#,
+                Named::Nothing,
+            ),
         ] {
             assert_eq!(
-                are_named(&parts, Value::new(arguments.as_bytes())),
+                named(&parts, Value::new(arguments.as_bytes())),
                 expected,
                 "{arguments}"
             );

@@ -4,7 +4,7 @@ use super::{
     call::{ToolCall, Usage},
     compile::{Policy, Postures},
     decision::{Code, Denial, Hold, Verdict},
-    guarded_files,
+    guarded_files::{self, Named},
     hold::Question,
     ir::{APPROVAL_MS, Asked},
     risk::{Posture, Rating},
@@ -32,13 +32,6 @@ const OF_GUARDED_FILE: Restriction = Restriction {
     rule: BASELINE_RULE,
     rating: Rating::unknown(GUARDED_FILE_REASON),
 };
-
-#[inline]
-fn names_guarded_file(postures: &Postures, call: &ToolCall<'_>) -> bool {
-    let parts = &postures.guarded_files;
-    let arguments = call.arguments.filter(|_| !parts.is_empty());
-    arguments.is_some_and(|arguments| guarded_files::are_named(parts, Value::new(arguments)))
-}
 
 impl Restriction {
     fn of(posture: Posture, rule: &'static str, rating: impl FnOnce() -> Rating) -> Option<Self> {
@@ -98,10 +91,19 @@ impl Policy {
             let raised = declared.filter(|_| !self.shadow);
             raised.map_or(*guess, |raised| guess.worse(raised))
         });
-        let of_baseline = of_baseline
-            .filter(|one| one.posture == Posture::ReadOnly || !names_guarded_file(postures, call));
-        let of_baseline =
-            of_baseline.or_else(|| names_guarded_file(postures, call).then_some(OF_GUARDED_FILE));
+        let parts = &postures.guarded_files;
+        let arguments = call.arguments.filter(|_| !parts.is_empty());
+        let is_guarded =
+            arguments.is_some_and(|json| match guarded_files::named(parts, Value::new(json)) {
+                Named::Nothing => false,
+                Named::Folder => !guess.only_reads,
+                Named::File => true,
+            });
+        let of_baseline = match of_baseline {
+            Some(denied) if denied.posture == Posture::ReadOnly => Some(denied),
+            _ if is_guarded => Some(OF_GUARDED_FILE),
+            other => other,
+        };
         if own.is_some() || of_baseline.is_some() {
             self.apply(own, of_baseline, verdict, call, usage);
         }

@@ -299,9 +299,7 @@ fn initiative(
         "notifications/progress" => reading.has_progress = true,
         "elicitation/create" | "sampling/createMessage" => reading.questions_opened += 1,
         "notifications/cancelled" => reading.questions_opened -= 1,
-        "notifications/tools/list_changed" | "notifications/prompts/list_changed"
-            if awaited.rules.is_some_and(|rules| rules.pins.is_some()) =>
-        {
+        "notifications/tools/list_changed" | "notifications/prompts/list_changed" => {
             reading.findings().has_list_changed = true
         }
         // The subscription is older than the rule that denies it.

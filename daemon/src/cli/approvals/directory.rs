@@ -1,6 +1,9 @@
 //! The approvals in the state directories of a user's wraps.
 
-use crate::{approvals::ApprovalStore, cli::wrap::all_states};
+use crate::{
+    approvals::ApprovalStore,
+    cli::{import::ProtectedServer, wrap::all_states},
+};
 use anyhow::{Context as _, ensure};
 use proto::{
     admin::approvals::{Approval, Approvals, GetApprovals},
@@ -26,7 +29,9 @@ pub(in crate::cli) fn list(directory: &Path, closed: bool) -> anyhow::Result<App
         let page = with_store(directory, async |store| {
             Ok(store.read(request.query()).await?)
         })?;
-        Ok(Approvals::new(&page, true))
+        let mut page = Approvals::new(&page, true);
+        ProtectedServer::name_approvals(directory, &mut page.approvals);
+        Ok(page)
     })
 }
 
@@ -45,12 +50,18 @@ pub(in crate::cli) fn answer(
     let answered = with_store(directory, async |store| {
         store.answer(id, &by, yes, note).await.context(id)
     })?;
-    let answered = Approval::new(&answered, true);
+    let answered = shown(directory, &answered);
     ensure!(
         answered.state != "used",
         "{id}: it is used: the call is on its way or has run. If it cannot be sent, your refusal holds"
     );
     Ok(answered)
+}
+
+fn shown(directory: &Path, stored: &proto::approval::Approval) -> Approval {
+    let mut shown = Approval::new(stored, true);
+    ProtectedServer::name_approvals(directory, std::slice::from_mut(&mut shown));
+    shown
 }
 
 pub(super) fn all_pages(
@@ -79,7 +90,7 @@ pub(super) fn all_pages(
 pub(in crate::cli) fn get(directory: &Path, id: ApprovalId) -> anyhow::Result<Approval> {
     with_store(directory, async |store| {
         let found = store.get(id).await.context(id)?;
-        let mut shown = Approval::new(&found, true);
+        let mut shown = shown(directory, &found);
         let whole = found.details.terms.and_then(|terms| terms.whole_arguments);
         if let Some(whole) = whole.and_then(|whole| store.arguments(TokenHash(whole.sha256))) {
             (shown.arguments, shown.is_excerpt) = (Some(whole.to_string()), false);

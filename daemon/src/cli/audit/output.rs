@@ -233,6 +233,9 @@ impl Output {
             .end
             .filter(|end| end != "complete")
             .map(|end| format!("({end})"));
+        // The effects have the reason of a posture.
+        let reason = entry.reason.filter(|_| entry.decision.is_none());
+        let arguments = named("arguments").map(|json| format!("with {json:.200}"));
         let took = entry.latency_us.map(|us| match us {
             ..10_000 => format!("{:.1} ms", us as f64 / 1e3),
             10_000..10_000_000 => format!("{} ms", us / 1_000),
@@ -254,10 +257,11 @@ impl Output {
             words(&[
                 entry.code,
                 entry.rule,
-                entry.reason,
+                reason,
                 entry.detail,
                 effects,
                 end,
+                arguments,
             ]),
         ]
     }

@@ -10,6 +10,7 @@ mod admin;
 mod discovery;
 mod entry;
 mod exceptions;
+mod guarded;
 mod plan;
 mod remote;
 mod rules;
@@ -40,7 +41,8 @@ use std::{
 Examples:
   tollgate protect
   tollgate protect --dry-run
-  tollgate protect --posture read-only --yes ~/.cursor/mcp.json
+  tollgate protect --yes ~/.cursor/mcp.json
+  tollgate protect --posture read-only
   tollgate protect --allow github/merge_pull_request
   tollgate protect --undo"
 )]

@@ -4,7 +4,7 @@ use super::{
     aside,
     drafts::Draft,
     fields::{Sent, State},
-    history, page, review, tool_of,
+    history, page, postures, review, tool_of,
     work::Work,
 };
 use crate::{
@@ -206,8 +206,13 @@ async fn answer(visit: &Visit, mut sent: Sent, mut around: Surroundings, rule: &
     let draft = Box::pin(Draft::fetch(visit, &sent.state.server, &button)).await;
     let no_draft = draft.as_ref().err().cloned();
     let saved = around.saved_text().to_owned();
-    let mut work =
-        aside(move || Work::new(sent, tools, &saved, draft.ok().flatten().as_ref())).await?;
+    let (baseline, except) = visit.api.baseline_at(&sent.state.server);
+    let work = aside(move || {
+        let mut work = Work::new(sent, tools, &saved, draft.ok().flatten().as_ref());
+        postures::annotate(&mut work, baseline, &except);
+        work
+    });
+    let mut work = work.await?;
     for shown in &mut work.rows {
         let names = shown
             .row

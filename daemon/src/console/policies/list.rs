@@ -50,14 +50,9 @@ pub(super) async fn show(visit: Visit) -> Reply {
             @else { (table(&columns, rows)) (listing.pager(&visit, policies.len())) }
         }
     };
-    let page = Page::new(Section::Policies, "Policies", body).actions(new);
-    Ok(match visit.api.local_baseline() {
-        Some(baseline) => {
-            page.about(html! { "Your baseline applies as well: " (ui::message(&baseline)) })
-        }
-        None => page,
-    }
-    .into())
+    Ok(Page::new(Section::Policies, "Policies", body)
+        .actions(new)
+        .into())
 }
 
 fn row(visit: &Visit, policy: &PolicyUse) -> Markup {

@@ -13,6 +13,7 @@ mod fields;
 mod history;
 mod list;
 mod page;
+mod postures;
 mod review;
 mod row;
 mod sections;

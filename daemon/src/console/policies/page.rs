@@ -100,7 +100,6 @@ fn about(visit: &Visit, policy: &PolicyUse) -> Markup {
         @if policy.grants_total == 0 { "No grant has it yet." }
         @else { "Used by " (list::names(visit, "grants", &policy.grants, policy.grants_total)) "." }
         @if policy.changed.is_some() { " Saved " (list::changed(policy)) "." }
-        @if let Some(baseline) = visit.api.local_baseline() { " Your baseline applies as well: " (ui::message(&baseline)) }
     }
 }
 
@@ -185,6 +184,9 @@ fn notices(visit: &Visit, work: &Work, around: &Surroundings) -> Markup {
             @let why = format!("Only the policy's own names are shown: {}", brief(&state.unreached, 400));
             (ui::notice(Tone::Warn, with_button(ui::message(&why), "retry", "Ask again")))
         }
+        @if !work.baseline.is_open() {
+            (ui::notice(Tone::Plain, html! { "The baseline applies beside this policy: it " (work.baseline.effect()) "." }))
+        }
         @if let Some(form) = form {
             @if !form.is_native() {
                 @let sentence = html! {
@@ -233,6 +235,7 @@ fn tools(work: &Work) -> Markup {
                     @for (action, count) in Action::ALL.into_iter().zip(work.counts).filter(|(_, count)| *count > 0) {
                         span.state.(row::class(action)) { (words::count(count as u64)) " " (row::participle(action)) }
                     }
+                    @if work.restricted > 0 { span #restricted { "A posture holds or denies " (words::count(work.restricted as u64)) " of them." } }
                 } @else { "The tools that the policy names" }
             }
             (sections::rows(work, PolicySection::Tools, "A rule for each tool", html! {

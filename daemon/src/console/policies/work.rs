@@ -10,10 +10,14 @@ use crate::{
     console::ui::{Tone, list::Listing},
     policy_form::{
         ALL_TOOLS, Action, Argument, Field, Kind, PolicyForm, PolicySection, Refusal, Row, Rule,
-        Standing, arguments,
+        SettingKey, Standing, arguments,
     },
 };
-use proto::{admin::servers::Tool, doc::Problem};
+use proto::{
+    admin::servers::Tool,
+    doc::Problem,
+    policy::{Posture, Risk},
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
 use std::{cell::LazyCell, ops::Deref};
@@ -34,6 +38,9 @@ pub(super) struct Work {
     pub found: usize,
     /// How many of the server's tools have each action.
     pub counts: [usize; Action::ALL.len()],
+    /// The baseline's posture, and how many tools that or the policy's own restricts.
+    pub baseline: Posture,
+    pub restricted: usize,
     /// The lines that differ from the saved text, and the one that this request is about.
     pub new_lines: BTreeSet<usize>,
     pub line: Option<usize>,
@@ -66,6 +73,8 @@ impl Work {
             rows: Vec::new(),
             found: 0,
             counts: Default::default(),
+            baseline: Posture::Open,
+            restricted: 0,
             new_lines: BTreeSet::new(),
             line: None,
             outcome: None,
@@ -152,6 +161,15 @@ impl Work {
             false => Vec::new(),
         };
         press(&mut row, &button, &known);
+        // The click alone must not lower a risk.
+        if button.strip_prefix("set ").and_then(SettingKey::named) == Some(SettingKey::Risk)
+            && self
+                .tool(section, &tool)
+                .is_some_and(|tool| tool.risk == Risk::Critical)
+        {
+            row.settings
+                .insert(SettingKey::Risk, Risk::Critical.as_str().to_owned());
+        }
         if !argument.trim().is_empty() {
             let path = argument.trim().trim_start_matches("args.");
             press(&mut row, &format!("add args.{path}"), &known);
@@ -218,7 +236,7 @@ impl Work {
         &mut self,
         button: &str,
         defaults: &[(PolicySection, bool)],
-        posture: Option<proto::policy::Posture>,
+        posture: Option<Posture>,
     ) -> Result<(), Refusal> {
         let Ok(form) = &mut self.form else {
             return Ok(());

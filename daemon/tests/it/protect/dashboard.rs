@@ -44,7 +44,14 @@ fn a_person_sees_calls_and_answers_them() {
             "servers/show?name=demo",
             ["create_charge", "it can move money"],
         ),
-        ("policies", ["demo", "dangerous calls ask you"]),
+        ("policies", ["demo", "Claude Code"]),
+        (
+            "policies/edit?name=demo",
+            [
+                "The baseline holds its calls for a person",
+                "A posture holds",
+            ],
+        ),
     ] {
         let page = tab.page(page);
         parts.iter().for_each(|part| assert_says(&page, part));

@@ -60,6 +60,20 @@ fn secrets_and_placeholders_stay_in_variables_that_the_client_fills_in() {
 }
 
 #[test]
+fn an_undo_keeps_a_new_token_and_a_new_name() {
+    let entry = |token: &str| json!({ "type": "http", "url": "https://mcp.example.com/mcp", "headers": { "Authorization": token } });
+    let laptop = Laptop::of(SHOP, &json!({ "docs": entry("Bearer old") }));
+    laptop.protect("--yes").unwrap();
+    let edited = laptop.read(SHOP).replace("Bearer old", "Bearer new");
+    laptop.write(SHOP, &edited.replace("\"docs\":", "\"manual\":"));
+    laptop.protect("--undo --yes").unwrap();
+    assert_eq!(
+        laptop.json(SHOP)["mcpServers"],
+        json!({ "manual": entry("Bearer new") })
+    );
+}
+
+#[test]
 fn a_server_that_may_sign_in_is_protected_only_on_request() {
     let entry = json!({ "type": "http", "url": "https://mcp.example.com/mcp" });
     let laptop = Laptop::of(SHOP, &json!({ "docs": entry }));

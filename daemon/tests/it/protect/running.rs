@@ -1,7 +1,7 @@
 //! The rules under which a protected server runs.
 
 use serde_json::{Value, json};
-use std::fs;
+use std::{fs, os::unix::fs::symlink};
 use support::{
     piped::Piped,
     setups::{
@@ -38,7 +38,7 @@ fn reading_passes_harm_waits_and_secrets_are_masked_also_on_a_colleagues_machine
         );
         assert!(deletion_waits(&mut wrap));
         let waiting = laptop.run_in("home", "approvals list").unwrap();
-        assert_says(&waiting, "delete_customer");
+        assert_says(&waiting, "demo/delete_customer");
         wrap.finish();
 
         let trail = laptop.run_in("home", "audit --wrap --tool echo --json");
@@ -110,21 +110,84 @@ fn rules_that_cannot_be_read_or_have_vanished_open_nothing() {
 }
 
 #[test]
-fn a_copy_of_a_project_shares_no_rules_and_a_moved_one_keeps_them() {
+fn a_project_keeps_its_policy_when_it_moves_and_a_copy_begins_with_one_of_its_own() {
     let laptop = Laptop::protected();
     fs::write(laptop.policy("home/shop"), NO_ECHO).unwrap();
+    laptop.start("home/shop").finish();
+    laptop
+        .answering("y", "--allow demo/delete_customer")
+        .unwrap();
     laptop.write("home/copy/.mcp.json", &laptop.read(SHOP));
     let echoes = |folder: &str| code(&echo(&mut laptop.start(folder).initialized(), "a")).is_none();
-    assert_eq!([echoes("home/shop"), echoes("home/copy")], [false, true]);
-    fs::rename(laptop.path("home/shop"), laptop.path("home/moved")).unwrap();
+    assert!(!echoes("home/copy"));
+    assert!(deletion_waits(&mut laptop.start("home/copy").initialized()));
+    fs::write(
+        laptop.policy("home/copy"),
+        "version: \"1\"\ndefault: allow\n",
+    )
+    .unwrap();
+
+    fs::rename(laptop.path("home/shop"), laptop.path("home/linked")).unwrap();
+    symlink("linked", laptop.path("home/shop")).unwrap();
+    assert!(!deletion_waits(
+        &mut laptop.start("home/linked").initialized()
+    ));
+    fs::rename(laptop.path("home/linked"), laptop.path("home/moved")).unwrap();
+    for options in ["--undo --yes", "--yes"] {
+        laptop
+            .run_in("home/moved", &format!("protect {options}"))
+            .unwrap();
+    }
     assert_eq!([echoes("home/moved"), echoes("home/copy")], [false, true]);
+}
+
+#[test]
+fn read_only_holds_in_spite_of_an_exception_and_of_a_slip_in_another_file() {
+    let laptop = Laptop::protected();
+    let mut wrap = laptop.start("home/shop").initialized();
+    laptop
+        .answering("y", "--allow demo/delete_customer")
+        .unwrap();
+    assert!(!deletion_waits(&mut wrap));
+    fs::write(laptop.policy("home/shop"), "a: [").unwrap();
+    laptop.protect("--yes --posture read-only").unwrap();
+    assert_eq!(
+        code(&wrap.call("delete_customer", &json!({}))),
+        Some("rule")
+    );
+}
+
+#[test]
+fn a_copied_entry_gets_an_identity_of_its_own_and_a_lost_program_is_replaced() {
+    let laptop = Laptop::protected();
+    let mut file = laptop.json(SHOP);
+    let servers = &mut file["mcpServers"];
+    servers["a-copy"] = servers["demo"].clone();
+    servers["demo"]["command"] = json!("/opt/gone/tollgate");
+    let words = servers["demo"]["args"].clone();
+    laptop.write(SHOP, &file.to_string());
+    let rows = laptop.rows("home/shop", "--yes");
+    assert_ne!(rows[0]["policy"], rows[1]["policy"]);
+    assert_eq!(
+        laptop.json(SHOP)["mcpServers"]["demo"],
+        json!({ "command": "tollgate", "args": words })
+    );
 }
 
 #[test]
 fn a_call_that_names_the_rules_or_a_clients_file_waits() {
     let laptop = Laptop::protected();
+    fs::rename(laptop.path(SHOP), laptop.path("home/dotfile")).unwrap();
+    symlink("../dotfile", laptop.path(SHOP)).unwrap();
     let mut wrap = laptop.start("home/shop").initialized();
-    for path in [BASELINE, SHOP, "home/.local/state/tollgate"] {
+    let moves_folder = wrap.call("inpaint", &json!({ "source": "~/.config" }));
+    assert_eq!(code(&moves_folder), Some("approval"));
+    assert_eq!(
+        code(&wrap.call("list_customers", &json!({ "in": "~/.config" }))),
+        None
+    );
+    assert_eq!(code(&echo(&mut wrap, "baseline.yaml")), Some("approval"));
+    for path in [BASELINE, SHOP, "home/.local/state/tollgate", "home/dotfile"] {
         let response = echo(&mut wrap, &laptop.path(path));
         assert_eq!(code(&response), Some("approval"), "{response}");
     }

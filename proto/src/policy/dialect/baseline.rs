@@ -59,7 +59,8 @@ pub fn load_baseline(
     doubts: &Doubts,
 ) -> Result<(Baseline, Vec<Problem>), Vec<Problem>> {
     if node.value == Value::Null {
-        return Ok(Default::default());
+        let message = "the baseline has no value: give it a `posture`, or remove it";
+        return Err(vec![Problem::error(node.at, "", message)]);
     }
     let document: BaselineDocument = doc::from_node(node)?;
     let written = document.except.unwrap_or_default();

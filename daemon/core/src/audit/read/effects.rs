@@ -79,7 +79,14 @@ pub fn rule_effects<'r>(
         .and_then(|reason| reason.split_once(": "));
     let effects = [
         (
-            of_posture.map(|(_, clause)| format!("because {clause}")),
+            of_posture.map(|(_, clause)| {
+                let how = if decision == Some("allow") {
+                    "approved, although"
+                } else {
+                    "because"
+                };
+                format!("{how} {clause}")
+            }),
             None,
         ),
         (masked.map(|how| format!("result {how}")), rule("masked_by")),

@@ -16,7 +16,7 @@ const PINS_UNREAD: Rating =
     Rating::unknown("its risk is not known, because its accepted definition cannot be read now");
 
 impl Checks<'_> {
-    /// A tool whose definition is not known is listed first. A definition that has changed cannot
+    /// A tool whose present definition is not known is listed first. One that has changed cannot
     /// lower the risk until it is accepted.
     #[inline]
     pub(super) fn rating(
@@ -27,7 +27,11 @@ impl Checks<'_> {
     ) -> Result<Rating, NeededFact> {
         let server = &self.binding.server;
         let reader = self.context.caller.list_reader();
-        let tools = self.shared.catalog.tools_for(&server.name, reader);
+        let catalog = &self.shared.catalog;
+        let tools = match facts.listed {
+            Some(Ok(())) => catalog.tools_for(&server.name, reader),
+            Some(Err(_)) | None => catalog.recent_tools_for(&server.name, reader),
+        };
         let listed = match (tools.as_ref().and_then(|all| all.risk(tool)), &facts.listed) {
             (Some(risk), _) => risk.of_call(arguments),
             (None, None) => return Err(NeededFact::List(DefinitionKind::Tool)),

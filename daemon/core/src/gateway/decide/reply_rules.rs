@@ -90,6 +90,7 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
     let ReplyProgress { policy, rules, .. } = &*exchange.progress;
     if findings.has_list_changed {
         shared.pins.of(&caller.server).outdate_lists();
+        shared.catalog.outdate_declared(&caller.server);
     }
     for (kind, result) in std::mem::take(&mut findings.definitions) {
         let is_judged = rules.as_ref().is_some_and(|rules| rules.pins.is_some());

@@ -19,7 +19,7 @@ use crate::{
 use proto::{
     admit::{self, Subject},
     generation::Generation,
-    held::audited_arguments,
+    held::{audited_arguments, has_secret_name},
     mcp::DefinitionKind,
     policy::{
         CallerFacts, Code, Denial, Policy, Rating, Target, TargetKind, ToolFacts, Verdict,
@@ -67,6 +67,13 @@ impl<'a> Checks<'a> {
             let arguments = audited_arguments(policy, target, self.message.arguments, credentials);
             if arguments.is_some() {
                 recorder.notes().arguments = arguments;
+                if self
+                    .message
+                    .arguments
+                    .is_some_and(|json| has_secret_name(policy, json, credentials))
+                {
+                    recorder.forget_argument_keys();
+                }
             }
         }
         verdict

@@ -19,6 +19,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     hash::{Hash, Hasher},
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 const LOG: &str = "daemon::catalog::declared";
@@ -27,6 +28,8 @@ const LOG: &str = "daemon::catalog::declared";
 const SCHEMAS_MAX: usize = 500_000;
 /// What a schema takes beside its text, roughly.
 const SCHEMA_BYTES: usize = 64;
+/// For how long a list rates calls. Not every server announces its changes.
+const RISK_LIFE: Duration = Duration::from_secs(300);
 /// The keys of a server's newest list, and of the newest that it gave to an account. No grant has them.
 const NEWEST: &str = "";
 const NEWEST_OF_ACCOUNT: &str = "\n";
@@ -75,6 +78,19 @@ impl Catalog {
         match reader.account {
             None => self.declared(server, &[reader.grant, NEWEST]),
             Some(_) => self.declared(server, &[&reader.key()]),
+        }
+    }
+
+    /// The same, unless it is too old for the risks of its tools.
+    #[inline]
+    pub fn recent_tools_for(
+        &self,
+        server: &ServerName,
+        reader: ListReader<'_>,
+    ) -> Option<Arc<Tools>> {
+        match reader.account {
+            None => self.recently_declared(server, &[reader.grant, NEWEST], RISK_LIFE),
+            Some(_) => self.recently_declared(server, &[&reader.key()], RISK_LIFE),
         }
     }
 

@@ -68,6 +68,8 @@ struct Slot {
     /// The request that is under way. All who need the list wait for the same reply.
     request: Option<watch::Receiver<Option<Outcome>>>,
     is_of_session: bool,
+    /// The server has said since that its list has changed.
+    is_outdated: bool,
 }
 
 /// Names a list that the gateway requests.
@@ -178,6 +180,43 @@ impl Catalog {
         downcast(slot?.list.clone()?)
     }
 
+    /// The same, unless it should be listed again first. An old list is withheld from one caller
+    /// only, so that a busy server is asked once.
+    pub(super) fn recently_declared<T: List>(
+        &self,
+        server: &ServerName,
+        readers: &[&str],
+        life: Duration,
+    ) -> Option<Arc<T>> {
+        let lists = self.servers.get(server)?;
+        let (reader, slot) = readers
+            .iter()
+            .find_map(|reader| Some((reader, lists.declared.get(*reader)?)))?;
+        if slot.is_outdated {
+            return None;
+        }
+        if clock::tokio_instant().duration_since(slot.used) < life {
+            return downcast(slot.list.clone()?);
+        }
+        drop(lists);
+        self.servers
+            .get_mut(server)?
+            .declared
+            .get_mut(*reader)?
+            .used = clock::tokio_instant();
+        None
+    }
+
+    /// Notes that a server has announced other tools.
+    pub fn outdate_declared(&self, server: &ServerName) {
+        if let Some(mut lists) = self.servers.get_mut(server) {
+            lists
+                .declared
+                .values_mut()
+                .for_each(|slot| slot.is_outdated = true);
+        }
+    }
+
     /// Gives these readers a list that [`Self::share`] has returned.
     pub(super) fn declare(&self, server: &ServerName, readers: &[&str], list: Arc<dyn List>) {
         let mut lists = self.servers.entry(server.clone()).or_default();
@@ -185,6 +224,7 @@ impl Catalog {
             let slot = self.slot(&mut lists.declared, reader);
             slot.list = Some(list.clone());
             slot.used = clock::tokio_instant();
+            slot.is_outdated = false;
         }
         drop(lists);
         self.trim_if_full();
@@ -222,6 +262,7 @@ impl Catalog {
                 last: None,
                 request: None,
                 is_of_session: false,
+                is_outdated: false,
             }
         })
     }

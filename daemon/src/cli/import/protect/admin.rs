@@ -8,7 +8,7 @@ mod policies;
 mod servers;
 mod trail;
 
-use super::{plan::effect, rules::BaselineFile, server::ProtectedServer};
+use super::server::ProtectedServer;
 use crate::{
     admin::{AdminError, LocalAdmin},
     cli::wrap::all_states,
@@ -24,6 +24,7 @@ use proto::admin::{
     servers::{GetHealth, GetTools},
     trail::{GetAudit, GetUsage},
 };
+use proto::policy::Baseline;
 use serde_json::Value;
 use std::{
     fs,
@@ -166,10 +167,12 @@ impl LocalAdmin for WrapAdmin {
         approvals::always_allow(&Wraps::find(), approval).map_err(with_status)
     }
 
-    fn baseline(&self) -> String {
-        match BaselineFile::new().and_then(|file| file.parse(&file.text()?)) {
-            Ok(baseline) => effect(&baseline),
-            Err(error) => format!("{error:#}"),
-        }
+    fn baseline(&self, server: &str) -> Option<Baseline> {
+        Wraps::find()
+            .entry(server)
+            .ok()?
+            .server
+            .present_baseline()
+            .ok()
     }
 }

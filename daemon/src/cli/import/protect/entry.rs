@@ -12,7 +12,7 @@ use crate::{
     },
     hash::fingerprint,
 };
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
 
@@ -92,6 +92,22 @@ pub(super) fn protected(
         words.extend(command);
     }
     Ok(with_words(new, &words))
+}
+
+/// A protected entry with another program, or another identity.
+pub(super) fn renewed(
+    entry: &Value,
+    program: &str,
+    identity: &ProtectedArgs,
+) -> anyhow::Result<Value> {
+    let mut words = CommandLine::words(entry)?;
+    let own = identity.words();
+    let head = words.get_mut(2..2 + own.len());
+    let head = head.filter(|head| head.iter().step_by(2).eq(own.iter().step_by(2)));
+    head.context("its options of `wrap` were edited: run --undo and this again")?
+        .clone_from_slice(&own);
+    program.clone_into(&mut words[0]);
+    Ok(with_words(entry.clone(), &words))
 }
 
 /// A protected entry with its own command again. `None`: it has a URL.

@@ -1,7 +1,7 @@
 //! Decides what `protect` does with each entry. Nothing is written here.
 
 use super::{
-    Plan, ProtectArgs, ServerRow, State, discovery, entry, remote,
+    Plan, ProtectArgs, ServerRow, State, discovery, entry, exceptions, remote,
     rules::{BASELINE, BaselineFile, POLICY},
     server::{ProtectedArgs, ProtectedServer},
     shown, undo,
@@ -24,7 +24,10 @@ use proto::{
     policy::{Baseline, Posture},
 };
 use serde_json::Value;
-use std::{env, path::PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 pub(super) fn make(args: &ProtectArgs) -> anyhow::Result<Plan> {
     let (files, unreadable) = discovery::files(&args.files)?;
@@ -110,8 +113,18 @@ impl Plan {
         for entry in &file.entries {
             let mut row = ServerRow::new(file, entry.title(), State::Protected);
             let mut identity = entry::identity_in(&entry.value);
-            if identity.is_none() {
-                let new = entry::identity(file, entry);
+            if let Some(present) = &identity
+                && let Some(new) = mended_identity(file, entry, present)
+            {
+                replacements.push((
+                    entry,
+                    entry::renewed(&entry.value, program.for_entry(file, entry), &new)
+                        .with_context(|| entry.title())?,
+                ));
+                row.state = State::New;
+                identity = Some(new);
+            } else if identity.is_none() {
+                let new = returning_identity(file, entry);
                 match replacement(
                     file,
                     entry,
@@ -162,13 +175,13 @@ impl Plan {
     fn add_server(&mut self, file: &Document, identity: &ProtectedArgs) -> anyhow::Result<PathBuf> {
         let mut server = ProtectedServer::of(identity, Some(&file.path))?;
         let path = server.policy();
-        // An entry that was copied within its file has the same id.
-        if self
-            .servers
-            .iter()
-            .any(|row| row.policy.as_ref() == Some(&path))
-        {
-            return Ok(path);
+        let exceptions = server.exceptions();
+        if let Err(why) = exceptions::in_force(read(&exceptions)?.as_deref(), None) {
+            self.remarks.push(format!(
+                "warning: {} does not start until {} is corrected: {why:#}",
+                server.name,
+                shown(&exceptions)
+            ));
         }
         if let Some(text) = read(&path)? {
             let shown = path.display().to_string();
@@ -195,6 +208,7 @@ impl Plan {
             );
             self.changes
                 .folder(path.parent().unwrap_or(&path).to_owned(), 0o700);
+            let text = server.inherited_policy()?.unwrap_or(text);
             self.changes.file(path.clone(), text, Access::Private);
         }
         server.registration.has_policy = true;
@@ -213,6 +227,9 @@ impl Plan {
             text = file.with_posture(&text, posture)?;
         }
         self.effect = effect(&file.parse(&text)?);
+        if posture.is_some() {
+            self.effect += " This holds for all your protected servers.";
+        }
         let has_vanished = written.is_none() && file.marker.exists();
         if has_vanished {
             self.remarks.push(format!(
@@ -233,6 +250,50 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// The identity with which a protected entry must be written again, if it must: it is a copy of
+/// another in its file, or Tollgate is no longer where it says.
+fn mended_identity(
+    file: &Document,
+    entry: &Entry,
+    present: &ProtectedArgs,
+) -> Option<ProtectedArgs> {
+    let own = entry::identity(file, entry);
+    let has_id = |other: &&Entry| {
+        entry::identity_in(&other.value).is_some_and(|other| other.protected == present.protected)
+    };
+    let sharing = file.entries.iter().filter(has_id);
+    let original = sharing.min_by_key(|other| entry::identity(file, other).name != present.name)?;
+    if original.keys != entry.keys {
+        return Some(own);
+    }
+    let program = Path::new(app::command(&entry.value).0.as_str()?);
+    (program.is_absolute() && !program.exists()).then(|| present.clone())
+}
+
+/// An entry that was protected before gets its rules back, even if its project has moved since.
+fn returning_identity(file: &Document, entry: &Entry) -> ProtectedArgs {
+    let mut identity = entry::identity(file, entry);
+    let path = file.path.canonicalize().ok();
+    let mut earlier = ProtectedServer::all();
+    earlier.retain(|server| {
+        server.registration.file == path && Some(&server.name) == identity.name.as_ref()
+    });
+    let is_only_one = file
+        .entries
+        .iter()
+        .filter(|other| other.name == entry.name)
+        .count()
+        == 1;
+    if let [server] = &earlier[..]
+        && let Some(id) = server
+            .id()
+            .filter(|id| is_only_one && !file.text.contains(id))
+    {
+        identity.protected = Some(id.to_owned());
+    }
+    identity
 }
 
 /// An error says why the entry stays, and what to do.
@@ -262,7 +323,7 @@ fn replacement(
     }
 }
 
-pub(super) fn effect(baseline: &Baseline) -> String {
+fn effect(baseline: &Baseline) -> String {
     let calls = match baseline.posture {
         Posture::Ask => "Reading and editing pass, dangerous calls ask you",
         Posture::ReadOnly => "Reading passes, all other calls are denied",

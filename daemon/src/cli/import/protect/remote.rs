@@ -37,7 +37,9 @@ const URL_VARIABLE: &str = "TOLLGATE_UPSTREAM";
 /// Why an entry may not work through `wrap`, with the way out. `None`: it is sure to.
 pub(super) fn doubt(entry: &Value, name: &str) -> Option<String> {
     let url = app::url(entry).filter(|_| entry["command"].is_null())?;
-    let is_secret = has_placeholder(url) || !inline_secrets::values_in(&[url]).is_empty();
+    let mut words = url.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let is_secret = has_placeholder(url) && words.any(proto::mask::names_secret)
+        || !inline_secrets::values_in(&[url]).is_empty();
     let keys = ["headers", "http_headers", "env_http_headers"].into_iter();
     let headers = keys.flat_map(|key| members(&entry[key]));
     let has_key = headers
@@ -53,9 +55,9 @@ pub(super) fn doubt(entry: &Value, name: &str) -> Option<String> {
         return None;
     }
     let include = format!("`tollgate protect --include {}`", quoted(name));
-    if is_secret {
+    if is_secret || has_placeholder(url) {
         return Some(format!(
-            "its client signs in for it: {include} lets Tollgate sign in instead"
+            "its client may sign in for it: {include} lets Tollgate sign in instead"
         ));
     }
     (!login::is_signed_in(url)).then(|| {
@@ -75,6 +77,10 @@ pub(super) fn as_command(
     ensure!(
         url.starts_with("http://") || url.starts_with("https://") || url.starts_with(['$', '{']),
         "its URL is not one of HTTP: put a command before it that speaks MCP on standard input"
+    );
+    ensure!(
+        !url.split('/').nth(2).is_some_and(|host| host.contains('@')),
+        "its URL has a user's name: write an `Authorization` header instead"
     );
     ensure!(
         entry["headersHelper"].is_null(),
@@ -155,6 +161,38 @@ pub(super) fn as_command(
         new["env_vars"] = json!(passed);
     }
     Ok(new)
+}
+
+/// The entry as it was before [`as_command`], with the URL and the headers' values that it has now.
+pub(super) fn with_present_values(first: &Value, now: &Value, words: &[String]) -> Value {
+    let mut entry = first.clone();
+    let variable = |name: &str| now["env"].get(name).cloned();
+    let named = words.windows(2).find(|pair| pair[0] == "--upstream");
+    let url = named
+        .map(|pair| json!(pair[1]))
+        .or_else(|| variable(URL_VARIABLE));
+    let key = app::URL_KEYS.into_iter().find(|key| first[key].is_string());
+    if let Some((key, url)) = key.zip(url) {
+        entry[key] = url;
+    }
+    let options = words.windows(2).filter(|pair| pair[0] == "--header-env");
+    for (header, name) in options.filter_map(|pair| pair[1].split_once('=')) {
+        let Some(value) = variable(name) else {
+            continue;
+        };
+        let token = value
+            .as_str()
+            .and_then(|value| value.strip_prefix("Bearer "));
+        match token.filter(|_| header == "Authorization" && first["bearer_token"].is_string()) {
+            Some(token) => entry["bearer_token"] = json!(token),
+            None if first["http_headers"].is_object() => entry["http_headers"][header] = value,
+            None => entry["headers"][header] = value,
+        }
+    }
+    for (key, value) in members(now).filter(|(key, _)| !TRANSPORT_KEYS.contains(&key.as_str())) {
+        entry[key] = value.clone();
+    }
+    entry
 }
 
 fn has_placeholder(text: &str) -> bool {

@@ -1,12 +1,15 @@
 //! The rules of a protected server: the user's baseline, its own policy and its exceptions.
 
 use super::{
-    discovery, exceptions,
+    exceptions, guarded,
     server::{CONFIG_FOLDER, ProtectedServer, STATE_FOLDER, home},
 };
 use crate::{
     cli::{
-        import::read,
+        import::{
+            changes::{Access, Changes},
+            read,
+        },
         wrap::{self, PolicyInUse},
     },
     state_file,
@@ -17,7 +20,6 @@ use proto::{
     policy::{Baseline, Exception, Policy, Posture, dialect::load_baseline, report::problems_text},
 };
 use std::{
-    collections::BTreeSet,
     env, fs,
     path::{Path, PathBuf},
 };
@@ -61,11 +63,11 @@ impl BaselineFile {
             )
         };
         let document = doc::read(text).map_err(unusable)?;
+        let (baseline, _) = load_baseline(&document.root, &document.doubts).map_err(unusable)?;
         ensure!(
             document.root.field("posture").is_some(),
             "{file} has no `posture`: write `posture: ask`, `read-only` or `open`"
         );
-        let (baseline, _) = load_baseline(&document.root, &document.doubts).map_err(unusable)?;
         ensure!(
             baseline.except.is_empty(),
             "{file} has `except`, but an exception belongs to one entry: use `tollgate protect --allow SERVER/TOOL`"
@@ -95,11 +97,17 @@ impl BaselineFile {
 }
 
 /// The texts from which a policy is made.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 struct RuleTexts {
     baseline: String,
     policy: String,
-    exceptions: Option<String>,
+    exceptions: String,
+}
+
+impl RuleTexts {
+    fn each(&mut self) -> [&mut String; 3] {
+        [&mut self.baseline, &mut self.policy, &mut self.exceptions]
+    }
 }
 
 impl ProtectedServer {
@@ -107,8 +115,16 @@ impl ProtectedServer {
     pub(in crate::cli) fn start(mut self, command: String) -> anyhow::Result<PolicyInUse> {
         self.registration.command = Some(command);
         let baseline = BaselineFile::new()?;
-        let texts = self.read(&baseline)?;
-        let policy = self.compile(&baseline, &texts)?;
+        self.inherit_policy()?;
+        let mut good = RuleTexts {
+            baseline: BASELINE.to_owned(),
+            policy: POLICY.to_owned(),
+            exceptions: String::new(),
+        };
+        for (text, read) in good.each().into_iter().zip(self.read(&baseline)) {
+            *text = read.map_err(|why| anyhow!(why))?;
+        }
+        let policy = self.compile(&baseline, &good)?;
         if let Err(error) = self.save_registration() {
             remark!("tollgate: warning: {}: {error}", self.state().display());
         }
@@ -119,22 +135,34 @@ impl ProtectedServer {
         );
         let state = self.state();
         let server = self.name.clone();
-        let mut last = Ok(texts);
+        let mut seen = good.each().map(|text| Ok(text.clone()));
+        // Each file has its own last good text, so a slip in one keeps no other from acting.
         let later_policies = move || {
-            let texts = self.read(&baseline).map_err(|error| format!("{error:#}"));
-            if texts == last {
-                return None;
+            let mut newest = None;
+            for (at, read) in self.read(&baseline).into_iter().enumerate() {
+                if read == seen[at] {
+                    continue;
+                }
+                seen[at].clone_from(&read);
+                let mut texts = good.clone();
+                let compiled = read.map_err(|why| anyhow!(why)).and_then(|text| {
+                    *texts.each()[at] = text;
+                    self.compile(&baseline, &texts)
+                });
+                match compiled {
+                    Ok(policy) => {
+                        newest = Some(policy);
+                        good = texts;
+                    }
+                    Err(error) => {
+                        remark!("tollgate: warning: the last good rules stay in force:");
+                        format!("{error:#}")
+                            .lines()
+                            .for_each(|line| remark!("tollgate: {line}"));
+                    }
+                }
             }
-            last = texts;
-            let compiled = last.as_ref().map_err(|why| anyhow!("{why}"));
-            let compiled = compiled.and_then(|texts| self.compile(&baseline, texts));
-            let tell = |error: &anyhow::Error| {
-                remark!("tollgate: warning: the last good rules stay in force:");
-                format!("{error:#}")
-                    .lines()
-                    .for_each(|line| remark!("tollgate: {line}"));
-            };
-            compiled.inspect_err(tell).ok()
+            newest
         };
         Ok(PolicyInUse {
             policy,
@@ -145,22 +173,43 @@ impl ProtectedServer {
         })
     }
 
-    fn read(&mut self, baseline: &BaselineFile) -> anyhow::Result<RuleTexts> {
-        let has_marker = baseline.marker.exists();
-        let written = present_or_new(&baseline.path, has_marker)?;
-        if written.is_some() && !has_marker {
+    /// A worktree or another copy of a project must not shed the restrictions of its original.
+    fn inherit_policy(&mut self) -> anyhow::Result<()> {
+        let path = self.policy();
+        if let Some(text) = self.inherited_policy()? {
+            let mut changes = Changes::default();
+            changes.file(path, text, Access::Private);
+            changes.commit(|| Ok(()))?;
+        }
+        Ok(())
+    }
+
+    /// The policy with which it begins, if it is a copy of another entry and has none.
+    pub(super) fn inherited_policy(&self) -> anyhow::Result<Option<String>> {
+        match &self.original_policy {
+            Some(original) if !self.policy().exists() => present_or_new(original, true),
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// In the order of [`RuleTexts::each`].
+    fn read(&mut self, baseline: &BaselineFile) -> [Result<String, String>; 3] {
+        if !baseline.marker.exists() && baseline.path.exists() {
             let _ = baseline.marker.parent().map(state_file::make_private);
             let _ = fs::write(&baseline.marker, "");
         }
-        let policy = present_or_new(&self.policy(), self.registration.has_policy)?;
-        if policy.is_some() && !std::mem::replace(&mut self.registration.has_policy, true) {
+        let policy = present_or_new(&self.policy(), self.registration.has_policy);
+        if matches!(policy, Ok(Some(_)))
+            && !std::mem::replace(&mut self.registration.has_policy, true)
+        {
             let _ = self.save_registration();
         }
-        Ok(RuleTexts {
-            baseline: written.unwrap_or_else(|| BASELINE.to_owned()),
-            policy: policy.unwrap_or_else(|| POLICY.to_owned()),
-            exceptions: read(&self.exceptions())?,
-        })
+        let texts = [
+            baseline.text(),
+            policy.map(|text| text.unwrap_or_else(|| POLICY.to_owned())),
+            read(&self.exceptions()).map(Option::unwrap_or_default),
+        ];
+        texts.map(|text| text.map_err(|error| format!("{error:#}")))
     }
 
     /// The baseline as it applies to this server now.
@@ -169,7 +218,7 @@ impl ProtectedServer {
         let texts = RuleTexts {
             baseline: file.text()?,
             policy: String::new(),
-            exceptions: read(&self.exceptions())?,
+            exceptions: read(&self.exceptions())?.unwrap_or_default(),
         };
         self.baseline(&file, &texts)
     }
@@ -182,17 +231,19 @@ impl ProtectedServer {
     fn baseline(&self, file: &BaselineFile, texts: &RuleTexts) -> anyhow::Result<Baseline> {
         let mut baseline = file.parse(&texts.baseline)?;
         let tools = exceptions::in_force(
-            texts.exceptions.as_deref(),
+            Some(&texts.exceptions),
             self.registration.command.as_deref(),
         );
         let tools = tools.with_context(|| self.exceptions().display().to_string())?;
-        baseline.except = Vec::from_iter(tools.into_iter().map(|tool| Exception {
+        // Whoever was asked has only agreed not to be asked again.
+        let tools = tools
+            .into_iter()
+            .filter(|_| baseline.posture == Posture::Ask);
+        baseline.except = Vec::from_iter(tools.map(|tool| Exception {
             server: crate::wrap::NAME.to_owned(),
             tool,
         }));
-        let own = [CONFIG_FOLDER, STATE_FOLDER].map(String::from);
-        let all = BTreeSet::from_iter(discovery::path_endings().chain(own).chain(self.file_name()));
-        baseline.guarded_files = all.into_iter().collect();
+        baseline.guarded_files = guarded::parts_of_paths(self, &file.path);
         Ok(baseline)
     }
 }

@@ -14,6 +14,7 @@ use crate::{
 };
 use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum as _;
+use proto::admin::approvals::Approval;
 use serde::{Deserialize, Serialize};
 use std::{
     env, fs,
@@ -86,6 +87,8 @@ pub(in crate::cli) struct ProtectedServer {
     /// The project whose file has it, if it was found from there.
     pub(super) project: Option<PathBuf>,
     pub(super) registration: Registration,
+    /// The policy of the entry of which it is a new copy.
+    pub(super) original_policy: Option<PathBuf>,
     /// As it is stored.
     stored: Option<Registration>,
     home: PathBuf,
@@ -148,7 +151,9 @@ impl ProtectedServer {
             }
         }
         known.sort_by(|one, other| one.0.cmp(&other.0));
-        let is_same = |(_, own): &&(String, Registration)| file.is_some() && own.file == file;
+        let is_same = |(_, own): &&(String, Registration)| {
+            file.is_some() && own.file.as_ref().and_then(|path| path.canonicalize().ok()) == file
+        };
         // A project that has moved keeps its rules.
         let is_orphan = |(_, own): &&(String, Registration)| {
             own.file.as_ref().is_none_or(|path| !path.exists())
@@ -169,7 +174,12 @@ impl ProtectedServer {
         });
         let stored = found.map(|(_, stored)| stored.clone());
         let earlier = stored.clone().unwrap_or_default();
+        let original = known
+            .iter()
+            .find(|(_, own)| found.is_none() && own.has_policy);
+        let home = home()?;
         Ok(Self {
+            original_policy: original.map(|(label, _)| rule_file(&home, "policies", label)),
             label,
             name: name.clone(),
             client,
@@ -184,7 +194,7 @@ impl ProtectedServer {
                 ..earlier
             },
             stored,
-            home: home()?,
+            home,
         })
     }
 
@@ -196,10 +206,44 @@ impl ProtectedServer {
             name: stored.name.clone()?,
             client: App::from_str(stored.client.as_ref()?, false).ok()?,
             project: None,
+            original_policy: None,
             registration: stored.clone(),
             stored: Some(stored),
             home: home().ok()?,
         })
+    }
+
+    pub(super) fn all() -> Vec<Self> {
+        let folders = protected_states()
+            .into_iter()
+            .flat_map(fs::read_dir)
+            .flatten();
+        folders
+            .flatten()
+            .filter_map(|folder| Self::in_directory(&folder.path()))
+            .collect()
+    }
+
+    /// Its label is its name, its id, and perhaps a number.
+    pub(super) fn id(&self) -> Option<&str> {
+        self.label
+            .rsplit('-')
+            .find(|part| part.parse::<u32>().is_err())
+    }
+
+    /// A wrap has no names for its grant and its server, so those of a protected entry stand in.
+    pub(in crate::cli) fn name_approvals(state: &Path, approvals: &mut [Approval]) {
+        let Some(server) = Self::in_directory(state) else {
+            return;
+        };
+        let client = server.client.client().name;
+        for approval in approvals {
+            let label = approval.label.take().unwrap_or_default();
+            let project = label.split_once(&format!(" of {client} "));
+            approval.label = project.map(|(_, project)| project.to_owned());
+            client.clone_into(&mut approval.grant);
+            approval.server.clone_from(&server.name);
+        }
     }
 
     /// Whether its client's file has been seen without it, as after an undo.
@@ -209,12 +253,7 @@ impl ProtectedServer {
             .file
             .as_deref()
             .map(file::document_to_edit);
-        // The label is the name, the id, and perhaps a number.
-        let id = self
-            .label
-            .rsplit('-')
-            .find(|part| part.parse::<u32>().is_err());
-        text.zip(id)
+        text.zip(self.id())
             .is_some_and(|(text, id)| !text.is_ok_and(|text| text.contains(id)))
     }
 
@@ -235,16 +274,11 @@ impl ProtectedServer {
     }
 
     pub(super) fn policy(&self) -> PathBuf {
-        self.own_file("policies")
+        rule_file(&self.home, "policies", &self.label)
     }
 
     pub(super) fn exceptions(&self) -> PathBuf {
-        self.own_file("exceptions")
-    }
-
-    fn own_file(&self, folder: &str) -> PathBuf {
-        let folder = self.home.join(CONFIG_FOLDER).join(folder);
-        folder.join(format!("{}.yaml", self.label))
+        rule_file(&self.home, "exceptions", &self.label)
     }
 
     /// The path and the content of the registration, if that is not stored as it is.
@@ -263,6 +297,11 @@ impl ProtectedServer {
         }
         Ok(())
     }
+}
+
+fn rule_file(home: &Path, folder: &str, label: &str) -> PathBuf {
+    home.join(CONFIG_FOLDER)
+        .join(format!("{folder}/{label}.yaml"))
 }
 
 fn registration_file(state: &Path) -> StateFile {

@@ -2,21 +2,23 @@
 //! directory, so that a project gains no file.
 
 use super::{
-    Plan, ProtectArgs, ServerRow, State, discovery, entry,
-    server::{STATE_FOLDER, home},
+    Plan, ProtectArgs, ServerRow, State, discovery, entry, remote,
+    server::{ProtectedServer, STATE_FOLDER, home},
     shown,
 };
 use crate::{
     cli::import::{
         app,
         changes::{Access, Changes},
+        command_line::CommandLine,
         document::{Document, Entry},
         edit, read,
     },
     hash::fingerprint,
 };
 use anyhow::Context as _;
-use std::path::PathBuf;
+use serde_json::Value;
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 /// The copy of a file with each entry as it was before it was protected. The number is the version
 /// of this format.
@@ -61,7 +63,7 @@ pub(super) fn keep_original(file: &Document, changes: &mut Changes) -> anyhow::R
 pub(super) fn plan(args: &ProtectArgs) -> anyhow::Result<Plan> {
     let (files, unreadable) = discovery::files(&args.files)?;
     let mut plan = Plan {
-        effect: "These servers run without Tollgate, and your rules and the audit trail are kept."
+        effect: "These servers run without Tollgate, and your rules, the trail and copies of these files are kept."
             .to_owned(),
         ..Plan::default()
     };
@@ -76,6 +78,21 @@ pub(super) fn plan(args: &ProtectArgs) -> anyhow::Result<Plan> {
         plan.restore(file)
             .with_context(|| file.path.display().to_string())?;
     }
+    let mut elsewhere = ProtectedServer::all();
+    elsewhere.retain(|server| !server.has_left_its_file());
+    let mut elsewhere = BTreeSet::from_iter(
+        elsewhere
+            .into_iter()
+            .filter_map(|server| server.registration.file),
+    );
+    for file in &files {
+        elsewhere.remove(&file.path.canonicalize()?);
+    }
+    plan.remarks.extend(
+        elsewhere
+            .iter()
+            .map(|path| format!("{} stays protected: name it to undo that too", shown(path))),
+    );
     Ok(plan)
 }
 
@@ -88,23 +105,28 @@ impl Plan {
         for entry in file.entries.iter().filter(|entry| is_protected(entry)) {
             let mut originals = original.iter().flat_map(|original| &original.entries);
             let was = originals.find(|was| was.keys == entry.keys && !was.is_imported());
-            let is_unchanged = was.is_some_and(|was| is_protected_form(file, was, entry));
-            match (entry::unwrapped(&entry.value), was) {
-                _ if is_unchanged => {}
-                (Some(own), _) => unwrapped.push((entry, own)),
-                (None, Some(_)) => self.remarks.push(format!(
-                    "warning: {} gets its first URL and headers back. {} has later changes to it",
-                    entry.title(),
-                    shown(&copy_path(file, BEFORE_UNDO)?)
-                )),
-                (None, None) => {
+            let is_unchanged = was.is_some_and(|was| is_protected_form_of(file, &was.value, entry));
+            if !is_unchanged {
+                let Some(own) =
+                    entry::unwrapped(&entry.value).or_else(|| with_url(file, entry, was))
+                else {
                     self.remarks.push(format!(
                         "warning: {} in {} stays protected, because this machine has no copy of its first form: write its URL by hand",
                         entry.title(),
                         shown(&file.path)
                     ));
                     continue;
-                }
+                };
+                unwrapped.push((entry, own));
+            }
+            // Its rules must find it again, although its project may have moved.
+            let server = entry::identity_in(&entry.value)
+                .and_then(|identity| ProtectedServer::of(&identity, Some(&file.path)).ok());
+            if let Some((path, content)) = server
+                .and_then(|server| server.unsaved_registration())
+                .filter(|(path, _)| path.exists())
+            {
+                self.changes.file(path, content, Access::Private);
             }
             self.servers
                 .push(ServerRow::new(file, entry.title(), State::Restored));
@@ -127,10 +149,39 @@ impl Plan {
     }
 }
 
-fn is_protected_form(file: &Document, was: &Entry, now: &Entry) -> bool {
+/// An entry with its URL again. One that was renamed, or whose project has moved, is looked for in
+/// all copies by its first name and its URL.
+fn with_url(file: &Document, now: &Entry, was: Option<&Entry>) -> Option<Value> {
+    let words = CommandLine::words(&now.value).ok()?;
+    let name = entry::identity_in(&now.value)?.name?;
+    let restored = |first: &Entry| {
+        app::url(&first.value)?;
+        Some(remote::with_present_values(
+            &first.value,
+            &now.value,
+            &words,
+        ))
+    };
+    was.and_then(restored).or_else(|| {
+        let copies = fs::read_dir(copy_path(file, ORIGINAL).ok()?.parent()?).ok()?;
+        let paths = copies.flatten().map(|copy| copy.path());
+        let paths = paths.filter(|path| path.extension().is_some_and(|own| own == ORIGINAL));
+        let copies = paths.filter_map(|path| file.with_text(&read(&path).ok()??).ok());
+        let mut named = copies
+            .flat_map(|copy| copy.entries)
+            .filter(|first| first.name == name);
+        named.find_map(|first| {
+            restored(&first).filter(|own| {
+                app::url(own) == app::url(&first.value) && is_protected_form_of(file, own, now)
+            })
+        })
+    })
+}
+
+fn is_protected_form_of(file: &Document, was: &Value, now: &Entry) -> bool {
     let program = app::command(&now.value).0.as_str().unwrap_or_default();
     entry::identity_in(&now.value).is_some_and(|identity| {
-        entry::protected(file.origin.app, &was.value, &identity, program)
+        entry::protected(file.origin.app, was, &identity, program)
             .is_ok_and(|form| form == now.value)
     })
 }

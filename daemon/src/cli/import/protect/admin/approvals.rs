@@ -14,16 +14,9 @@ use proto::{
 };
 use std::path::{Path, PathBuf};
 
-/// A wrap has no names for its grant, its server and its policy, so those of its entry stand in.
+/// The pages know a server and its policy by the title of their entry.
 fn named(wraps: &Wraps, directory: &Path, mut approval: Approval) -> Approval {
     if let Some(entry) = wraps.entry_in(directory) {
-        let client = entry.server.client.client().name;
-        let project = approval
-            .label
-            .as_ref()
-            .and_then(|label| label.split_once(&format!(" of {client} ")));
-        approval.label = project.map(|(_, project)| project.to_owned());
-        client.clone_into(&mut approval.grant);
         approval.server.clone_from(&entry.title);
         approval.policy.clone_from(&entry.title);
     }
