@@ -59,7 +59,8 @@ def isolate(install: Callable[[], object]) -> None:
         print("FAILED: these checks need a network namespace, and so root", file=sys.stderr)
         sys.exit(os.EX_UNAVAILABLE)
     install()
-    variables = {"PATH": os.environ["PATH"], "TOLLGATE_TEST_ISOLATED": "1"}
+    seeds = {name: value for name, value in os.environ.items() if name.startswith("TOLLGATE_") and name.endswith("_SEED")}
+    variables = {"PATH": os.environ["PATH"], "TOLLGATE_TEST_ISOLATED": "1", **seeds}
     os.execvpe(UNSHARE[0], [*UNSHARE, sys.executable, *sys.argv], variables)
 
 
