@@ -115,7 +115,10 @@ impl WrapArgs {
             self.headers.push(format!("{name}: ${{{variable}:-}}"));
         }
         // Some clients expand `~` in the name of their program, which now is an argument.
-        if let Some(program) = self.command.first_mut().filter(|_| self.entry.is_given())
+        if let Some(program) = self
+            .command
+            .first_mut()
+            .filter(|_| self.entry.may_expand_home())
             && let Ok(below) = Path::new(program).strip_prefix("~")
             && let Some(home) = env::home_dir()
         {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     approval::{self, Approval, ApprovalId, Fingerprint, State, TEXT_BYTES_MAX},
-    policy::{Code, Denial, Hold, Policy, ir::Asked},
+    policy::{BASELINE_RULE, Code, Denial, Hold, POSTURE_RULE, Policy, ir::Asked},
     scan::Envelope,
 };
 use crate::{
@@ -216,6 +216,18 @@ impl HeldCall {
             );
             message.truncate(message.floor_char_boundary(TEXT_BYTES_MAX));
         }
+    }
+
+    /// Turns a posture's question into an approval if the client has shown it to nobody.
+    pub fn escalate_if_unseen(&mut self, progress: &Progress) {
+        let is_unseen = |inquiry: &mut Inquiry| {
+            progress.is_unseen
+                && progress.confirmation == Some((inquiry.fingerprint, Confirmation::Declined))
+                && [POSTURE_RULE, BASELINE_RULE].contains(&&*inquiry.question.rule)
+        };
+        // The fingerprints keep their order, by which a clearance knows its call.
+        self.approvals
+            .splice(..0, self.confirmation.take_if(is_unseen));
     }
 
     fn fingerprints(&self) -> Vec<Fingerprint> {

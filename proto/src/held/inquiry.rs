@@ -7,6 +7,9 @@ use crate::approval::{Fingerprint, Question};
 use serde_json::json;
 use std::sync::Arc;
 
+/// The one field of a confirmation's form.
+pub(super) const CONSENT: &str = "approve";
+
 #[derive(Clone, Debug)]
 pub struct Inquiry {
     /// Of the call and the meaning of its rule.
@@ -21,7 +24,8 @@ pub struct Inquiry {
 }
 
 impl Inquiry {
-    /// The method and parameters that ask the client's user. The form has no field: to accept it is the yes.
+    /// The method and parameters that ask the client's user. To accept the form is the yes. It has a
+    /// field because Codex accepts a form without one by itself when it has full access.
     pub fn elicitation(&self) -> Vec<u8> {
         let Question {
             message,
@@ -30,11 +34,12 @@ impl Inquiry {
             ..
         } = &*self.question;
         let arguments = readable(self.whole_arguments.as_deref().unwrap_or(arguments));
+        let consent = json!({ "type": "boolean", "title": "Let this call run", "default": true });
         let request = json!({
             "method": "elicitation/create",
             "params": {
                 "message": format!("{message}\n\nTool: {tool}\nArguments: {arguments}"),
-                "requestedSchema": { "type": "object", "properties": {} },
+                "requestedSchema": { "type": "object", "properties": { CONSENT: consent } },
             },
         });
         request.to_string().into()

@@ -1,6 +1,6 @@
 //! How far a held call has come. A client of 2026-07-28 keeps it for the gateway, sealed, as `requestState`.
 
-use super::inquiry::Inquiry;
+use super::inquiry::{CONSENT, Inquiry};
 use crate::{
     admit::{QUESTION_LIFE_MS, target_of},
     approval::{ApprovalId, Fingerprint},
@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 const ROUNDS_MAX: u8 = 10;
 /// The key of the gateway's question among `inputRequests`.
 const CONFIRMATION: &str = "dev.tollgate/confirmation";
+/// Nobody reads a question and declines it sooner than this.
+const READING_MS: u64 = 2_000;
 /// What the gateway's states begin with, so that those of servers are not decrypted.
 const PREFIX: &str = "held1.";
 
@@ -24,6 +26,11 @@ pub struct Progress {
     /// How often the client was told to call again.
     round: u8,
     pub(super) confirmation: Option<(Fingerprint, Confirmation)>,
+    #[serde(default)]
+    asked_ms: u64,
+    /// The client has declined by itself, as one does that runs without a person.
+    #[serde(default)]
+    pub(super) is_unseen: bool,
     /// The approvals that this call waits for. It never opens a second one for the same question.
     approvals: Vec<(Fingerprint, ApprovalId)>,
     pub(super) sequel: Option<Sequel>,
@@ -84,7 +91,7 @@ impl Progress {
         };
         let answers = message.input_responses.map(Value::new);
         if let Some(answer) = answers.and_then(|answers| answers.get(CONFIRMATION)) {
-            progress.note_answer(Some(answer.raw()));
+            progress.note_answer(Some(answer.raw()), unix_ms);
         }
         let request = with_params(message.raw, |params| {
             params.remove("requestState");
@@ -115,19 +122,26 @@ impl Progress {
     }
 
     /// Notes that the client's user is asked.
-    pub fn note_question(&mut self, inquiry: &Inquiry) {
+    pub fn note_question(&mut self, inquiry: &Inquiry, unix_ms: u64) {
+        self.asked_ms = unix_ms;
         self.confirmation = Some((inquiry.fingerprint, Confirmation::Asked));
     }
 
     /// Takes the result of the elicitation; `None`: the client answered with an error.
-    pub fn note_answer(&mut self, result: Option<&[u8]>) {
-        let action = result.and_then(|result| Object::read(result)?.text("action"));
-        if let Some((_, confirmation @ Confirmation::Asked)) = &mut self.confirmation {
-            *confirmation = match action.as_deref() {
-                Some("accept") => Confirmation::Accepted,
-                _ => Confirmation::Declined,
-            };
-        }
+    pub fn note_answer(&mut self, result: Option<&[u8]>, unix_ms: u64) {
+        let Some((_, confirmation @ Confirmation::Asked)) = &mut self.confirmation else {
+            return;
+        };
+        let result = result.and_then(Object::read).unwrap_or_default();
+        let is_accepted = result.text("action").as_deref() == Some("accept");
+        let content = result.child("content");
+        let consents = content.get(CONSENT).is_none_or(|field| field == b"true");
+        self.is_unseen = !is_accepted && unix_ms < self.asked_ms + READING_MS;
+        *confirmation = if is_accepted && consents {
+            Confirmation::Accepted
+        } else {
+            Confirmation::Declined
+        };
     }
 
     /// The response that makes a client of 2026-07-28 call again, after it has answered `question` if there is one. `None`:

@@ -4,7 +4,7 @@ use super::{
     details,
     directory::{self, all_pages},
 };
-use crate::cli::status::Gateway;
+use crate::cli::{import::ProtectedServer, status::Gateway};
 use anyhow::{anyhow, ensure};
 use proto::{
     admin::approvals::{AnswerApproval, Approval, Approvals, GetApproval},
@@ -46,7 +46,9 @@ impl Source {
             }
         }
         // Somebody who only has wraps runs no gateway.
-        if self.state.is_none() && (directories.is_empty() || self.gateway.has_socket()) {
+        let has_wraps = !directories.is_empty()
+            || !self.gateway.is_named() && !ProtectedServer::all().is_empty();
+        if self.state.is_none() && (!has_wraps || self.gateway.has_socket()) {
             lists.push(all_pages(closed, |request| self.gateway.call(&request))?);
         }
         Ok(Approvals {

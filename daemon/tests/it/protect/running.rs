@@ -36,6 +36,7 @@ fn reading_passes_harm_waits_and_secrets_are_masked_also_on_a_colleagues_machine
             echoed.contains("order 7") && !echoed.contains(&token),
             "{echoed}"
         );
+        laptop.run_in("home", "approvals list").unwrap();
         assert!(deletion_waits(&mut wrap));
         let waiting = laptop.run_in("home", "approvals list").unwrap();
         assert_says(&waiting, "demo/delete_customer");

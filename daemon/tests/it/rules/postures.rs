@@ -284,6 +284,32 @@ fn wrap_asks_the_clients_user_where_it_can() {
 }
 
 #[test]
+fn a_question_that_its_client_declines_at_once_becomes_an_approval() {
+    let home = asking_home();
+    let mut command = home.command(&["wrap", "-c", "policy.json", "--hold", "0s"]);
+    let mut wrap = Piped::start(command.args(demo()));
+    let hello = json!({ "protocolVersion": "2025-11-25", "capabilities": { "elicitation": {} }, "clientInfo": { "name": "t", "version": "1" } });
+    wrap.request("initialize", &hello);
+    for (result, told) in [
+        (
+            json!({ "action": "accept", "content": { "approve": false } }),
+            "[REFUSED]",
+        ),
+        (json!({ "action": "cancel" }), "[APPROVAL REQUIRED]"),
+    ] {
+        let question = wrap.call("delete_customer", &json!({ "customer_id": "c1" }));
+        let fields = &question["params"]["requestedSchema"]["properties"];
+        assert_eq!(fields["approve"]["type"], "boolean");
+        wrap.send(json!({ "jsonrpc": "2.0", "id": question["id"], "result": result }));
+        assert_stopped(&wrap.receive(), "approval", told);
+    }
+    assert!(
+        home.output(&["approvals", "list"])
+            .contains("delete_customer")
+    );
+}
+
+#[test]
 fn wrap_shows_a_notice_on_the_desktop_where_it_cannot() {
     let home = asking_home();
     for name in ["notify-send", "osascript"] {

@@ -208,7 +208,8 @@ impl HeldRequest {
         let until = clock::tokio_instant() + context.view.approvals.hold;
         let mut cleared: Option<(Box<HeldCall>, Option<SpentApprovals>)> = None;
         for _ in 0..JUDGEMENTS_MAX {
-            if let Some(call) = held.take() {
+            if let Some(mut call) = held.take() {
+                call.escalate_if_unseen(&self.progress);
                 match Box::pin(self.wait(context, &call, until)).await {
                     Ok(yes) => cleared = Some((call, yes)),
                     Err(step) => return step,

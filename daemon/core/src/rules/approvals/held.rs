@@ -49,7 +49,7 @@ impl GrantSeal<'_> {
         inquiry: Option<&Inquiry>,
     ) -> Option<Vec<u8>> {
         let life_ms = inquiry.map_or(QUESTION_LIFE_MS, |inquiry| {
-            progress.note_question(inquiry);
+            progress.note_question(inquiry, clock::now().unix_ms);
             inquiry.life_ms
         });
         let question = inquiry.map(Inquiry::elicitation);

@@ -1,7 +1,10 @@
 //! The form of a protected entry: `tollgate wrap --protected ID --client CLIENT --name NAME`, and
 //! then its command or its URL.
 
-use super::{remote, server::ProtectedArgs};
+use super::{
+    remote,
+    server::{LITERAL_CLIENTS, ProtectedArgs},
+};
 use crate::{
     cli::import::{
         app,
@@ -78,7 +81,18 @@ pub(super) fn protected(
             app::url(entry).is_none(),
             "it has both a command and a URL: remove one of them"
         );
-        let command = CommandLine::words(entry)?;
+        let command = match entry["command"]
+            .as_str()
+            .filter(|_| LITERAL_CLIENTS.contains(&app))
+        {
+            Some(program) => {
+                let mut words =
+                    CommandLine::words(&json!({ "command": "-", "args": entry["args"] }))?;
+                program.clone_into(&mut words[0]);
+                words
+            }
+            None => CommandLine::words(entry)?,
+        };
         ensure!(
             command.first().is_some_and(|program| !program.is_empty()),
             "its command names no program"

@@ -23,6 +23,8 @@ use std::{
 
 pub(super) const CONFIG_FOLDER: &str = ".config/tollgate";
 pub(super) const STATE_FOLDER: &str = ".local/state/tollgate";
+/// These neither split an entry's `command` nor expand `~` in it.
+pub(super) const LITERAL_CLIENTS: [App; 3] = [App::ClaudeCode, App::Codex, App::Gemini];
 const VERSION: u32 = 1;
 
 // The options of `tollgate wrap` that `tollgate protect` writes.
@@ -48,6 +50,12 @@ pub(in crate::cli) struct ProtectedArgs {
 impl ProtectedArgs {
     pub(in crate::cli) fn is_given(&self) -> bool {
         self.protected.is_some()
+    }
+
+    /// Whether its client may expand `~` in the name of a program.
+    pub(in crate::cli) fn may_expand_home(&self) -> bool {
+        self.client
+            .is_some_and(|app| !LITERAL_CLIENTS.contains(&app))
     }
 
     pub(super) fn words(&self) -> Vec<String> {
@@ -213,7 +221,7 @@ impl ProtectedServer {
         })
     }
 
-    pub(super) fn all() -> Vec<Self> {
+    pub(in crate::cli) fn all() -> Vec<Self> {
         let folders = protected_states()
             .into_iter()
             .flat_map(fs::read_dir)

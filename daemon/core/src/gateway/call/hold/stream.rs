@@ -99,7 +99,7 @@ impl HeldRequest {
         let answer = shared.waiting.answer_to(ticket.key);
         let ticket = ticket.seal(shared.holder(&context.caller, clock::now()), &purpose);
         let question = legacy_question(&inquiry.elicitation(), &ticket);
-        self.progress.note_question(inquiry);
+        self.progress.note_question(inquiry, clock::now().unix_ms);
         let asking = async {
             let _ = out.send(Ok(event(&question).into())).await;
             answer.await
@@ -117,7 +117,8 @@ impl HeldRequest {
             return Err(self.tell(context, None, &inquiry.unanswered(), self.hides_rule));
         };
         let answer = Object::read(&answer).unwrap_or_default();
-        self.progress.note_answer(answer.get("result"));
+        self.progress
+            .note_answer(answer.get("result"), clock::now().unix_ms);
         Ok(())
     }
 }
