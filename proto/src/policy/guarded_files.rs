@@ -10,6 +10,8 @@ const PATH_BYTES_MAX: usize = 4 << 10;
 pub(super) enum Named {
     #[default]
     Nothing,
+    /// Any other folder that has such a file, such as the project. Many harmless calls name one.
+    Ancestor,
     /// A hidden folder that has such a file. Whoever moves it can edit the file under another path.
     Folder,
     File,
@@ -32,17 +34,28 @@ pub(super) fn named(parts: &[String], arguments: Value<'_>) -> Named {
     found.unwrap_or_default()
 }
 
+fn is_path(text: &str) -> bool {
+    text.len() <= PATH_BYTES_MAX && !text.trim().contains('\n')
+}
+
+/// Whether the last segments of `path` are those of `end`.
+fn ends_with(path: &str, end: &str) -> bool {
+    path.strip_suffix(end)
+        .is_some_and(|above| above.is_empty() || above.ends_with('/'))
+}
+
 fn named_by(parts: &[String], text: &str) -> Named {
-    if text.len() > PATH_BYTES_MAX || text.trim().contains('\n') {
+    // Each `..` can take a line break out of a path, and each `./` makes one longer.
+    if !is_path(text) && !text.contains(['/', '\\', '%']) {
         return Named::Nothing;
     }
-    let lower = text.to_lowercase();
-    let plain = lower
+    let plain = text
+        .to_lowercase()
         .replace("%2e", ".")
         .replace("%2f", "/")
         .replace("%20", " ");
     let mut segments = Vec::new();
-    for segment in plain.split(['/', '\\']) {
+    for segment in plain.trim_start_matches('~').split(['/', '\\']) {
         match segment {
             "" | "." => {}
             ".." => drop(segments.pop()),
@@ -50,25 +63,41 @@ fn named_by(parts: &[String], text: &str) -> Named {
         }
     }
     let resolved = segments.join("/");
-    let is_folder_of = |part: &String| {
-        let mut folders = part.match_indices('/').map(|(end, _)| &part[..end]);
-        part.starts_with('.')
-            && folders.any(|folder| {
-                resolved
-                    .strip_suffix(folder)
-                    .is_some_and(|above| above.is_empty() || above.ends_with('/'))
-            })
-    };
-    if parts
-        .iter()
-        .any(|part| plain.contains(part) || resolved.contains(part))
-    {
-        Named::File
-    } else if parts.iter().any(is_folder_of) {
-        Named::Folder
-    } else {
-        Named::Nothing
+    if !is_path(&resolved) {
+        return Named::Nothing;
     }
+    // A server takes a relative path from its own folder, which may be any above the file.
+    let is_file_name = resolved.contains('.') && !is_common_name(&resolved);
+    let by = |part: &String| {
+        let ends = part.match_indices('/').map(|(end, _)| end);
+        let mut folders = ends.chain([part.len()]).map(|end| &part[..end]);
+        if resolved.contains(part)
+            || is_path(text) && plain.contains(part)
+            || is_file_name && ends_with(part, &resolved)
+        {
+            Named::File
+        } else if part.starts_with('.') && folders.clone().any(|own| ends_with(&resolved, own)) {
+            Named::Folder
+        } else if !resolved.is_empty() && folders.any(|own| ends_with(own, &resolved)) {
+            Named::Ancestor
+        } else {
+            Named::Nothing
+        }
+    };
+    parts.iter().map(by).max().unwrap_or_default()
+}
+
+/// Whether a path is only a name that many other files have too.
+fn is_common_name(path: &str) -> bool {
+    !path.contains('/') && (path.starts_with("settings.") || path.starts_with("config."))
+}
+
+/// Whether a tool's name says that it can give a folder another path.
+pub(super) fn relocates(tool: &str) -> bool {
+    let name = tool.to_lowercase();
+    ["move", "rename", "link"]
+        .iter()
+        .any(|word| name.contains(word))
 }
 
 #[cfg(test)]
@@ -77,7 +106,9 @@ mod tests {
 
     #[test]
     fn a_file_is_found_in_each_spelling_of_its_path_and_not_in_a_document() {
-        let parts = [".config/tollgate".to_owned(), ".mcp.json".to_owned()];
+        let real = "home/ana/dotfiles/tg.yaml";
+        let parts = [".config/tollgate", ".mcp.json", ".zed/settings.json", real].map(String::from);
+        let padded = format!(r#"{{"path":"{}.mcp.json"}}"#, "./".repeat(PATH_BYTES_MAX));
         for (arguments, expected) in [
             (
                 r#"{"path":"~/.config/tollgate/baseline.yaml"}"#,
@@ -94,6 +125,13 @@ mod tests {
             (r#"{"files":{"\u002emcp.json":"{}"}}"#, Named::File),
             (r#"{"source":"/home/ana/.config/"}"#, Named::Folder),
             (r#"{"source":"app.config"}"#, Named::Nothing),
+            (r#"{"path":"a\n/../.mcp.json"}"#, Named::File),
+            (&*padded, Named::File),
+            (r#"{"path":"dotfiles/tg.yaml"}"#, Named::File),
+            (r#"{"path":"tests/tg.yaml"}"#, Named::Nothing),
+            (r#"{"path":"settings.json"}"#, Named::Ancestor),
+            (r#"{"source":"tollgate"}"#, Named::Ancestor),
+            (r#"{"source":"~/dotfiles"}"#, Named::Ancestor),
             (
                 r#"{"path":"src/tollgate/config.rs","lines":3}"#,
                 Named::Nothing,

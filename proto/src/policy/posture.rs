@@ -96,6 +96,7 @@ impl Policy {
         let is_guarded =
             arguments.is_some_and(|json| match guarded_files::named(parts, Value::new(json)) {
                 Named::Nothing => false,
+                Named::Ancestor => !guess.only_reads && guarded_files::relocates(call.tool),
                 Named::Folder => !guess.only_reads,
                 Named::File => true,
             });
