@@ -50,9 +50,15 @@ pub fn run(args: &DashboardArgs) -> anyhow::Result<ExitCode> {
     let gateway = &args.gateway;
     match gateway.show(&request, |link| format!("{}\n", link.url)) {
         Ok(_) if gateway.json() => {}
-        Ok(link) => remark!("Open it within {} seconds. It works once.", link.valid_s),
+        Ok(link) => {
+            remark!("Open it within {} seconds. It works once.", link.valid_s);
+            if !gateway.is_named() && WrapAdmin::has_wraps() {
+                remark!("It shows a gateway. For your protected servers, add --wrap.");
+            }
+        }
         Err(error) => {
-            let has_none = matches!(error.downcast_ref(), Some(ClientError::NoGateway { .. }));
+            let has_none = matches!(error.downcast_ref(), Some(ClientError::NoGateway { .. }))
+                || gateway.socket().is_err();
             let is_for_wraps = has_none && !gateway.is_named() && !gateway.json();
             return if is_for_wraps && WrapAdmin::has_wraps() {
                 serve_wraps(&request)

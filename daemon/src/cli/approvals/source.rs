@@ -49,7 +49,12 @@ impl Source {
         let has_wraps = !directories.is_empty()
             || !self.gateway.is_named() && !ProtectedServer::all().is_empty();
         if self.state.is_none() && (!has_wraps || self.gateway.has_socket()) {
-            lists.push(all_pages(closed, |request| self.gateway.call(&request))?);
+            match all_pages(closed, |request| self.gateway.call(&request)) {
+                Err(error) if has_wraps && self.gateway.socket().is_err() => {
+                    remark!("warning: these are only the calls of your wraps: {error:#}")
+                }
+                listed => lists.push(listed?),
+            }
         }
         Ok(Approvals {
             total: lists.iter().map(|list| list.total).sum(),

@@ -17,6 +17,7 @@ fn a_server_at_a_url_gets_its_header_and_no_command_line_has_it() {
             { "name": "get_page", "inputSchema": { "type": "object" } },
             { "name": "delete_page", "inputSchema": { "type": "object" } },
         ] })),
+        "GET" => asked.raw("405 Method Not Allowed", ""),
         _ => asked.text(asked.head.contains("hunter2")),
     });
     let entry = json!({ "type": "http", "url": server.entry()["url"], "headers": { "X-Api-Key": "hunter2" } });
@@ -33,10 +34,8 @@ fn a_server_at_a_url_gets_its_header_and_no_command_line_has_it() {
         &wrap.call("get_page", &json!({})).to_string(),
         r#""text":"true""#,
     );
-    assert_eq!(
-        code(&wrap.call("delete_page", &json!({}))),
-        Some("approval")
-    );
+    let held = wrap.call("delete_page", &json!({}));
+    assert_eq!(code(&held), Some("approval"), "{held}");
     laptop.protect("--undo --yes").unwrap();
     assert_eq!(laptop.read(SHOP), original);
 }

@@ -228,10 +228,10 @@ fn the_trail_keeps_no_argument_that_is_secret_masked_hidden_or_unnamed() {
     });
     let kept = audited(&rules, &arguments).unwrap();
     assert!(
-        kept.contains("a.txt") && kept.contains(r#""number":"(hidden)","name":"Ana""#),
+        kept.contains("a.txt") && kept.contains(r#""name":"Ana""#),
         "{kept}"
     );
-    for secret in [&*token, "sesame", "ana@"] {
+    for secret in [&*token, "sesame", "ana@", r#""number":5"#] {
         assert!(!kept.contains(secret), "{kept}");
     }
     let named = audited(

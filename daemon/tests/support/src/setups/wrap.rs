@@ -29,6 +29,7 @@ impl Home {
         command
             .args(arguments)
             .current_dir(&self.0)
+            .env("XDG_RUNTIME_DIR", self.0.path())
             .env("XDG_STATE_HOME", self.0.path());
         command
     }
