@@ -80,7 +80,7 @@ impl LocalStatus {
         });
         let any = self.slow_commit.map(|took| {
             let ms = took.as_millis();
-            format!("a commit takes up to {ms} ms: run `tollgate status` on each voter to see whose disk is slow")
+            format!("a commit takes up to {ms} ms: run `tollgate status` on each node to see whose disk is slow")
         });
         let found = own.or(any)?;
         Some(format!(
