@@ -245,6 +245,12 @@ grants:
   - id: support-agent
     # A name for people, at most 128 bytes. Default: none.
     label: Support agent
+    # The client that holds it, at most 64 bytes. Grants with the same one share their marks, and the audit trail names
+    # it. Default: none.
+    client: Help desk
+    # Only in a stored grant: the hash of a token of the imported grant in a file whose place it takes. Commands write
+    # it. Default: none.
+    #replaces: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af
     # `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
     # rotation a list of at most 8. A grant has this or `who`.
     token_sha256: sha256:3e2250b7896905a4ebc5f9d945b7fc93ce219d370c632d8d738ffe0938dd78af
@@ -489,7 +495,8 @@ cluster:
   # stop: `allow` or `deny`. Default: `allow`.
   when_silent: allow
   # Allows servers that are kept in the cluster to be commands, which this node then starts. Everyone who can change the
-  # cluster's resources can then run programs here. Default: false.
+  # cluster's resources can then run programs here. Default: false, except on a single node without `admin.tcp` that runs
+  # as the ordinary user who owns the folder of this file.
   commands_from_cluster: false
 
 # The gateway's log messages, on standard error.

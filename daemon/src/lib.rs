@@ -5,6 +5,7 @@
 
 pub mod admin;
 pub mod cli;
+mod client_files;
 pub mod config;
 pub mod console;
 pub mod control;

@@ -5,6 +5,8 @@ use subtle::ConstantTimeEq;
 
 /// Every token starts with this, so that secret scanners can find leaked ones.
 pub const TOKEN_PREFIX: &str = "tg_";
+/// Stands in the label of every grant that `tollgate import` has written.
+pub const IMPORTED_FROM: &str = " (imported from ";
 /// Random bytes in a token.
 pub const TOKEN_BYTES: usize = 32;
 /// Length of a whole token: the prefix and 43 characters of unpadded base64url.
@@ -89,6 +91,11 @@ pub fn without_tokens(text: &str) -> String {
         [shown, &part[word.len()..]]
     });
     words.collect()
+}
+
+/// Whether commands can change a grant with this label, although it is in a file.
+pub fn is_imported(label: Option<&str>) -> bool {
+    label.is_some_and(|label| label.contains(IMPORTED_FROM))
 }
 
 #[cfg(test)]

@@ -34,7 +34,21 @@ pub(super) async fn list(
 ) -> Result<Approvals, AdminError> {
     let page = state.approvals.read(request.query()).await;
     let page = page.map_err(|error| failed("approvals", error).error)?;
-    Ok(Approvals::new(&page, sees_arguments(caller)))
+    let mut shown = Approvals::new(&page, sees_arguments(caller));
+    name_clients(state, &mut shown.approvals);
+    Ok(shown)
+}
+
+fn name_clients(state: &AdminState, approvals: &mut [Approval]) {
+    let Some(view) = state.views.load().filter(|_| !approvals.is_empty()) else {
+        return;
+    };
+    let grants = view.grants.values();
+    let clients = grants.filter_map(|grant| Some((&*grant.id, grant.client_name()?)));
+    let clients = std::collections::HashMap::<_, _>::from_iter(clients);
+    for approval in approvals {
+        approval.client = clients.get(&*approval.grant).map(|name| (*name).to_owned());
+    }
 }
 
 pub(super) async fn show(
@@ -45,6 +59,7 @@ pub(super) async fn show(
     let approval = state.approvals.get(request.id.parse().map_err(bad)?).await;
     let approval = approval.map_err(|error| failed(&request.id, error).error)?;
     let mut shown = Approval::new(&approval, sees_arguments(caller));
+    name_clients(state, std::slice::from_mut(&mut shown));
     if shown.is_excerpt
         && sees_arguments(caller)
         && let Some(whole) = whole_arguments(state, &approval).await

@@ -344,6 +344,7 @@ pub(super) mod tests {
                 id: GrantId::new(id),
                 who: None,
                 copy_of: None,
+                client: None,
                 label: Some(format!("the {id}").into()),
                 expires_ms,
                 revoked,

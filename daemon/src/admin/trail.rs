@@ -44,6 +44,7 @@ pub(super) async fn find(
     caller: &Caller,
     query: GetAudit,
 ) -> Result<AuditPage, AdminError> {
+    let query = permitted(caller, query);
     let question = Question::new(&query).map_err(bad)?;
     let (now_ms, asked) = (clock::now().unix_ms, GetAuditPart(query));
     let is_following = asked
@@ -99,7 +100,7 @@ pub(super) async fn part(
     caller: &Caller,
     asked: &GetAuditPart,
 ) -> Result<AuditPart, AdminError> {
-    let question = Question::new(&asked.0).map_err(bad)?;
+    let question = Question::new(&permitted(caller, asked.0.clone())).map_err(bad)?;
     let reading = read(state, move |trail, node, deadline| {
         trail.part(question, node, deadline)
     });
@@ -108,6 +109,12 @@ pub(super) async fn part(
         remove_arguments(&mut part);
     }
     Ok(part)
+}
+
+/// Which lines a search finds would tell their arguments.
+fn permitted(caller: &Caller, mut query: GetAudit) -> GetAudit {
+    query.without_arguments |= query.search.is_some() && !caller.sees_arguments();
+    query
 }
 
 /// Takes out what `audit_args` has recorded.

@@ -59,6 +59,9 @@ pub struct AuditArgs {
     /// Only calls of this tool, named without the prefix that it has at /mcp
     #[arg(long, value_name = "GLOB")]
     tool: Option<String>,
+    /// Only lines that have each of these words in a name or in their recorded arguments
+    #[arg(long, value_name = "WORDS", conflicts_with = "by")]
+    search: Option<String>,
     /// Only what was denied or rejected
     #[arg(long)]
     denied: bool,
@@ -134,6 +137,7 @@ fn list(args: &AuditArgs, reader: &Reader<'_>, output: &mut Output) -> anyhow::R
         since: args.since.clone(),
         until: args.until.clone(),
         request: args.request.clone(),
+        search: args.search.clone(),
         local: args.local,
         ..GetAudit::default()
     };

@@ -1,21 +1,12 @@
 //! `tollgate import`: plans every change, checks the result, and only then writes.
 
-mod app;
 mod backup;
 mod changes;
-mod clients;
-mod command_line;
-mod document;
 mod edit;
-mod environment;
 mod git;
 mod layers;
-mod names;
-mod origin;
-mod placeholders;
 mod plan;
 mod protect;
-mod server;
 mod setup;
 mod wrap;
 mod yaml;
@@ -23,7 +14,11 @@ mod yaml;
 pub use protect::{ProtectArgs, run as protect};
 pub(super) use protect::{ProtectedArgs, ProtectedServer, WrapAdmin, protected_states};
 
-use crate::{cli::exposure, config, file};
+use crate::{
+    cli::{exposure, service},
+    client_files::{app, clients, command_line, document, names, origin, placeholders, server},
+    config, file,
+};
 use anyhow::{Context, bail};
 use backup::Backups;
 use changes::{Access, Changes};
@@ -123,6 +118,7 @@ fn import(args: &ImportArgs, file: &Document, backups: &Backups<'_>) -> anyhow::
         mut ignored,
         has_tokens,
         is_configured,
+        ..
     } = plan::make(args, file)?;
     let changed = edit::replace(file, &entries).with_context(|| shown.clone())?;
     if args.write && !entries.is_empty() {
@@ -177,6 +173,11 @@ fn import(args: &ImportArgs, file: &Document, backups: &Backups<'_>) -> anyhow::
         let config = quoted(&args.out.join(setup::CONFIG));
         if args.system {
             remark!("next: systemctl enable --now tollgate");
+        } else if service::runs_config(&args.out.join(setup::CONFIG)) {
+            remark!(
+                "your service has only the variables that were needed when it was installed, and may not start without the new ones"
+            );
+            remark!("next: tollgate service install --config {config}");
         } else {
             remark!(
                 "to keep the gateway running, also after a reboot: tollgate service install --config {config}"
@@ -242,7 +243,8 @@ fn undo(path: &Path, file: &Document, backups: &Backups<'_>) -> anyhow::Result<(
                 .filter_map(|entry| layers.half_undone(entry)),
         );
         changes.said.push(format!(
-            "restored: {}; backups and the gateway's files stay until you delete them",
+            "restored: {}; backups and the gateway's files stay until you delete them, and its tokens are valid until \
+             `tollgate grant revoke`",
             path.display()
         ));
     }

@@ -50,6 +50,7 @@ pub mod tools;
 mod vault;
 pub mod wrap;
 
+use crate::client_files::LOCAL_ENDPOINTS;
 use crate::{
     config::{self, FileProblem, Local},
     spawner,
@@ -66,8 +67,6 @@ use std::{
 
 /// The configuration that commands read unless another is named.
 const DEFAULT_CONFIG: &str = "tollgate.yaml";
-/// Where the endpoints of a gateway are without further configuration.
-const LOCAL_ENDPOINTS: &str = "http://127.0.0.1:7420/mcp";
 
 /// A gateway that checks the tool calls of AI agents before MCP servers receive them.
 #[derive(Debug, Parser)]

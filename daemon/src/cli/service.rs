@@ -2,6 +2,7 @@
 //!
 //! A [`ServicePlan`] says what is to run. A [`ServiceManager`] turns it into the files and commands of systemd or launchd.
 
+mod lasting;
 mod manager;
 
 use super::{
@@ -79,13 +80,29 @@ enum Command {
     Uninstall,
 }
 
-pub(super) fn run(args: &ServiceArgs) -> anyhow::Result<ExitCode> {
-    let native = if crate::sys::HAS_LAUNCHD {
-        ServiceManager::Launchd
-    } else {
-        ServiceManager::Systemd
+const NATIVE: ServiceManager = if crate::sys::HAS_LAUNCHD {
+    ServiceManager::Launchd
+} else {
+    ServiceManager::Systemd
+};
+
+/// Whether the user's service is installed for this configuration.
+pub(super) fn runs_config(config: &Path) -> bool {
+    let is_installed = || {
+        let definition = NATIVE.definition_path(&std::env::home_dir()?);
+        let text = fs::read_to_string(definition).ok()?;
+        let paths = [
+            std::path::absolute(config).ok()?,
+            config.canonicalize().ok()?,
+        ];
+        let mut paths = paths.iter().filter_map(|path| path.to_str());
+        Some(paths.any(|path| text.contains(&NATIVE.config_word(path))))
     };
-    let manager = args.manager.unwrap_or(native);
+    is_installed().unwrap_or(false)
+}
+
+pub(super) fn run(args: &ServiceArgs) -> anyhow::Result<ExitCode> {
+    let manager = args.manager.unwrap_or(NATIVE);
     let home = std::env::home_dir().context("there is no home directory")?;
     let definition = manager.definition_path(&home);
     match &args.command {
@@ -169,12 +186,19 @@ fn plan(home: &Path, config: &Path) -> anyhow::Result<(ServicePlan, Option<PathB
         text.map(str::to_owned)
             .with_context(|| format!("a service cannot use the path {path:?}"))
     };
+    let mut variables = variables.take();
+    let temporary = lasting::temporary_folders();
+    if let Some(path) = variables.get_mut("PATH") {
+        *path = lasting::search_path(path, &temporary);
+    }
+    let search_path = variables.get("PATH").map_or("", String::as_str);
+    let program = lasting::program(program, search_path);
     let bounds = &loaded.view.bounds;
     let plan = ServicePlan {
         program: text(&program)?,
         config: text(&config)?,
         home: text(home)?,
-        variables: variables.take(),
+        variables,
         stop_s: (bounds.drain_delay + bounds.drain_timeout).as_secs() + 20,
     };
     Ok((plan, loaded.settings.admin.unix))

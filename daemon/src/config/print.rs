@@ -330,6 +330,8 @@ fn grants(view: &View) -> Vec<raw::Grant> {
                 access: None,
                 id: at(grant.id.to_string()),
                 label: grant.label.as_ref().map(|label| at(label.to_string())),
+                client: grant.client_name().map(|name| at(name.to_owned())),
+                replaces: None,
                 token_sha256: OneOrMany::default(),
                 who: grant.who.as_ref().map(|who| raw::Who(at(who.to_value()))),
                 former_tokens: Vec::new(),
@@ -417,6 +419,7 @@ fn fill_cluster(raw: &mut raw::Cluster, active: &ClusterSettings, base: &Path) {
     raw.advertise = active.advertise.clone().map(at);
     raw.role.get_or_insert(at(raw::Role::Voter));
     raw.freshness_max = some(HumanDuration(active.freshness_max));
+    raw.commands_from_cluster = Some(active.commands_from_cluster);
     raw.when_silent.get_or_insert(raw::WhenSilent::Allow);
     let join = raw.join.iter_mut().map(|join| &mut join.value);
     let admit = raw.admit.iter_mut().map(|admit| &mut admit.value);

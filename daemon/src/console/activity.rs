@@ -1,39 +1,42 @@
 //! Activity: the audit trail of all nodes, line by line or counted. Its filters are kept in the URL.
 
+mod rows;
+
+pub(super) use rows::subject;
+
 use super::{
-    Failure, Page, Reply, Section, Visit, approvals, followed, grants, policy_url, reasons,
-    servers,
+    Failure, Page, Reply, Section, Visit, followed,
     ui::{
-        self, Icon, Tone,
+        self, Icon,
         field::{Field, Problems},
         list::{ROWS, table},
         words::{self, count},
     },
 };
 use crate::{
-    audit::read::{RULE_FIELDS, Totals, rule_effects, rule_summary},
+    audit::read::{RULE_FIELDS, Totals},
     clock,
-    hash::fingerprint,
 };
 use axum::{Router, response::IntoResponse as _, routing::get};
 use http::{StatusCode, header};
 use maud::{Markup, html};
 use proto::{
-    admin::trail::{AuditLine, GetAudit, GetUsage, LINES_MAX, SEARCH_GOES_ON, Usage},
+    admin::trail::{GetAudit, GetUsage, LINES_MAX, SEARCH_GOES_ON, Usage},
     printable,
-    time::parse_rfc3339,
 };
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
 
 const COUNT_WAIT: Duration = Duration::from_secs(20);
-const SHOWN: [(&str, &str); 5] = [
-    ("", "All"),
-    ("calls", "Requests"),
+const TOOL_CALLS: &str = "tools";
+const SHOWN: [(&str, &str); 6] = [
+    ("", "Tool calls"),
     ("denied", "Denials"),
     ("failed", "Failures"),
-    ("changes", "Changes"),
+    ("changes", "Changes by people"),
+    ("calls", "All requests"),
+    ("all", "Everything"),
 ];
 const GROUPS: [(&str, &str); 6] = [
     ("", "Each line"),
@@ -81,6 +84,7 @@ pub(super) fn url(visit: &Visit, filter: &str, value: &str) -> String {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Filter {
+    search: String,
     show: String,
     by: String,
     grant: String,
@@ -99,11 +103,14 @@ fn given(text: &str) -> Option<String> {
 
 impl Filter {
     fn lines(&self, limit: usize) -> GetAudit {
+        // A request that is asked for by its id is shown whatever it is.
+        let has_only_tools = self.show.is_empty() && self.request.is_empty();
         GetAudit {
+            search: given(&self.search),
             grant: given(&self.grant),
             person: given(&self.person),
             server: given(&self.server),
-            tool: given(&self.tool),
+            tool: given(&self.tool).or(given("*").filter(|_| has_only_tools)),
             denied: self.show == "denied",
             failed: self.show == "failed",
             event: match self.show.as_str() {
@@ -143,6 +150,7 @@ impl Filter {
             ("until", &self.until),
             ("request", &self.request),
             ("tool", &self.tool),
+            ("search", &self.search),
         ];
         let mut fields = fields
             .into_iter()
@@ -165,20 +173,41 @@ impl Filter {
         let has_grants = visit.api.has_gateway();
         let mut groups = GROUPS.to_vec();
         groups.retain(|(by, _)| has_grants || !by.contains("grant") && !by.contains("person"));
+        let further = [
+            &self.tool,
+            &self.server,
+            &self.grant,
+            &self.person,
+            &self.since,
+            &self.until,
+            &self.request,
+            &self.by,
+        ];
+        let has_further = further.iter().any(|text| !text.is_empty());
         html! {
-            form.filters #filters role="search" aria-label="Filters" data-auto {
-                (field("tool", "Tool", &self.tool, "delete_*"))
-                (field("server", "Server", &self.server, "any"))
-                @if has_grants {
-                    (field("grant", "Grant", &self.grant, "any"))
-                    (field("person", "Person", &self.person, "any"))
+            form.stack #filters role="search" aria-label="Filters" data-auto {
+                div.filters.first {
+                    @if self.by.is_empty() {
+                        (field("search", "Search", &self.search, "An agent, a tool, a server or an argument"))
+                    }
+                    (Field::new("show", "Show", &self.show).select(&SHOWN))
+                    button.button.no-script { "Filter" }
                 }
-                (field("since", "Since", &self.since, if self.by.is_empty() { "1h or a date" } else { "24h" }))
-                (field("until", "Until", &self.until, "now"))
-                (field("request", "Request", &self.request, "its id"))
-                (Field::new("show", "Show", &self.show).select(&SHOWN))
-                (Field::new("by", "Count", &self.by).select(&groups))
-                button.button.no-script { "Filter" }
+                details.more #further open[has_further] {
+                    summary { "More filters" }
+                    div.filters {
+                        (field("tool", "Tool", &self.tool, "delete_*"))
+                        (field("server", "Server", &self.server, "any"))
+                        @if has_grants {
+                            (field("grant", "Grant", &self.grant, "any"))
+                            (field("person", "Person", &self.person, "any"))
+                        }
+                        (field("since", "Since", &self.since, if self.by.is_empty() { "1h or a date" } else { "24h" }))
+                        (field("until", "Until", &self.until, "now"))
+                        (field("request", "Request", &self.request, "its id"))
+                        (Field::new("by", "Count", &self.by).select(&groups))
+                    }
+                }
             }
         }
     }
@@ -195,8 +224,11 @@ pub(super) async fn show(visit: Visit) -> Reply {
     let body =
         html! { (filter.form(&visit, &problems)) (problems.general()) (found.unwrap_or_default()) };
     let page = Page::new(Section::Activity, "Activity", body)
-        .about(html! { "The audit trail, newest first." });
-    let export = visit.url(&format!("activity.csv?{}", visit.parts().1));
+        .about(html! { "What agents have done, newest first." });
+    let shown = Some(&*filter.show).filter(|show| !show.is_empty());
+    let export = visit.here_with("show", shown.unwrap_or(TOOL_CALLS));
+    let query = export.split_once('?').unwrap_or_default().1;
+    let export = visit.url(&format!("activity.csv?{query}"));
     let page = page.actions(html! {
         @if filter.by.is_empty() {
             a.button href=(export) download title={ "The newest " (count(LINES_MAX.into())) " lines that match" } { (Icon::Download) "Export CSV" }
@@ -209,9 +241,14 @@ pub(super) async fn show(visit: Visit) -> Reply {
 }
 
 async fn export(visit: Visit) -> Reply {
-    let found = visit
-        .call(visit.query::<Filter>()?.lines(LINES_MAX as usize))
-        .await?;
+    let mut filter: Filter = visit.query()?;
+    // The page names its choice, so an address without one still exports every line.
+    match &*filter.show {
+        "" => filter.show = "all".to_owned(),
+        TOOL_CALLS => filter.show.clear(),
+        _ => {}
+    }
+    let found = visit.call(filter.lines(LINES_MAX as usize)).await?;
     let columns = EXPORTED
         .map(String::from)
         .into_iter()
@@ -255,11 +292,11 @@ async fn lines(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
     Ok(html! {
         (ui::gaps(&found.unheard, &found.remarks))
         div.card #lines {
-            @if !found.lines.is_empty() { (trail(visit, &found.lines)) }
+            @if !found.lines.is_empty() { (rows::show(visit, &found.lines)) }
             @else if is_filtered {
-                (ui::empty(Icon::Search, "No line matches", "Names are matched whole; a tool's may have `*`.", ui::link_button(&visit.url("activity"), Icon::Close, "Clear the filters")))
+                (ui::empty(Icon::Search, "Nothing matches", "Try fewer words, or choose Everything under Show.", ui::link_button(&visit.url("activity"), Icon::Close, "Clear the filters")))
             } @else {
-                (ui::empty(Icon::Activity, "Nothing has happened yet", "Every request and every change appears here, without a reload.", html! {}))
+                (ui::empty(Icon::Activity, "No tool has been called yet", "Every call appears here, without a reload.", html! {}))
             }
             @if found.older.is_some() || !filter.before.is_empty() {
                 footer.pager {
@@ -305,7 +342,7 @@ async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
             if ["denied", "failed"].contains(&&*filter.show) {
                 &*filter.show
             } else {
-                "calls"
+                ""
             },
         ),
         ("grant", &filter.grant),
@@ -346,178 +383,19 @@ async fn usage(visit: &Visit, filter: &Filter) -> Result<Markup, Failure> {
     })
 }
 
-fn other<'l>(line: &'l AuditLine, name: &str) -> Option<&'l str> {
-    line.rest.get(name).and_then(Value::as_str)
-}
-
-pub(super) fn decision(line: &AuditLine) -> Markup {
-    match (
-        line.decision.as_deref().or(other(line, "outcome")),
-        line.code.as_deref(),
-    ) {
-        (Some("allow"), _) => match other(line, "result") {
-            Some("tool_error") => ui::state(Tone::Warn, "tool error"),
-            Some("rpc_error") => ui::state(Tone::Warn, "error"),
-            Some("failure") => ui::state(Tone::Warn, "failed"),
-            None if other(line, "end") == Some("unknown") => ui::state(Tone::Warn, "unknown"),
-            _ => ui::state(Tone::Good, "allowed"),
-        },
-        (Some("deny"), Some("approval")) => ui::state(Tone::Warn, "held"),
-        (Some("deny"), _) => ui::state(Tone::Bad, "denied"),
-        (Some("shadow"), _) => ui::state(Tone::Warn, "shadow"),
-        (Some("refuse"), Some("legacy_only" | "nothing_to_end")) => {
-            ui::state(Tone::Plain, "answered")
-        }
-        (Some("refuse"), _) => ui::state(Tone::Bad, "rejected"),
-        (Some("error"), _) => ui::state(Tone::Warn, "failed"),
-        (Some("done"), _) => ui::state(Tone::Accent, "changed"),
-        (Some("refused"), _) => ui::state(Tone::Bad, "refused"),
-        (Some(word), _) => ui::state(Tone::Plain, word),
-        (None, _) => ui::state(Tone::Plain, &line.event),
-    }
-}
-
-/// The tool, resource or prompt that was asked for, or else what the line is about.
-pub(super) fn subject(line: &AuditLine) -> &str {
-    let called = line
-        .tool
-        .as_deref()
-        .or(other(line, "resource"))
-        .or(other(line, "prompt"))
-        .or(line.method.as_deref());
-    let done = other(line, "action")
-        .or(other(line, "path"))
-        .or(other(line, "verb"));
-    called.or(done).unwrap_or(&line.event)
-}
-
-/// Rows that open.
-pub(super) fn trail(visit: &Visit, lines: &[AuditLine]) -> Markup {
-    html! {
-        div.trail {
-            div.trail-head aria-hidden="true" {
-                span { "Time" } span { "Decision" } span { "Who" } span { "What" } span { "Why" } span.num { "Took" }
-            }
-            @for line in lines { (row(visit, line)) }
-        }
-    }
-}
-
-fn row(visit: &Visit, line: &AuditLine) -> Markup {
-    let who = line
-        .person
-        .as_deref()
-        .or(other(line, "client"))
-        .or(line.grant.as_deref())
-        .or(other(line, "by"))
-        .or(other(line, "source"));
-    let place = line.server.as_deref().or(other(line, "target"));
-    let why = match line
-        .code
-        .as_deref()
-        .or(other(line, "reason").filter(|_| line.decision.is_none()))
-    {
-        Some(code) => reasons::sentence(code, line.rule.as_deref().unwrap_or_default()),
-        None => other(line, "detail").unwrap_or_default().to_owned(),
-    };
-    html! {
-        details id={ "line-" (fingerprint(&serde_json::to_string(line).unwrap_or_default())) } {
-            summary {
-                span.muted { (parse_rfc3339(&line.time).map(words::time_of_day).unwrap_or_default()) }
-                (decision(line))
-                span.clip { (ui::text(who.unwrap_or_default())) }
-                span.clip { (ui::text(subject(line))) @if let Some(place) = place { span.muted { " · " (ui::text(place)) } } }
-                span.clip.muted {
-                    (ui::text(&why))
-                    @if let Some(effects) = rule_summary(&line.rest, line.decision.as_deref()) { " " (ui::text(&effects)) }
-                }
-                span.num.muted { (line.latency_us.map(words::latency).unwrap_or_default()) }
-                (Icon::Forward)
-            }
-            div { (details(visit, line)) }
-        }
-    }
-}
-
-fn details(visit: &Visit, line: &AuditLine) -> Markup {
-    let server = line.server.as_deref().unwrap_or_default();
-    let rule = line.rule.as_deref().unwrap_or_default();
-    let effects = rule_effects(&line.rest, line.decision.as_deref());
-    let plain = [
-        (
-            "Method",
-            line.method
-                .as_deref()
-                .filter(|method| line.tool.is_none() && *method != subject(line)),
-        ),
-        ("Client", other(line, "client")),
-        ("Project", other(line, "project")),
-        ("Code", line.code.as_deref()),
-        ("Result", other(line, "result")),
-        ("Issuer", other(line, "issuer")),
-        (
-            "Reason",
-            other(line, "reason").filter(|_| line.decision.is_none()),
-        ),
-        ("By", other(line, "by")),
-        ("Detail", other(line, "detail")),
-        ("From", other(line, "source")),
-        ("Node", line.node.as_deref()),
-    ];
-    let keys = line.rest.get("argument_keys").and_then(Value::as_array);
-    let keys: Vec<_> = keys
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
-    html! {
-        dl.facts {
-            @if let Some(policy) = &line.policy {
-                dt { "Rule" }
-                dd {
-                    a href=(policy_url(visit, &policy.name, server, rule)) { (ui::text(&policy.name)) " " code { (ui::text(rule)) } }
-                    span.muted { " · revision " code { (ui::text(&policy.revision)) } }
-                }
-            }
-            @if let Some(id) = &line.approval { dt { "Approval" } dd { a href=(approvals::url(visit, id)) { (ui::text(id)) } } }
-            @if let Some(grant) = line.grant.as_ref().filter(|_| visit.api.has_gateway()) {
-                dt { "Grant" }
-                dd { a href=(grants::url(visit, grant)) { (ui::text(grant)) } @if let Some(label) = &line.label { span.muted { " · " (ui::text(label)) } } }
-            }
-            @if let Some(person) = &line.person { dt { "Person" } dd { a href=(url(visit, "person", person)) { (ui::text(person)) } } }
-            @if !server.is_empty() {
-                dt { "Call" } dd { (ui::text(subject(line))) " on " a href=(servers::url(visit, server)) { (ui::text(server)) } }
-            }
-            @if let Some(arguments) = other(line, "arguments") { dt { "Arguments" } dd { code { (ui::text(arguments)) } } }
-            @else if !keys.is_empty() { dt { "Arguments" } dd { code { (ui::text(&keys.join(", "))) } } }
-            @if !effects.is_empty() {
-                dt { "Effects" }
-                dd { @for effect in &effects { div {
-                    (ui::text(&effect.phrase))
-                    @if let Some((rule, policy)) = effect.rule.zip(line.policy.as_ref()) {
-                        " · " a href=(policy_url(visit, &policy.name, server, rule)) { code { (ui::text(rule)) } }
-                    }
-                } } }
-            }
-            @for (name, value) in plain { @if let Some(value) = value { dt { (name) } dd { (ui::message(value)) } } }
-            dt { "Time" } dd { code { (ui::text(&line.time)) } }
-            @if let Some(request) = &line.request { dt { "Request" } dd { code { (ui::text(request)) } } }
-        }
-    }
-}
-
-/// A card with the last lines of one grant or server.
+/// A card with the last tool calls of one grant or server.
 pub(super) async fn recent(visit: &Visit, filter: &str, value: &str) -> Markup {
     let request = GetAudit {
         grant: given(value).filter(|_| filter == "grant"),
         server: given(value).filter(|_| filter == "server"),
+        tool: given("*"),
         since: given("1h"),
         limit: Some(8),
         ..GetAudit::default()
     };
     let body = match followed::lines(visit, request).await {
-        Ok(found) if found.lines.is_empty() => ui::nothing("No request in the last hour."),
-        Ok(found) => trail(visit, &found.lines),
+        Ok(found) if found.lines.is_empty() => ui::nothing("No tool was called in the last hour."),
+        Ok(found) => rows::show(visit, &found.lines),
         Err(failure) => failure.part(),
     };
     ui::card(

@@ -91,7 +91,7 @@ async fn closed(visit: Visit) -> Reply {
             tr id={ "approval-" (approval.id) } {
                 td { a.name href=(url(&visit, &approval.id)) { (ui::text(&approval.tool)) } span.muted.wide { " on " (ui::text(&approval.server)) } }
                 td { (state(approval)) }
-                td.wide { (ui::text(&approval.grant)) }
+                td.wide { (ui::text(asker(approval))) }
                 td.wide { @if let Some(answer) = approval.answers.last() { (ui::text(&answer.by)) } }
                 td.num.muted { (relative_text(&approval.asked)) }
             }
@@ -166,15 +166,13 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
     };
     let may_approve = !approval.is_excerpt && !approval.answers.iter().any(is_mine);
     let is_listed = !visit.parts().0.ends_with(&**id);
-    let title = if approval.message.is_empty() {
-        &approval.tool
-    } else {
-        &approval.message
-    };
     html! {
         article.card.approval id={ "approval-" (id) } {
             header {
-                h2 { (ui::text(title)) }
+                h2 {
+                    (ui::text(asker(approval))) (if is_open { " wants" } else { " wanted" }) " to call " (ui::text(&approval.tool))
+                    @if has_pages(visit, approval) { " on " (ui::text(&approval.server)) }
+                }
                 span.muted.small {
                     "asked " (relative_text(&approval.asked))
                     @if is_open { ", expires " (relative_text(&approval.until)) }
@@ -214,9 +212,23 @@ fn card(visit: &Visit, approval: &Approval, note: &str, problems: &Problems) -> 
     }
 }
 
+fn asker(approval: &Approval) -> &str {
+    let named = approval.person.as_ref().or(approval.client.as_ref());
+    match named.unwrap_or(&approval.grant) {
+        name if name == crate::wrap::NAME => "An agent",
+        name => name,
+    }
+}
+
+/// A wrap that its user has written has no page for its server or its policy.
+fn has_pages(visit: &Visit, approval: &Approval) -> bool {
+    visit.api.has_gateway() || approval.grant != crate::wrap::NAME
+}
+
 /// An exception lifts the posture of a user's own baseline, and nothing else.
 fn can_be_excepted(visit: &Visit, approval: &Approval) -> bool {
     !visit.api.has_gateway()
+        && has_pages(visit, approval)
         && approval.rule == BASELINE_RULE
         && !approval.message.contains(GUARDED_FILE_REASON)
 }
@@ -224,18 +236,19 @@ fn can_be_excepted(visit: &Visit, approval: &Approval) -> bool {
 fn facts(visit: &Visit, approval: &Approval) -> Markup {
     html! {
         dl.facts {
-            dt { "Tool" }
-            dd { b { (ui::text(&approval.tool)) } " on " a href=(servers::url(visit, &approval.server)) { (ui::text(&approval.server)) } }
-            dt { "Asked by" }
-            dd {
-                (grants::link(visit, &approval.grant))
-                @if let Some(label) = &approval.label { span.muted { " · " (ui::text(label)) } }
-            }
-            @if let Some(person) = &approval.person { dt { "Person" } dd { (ui::text(person)) } }
-            dt { "Rule" }
-            dd {
-                a href=(policy_url(visit, &approval.policy, &approval.server, &approval.rule)) { (ui::text(&approval.policy)) }
-                " " code.muted { (ui::text(&approval.rule)) }
+            @if !approval.message.is_empty() { dt { "Why" } dd { (ui::text(&approval.message)) } }
+            @if has_pages(visit, approval) {
+                dt { "Server" }
+                dd { a href=(servers::url(visit, &approval.server)) { (ui::text(&approval.server)) } }
+                dt { "Asked by" }
+                dd {
+                    (grants::link(visit, &approval.grant))
+                    @if let Some(label) = &approval.label { span.muted { " · " (ui::text(label)) } }
+                }
+                dt { "Policy" }
+                dd { a href=(policy_url(visit, &approval.policy, &approval.server, &approval.rule)) title=(ui::text(&approval.rule)) { (ui::text(&approval.policy)) } }
+            } @else if let Some(label) = &approval.label {
+                dt { "Server" } dd { (ui::text(label)) }
             }
             @if approval.needs > 1 || !approval.by.is_empty() || approval.excludes_caller {
                 dt { "Needs" }

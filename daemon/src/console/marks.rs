@@ -28,7 +28,7 @@ pub(super) fn router() -> Router {
 pub(super) fn link(visit: &Visit, caller: &str) -> Markup {
     ui::link_button(
         &visit.url_with("marks", &[("q", caller)]),
-        Icon::Activity,
+        Icon::Flag,
         "Marks",
     )
 }
@@ -60,7 +60,7 @@ async fn list(visit: Visit) -> Reply {
         div.card #list {
             @if !found.marks.is_empty() { (table(&columns, html! { @for mark in listing.rows(&found.marks) { (row(&visit, mark)) } })) }
             @else if listing.text().is_some() { (ui::nothing("No mark matches.")) }
-            @else { (ui::empty(Icon::Activity, "No call has left a mark", "A caller appears here when it calls a tool that has `marks` in its policy.", html! {})) }
+            @else { (ui::empty(Icon::Flag, "No call has left a mark", "A caller appears here when it calls a tool that has `marks` in its policy.", html! {})) }
             (listing.pager(&visit, found.marks.len()))
         }
     };

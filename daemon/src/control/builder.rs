@@ -1,5 +1,6 @@
 //! One view from the files and the cluster. What did not change is not read, compiled or bound again.
 
+use super::imported;
 use crate::{
     config::{
         AccessSet, Bindings, Entry, FileProblem, GrantDocument, Loaded, PolicyDocument, Reading,
@@ -17,7 +18,7 @@ use proto::{
     id::ServerName,
 };
 use std::{
-    collections::{BTreeMap, HashMap, hash_map},
+    collections::{BTreeMap, HashMap, HashSet, hash_map},
     sync::Arc,
 };
 
@@ -108,6 +109,14 @@ pub(super) fn conflicts(files: &Loaded, control: &Control) -> Vec<(Kind, String)
     let kinds = [Kind::Server, Kind::Policy, Kind::Access, Kind::Grant];
     let resources = kinds.into_iter().flat_map(|kind| control.iter(kind));
     let both = resources.filter(|resource| files.has(resource.kind, &resource.name));
+    // The copy of an imported grant gives way to a new grant with its id.
+    let both = both.filter(|resource| {
+        let body = resource
+            .body
+            .as_deref()
+            .filter(|_| resource.kind == Kind::Grant);
+        body.and_then(imported::replaced_token).is_none()
+    });
     both.map(|resource| (resource.kind, resource.name.clone()))
         .collect()
 }
@@ -208,12 +217,26 @@ impl ViewBuilder {
         }
 
         let (mut grants, mut people) = (files.view.grants.clone(), files.view.people.clone());
+        let replaced = self.replaced_grants(files);
+        if !replaced.is_empty() {
+            grants.retain(|_, grant| !replaced.contains(&*grant.id));
+        }
         for resource in control.iter(Kind::Grant) {
             let Some(cached) = self.grants.get(&resource.name).cloned() else {
                 continue;
             };
             failures.add(resource, cached.why.iter().cloned());
-            let double = files.has(Kind::Grant, &resource.name);
+            let double =
+                files.has(Kind::Grant, &resource.name) && !replaced.contains(&resource.name);
+            if let Some(copy) = cached.value.as_ref().filter(|own| own.replaces.is_some())
+                && !replaced.contains(&resource.name)
+                // A revocation also holds for a token that the file has moved to another grant.
+                && (double || !copy.revoked)
+            {
+                let why = "the imported grant that it replaces is revoked or gone: delete this one";
+                failures.add(resource, [why.to_owned()]);
+                continue;
+            }
             if double {
                 failures.add(resource, [in_both(resource)]);
             }
@@ -278,6 +301,15 @@ impl ViewBuilder {
         }));
         view.warnings.extend(futile);
         view
+    }
+
+    /// The ids of the imported grants whose places stored copies take.
+    fn replaced_grants(&self, files: &Loaded) -> HashSet<String> {
+        let replaced = self.grants.iter().filter(|(name, cached)| {
+            let token = cached.value.as_ref().and_then(|copy| copy.replaces);
+            token.is_some_and(|token| imported::is_replaceable(&files.view, name, token))
+        });
+        replaced.map(|(name, _)| name.clone()).collect()
     }
 
     /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
@@ -487,6 +519,7 @@ fn insert(
             id: grant.id.clone(),
             who: None,
             copy_of: None,
+            client: None,
             label: grant.label.clone(),
             expires_ms: grant.expires_ms,
             revoked,

@@ -1,6 +1,9 @@
 //! Whether a change of the cluster makes a view that can be activated here: checked before the change is proposed.
 
-use super::builder::{ViewBuilder, WHY_MAX};
+use super::{
+    builder::{ViewBuilder, WHY_MAX},
+    imported,
+};
 use crate::{
     config::{self, FileProblem, Loaded, PATTERN_BYTES_MAX, Surroundings, resource},
     view::{Grant, Server, Unresolved, View},
@@ -176,7 +179,20 @@ fn check_document(
         let why = "viewers can read a grant, so its id, label and claims must not contain a token";
         return Err(Objection::Unreadable(why.to_owned()));
     }
-    if change.body.is_some() && files.has(kind, name) {
+    let replaces = |body: Option<&[u8]>| {
+        let token = body
+            .filter(|_| kind == Kind::Grant)
+            .and_then(imported::replaced_token);
+        token.is_some_and(|token| imported::is_replaceable(&files.view, name, token))
+    };
+    let stored = control.get(kind, name).and_then(|own| own.body.as_deref());
+    if change.body.is_none() && replaces(stored) {
+        return Err(Objection::Taken(format!(
+            "the grant `{name}` would be again what it is in {}: remove it there first",
+            files.grant_places.get(name).map_or("", String::as_str)
+        )));
+    }
+    if change.body.is_some() && files.has(kind, name) && !replaces(change.body.as_deref()) {
         return Err(Objection::Taken(format!(
             "{a_kind} `{name}` is in this node's files: give it another name, or remove it from the files first"
         )));
@@ -184,8 +200,7 @@ fn check_document(
     if change.body.is_none() && control.get(kind, name).is_none() && files.has(kind, name) {
         let change = match files.grant_places.get(name).filter(|_| kind == Kind::Grant) {
             Some(place) => format!(
-                "is in {place}: edit it there (its policies are under `servers`, where `tollgate import --policy` sets \
-                 them too). To end it, set `revoked: true` there"
+                "is in {place}: edit it there (its policies are under `servers`). To end it, set `revoked: true` there"
             ),
             None => "is in this node's files: change it there".to_owned(),
         };

@@ -15,6 +15,7 @@ pub mod access_changes;
 mod builder;
 mod check;
 pub mod edit;
+mod imported;
 mod manager;
 pub mod plan;
 pub(crate) mod review;

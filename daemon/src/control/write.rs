@@ -1,7 +1,7 @@
 //! Changes of the cluster's control plane: checked against what this node knows, proposed on that condition,
 //! acknowledged when committed.
 
-use super::{Objection, ViewRequest};
+use super::{Objection, ViewRequest, imported};
 use crate::{clock, view::ActiveView};
 use cluster::{
     handle::{Error, Handle, OperateResult},
@@ -77,7 +77,8 @@ impl Writer<'_> {
             .await
     }
 
-    /// Deletes a document. Deleting a grant only takes away, so it is not checked first.
+    /// Deletes a document. Deleting a grant only takes away, so it is not checked first, unless that
+    /// brings back the grant of a file.
     pub async fn delete(
         &self,
         kind: Kind,
@@ -85,7 +86,9 @@ impl Writer<'_> {
         if_version: Option<u64>,
     ) -> Result<Written, WriteError> {
         self.must_exist(kind, name).await?;
-        let checked = kind != Kind::Grant;
+        let control = self.control();
+        let body = control.get(kind, name).and_then(|own| own.body.as_deref());
+        let checked = kind != Kind::Grant || body.and_then(imported::replaced_token).is_some();
         self.write(kind, name, if_version, checked, |_| Ok(None))
             .await
     }
@@ -122,9 +125,21 @@ impl Writer<'_> {
         checked: bool,
         edit: impl Fn(&[u8]) -> Result<Vec<u8>, WriteError>,
     ) -> Result<Written, WriteError> {
-        self.must_exist(Kind::Grant, name).await?;
+        let view = self.views.load();
+        let copy = view.as_ref().and_then(|view| imported::copy(view, name));
+        if copy.is_none() {
+            self.must_exist(Kind::Grant, name).await?;
+        }
         self.write(Kind::Grant, name, None, checked, |known| {
-            let body = known.and_then(|resource| resource.body.as_deref());
+            let stored = known.and_then(|resource| resource.body.as_deref());
+            // The view may not have a copy yet that was just stored.
+            let is_outdated = |body: &&[u8]| {
+                let replaced = imported::replaced_token(body).zip(view.as_ref());
+                copy.is_some()
+                    && replaced
+                        .is_some_and(|(token, view)| !imported::is_replaceable(view, name, token))
+            };
+            let body = stored.filter(|body| !is_outdated(body)).or(copy.as_deref());
             let edited = edit(body.ok_or(WriteError::Unknown)?)?;
             Ok(Some(edited.into()))
         })

@@ -85,7 +85,7 @@ async function savePolicy() {
 }
 
 async function fromAnEmptyGateway() {
-  const [gateway, serverUrl] = await Promise.all([startGateway(), referenceServer()]);
+  const [gateway, serverUrl] = await Promise.all([startGateway({ cluster: { commands_from_cluster: false } }), referenceServer()]);
   let client;
   const call = (name, values) => client.callTool({ name, arguments: values });
   const denial = async (name, values) => (await call(name, values))._meta?.["dev.tollgate/denial"]?.code;
@@ -151,16 +151,16 @@ async function fromAnEmptyGateway() {
 
   await step("the denial appears without a reload, and an open row and the focus stay", async () => {
     await screen("Activity");
-    const allowed = page.locator("details", { hasText: "echo" }).first();
+    const allowed = page.locator(".trail details", { hasText: "echo" }).first();
     await allowed.locator("summary").click();
-    await field("Person").focus();
+    await field("Search").focus();
     await inPlace(async () => {
       assert.equal(await denial("echo", { message: "two" }), undefined);
       assert.equal(await denial("echo", { message: "three" }), "limit");
       await page.locator("summary", { hasText: "denied" }).waitFor();
     });
     assert.equal(await page.locator("details[open]").count(), 1);
-    assert.equal(await page.evaluate(() => document.activeElement.name), "person");
+    assert.equal(await page.evaluate(() => document.activeElement.name), "search");
     await field("Show").selectOption("denied");
     await page.waitForURL(/activity\?show=denied$/);
     await page.locator("summary", { hasText: "denied" }).click();
@@ -173,6 +173,7 @@ async function fromAnEmptyGateway() {
     await screen("Approvals");
     await shown("Nothing is waiting");
     const waiting = call("get-sum", { a: 20, b: 22 });
+    await page.getByRole("heading", { name: "agent wants to call get-sum on everything" }).waitFor();
     await field("Note").fill("looks right");
     await page.keyboard.press("Enter");
     await refreshed();

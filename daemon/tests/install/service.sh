@@ -79,6 +79,17 @@ systemctl restart "user@$uid"
 eventually is_replaced "$before"
 serves
 
+# A desktop hands its variables over after the gateway has started.
+before=$(pid)
+me systemctl --user set-environment DISPLAY=:7
+me systemd-run --user --property BindsTo=graphical-session.target sleep infinity
+eventually is_replaced "$before"
+grep --null-data --quiet '^DISPLAY=:7$' "/proc/$(pid)/environ"
+
+# A later import says that the service needs its variables.
+me sed --in-place 's/"mcpServers": {/&"later": {"command": "cat"},/' .mcp.json
+[[ $(me tollgate import .mcp.json --write --out "$folder" 2>&1) == *'next: tollgate service install'* ]]
+
 # A second installation restarts the gateway with the variable's new value.
 before=$(pid)
 key=$(systemd-id128 new)

@@ -214,7 +214,9 @@ fn a_grant_is_changed_without_another_token_and_found_by_its_label_and_end() {
 fn a_change_that_would_make_no_good_view_is_refused_with_what_to_do() {
     let upstream = upstream();
     let files = format!("servers:\n  mine: {{ url: {} }}\n", upstream.url());
-    let gate = Gate::start(&files);
+    let gate = Gate::start(&format!(
+        "{files}cluster: {{ commands_from_cluster: false }}\n"
+    ));
     put_all(&gate, &upstream.url());
     let file = gate.path("doc");
     let path = file.to_str().unwrap();

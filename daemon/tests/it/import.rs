@@ -4,6 +4,8 @@ mod backups;
 mod clients;
 mod entries;
 mod files;
+mod grants;
+mod meaning;
 mod policies;
 
 use serde_json::{Value, json};

@@ -158,7 +158,11 @@ fn the_gateway_tests_a_stored_server_or_a_document_and_stores_nothing() {
 #[test]
 fn a_command_is_tested_only_where_the_cluster_may_have_commands() {
     for (section, code, said) in [
-        ("", 1, "commands_from_cluster"),
+        (
+            "cluster: { commands_from_cluster: false }\n",
+            1,
+            "commands_from_cluster",
+        ),
         (
             "cluster: { commands_from_cluster: true }\n",
             0,

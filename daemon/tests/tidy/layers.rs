@@ -12,6 +12,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("server", &[]),
     ("console", &["gateway", "cluster", "AdminState"]),
     ("admin", &["gateway"]),
+    ("client_files", &["gateway", "cluster"]),
     ("policy_form", &["gateway", "cluster"]),
     ("control", &["gateway"]),
     ("figures", &[]),

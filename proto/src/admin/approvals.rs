@@ -60,6 +60,9 @@ pub struct Approval {
     pub state: String,
     pub grant: String,
     pub label: Option<String>,
+    /// The client that the grant names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
     pub person: Option<String>,
     pub server: String,
     pub tool: String,
@@ -133,6 +136,7 @@ impl Approval {
             state: approval.state.as_str().to_owned(),
             grant: question.grant,
             label: question.label,
+            client: None,
             person: question.person,
             server: question.server,
             tool: question.tool,

@@ -33,6 +33,13 @@ pub struct GetAudit {
     /// A span such as `1h`, a date, or RFC 3339.
     pub since: Option<String>,
     pub until: Option<String>,
+    /// Words of which each must occur, in any case, in the line's names or in the recorded arguments
+    /// that the asker may see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub search: Option<String>,
+    /// Leaves the recorded arguments out of `search`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub without_arguments: bool,
     /// A request's id.
     pub request: Option<String>,
     pub limit: Option<u32>,

@@ -110,7 +110,7 @@ pub struct RuleNotes {
     pub arguments: Option<String>,
     /// Why a posture has denied or held it.
     pub reason: Option<String>,
-    /// For a server that `protect` has wrapped: the client that has started it, and in which project.
+    /// The client that a grant names or that has started a protected server, and the latter's project.
     pub client: Option<String>,
     pub project: Option<String>,
 }

@@ -183,6 +183,8 @@ pub struct Grant {
     pub copy_of: Option<GrantId>,
     /// A name for people.
     pub label: Option<Arc<str>>,
+    /// The owner of its marks, if it shares them with its client's other grants: [`Grant::client_key`].
+    pub client: Option<GrantId>,
     /// Refused from this moment on, milliseconds since 1970.
     pub expires_ms: Option<u64>,
     /// Refused always: kept in the file so that the audit can name it.
@@ -199,7 +201,20 @@ pub struct Grant {
     pub servers: HashMap<ServerName, Binding, foldhash::fast::RandomState>,
 }
 
+/// No id of a grant has a space.
+const CLIENT_PREFIX: &str = "client ";
+
 impl Grant {
+    pub fn client_key(name: &str) -> GrantId {
+        GrantId::new(&format!("{CLIENT_PREFIX}{name}"))
+    }
+
+    /// The name of the client that holds it.
+    #[inline]
+    pub fn client_name(&self) -> Option<&str> {
+        self.client.as_deref()?.strip_prefix(CLIENT_PREFIX)
+    }
+
     /// The id that operators know it by: without the person, if it is a copy.
     #[inline]
     pub fn name(&self) -> &GrantId {

@@ -217,7 +217,7 @@ impl Output {
         let named = |field: &str| fields.get(field).and_then(Value::as_str);
         let who = named("client").map_or(who, |client| {
             let project = named("project").and_then(|path| path.rsplit('/').next());
-            Some(format!("{client} ({})", project.unwrap_or_default()))
+            Some(project.map_or(client.to_owned(), |project| format!("{client} ({project})")))
         });
         let count = entry
             .suppressed

@@ -4,6 +4,7 @@ use crate::{admin::call, config::Loaded};
 use proto::{
     admin::control::{List, Resource, kind_word},
     control::Kind,
+    grant::is_imported,
 };
 use std::path::Path;
 
@@ -35,6 +36,8 @@ impl ClusterResources {
     pub(super) fn conflicts(&self, files: &Loaded) -> Vec<String> {
         let resources = self.0.iter();
         let both = resources.filter(|resource| files.has(resource.kind, &resource.name));
+        // The copy of an imported grant has its id on purpose.
+        let both = both.filter(|resource| !is_imported(resource.label.as_deref()));
         both.map(|resource| {
             let (kind, name) = (kind_word(resource.kind), &resource.name);
             let by = resource.by.as_deref().unwrap_or("an operator");

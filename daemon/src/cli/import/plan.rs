@@ -17,6 +17,7 @@ use crate::file;
 use anyhow::{Context as _, bail, ensure};
 use std::{
     collections::HashMap,
+    os::unix::fs::MetadataExt as _,
     path::{Path, absolute},
 };
 
@@ -33,6 +34,8 @@ pub(super) struct Plan<'a> {
     pub has_tokens: bool,
     /// Whether the gateway's configuration changes.
     pub is_configured: bool,
+    /// Whether an entry stays although its user has not asked for that.
+    leaves_entries: bool,
 }
 
 /// The files of `--policy`, by the keys of their entries.
@@ -57,6 +60,12 @@ pub(super) fn make<'a>(args: &'a ImportArgs, file: &'a Document) -> anyhow::Resu
             Some(policy) if app::is_wrapped(&entry.value) => {
                 let changed = wrap::with_policy(entry, policy)?;
                 plan.remark(entry, format!("has the policy {policy}"));
+                if !setup::masks(policy) {
+                    plan.remark(
+                        entry,
+                        "that policy masks no secrets in the results of all tools",
+                    );
+                }
                 if changed != entry.value {
                     plan.entries.push((entry, changed));
                 }
@@ -81,6 +90,12 @@ pub(super) fn make<'a>(args: &'a ImportArgs, file: &'a Document) -> anyhow::Resu
     match args.wrap {
         true => plan.wrap(args, file, &new, &policies, &program)?,
         false => plan.configure(args, file, &new, &policies, &program)?,
+    }
+    if plan.leaves_entries {
+        plan.changes.said.push(format!(
+            "remark: `tollgate protect {}` guards what stays, and leaves it to its client to start",
+            quoted(&args.file)
+        ));
     }
     if !args.wrap && plan.entries.is_empty() && file.imported().next().is_none() {
         let mut lines = plan.changes.said;
@@ -227,6 +242,7 @@ impl<'a> Plan<'a> {
                 Ok(line) => line,
                 Err(why) => {
                     self.stays(entry, why);
+                    self.leaves_entries = true;
                     continue;
                 }
             };
@@ -253,13 +269,14 @@ impl<'a> Plan<'a> {
     ) -> anyhow::Result<()> {
         let path = args.out.join(CONFIG);
         let config = if args.force { None } else { read(&path)? };
-        let mut setup = Setup::new(&args.out, config, args.force)
+        let mut setup = Setup::new(&args.out, config, args.force, client_name(args, file)?)
             .with_context(|| path.display().to_string())?;
         if args.system {
             setup.serve_system(args.policies.iter().map(|(_, file)| Path::new(file)))?;
         }
         let label = |entry: &Entry| setup::label(&file.path, &entry.title());
         for entry in file.imported().filter(|e| !app::is_wrapped(&e.value)) {
+            setup.name_client(&label(entry), app::token(&entry.value));
             if let Some(policy) = policies.get(&*entry.keys) {
                 let server = app::endpoint(&entry.value).unwrap_or_default();
                 ensure!(
@@ -281,6 +298,7 @@ impl<'a> Plan<'a> {
                 Ok(added) => added,
                 Err(why) => {
                     self.stays(entry, why);
+                    self.leaves_entries = true;
                     continue;
                 }
             };
@@ -308,7 +326,7 @@ impl<'a> Plan<'a> {
                     .into(),
             );
         }
-        if has_commands && client.passes_environment {
+        if has_commands && file.origin.passes_environment(&file.path) {
             remarks.push(format!(
                 "{} may give commands its whole environment. The gateway passes on PATH, HOME and what `pass_env` names: \
                  add to that what a server needs besides",
@@ -330,6 +348,15 @@ impl<'a> Plan<'a> {
         }
         Ok(())
     }
+}
+
+/// The caller that a file's grants stand for. A system's gateway serves the clients of many users.
+fn client_name(args: &ImportArgs, file: &Document) -> anyhow::Result<String> {
+    let name = file.origin.app.client().name;
+    if !args.system {
+        return Ok(name.to_owned());
+    }
+    Ok(format!("{name} of uid {}", file.path.metadata()?.uid()))
 }
 
 /// The way from `allow-all` to a policy, in commands that work as they are printed.

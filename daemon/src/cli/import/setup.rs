@@ -17,11 +17,11 @@ use crate::{
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     doc::{self, Node},
-    grant::encode_token,
+    grant::{IMPORTED_FROM, encode_token, is_imported},
 };
 use serde_json::{Map, Value, json};
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -31,6 +31,7 @@ pub(super) const CONFIG: &str = "tollgate.yaml";
 /// Directories beside the configuration.
 pub(super) const SECRETS: &str = "secrets";
 const AUDIT: &str = "audit";
+const DATA: &str = "data";
 /// The policy of a server for which none was named.
 const POLICY: &str = "allow-all";
 /// Longest label of a grant.
@@ -42,6 +43,13 @@ pub(super) struct Setup {
     /// Whether files of secrets may be replaced.
     force: bool,
     is_new: bool,
+    /// The data directory of a new configuration.
+    data: Option<String>,
+    /// The `client` of the grants, and the positions of earlier ones that lack it.
+    client: String,
+    without_client: BTreeSet<usize>,
+    /// Whether a policy without a mask takes the place of the one that has it.
+    loses_mask: bool,
     /// The group of the system's service, if the configuration is for that.
     service_group: Option<u32>,
     text: String,
@@ -64,8 +72,15 @@ pub(super) struct Setup {
 
 impl Setup {
     /// Continues the configuration in `out`, or begins one.
-    pub(super) fn new(out: &Path, config: Option<String>, force: bool) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        out: &Path,
+        config: Option<String>,
+        force: bool,
+        client: String,
+    ) -> anyhow::Result<Self> {
         let (is_new, mut secrets) = (config.is_none(), BTreeMap::new());
+        // An earlier gateway's directory has its stored grants, whose tokens would stay valid.
+        let data = names::unused(DATA, |path| out.join(path).symlink_metadata().is_ok());
         let text = config.unwrap_or_else(|| {
             let is_taken = |path: &str| !force && out.join(path).symlink_metadata().is_ok();
             let identity = names::unused(&format!("{SECRETS}/identity"), is_taken);
@@ -76,6 +91,7 @@ impl Setup {
                  # The tokens of the grants are in the client's configuration, only their hashes are here.\n\
                  # `same_user`: commands run as you, as your client ran them. Delete it for a service of the system.\n\n\
                  identity_secret: {{ file: {identity} }}\n\
+                 cluster: {{ data_dir: {data} }} # like `same_user`, not for a service of the system\n\
                  audit: {{ sink: {{ file: {{ path: {AUDIT}/audit.jsonl }} }} }} # like `same_user`, not for a service of the system\n"
             )
         });
@@ -96,6 +112,10 @@ impl Setup {
             out: out.to_owned(),
             force,
             is_new,
+            data: is_new.then_some(data),
+            client,
+            without_client: BTreeSet::new(),
+            loses_mask: false,
             service_group: None,
             text,
             root,
@@ -214,7 +234,7 @@ impl Setup {
         let id = names::unused(&name, |id| self.grant_ids.contains(id));
         let (token, hash) = mint();
         self.grants.push(
-            json!({ "id": id, "label": label, "token_sha256": hash.to_string(), "servers": { &name: policy } }),
+            json!({ "id": id, "label": label, "client": self.client, "token_sha256": hash.to_string(), "servers": { &name: policy } }),
         );
         self.grant_ids.insert(id);
         Ok((name, token))
@@ -297,6 +317,24 @@ impl Setup {
         self.remarks.push(remark);
     }
 
+    /// The positions of the grants that earlier imports made for an entry.
+    fn grants_of(&self, label: &str, token: Option<&str>) -> Vec<usize> {
+        let hash = token.map(|token| hash_token(token.as_bytes()).to_string());
+        let marks = [Some(label), hash.as_deref()].into_iter().flatten();
+        let grants = marks.filter_map(|mark| self.known_grants.get(mark));
+        grants.flatten().copied().collect()
+    }
+
+    /// Makes the grants that earlier imports made for an entry one caller with the client's others.
+    pub(super) fn name_client(&mut self, label: &str, token: Option<&str>) {
+        let mut grants = self.grants_of(label, token);
+        grants.retain(|at| {
+            let grant = &self.known["grants"][at];
+            grant["client"].is_null() && is_imported(grant["label"].as_str())
+        });
+        self.without_client.extend(grants);
+    }
+
     /// Gives a policy to the grants that earlier imports made for an entry. Returns whether there are any.
     pub(super) fn attach(
         &mut self,
@@ -305,10 +343,7 @@ impl Setup {
         token: Option<&str>,
         file: &str,
     ) -> bool {
-        let hash = token.map(|token| hash_token(token.as_bytes()).to_string());
-        let marks = [Some(label), hash.as_deref()].into_iter().flatten();
-        let grants = marks.filter_map(|mark| self.known_grants.get(mark));
-        let mut grants: Vec<usize> = grants.flatten().copied().collect();
+        let mut grants = self.grants_of(label, token);
         grants.retain(|at| self.known["grants"][at]["servers"].get(server).is_some());
         if grants.is_empty() {
             return false;
@@ -320,13 +355,16 @@ impl Setup {
                     .insert((at, server.to_owned()), policy.clone());
             }
         }
-        self.remarks
-            .push(format!("{server}: has the policy {file}"));
+        self.remarks.push(format!(
+            "{server}: has the policy {file}. If a command or the dashboard has changed its grant, use `tollgate grant set` \
+             for this too"
+        ));
         true
     }
 
     /// The name of a server's policy in this file, which is added if it is new.
     fn policy(&mut self, server: &str, file: &str) -> String {
+        self.loses_mask |= !masks(file);
         let named = |name: &str| self.policies.get(name).or(self.known["policies"].get(name));
         let name = names::unused(server, |name| {
             name == POLICY || named(name).is_some_and(|policy| policy["file"] != file)
@@ -338,7 +376,20 @@ impl Setup {
     }
 
     pub(super) fn is_changed(&self) -> bool {
-        !self.grants.is_empty() || !self.attached.is_empty()
+        let gains_client =
+            !self.without_client.is_empty() && self.edited().is_ok_and(|text| text != self.text);
+        !self.grants.is_empty() || !self.attached.is_empty() || gains_client
+    }
+
+    /// Whether a baseline keeps the mask for a policy that has none. Nobody else's servers get one,
+    /// and none whose user has deleted it.
+    fn adds_baseline(&self) -> bool {
+        let of_import = &self.known["policies"][POLICY]["inline"];
+        self.loses_mask
+            && self.known.get("baseline").is_none()
+            && self.service_group.is_none()
+            && (self.is_new || *of_import == allow_all())
+            && elements(&self.known["grants"]).all(|grant| is_imported(grant["label"].as_str()))
     }
 
     /// Plans the files, if the gateway can start with them.
@@ -360,8 +411,8 @@ impl Setup {
             changes.shared_folder = self.service_group.map(|group| (folder.clone(), group));
             changes.folder(folder, 0o700);
         }
-        if self.is_new {
-            let folder = not_a_link(self.out.join(AUDIT))?;
+        for name in self.data.iter().flat_map(|data| [AUDIT, data]) {
+            let folder = not_a_link(self.out.join(name))?;
             ignored.add(&folder, "/");
             changes.folder(folder, 0o700);
         }
@@ -378,6 +429,19 @@ impl Setup {
         }
         changes.file(path, text, Access::AsBefore(0o600));
         changes.said.push(format!("written: {shown}"));
+        if self.adds_baseline() {
+            changes.said.push(format!(
+                "remark: the `baseline` in {shown} masks secrets in results under every policy"
+            ));
+        } else if self.loses_mask && self.known["baseline"]["mask"].is_null() {
+            let warning = "warning: that policy has no `mask` under `all_tools`, so agents can read the secrets in results";
+            changes.said.push(warning.into());
+        }
+        if self.force {
+            let remark =
+                "remark: a gateway that runs keeps its stored grants until it is restarted";
+            changes.said.push(remark.into());
+        }
         if !self.grants.is_empty() && self.known.get("listeners").is_some() {
             let remark = "remark: the client's entries have the default address; compare it with `listeners`";
             changes.said.push(remark.into());
@@ -410,6 +474,13 @@ impl Setup {
                 "{}: write the name of the policy there yourself",
                 node.at
             );
+        }
+        let ids = self.without_client.iter();
+        let ids = Vec::from_iter(ids.filter_map(|at| grants.get(*at)?.child("id")));
+        text = yaml::add_below_ids(&text, &ids, "client", &self.client);
+        if self.adds_baseline() {
+            let baseline = &allow_all()["all_tools"];
+            yaml::add_to_section(&mut text, "baseline", false, baseline)?;
         }
         for (section, new) in [
             ("servers", json!(self.servers)),
@@ -471,9 +542,15 @@ pub(super) fn allow_all() -> Value {
     json!({ "version": "1", "default": "allow", "all_tools": { "mask": [{ "find": ["secrets"] }] }, "tools": {} })
 }
 
+/// Whether the policy in this file masks something in the results of all tools.
+pub(super) fn masks(file: &str) -> bool {
+    let text = crate::file::document(Path::new(file)).unwrap_or_default();
+    proto::policy::load(&text).is_ok_and(|loaded| !loaded.policy.guards.masks.is_empty())
+}
+
 /// A later import finds an entry's grants by this label.
 pub(super) fn label(from: &Path, title: &str) -> String {
-    let mut label = format!("{title} (imported from {})", from.display());
+    let mut label = format!("{title}{IMPORTED_FROM}{})", from.display());
     label.retain(|c| !proto::printable::is_active(c));
     if label.len() > LABEL_BYTES {
         let end = format!("… {}", fingerprint(&label));

@@ -64,3 +64,20 @@ pub(super) fn rename(text: &str, names: &[(&Node, &str)]) -> anyhow::Result<Stri
     }
     Ok(splice(text, edits))
 }
+
+/// The text with one more member below each of these values of `id`. A mapping that is written on
+/// one line stays as it is.
+pub(super) fn add_below_ids(text: &str, nodes: &[&Node], key: &str, value: &str) -> String {
+    let member = config::yaml(&json!({ key: value }));
+    let mut changed = String::new();
+    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
+        changed += line;
+        let indent = line.len() - line.trim_start_matches([' ', '-']).len();
+        let is_plain = line[indent..].starts_with("id:") && line.ends_with('\n');
+        if is_plain && nodes.iter().any(|node| node.at.line == number) {
+            let end = if line.ends_with("\r\n") { "\r\n" } else { "\n" };
+            changed += &format!("{}{}{end}", " ".repeat(indent), member.trim_end());
+        }
+    }
+    changed
+}

@@ -12,6 +12,8 @@ use std::{
 };
 
 const UNIT: &str = "tollgate.service";
+/// Restarts the gateway when a desktop has handed its variables to the manager.
+const DESKTOP_UNIT: &str = "tollgate-desktop.service";
 const LABEL: &str = "tollgate.gateway";
 /// Stands in each definition, so that one which the user has written is never replaced.
 const ORIGIN: &str = "Written by `tollgate service install`, which replaces this file.";
@@ -37,15 +39,36 @@ pub(super) enum ServiceManager {
 
 impl ServiceManager {
     pub(super) fn definition_path(self, home: &Path) -> PathBuf {
-        let named = std::env::var_os("XDG_CONFIG_HOME")
-            .map(PathBuf::from)
-            .filter(|path| path.is_absolute());
         match self {
-            Self::Systemd => named
+            Self::Systemd => self
+                .config_home()
+                .filter(|path| path.is_absolute())
                 .unwrap_or_else(|| home.join(".config"))
                 .join("systemd/user")
                 .join(UNIT),
             Self::Launchd => home.join(format!("Library/LaunchAgents/{LABEL}.plist")),
+        }
+    }
+
+    /// The manager looks for units by its own `XDG_CONFIG_HOME`, which a shell's may not be.
+    fn config_home(self) -> Option<PathBuf> {
+        let Some(own) = self
+            .ask(&["show-environment"])
+            .ok()
+            .filter(|own| !own.is_empty())
+        else {
+            return std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
+        };
+        let mut lines = own.lines();
+        let value = lines.find_map(|line| line.strip_prefix("XDG_CONFIG_HOME="))?;
+        Some(value.trim_start_matches('$').trim_matches('\'').into())
+    }
+
+    /// The path of a configuration as a definition has it.
+    pub(super) fn config_word(self, path: &str) -> String {
+        match self {
+            Self::Systemd => unit_word(path).replace('$', "$$"),
+            Self::Launchd => html! { string { (path) } }.0,
         }
     }
 
@@ -55,6 +78,7 @@ impl ServiceManager {
             Self::Systemd => vec![
                 (definition.into(), unit(plan, &variables)),
                 (variables, environment_file(plan)),
+                (definition.with_file_name(DESKTOP_UNIT), desktop_unit()),
             ],
             Self::Launchd => vec![(definition.into(), property_list(plan))],
         }
@@ -123,7 +147,7 @@ impl ServiceManager {
         match self {
             Self::Systemd => {
                 self.ask(&["daemon-reload"])?;
-                self.ask(&["enable", UNIT])?;
+                self.ask(&["enable", UNIT, DESKTOP_UNIT])?;
                 self.ask(&["restart", UNIT]).map(drop)
             }
             Self::Launchd => {
@@ -155,6 +179,11 @@ impl ServiceManager {
         };
         match self {
             Self::Systemd => {
+                let desktop = definition.with_file_name(DESKTOP_UNIT);
+                if desktop.exists() {
+                    self.ask(&["disable", DESKTOP_UNIT])?;
+                    delete(&desktop)?;
+                }
                 self.ask(&["disable", "--now", UNIT])?;
                 Some(definition.with_extension("env"))
                     .filter(|path| path.exists())
@@ -184,8 +213,29 @@ fn quoted(text: &str, special: &str) -> String {
     format!("\"{}\"", String::from_iter(escaped))
 }
 
+fn unit_word(text: &str) -> String {
+    quoted(text, "\"\\").replace('%', "%%")
+}
+
+/// A gateway can start before the desktop, and its commands would then lack `DISPLAY` and the like.
+fn desktop_unit() -> String {
+    format!(
+        "# {ORIGIN}
+[Unit]
+Description=Gives Tollgate the variables of the desktop
+After=graphical-session.target
+
+[Service]
+Type=oneshot
+ExecStart=systemctl --user --no-block try-restart {UNIT}
+
+[Install]
+WantedBy=graphical-session.target
+"
+    )
+}
+
 fn unit(plan: &ServicePlan, variables: &Path) -> String {
-    let word = |text: &str| quoted(text, "\"\\").replace('%', "%%");
     format!(
         "# {ORIGIN}
 [Unit]
@@ -207,8 +257,8 @@ TimeoutStopSec={}
 [Install]
 WantedBy=default.target
 ",
-        word(&plan.program),
-        word(&plan.config).replace('$', "$$"),
+        unit_word(&plan.program),
+        ServiceManager::Systemd.config_word(&plan.config),
         variables.display().to_string().replace('%', "%%"),
         plan.stop_s
     )

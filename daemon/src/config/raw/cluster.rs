@@ -40,9 +40,10 @@ pub struct Cluster {
     /// missed a stop: `allow` or `deny`. Default: `allow`.
     pub when_silent: Option<WhenSilent>,
     /// Allows servers that are kept in the cluster to be commands, which this node then starts. Everyone who can change
-    /// the cluster's resources can then run programs here. Default: false.
+    /// the cluster's resources can then run programs here. Default: false, except on a single node without `admin.tcp`
+    /// that runs as the ordinary user who owns the folder of this file.
     #[serde(alias = "commands_from_log")]
-    pub commands_from_cluster: bool,
+    pub commands_from_cluster: Option<bool>,
 }
 
 /// How a node finds the cluster that it joins.

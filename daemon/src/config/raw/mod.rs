@@ -190,6 +190,14 @@ pub struct Grant {
     pub id: Spanned<String>,
     /// A name for people, at most 128 bytes. Default: none.
     pub label: Option<Spanned<String>>,
+    /// The client that holds it, at most 64 bytes. Grants with the same one share their marks, and the audit trail names
+    /// it. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<Spanned<String>>,
+    /// Only in a stored grant: the hash of a token of the imported grant in a file whose place it takes. Commands write
+    /// it. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<Spanned<String>>,
     /// `sha256:` and the 64 hexadecimal digits of the token's SHA-256, as `tollgate grant new` prints it; during a
     /// rotation a list of at most 8. A grant has this or `who`. Default: none.
     #[serde(default, skip_serializing_if = "has_none")]

@@ -79,8 +79,16 @@ impl Resolver<'_> {
             role,
             freshness_max: self.freshness_max(raw),
             denies_when_silent: raw.when_silent == Some(raw::WhenSilent::Deny),
-            commands_from_cluster: raw.commands_from_cluster,
+            commands_from_cluster: raw.commands_from_cluster == Some(true),
         }
+    }
+
+    pub(super) fn allows_stored_commands(&self, config: &raw::Config) -> bool {
+        config.cluster.commands_from_cluster.unwrap_or_else(|| {
+            let folder = self.base.join(".").metadata();
+            let owner = folder.map(|found| std::os::unix::fs::MetadataExt::uid(&found));
+            is_personal(config, rustix::process::geteuid().as_raw(), owner.ok())
+        })
     }
 
     fn advertise(&mut self, raw: &raw::Cluster, listen: Option<SocketAddr>) -> Option<String> {
@@ -208,6 +216,14 @@ fn is_host_and_port(text: &str) -> bool {
     !host.is_empty() && host.bytes().all(letters) && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
+/// Whether nobody can change the gateway's resources but an ordinary user who could as well write a
+/// command into its configuration. `user` runs the gateway, and `owner` has that file's folder.
+fn is_personal(config: &raw::Config, user: u32, owner: Option<u32>) -> bool {
+    let cluster = &config.cluster;
+    let is_alone = cluster.listen.is_none() && cluster.join.is_none() && cluster.role.is_none();
+    is_alone && config.admin.tcp.is_none() && user != 0 && owner == Some(user)
+}
+
 /// Where the data is unless the configuration says otherwise.
 fn data_dir(env: &dyn Fn(&str) -> Option<String>) -> PathBuf {
     let absolute = |name: &str| {
@@ -241,6 +257,26 @@ fn machine_name() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_single_node_of_the_ordinary_user_who_owns_its_files_is_personal() {
+        for (text, user, owner, expected) in [
+            ("{}", 1000, 1000, true),
+            ("{}", 0, 0, false),
+            ("{}", 1000, 0, false),
+            ("cluster: { listen: '127.0.0.1:1' }", 1000, 1000, false),
+            ("cluster: { role: client }", 1000, 1000, false),
+            (
+                "admin: { tcp: { address: '127.0.0.1:1' } }",
+                1000,
+                1000,
+                false,
+            ),
+        ] {
+            let config = proto::doc::from_node(&proto::doc::parse(text).unwrap()).unwrap();
+            assert_eq!(is_personal(&config, user, Some(owner)), expected, "{text}");
+        }
+    }
     use crate::config;
     use std::path::Path;
 

@@ -20,6 +20,7 @@ use std::{
 };
 
 const LABEL_BYTES_MAX: usize = 128;
+const CLIENT_BYTES_MAX: usize = 64;
 const TOKENS_MAX: usize = 8;
 
 type Grants = HashMap<TokenHash, Arc<Grant>, foldhash::fast::RandomState>;
@@ -29,6 +30,9 @@ type Grants = HashMap<TokenHash, Arc<Grant>, foldhash::fast::RandomState>;
 pub(crate) struct GrantDocument {
     pub(crate) id: GrantId,
     pub(crate) label: Option<Arc<str>>,
+    client: Option<GrantId>,
+    /// A token of the imported grant in a file whose place it takes.
+    pub(crate) replaces: Option<TokenHash>,
     pub(crate) expires_ms: Option<u64>,
     pub(crate) revoked: bool,
     pub(crate) tokens: Vec<Token>,
@@ -78,6 +82,7 @@ impl GrantDocument {
                 who: self.who.clone(),
                 copy_of: None,
                 label: self.label.clone(),
+                client: self.client.clone(),
                 expires_ms,
                 revoked: self.revoked,
                 origin,
@@ -275,12 +280,39 @@ impl Resolver<'_> {
             id: GrantId::new(&raw.id),
             who: self.people(raw),
             label: raw.label.as_ref().map(|label| label.as_str().into()),
+            client: self.client_of_grant(raw),
+            replaces: self.replaced_token(raw),
             expires_ms: expires.and_then(|expires| self.moment(expires)),
             revoked: raw.revoked,
             tokens: self.tokens(raw),
             access,
             servers: raw.servers.clone(),
         }
+    }
+
+    fn client_of_grant(&mut self, raw: &raw::Grant) -> Option<GrantId> {
+        let name = raw.client.as_ref()?;
+        if raw.who.is_some() {
+            let message = "a grant with `who` has no `client`: each of its people is a caller";
+            self.error(name.at, message);
+            return None;
+        }
+        if !(1..=CLIENT_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+            let message =
+                format!("`client` has 1 to {CLIENT_BYTES_MAX} bytes and no control characters");
+            self.error(name.at, message);
+        }
+        Some(Grant::client_key(name))
+    }
+
+    fn replaced_token(&mut self, raw: &raw::Grant) -> Option<TokenHash> {
+        let hash = raw.replaces.as_ref()?;
+        if self.origin == DefinedIn::File {
+            self.error(hash.at, "only a stored grant has `replaces`");
+        }
+        TokenHash::parse(hash)
+            .map_err(|why| self.error(hash.at, why))
+            .ok()
     }
 
     fn people(&mut self, raw: &raw::Grant) -> Option<Arc<Who>> {

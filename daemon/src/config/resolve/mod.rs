@@ -186,7 +186,8 @@ impl Resolver<'_> {
         let bounds = config
             .bounds
             .resolve(&mut |at, message| self.error(at, message));
-        let cluster = self.cluster(&config.cluster);
+        let mut cluster = self.cluster(&config.cluster);
+        cluster.commands_from_cluster = self.allows_stored_commands(&config);
         let secret = self.secret(&config, &cluster.data_dir, running);
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));
         resources.compile.baseline = self.baseline(&config, &document).into();

@@ -123,7 +123,8 @@ fn read_end(text: &str) -> Result<Option<String>, &'static str> {
     }
 }
 
-async fn names(visit: &Visit, kind: Kind) -> Result<Vec<String>, Failure> {
+/// A grant in a file can name only what is in files too.
+async fn names(visit: &Visit, kind: Kind, is_file: bool) -> Result<Vec<String>, Failure> {
     let found = visit
         .call(Search {
             kind,
@@ -135,6 +136,7 @@ async fn names(visit: &Visit, kind: Kind) -> Result<Vec<String>, Failure> {
     Ok(found
         .resources
         .into_iter()
+        .filter(|found| !is_file || found.origin == "file")
         .map(|found| found.name)
         .collect())
 }
@@ -174,12 +176,12 @@ fn rows(form: &Form, servers: &[String], policies: &[String], problems: &Problem
 }
 
 async fn page(visit: &Visit, form: &Form, problems: &Problems, result: Markup) -> Reply {
-    let (servers, policies) = (
-        names(visit, Kind::Server).await?,
-        names(visit, Kind::Policy).await?,
-    );
-    let sets = names(visit, Kind::Access).await?;
     let (is_new, is_file) = (form.origin.is_empty(), form.origin == "file");
+    let (servers, policies) = (
+        names(visit, Kind::Server, is_file).await?,
+        names(visit, Kind::Policy, is_file).await?,
+    );
+    let sets = names(visit, Kind::Access, is_file).await?;
     let has_issuer = is_new && !visit.call(GetStatus {}).await?.issuers.is_empty();
     let field = |name, label, value| Field::new(name, label, value).problems(problems);
     let back = if is_new {
@@ -251,7 +253,7 @@ pub(super) async fn new(visit: Visit) -> Reply {
         (Kind::Policy, &mut form.policy),
     ] {
         if chosen.is_empty() {
-            let mut all = names(&visit, kind).await?;
+            let mut all = names(&visit, kind, false).await?;
             chosen.push(all.pop().filter(|_| all.is_empty()).unwrap_or_default());
         }
     }

@@ -63,6 +63,11 @@ pub(super) fn link(visit: &Visit, id: &str) -> Markup {
     html! { @if visit.api.has_gateway() { a href=(url(visit, id)) { (ui::text(id)) } } @else { (ui::text(id)) } }
 }
 
+/// Whether only an edit of its file can change a grant.
+fn is_fixed(origin: &str, label: Option<&str>) -> bool {
+    origin == "file" && !proto::grant::is_imported(label)
+}
+
 fn state(grant: &Resource, is_stopped: bool) -> Markup {
     match grant.state.as_str() {
         "active" if is_stopped => ui::state(Tone::Bad, "stopped"),
@@ -282,7 +287,7 @@ fn actions(visit: &Visit, grant: &Resource, is_stopped: bool, is_for_people: boo
     let (name, is_revoked, is_file) = (
         grant.name.as_str(),
         grant.state == "revoked",
-        grant.origin == "file",
+        is_fixed(&grant.origin, grant.label.as_deref()),
     );
     let confirm = |verb, consequence, path| {
         html! { (Confirm {
@@ -295,7 +300,7 @@ fn actions(visit: &Visit, grant: &Resource, is_stopped: bool, is_for_people: boo
         }) }
     };
     html! {
-        @if !is_revoked { (ui::link_button(&visit.url_with("grants/try", &[("name", name)]), Icon::Activity, "Try a call")) }
+        @if !is_revoked { (ui::link_button(&visit.url_with("grants/try", &[("name", name)]), Icon::Play, "Try a call")) }
         @if is_for_people { (people::link(visit)) }
         (marks::link(visit, if is_for_people { "" } else { name }))
         @if visit.may::<Put>() && !is_revoked {

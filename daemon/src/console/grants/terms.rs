@@ -28,7 +28,7 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// The origin and the terms of a grant.
+    /// Where a grant is changed, and its terms.
     pub async fn present(visit: &Visit, name: &str) -> Result<(String, Self), Failure> {
         let (grant, document) = resources::one(visit, Kind::Grant, name).await?;
         let document = document.filter(|_| grant.origin != "file");
@@ -51,6 +51,7 @@ impl Terms {
         };
         let sets = &document["access"];
         let sets = sets.as_array().map_or(slice::from_ref(sets), Vec::as_slice);
+        let is_fixed = super::is_fixed(&grant.origin, grant.label.as_deref());
         let terms = Self {
             label: grant.label.unwrap_or_default(),
             expires: grant.expires,
@@ -61,7 +62,7 @@ impl Terms {
                 .map(str::to_owned)
                 .collect(),
         };
-        Ok((grant.origin, terms))
+        Ok((if is_fixed { "file" } else { "cluster" }.to_owned(), terms))
     }
 
     /// A new grant's document, without its token.

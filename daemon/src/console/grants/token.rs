@@ -96,7 +96,8 @@ pub(super) async fn ask(visit: Visit) -> Reply {
     visit.require::<Rotate>()?;
     let form: Form = visit.query()?;
     let (grant, _) = resources::one(&visit, Kind::Grant, &form.name).await?;
-    Ok(page(&visit, &form, grant.origin == "file", &Problems::default()).into())
+    let is_file = super::is_fixed(&grant.origin, grant.label.as_deref());
+    Ok(page(&visit, &form, is_file, &Problems::default()).into())
 }
 
 pub(super) async fn rotate(visit: Visit) -> Reply {
@@ -107,7 +108,7 @@ pub(super) async fn rotate(visit: Visit) -> Reply {
             id: form.name.clone(),
         })
         .await?;
-    let is_file = grant.origin == "file";
+    let is_file = super::is_fixed(&grant.origin, grant.label.as_deref());
     let mut problems = Problems::default();
     let overlap = if form.overlap.trim().is_empty() {
         "0s"

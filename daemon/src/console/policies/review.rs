@@ -20,11 +20,13 @@ use proto::{
         policies::{ComparePolicy, Compared},
     },
     control::{Kind, NAME_BYTES_MAX},
+    policy,
 };
 
 /// Most differences in meaning, and most warnings, that are listed.
 const DIFFERENCES_MAX: usize = 200;
 const WARNINGS_MAX: usize = 5;
+const OPEN_POLICY: &str = "version: \"1\"\ndefault: allow\n";
 
 /// Why a new policy cannot have this name.
 pub(super) async fn name_problem(visit: &Visit, name: &str) -> Option<String> {
@@ -58,7 +60,8 @@ pub(super) async fn answer(
     );
     let mut refused = None;
     if saves && state.version == present(&around) {
-        if state.text == around.saved_text() {
+        let has_problem = (around.saved.iter()).any(|saved| !saved.policy.why.is_empty());
+        if state.text == around.saved_text() && !has_problem {
             return visit.done(&url, "Nothing has changed.");
         }
         let put = Put {
@@ -94,9 +97,15 @@ pub(super) async fn answer(
     }
 
     let name = state.name.clone();
-    let compared = visit
+    let mut compared = visit
         .call_with(ComparePolicy { name }, state.text.clone())
         .await;
+    if let Ok(compared) = &mut compared
+        && around.saved.is_none()
+    {
+        let text = state.text.clone();
+        compared.differences = aside(move || restrictions(&text)).await?;
+    }
     let (old, new) = (around.saved_text().to_owned(), state.text.clone());
     let is_same = old == new;
     let difference = aside(move || diff::show(&old, &new)).await?;
@@ -132,7 +141,7 @@ pub(super) async fn answer(
                 }
             }
             @for warning in warnings.take(WARNINGS_MAX) { (ui::notice(Tone::Warn, ui::message(warning))) }
-            @if !is_same { (ui::card("In the text", html! {}, difference)) }
+            @if !is_same { details.more { summary { "Show the change in the policy's text" } div.card { (difference) } } }
             @let is_copied = around.is_from_file() || !visit.may::<Put>();
             textarea #changed-text name="text" rows="16" readonly hidden[!is_copied] aria-label="The changed text" { "\n" (state.text) }
         }
@@ -143,6 +152,15 @@ pub(super) async fn answer(
         .about(html! { "Nothing is saved yet." })
         .back(visit.url("policies"), "Policies");
     Ok(page.refused_if(is_refused).into())
+}
+
+/// What a new policy does, as its differences from one that allows every call.
+fn restrictions(text: &str) -> Vec<String> {
+    let (Ok(open), Ok(new)) = (policy::load(OPEN_POLICY), policy::load(text)) else {
+        return Vec::new();
+    };
+    let changes = policy::report::compare(&open, &new);
+    changes.iter().map(ToString::to_string).collect()
 }
 
 /// Brings somebody else's change into the text where the two do not touch, and says what has happened.
@@ -186,6 +204,7 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
                 None => "This is a new policy.",
             }))
         } @else {
+            @if compared.old_revision.is_none() { p.pad.muted { "This is a new policy. It differs in these points from one that allows every call." } }
             ul.differences {
                 @for difference in differences.iter().take(DIFFERENCES_MAX) {
                     li { @match difference.split_once(": ") {

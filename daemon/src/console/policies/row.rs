@@ -278,7 +278,7 @@ impl View<'_> {
                     }
                     label.after id={ (name) "-after" } {
                         span.unseen[!has_marks] { "while the caller is marked" }
-                        input.message name={ (name) ".after" } value=(rule.after) placeholder="Only after a mark" autocomplete="off" autocapitalize="off";
+                        input.message name={ (name) ".after" } value=(rule.after) placeholder="Mark (optional)" autocomplete="off" autocapitalize="off";
                     }
                     @if rule.effect == Effect::Approve {
                         label.after id={ (name) "-by" } {

@@ -65,7 +65,7 @@ fn kinds(shown: &ShownRow, prefix: &str, title: &str) -> Markup {
     let masked = shown.row.masked_kinds();
     html! {
         div.line {
-            span.lead { "Mask in results" }
+            span.lead { @if shown.section == PolicySection::AllTools { "Mask in results" } @else { "Also mask here" } }
             div.kinds role="group" aria-label={ "Masked in results of " (title) } {
                 @for kind in DataKind::ALL {
                     @let is_masked = masked.contains(&kind);

@@ -14,6 +14,7 @@ use crate::{
             field::{Field, Problems, hidden, segments},
         },
     },
+    sys::privileges,
 };
 use maud::{Markup, html};
 use proto::{
@@ -115,7 +116,10 @@ impl Form {
     pub(super) fn servers(&self, problems: &mut Problems) -> Option<Vec<PastedServer>> {
         match self.main_field() {
             "document" => problems.check("document", pasted::document(&self.document)),
-            _ => Some(vec![(None, self.read(problems)?)]),
+            _ => {
+                let server = self.read(problems)?;
+                Some(vec![(pasted::suggested_name(&server), server)])
+            }
         }
     }
 
@@ -216,7 +220,7 @@ pub(super) fn page(visit: &Visit, form: &Form, problems: &Problems, result: Mark
                     p.muted { "The query of a URL and the arguments of a command may hold keys, and are not shown. Add them again to what you change." }
                 }
                 @if is_new {
-                    (field("name", "Name", &form.name).placeholder("crm").hint("Clients reach it at `/mcp/NAME`. A client's block has its own names."))
+                    (field("name", "Name", &form.name).placeholder("crm").hint("Clients reach it at `/mcp/NAME`. Without one, it is named after its command or URL."))
                 } @else { (hidden("name", &form.name)) }
                 (segments("kind", "How it is reached", &kinds, &form.kind))
                 div.for-url { (field("url", "URL", &form.url).placeholder("https://crm.example.com/mcp").hint("Streamable HTTP or HTTP+SSE.")) }
@@ -263,6 +267,8 @@ pub(super) async fn new(visit: Visit) -> Reply {
     visit.require::<Put>()?;
     let form = Form {
         prefix: "Bearer".to_owned(),
+        // Such a gateway has no other way to run a command.
+        same_user: !privileges::may_change_users(),
         ..Form::default()
     };
     Ok(page(&visit, &form, &Problems::default(), html! {}).into())

@@ -1,5 +1,6 @@
 //! What people paste into the form for a server: a client's block of servers, or a command line.
 
+use crate::client_files;
 use proto::doc;
 use serde_json::{Map, Value, json};
 
@@ -53,6 +54,34 @@ pub(super) fn command(text: &str) -> Result<Value, String> {
     Ok(server)
 }
 
+/// A name from a server's package, program or host.
+pub(super) fn suggested_name(server: &Value) -> Option<String> {
+    const FILLERS: [&str; 7] = ["mcp", "server", "www", "api", "latest", "index", "js"];
+    let host = server["url"]
+        .as_str()
+        .and_then(|url| url::Url::parse(url).ok());
+    let host = host.as_ref().and_then(url::Url::domain);
+    let host = host.map(|host| host.rsplit_once('.').map_or(host, |(name, _)| name));
+    let arguments = server["args"].as_array().into_iter().flatten();
+    // An argument may be a secret, so only one that looks like a server's package is used.
+    let is_package = |word: &&str| {
+        let is_plain =
+            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "@/._-".contains(c);
+        word.chars().all(is_plain)
+            && !word.starts_with('-')
+            && (word.contains("mcp") || word.contains("server-"))
+    };
+    let package = arguments.filter_map(Value::as_str).find(is_package);
+    let source = host.or(package).or(server["command"].as_str())?;
+    let words = |part: &str| {
+        let without_version = part.trim_start_matches('@').split('@').next()?;
+        let words = without_version.split(['-', '_', '.']);
+        let words = Vec::from_iter(words.filter(|word| !FILLERS.contains(word)));
+        Some(words.join("-")).filter(|name| !name.is_empty())
+    };
+    source.rsplit('/').find_map(words)
+}
+
 /// Whether a text is a command line, and neither a URL nor a document.
 pub(super) fn is_command(text: &str) -> bool {
     let mut words = text.split_whitespace();
@@ -92,15 +121,42 @@ pub(super) fn document(text: &str) -> Result<Vec<PastedServer>, String> {
     let enabled = keys
         .iter()
         .filter(|(_, entry)| entry["disabled"] != true && entry["enabled"] != false);
-    let servers: Vec<_> = enabled
-        .filter_map(|(name, entry)| Some((Some(name.clone()), translated(entry.as_object()?))))
-        .collect();
+    let section_key = SECTIONS.into_iter().find(|key| inner.get(key).is_some());
+    let mut servers = Vec::new();
+    for (name, entry) in enabled {
+        let Some(entry) = entry.as_object() else {
+            continue;
+        };
+        let server = imported(section_key, entry).map_err(|why| format!("`{name}`: {why:#}"))?;
+        servers.push((Some(name.clone()), server));
+    }
     match servers.len() {
         1..=SERVERS_MAX => Ok(servers),
         _ => Err(format!(
             "Paste 1 to {SERVERS_MAX} servers that are not disabled."
         )),
     }
+}
+
+/// A client's entry as `tollgate import` reads it, with the keys that only a gateway has.
+fn imported(section: Option<&str>, entry: &Map<String, Value>) -> anyhow::Result<Value> {
+    let is_reference = |value: &Value| value.is_object() || value.to_string().contains("${sealed:");
+    let values = ["env", "headers"]
+        .iter()
+        .filter_map(|key| entry.get(*key)?.as_object());
+    let mut values = values.flat_map(Map::values).chain(entry.get("url"));
+    // The form itself gives back servers under `servers`, and only VS Code's have a `type` there.
+    let is_gateways = section == Some("servers") && !entry.contains_key("type");
+    if is_gateways || values.any(is_reference) {
+        return Ok(translated(entry));
+    }
+    let (of_client, others): (Map<_, _>, Map<_, _>) = (entry.clone().into_iter())
+        .partition(|(key, value)| client_files::is_translated(key, value));
+    let mut server = client_files::pasted_server(section.unwrap_or(SECTIONS[0]), of_client)?;
+    if let Value::Object(others) = translated(&others) {
+        server.extend(others);
+    }
+    Ok(server.into())
 }
 
 /// A key that is not known here stays, so that the gateway names it. It may be a restriction, such as `disabledTools`.
@@ -139,15 +195,39 @@ mod tests {
             format!("\"mcpServers\": {{\n{entry}\n}},"),
             format!("{entry},"),
         ] {
+            let [(name, server)] = &document(&text).unwrap()[..] else {
+                panic!("{text}");
+            };
             assert_eq!(
-                document(&text),
-                Ok(vec![(
-                    Some("m".into()),
-                    json!({ "command": "npx", "dir": "/srv" })
-                )]),
+                json!([name, server["command"], server["dir"], server["state"]]),
+                json!(["m", "npx", "/srv", "client"]),
                 "{text}"
             );
             assert!(!is_command(&text));
+        }
+    }
+
+    #[test]
+    fn a_server_is_named_after_its_package_or_host() {
+        let url = |url: &str| json!({ "url": url });
+        for (server, name) in [
+            (
+                command("npx -y @modelcontextprotocol/server-memory").unwrap(),
+                Some("memory"),
+            ),
+            (
+                command("npx @playwright/mcp@latest").unwrap(),
+                Some("playwright"),
+            ),
+            (
+                command("uvx mcp-server-git --key s3cr3t").unwrap(),
+                Some("git"),
+            ),
+            (command("/opt/bin/notes s3cr3t").unwrap(), Some("notes")),
+            (url("https://mcp.linear.app/mcp"), Some("linear")),
+            (url("http://127.0.0.1:9000/mcp"), None),
+        ] {
+            assert_eq!(suggested_name(&server).as_deref(), name);
         }
     }
 

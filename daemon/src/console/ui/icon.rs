@@ -14,6 +14,7 @@ pub enum Icon {
     Copy,
     Download,
     Edit,
+    Flag,
     Forward,
     History,
     Info,
@@ -48,6 +49,7 @@ impl Icon {
             Self::Copy => "M5.75 5.75h8v8h-8zM10.25 3.5V2.25h-8v8H3.5",
             Self::Download => "M8 2v8M4.75 7 8 10.25 11.25 7M2.5 13.5h11",
             Self::Edit => "m10.75 2.5 2.75 2.75-7.75 7.75-3.5.75.75-3.5z",
+            Self::Flag => "M3.5 14.25V2.25h9l-2 3.25 2 3.25h-9",
             Self::Forward => "m6 4 4 4-4 4",
             Self::History => "M2.3 9a5.8 5.8 0 1 0 .7-4M2.25 2.25v3h3M8 5v3.25l2 1.25",
             Self::Info => {

@@ -1,6 +1,7 @@
 //! The dashboard as a browser without a script meets it. `daemon/tests/browser/` has the tests with a real one.
 
 mod accounts;
+mod activity;
 mod forms;
 mod guards;
 mod one_person;

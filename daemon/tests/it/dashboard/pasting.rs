@@ -5,7 +5,7 @@ use support::{Gate, ask, dashboard::Tab, new_token, told, upstream};
 
 #[test]
 fn a_command_line_in_any_field_says_what_to_allow() {
-    let gate = Gate::start("");
+    let gate = Gate::start("cluster: { commands_from_cluster: false }\n");
     let tab = Tab::open(&gate);
     for field in ["url", "command", "document"] {
         let refused = tab.post(
@@ -95,4 +95,26 @@ fn a_block_with_a_wrong_entry_comes_back_without_its_saved_servers_and_its_secre
         "{page}"
     );
     assert!(page.contains("<code>good</code> is saved"));
+}
+
+#[test]
+fn a_first_command_is_added_in_one_attempt_and_a_block_as_an_import_would() {
+    let gate = Gate::start("cluster: { commands_from_cluster: true }\n");
+    let tab = Tab::open(&gate);
+    let line = "sh -c 'exec cat' @example/server-notes@1.2";
+    let fields = [("kind", "url"), ("url", line), ("same_user", "true")];
+    tab.submit("servers/save", &fields);
+    assert!(ask(&gate, &["server", "show", "notes"]).status.success());
+
+    let entry = json!({ "command": "cat", "args": ["${KEY_OF_NOBODY:-7}"], "timeout": 7_200_000 });
+    let block = json!({ "mcpServers": { "memory": entry } }).to_string();
+    tab.submit(
+        "servers/save",
+        &[("kind", "document"), ("document", &block)],
+    );
+    let stored = told(&ask(&gate, &["server", "show", "memory"])).replace(['"', ' '], "");
+    for key in ["state:client", "timeout:7200s"] {
+        assert!(stored.contains(key), "{key}: {stored}");
+    }
+    assert!(!stored.contains("same_user") && !stored.contains("roots"));
 }

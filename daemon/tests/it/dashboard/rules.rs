@@ -12,7 +12,7 @@ use support::{
 };
 
 /// A gateway with the server `s`, a person of this role, and the grant `g` under a policy with these tools.
-fn office(role: &str, server: &Value, tools: &Value, more: &str) -> (Office, Client) {
+pub(super) fn office(role: &str, server: &Value, tools: &Value, more: &str) -> (Office, Client) {
     let token = new_token();
     let policy = inline(
         "p",
@@ -177,7 +177,7 @@ fn the_activity_and_the_audit_command_say_what_rules_did() {
     office.gate.audit(2, |line| line["event"] == "request");
     let viewer = Tab::sign_in(office.address, &office.token);
     for shown in [
-        viewer.page("activity"),
+        viewer.page("activity?show=all"),
         told(&ask(&office.gate, &["audit"])),
     ] {
         for words in [

@@ -64,6 +64,7 @@ fn markup_in_a_tool_a_label_an_argument_and_a_reason_is_shown_as_text() {
         "grants/show?name=g",
         "grants/change?name=g",
         "activity",
+        "activity?show=all",
         "activity?by=server,tool",
         "approvals",
         &format!("approvals/{id}"),

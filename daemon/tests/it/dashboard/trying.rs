@@ -58,7 +58,7 @@ fn only_an_admins_second_click_runs_the_call_and_it_counts() {
         tab.get("activity?show=denied", &[("Tollgate-Live", "1")])
             .text()
     };
-    assert!(refreshed().contains("No line matches"));
+    assert!(refreshed().contains("Nothing matches"));
     let decided = attempt(&tab, "hello", "");
     assert!(decided.contains("The policy allows this call."));
     let send = between(&decided, r#"name="send" value=""#, "\"");

@@ -4,7 +4,7 @@ use super::STRICT;
 use serde_json::json;
 use std::fs;
 use support::{
-    Gate, ask, eventually,
+    Gate, eventually,
     setups::import::{Project, assert_says},
     tollgate_binary, upstream,
 };
@@ -37,13 +37,6 @@ fn the_printed_commands_attach_a_draft_at_a_running_gateway() {
     let images = gate.client("my-images", &token);
     let denial = || images.call("delete_account", json!({})).denial();
     assert_eq!(denial(), None);
-
-    let refused = ask(
-        &gate,
-        &["grant", "set", "my-images", "--server", "my-images"],
-    );
-    let refused = String::from_utf8(refused.stderr).unwrap();
-    assert_says(&refused, "its policies are under `servers`");
 
     let advice = said
         .lines()
@@ -137,4 +130,21 @@ fn a_wrapped_entry_gets_another_policy_and_can_still_be_undone() {
     );
     project.import(&["--undo"]).unwrap();
     assert_eq!(project.read(".mcp.json"), original);
+}
+
+#[test]
+fn a_policy_without_a_mask_does_not_end_the_masking_unnoticed() {
+    let project = Project::of(".mcp.json", json!({ "a": { "command": "cat" } }));
+    project.write("strict.yaml", STRICT);
+    project.import(&["--write"]).unwrap();
+    let first = project.read("tollgate.yaml");
+    let attach = || project.import(&["--policy", "a=strict.yaml"]).unwrap();
+    assert_says(&attach(), "`baseline`");
+    assert_eq!(
+        project.json("tollgate.yaml")["baseline"]["mask"],
+        json!([{ "find": ["secrets"] }])
+    );
+
+    project.write("tollgate.yaml", &(first + "baseline: { posture: ask }\n"));
+    assert_says(&attach(), "agents can read the secrets");
 }

@@ -52,7 +52,7 @@ pub fn rule_effects<'r>(
         let items: Vec<String> = match fields.get(name)? {
             Value::Object(counts) => counts
                 .iter()
-                .map(|(kind, count)| format!("{count} {kind}"))
+                .map(|(kind, count)| counted(kind, count))
                 .collect(),
             names => names
                 .as_array()?
@@ -126,6 +126,16 @@ pub fn rule_effects<'r>(
             })
         })
         .collect()
+}
+
+/// `1 card`, `2 cards`
+fn counted(kind: &str, count: &Value) -> String {
+    let plural = if *count == 1 || kind.ends_with('s') {
+        ""
+    } else {
+        "s"
+    };
+    format!("{count} {kind}{plural}")
 }
 
 /// The effects on one line; none if there are none.

@@ -2,6 +2,7 @@
 
 use super::{
     entry::{Entry, time_of},
+    search::Search,
     when,
 };
 use jiff::tz::TimeZone;
@@ -25,6 +26,7 @@ pub struct Filter {
     tool: Option<Glob>,
     event: Option<String>,
     request: Option<String>,
+    search: Option<Search>,
     /// If only denials are asked for: words of which each has one.
     denied: Option<[Finder<'static>; 4]>,
     only_failed: bool,
@@ -84,7 +86,9 @@ impl Filter {
             [&query.grant, &query.person, &query.server, &query.event].map(given);
         let names = [&request, &tool, &grant, &person, &server, &event];
         let names = names.into_iter().flatten();
-        if names.clone().any(|name| name.len() > NAME_BYTES_MAX) {
+        let search = given(&query.search);
+        let is_long = |name: &String| name.len() > NAME_BYTES_MAX;
+        if names.clone().any(is_long) || search.iter().any(is_long) {
             return Err(format!("a name has at most {NAME_BYTES_MAX} bytes"));
         }
         // Other characters may be escaped in a line.
@@ -92,7 +96,9 @@ impl Filter {
         let words = names.filter_map(|name| name.split(is_special).max_by_key(|word| word.len()));
         let words = words.map(|word| Finder::new(word).into_owned()).collect();
         let glob = |name: Option<String>| name.as_deref().map(Glob::new);
+        let search = search.map(|text| Search::new(&text, !query.without_arguments));
         Ok(Self {
+            search: search.transpose()?,
             only_failed: query.failed,
             asked_since_ms: since_ms,
             misses_counts: !query.failed
@@ -135,6 +141,9 @@ impl Filter {
             {
                 return Judged::Unwanted;
             }
+        }
+        if self.search.iter().any(|search| !search.finds(line)) {
+            return Judged::Unwanted;
         }
         match Entry::read(line) {
             Some(entry) if self.matches(&entry) => Judged::Wanted(entry.into()),

@@ -9,6 +9,7 @@ mod entry;
 mod filter;
 mod merge;
 mod page;
+mod search;
 mod segment;
 mod usage;
 pub mod when;

@@ -329,6 +329,7 @@ impl View {
             id: copy_id(&first.id, person),
             copy_of: Some(first.id.clone()),
             who: first.who.clone(),
+            client: None,
             label: first.label.clone(),
             expires_ms: first.expires_ms,
             revoked: false,

@@ -152,7 +152,11 @@ impl View {
         grant: &'v Grant,
         person: Option<&Identity>,
     ) -> impl Iterator<Item = &'v Policy> {
-        let grants = person.map_or_else(|| vec![grant], |person| self.grants_for(person));
+        let mut grants = person.map_or_else(|| vec![grant], |person| self.grants_for(person));
+        if grant.client.is_some() {
+            let all = self.grants.values().map(|other| &**other);
+            grants.extend(all.filter(|other| other.client == grant.client && !other.revoked));
+        }
         grants.into_iter().flat_map(policies)
     }
 
@@ -230,14 +234,17 @@ impl View {
             HashSet::new(),
         );
         grants.sort_by_key(|grant| &grant.id);
-        for grant in grants {
-            let own: HashSet<&String> = policies(grant)
-                .flat_map(|policy| &policy.uses.marks_set)
-                .collect();
+        let mut of_callers = BTreeMap::<_, HashSet<&String>>::new();
+        for grant in &grants {
+            let marks = policies(grant).flat_map(|policy| &policy.uses.marks_set);
+            let caller = grant.client.as_ref().unwrap_or(&grant.id);
+            of_callers.entry(caller).or_default().extend(marks);
+        }
+        for grant in &grants {
             let set = if grant.who.is_some() {
                 &of_people
             } else {
-                &own
+                &of_callers[grant.client.as_ref().unwrap_or(&grant.id)]
             };
             for policy in policies(grant) {
                 for mark in policy

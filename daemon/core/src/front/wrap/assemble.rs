@@ -261,6 +261,7 @@ pub(crate) fn view(binding: Binding, label: String, hold: Duration, bounds: Boun
         id: GrantId::new(NAME),
         who: None,
         copy_of: None,
+        client: None,
         label: Some(label.into()),
         expires_ms: None,
         revoked: false,

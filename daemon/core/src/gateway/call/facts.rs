@@ -47,7 +47,7 @@ pub async fn learn(
                 shared
                     .marks
                     .store
-                    .read(Query::Of(caller.owner().to_string()))
+                    .read(Query::Of(caller.mark_owner().to_string()))
                     .await,
             )
         }

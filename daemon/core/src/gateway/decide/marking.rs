@@ -32,7 +32,7 @@ pub fn note_activity(shared: &SharedState, context: &RequestContext) -> Option<D
     let view = &context.view;
     let caller = &context.caller;
     let is_covered = !view.rules.has_marks
-        || (shared.marks).note_work(caller.owner(), context.now, view.revision, || {
+        || (shared.marks).note_work(caller.mark_owner(), context.now, view.revision, || {
             reporting(view, caller)
         });
     (!is_covered).then(|| unreachable(UNREPORTED.to_owned()))
@@ -72,7 +72,7 @@ fn who(caller: &Caller) -> String {
         .person
         .as_ref()
         .map(|person| person.subject.to_string());
-    subject.unwrap_or_else(|| caller.grant.id.to_string())
+    subject.unwrap_or_else(|| (caller.grant.client_name().unwrap_or(&caller.grant.id)).to_owned())
 }
 
 fn unreachable(message: String) -> Denial<'static> {
@@ -99,7 +99,10 @@ impl Checks<'_> {
             recorder.notes().marks = names.into_iter().map(str::to_owned).collect();
         }
         Ok(Some(
-            self.shared.marks.begin_work(caller.owner(), given).into(),
+            self.shared
+                .marks
+                .begin_work(caller.mark_owner(), given)
+                .into(),
         ))
     }
 
@@ -140,7 +143,7 @@ impl Checks<'_> {
         *working = Some(
             self.shared
                 .marks
-                .begin_work(self.context.caller.owner(), given)
+                .begin_work(self.context.caller.mark_owner(), given)
                 .into(),
         );
         Ok(())
@@ -180,7 +183,7 @@ impl Checks<'_> {
             ms.max(other.uses.marks_last_ms)
         });
         if let Err(why) = (self.shared.marks)
-            .set(caller.owner(), names, last_ms, || call.clone())
+            .set(caller.mark_owner(), names, last_ms, || call.clone())
             .await
         {
             let denial = unreachable(format!(

@@ -169,6 +169,11 @@ impl Caller {
             .map_or(&self.grant.id, |person| &person.owner)
     }
 
+    /// Whose marks these are. A client with several grants reads with one and acts with another.
+    pub fn mark_owner(&self) -> &GrantId {
+        self.grant.client.as_ref().unwrap_or_else(|| self.owner())
+    }
+
     /// The time by which a request that was admitted is judged: a person's token that expires meanwhile does not cut its reply.
     pub fn finishing_ms(&self, at_ms: u64) -> u64 {
         self.person

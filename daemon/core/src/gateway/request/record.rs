@@ -126,7 +126,7 @@ impl Recorder {
             bytes_in: 0,
             bytes_out: 0,
             limits: Vec::new(),
-            notes: None,
+            notes: caller.grant.client_name().map(notes::of_client),
         };
         boxed(|| Self {
             record: record(),

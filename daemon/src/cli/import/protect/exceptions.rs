@@ -93,7 +93,7 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
     )?;
     add(&server, new)?;
     report!(
-        "{tool} no longer asks. {} has the exception.",
+        "The baseline no longer asks about {tool}. {} has the exception.",
         shown(&server.exceptions())
     );
     Ok(ExitCode::SUCCESS)

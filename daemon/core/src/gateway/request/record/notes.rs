@@ -9,6 +9,14 @@ use proto::{
     scan::Envelope,
 };
 
+#[cold]
+pub(super) fn of_client(name: &str) -> Box<RuleNotes> {
+    Box::new(RuleNotes {
+        client: Some(name.to_owned()),
+        ..RuleNotes::default()
+    })
+}
+
 impl Recorder {
     /// Notes the resource or the prompt that a request reads.
     #[cold]

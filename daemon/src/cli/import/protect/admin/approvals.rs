@@ -1,6 +1,6 @@
 //! The approvals of all wraps as one list.
 
-use super::{Wraps, refusal};
+use super::{Wraps, policies, refusal};
 use crate::cli::{
     approvals::directory,
     import::protect::exceptions::{self, StoredException},
@@ -8,7 +8,10 @@ use crate::cli::{
 use anyhow::{Context as _, ensure};
 use http::StatusCode;
 use proto::{
-    admin::approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
+    admin::{
+        approvals::{AnswerApproval, Approval, Approvals, GetApprovals},
+        editor::TryCall,
+    },
     approval::ApprovalId,
     policy::{BASELINE_RULE, GUARDED_FILE_REASON},
 };
@@ -97,8 +100,18 @@ pub(super) fn always_allow(wraps: &Wraps, id: &str) -> anyhow::Result<()> {
     let is_of_posture =
         approval.rule == BASELINE_RULE && !approval.message.contains(GUARDED_FILE_REASON);
     let entry = wraps.entry_in(&path).filter(|_| is_of_posture);
-    let server = &entry
-        .context("only the baseline's posture has exceptions")?
-        .server;
-    exceptions::add(server, StoredException::new(server, &approval.tool)?)
+    let entry = entry.context("only the baseline's posture has exceptions")?;
+    let server = &entry.server;
+    exceptions::add(server, StoredException::new(server, &approval.tool)?)?;
+    let again = TryCall {
+        tool: approval.tool,
+        arguments: approval.arguments,
+        server: Some(entry.title.clone()),
+    };
+    let tried = policies::try_call(wraps, &again, entry.policy()?.document.as_bytes());
+    ensure!(
+        !tried.is_ok_and(|tried| tried.code == "approval"),
+        "the server's own policy asks too. Change that under Policies, where the risk `low` exempts a tool"
+    );
+    Ok(())
 }

@@ -30,7 +30,7 @@ const DESCRIPTIVE: &[&str] = &["disabled", "enabled", "description", "name", "ga
 const UNSUPPORTED: [(&[&str], &str); 6] = [
     (&["oauth", "oauthClient", "oauthClientId", "oauthScopes", "auth", "authProviderType", "oauth_resource", "scopes"], "add it to the configuration yourself, with `oauth: shared` or `oauth: person`"),
     (&["oidc"], "only the client can get its token"),
-    (&["envFile"], "put its variables under `env`, or import with --wrap"),
+    (&["envFile"], "put its variables under `env`"),
     (&["headersHelper"], "put the headers under `headers`"),
     (&["sandboxEnabled"], "the command would leave the client's sandbox"),
     (&["remote"], "the command would run on this machine"),
@@ -42,7 +42,7 @@ const PROTOCOL_HEADERS: &[&str] = &["accept", "connection", "content-length", "c
 
 /// A server of the gateway.
 #[derive(Debug, Default)]
-pub(super) struct Server {
+pub(crate) struct Server {
     /// Its keys in the configuration. Those of its secrets are `null`.
     pub keys: Map<String, Value>,
     pub secrets: Vec<Secret>,
@@ -54,7 +54,7 @@ pub(super) struct Server {
 
 /// A header or variable that belongs into a file of its own.
 #[derive(Debug)]
-pub(super) struct Secret {
+pub(crate) struct Secret {
     /// `headers` or `env`.
     pub key: &'static str,
     pub name: String,
@@ -62,7 +62,7 @@ pub(super) struct Secret {
 }
 
 /// An error says why the entry must stay with its client.
-pub(super) fn translate(file: &Document, entry: &Entry) -> anyhow::Result<Server> {
+pub(crate) fn translate(file: &Document, entry: &Entry) -> anyhow::Result<Server> {
     let mut translator = Translator {
         file,
         entry,
@@ -103,6 +103,10 @@ impl Translator<'_> {
             entry["disabled"] != true && entry["enabled"] != false,
             "it is disabled"
         );
+        ensure!(
+            self.entry.keys[0] != "powers",
+            "it belongs to a power, whose entries Kiro writes itself"
+        );
         let client = self.file.origin.app.client();
         for (key, value) in members(entry) {
             let key = key.as_str();
@@ -136,7 +140,8 @@ impl Translator<'_> {
             ));
             None
         });
-        let longer = timeout.filter(|timeout| *timeout > usual);
+        let of_file = self.file.timeout.filter(|_| entry["timeout"].is_null());
+        let longer = of_file.or(timeout).filter(|timeout| *timeout > usual);
         let seconds = longer.map(|timeout| format!("{}s", timeout.as_secs()));
         self.set("timeout", json!(seconds));
         self.set("state", json!("client"));
@@ -217,8 +222,14 @@ impl Translator<'_> {
             env.push((name.clone(), self.values.read(value, Field::Other)?));
         }
         self.add_clients_variables(&mut env)?;
-        let args = line.args.iter();
-        let args = args.map(|argument| self.values.read(argument, Field::Other));
+        let is_vscodes = self.file.origin.app == App::Vscode;
+        let args = line.args.iter().map(|argument| {
+            // VS Code replaces a leading `~` in every argument.
+            let is_in_home = is_vscodes && (argument == "~" || argument.starts_with("~/"));
+            let home = is_in_home.then(|| format!("${{userHome}}{}", &argument[1..]));
+            self.values
+                .read(home.as_ref().unwrap_or(argument), Field::Other)
+        });
         let args = args.collect::<anyhow::Result<Vec<_>>>()?;
         let texts: Vec<String> = args.iter().map(|arg| arg.texts().collect()).collect();
         if !inline_secrets::values_in(&texts).is_empty() {
@@ -242,8 +253,10 @@ impl Translator<'_> {
         let written = args.iter().map(|argument| argument.written(is_own));
         let written = written.collect::<anyhow::Result<Vec<_>>>()?;
         let mut passed = self.named_variables()?;
-        passed.extend(inherited(self.file.origin.app, &texts));
-        passed.retain(|name| !is_own(name));
+        let passes_environment = self.file.origin.passes_environment(&self.file.path);
+        passed.extend(inherited(passes_environment, &texts));
+        // With `null`, an entry takes a variable away.
+        passed.retain(|name| !is_own(name) && entry["env"].get(name).is_none());
         passed.sort();
         passed.dedup();
         self.set("command", program.to_string_lossy().into());
@@ -269,6 +282,15 @@ impl Translator<'_> {
         };
         if let Some((name, folder)) = folder.filter(|(name, _)| lacks(env, name)) {
             env.push((name.into(), Template::text(&folder.to_string_lossy())));
+        }
+        // VS Code appends an entry's `PATH` to its own.
+        let path = env.iter_mut().find(|(name, _)| name == "PATH");
+        if let Some((_, path)) = path.filter(|_| origin.app == App::Vscode) {
+            let own = text(&self.entry.value["env"]["PATH"], "PATH").unwrap_or_default();
+            if !own.is_empty() && !own.contains("${env:PATH}") {
+                let both = format!("${{env:PATH}}:{own}");
+                *path = self.values.read(&both, Field::Variable)?;
+            }
         }
         let stored = self.entry.value["env_keys"]
             .as_array()
@@ -335,8 +357,7 @@ impl Translator<'_> {
         let cwd = Some(&*cwd).filter(|cwd| !cwd.as_os_str().is_empty());
         if let Some(path) = cwd.or(others.into_iter().find(is_path)) {
             bail!(
-                "`{}` depends on where the client starts it, which the gateway does not know: write the whole path, or \
-                 import with --wrap",
+                "`{}` depends on where the client starts it, which the gateway does not know: write the whole path",
                 path.display()
             );
         }

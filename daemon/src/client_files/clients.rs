@@ -2,7 +2,7 @@
 //! servers, and how it names an endpoint. `placeholders` has what `${…}` means to each.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum App {
+pub(crate) enum App {
     AmazonQ,
     ClaudeCode,
     ClaudeDesktop,
@@ -22,7 +22,7 @@ pub(super) enum App {
     Zed,
 }
 
-pub(super) struct Client {
+pub(crate) struct Client {
     pub name: &'static str,
     pub format: Format,
     /// Its files below a project. A last part of `*` is any file in that folder.
@@ -51,14 +51,14 @@ pub(super) struct Client {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Format {
+pub(crate) enum Format {
     Json,
     Toml,
     Yaml,
 }
 
 /// Which transports a client tries at a URL.
-pub(super) enum Transports {
+pub(crate) enum Transports {
     Declared,
     StreamableHttp,
     Both,
@@ -85,7 +85,7 @@ const USUAL: Client = Client {
 };
 
 impl App {
-    pub(super) fn client(self) -> Client {
+    pub(crate) fn client(self) -> Client {
         match self {
             // aws/amazon-q-developer-cli, in crates/chat-cli/src: util/paths.rs, mcp_client/client.rs and
             // cli/chat/tools/custom_tool.rs

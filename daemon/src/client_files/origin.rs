@@ -9,7 +9,7 @@ use std::{
 
 /// Whose file a document is, and where it applies.
 #[derive(Clone, Debug)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     pub app: App,
     /// Whether nothing told the client, so that `app` is a guess.
     pub is_assumed: bool,
@@ -21,7 +21,7 @@ pub(super) struct Origin {
 
 impl Origin {
     /// `app` is the client, if the user, the path or the file's keys name one.
-    pub(super) fn new(file: &Path, app: Option<App>) -> Self {
+    pub(crate) fn new(file: &Path, app: Option<App>) -> Self {
         let is_assumed = app.is_none() && !is_claude_codes(file);
         let app = app.unwrap_or(App::ClaudeCode);
         let client = app.client();
@@ -56,10 +56,17 @@ impl Origin {
             is_of_project,
         }
     }
+
+    /// Whether the commands of `file` may get their client's whole environment. Cline's command
+    /// line passes it on, and its extension does not.
+    pub(crate) fn passes_environment(&self, file: &Path) -> bool {
+        self.app.client().passes_environment
+            || self.app == App::Cline && file.iter().any(|name| name == ".cline")
+    }
 }
 
 /// The client that a file's absolute path tells.
-pub(super) fn client_of(file: &Path) -> Option<App> {
+pub(crate) fn client_of(file: &Path) -> Option<App> {
     let folder = file.parent().and_then(Path::file_name).unwrap_or_default();
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let is_for = |word: &str| {
@@ -99,7 +106,7 @@ fn is_claude_codes(file: &Path) -> bool {
 
 /// Whether a file is that of a plugin of Claude Code. A plugin's repository may have a project's `.mcp.json` too, so the
 /// manifest beside a file decides only if the file lacks `mcpServers`.
-pub(super) fn is_of_plugin(file: &Path, text: &str, is_bare: bool) -> bool {
+pub(crate) fn is_of_plugin(file: &Path, text: &str, is_bare: bool) -> bool {
     !file.ends_with(".claude.json")
         && (text.contains("${CLAUDE_PLUGIN_ROOT}")
             || file
@@ -119,7 +126,7 @@ fn above<'a>(file: &'a Path, pattern: &str) -> Option<&'a Path> {
 
 /// The project or home above a file that seems to lie among a program's settings, as `.tool/mcp.json` and
 /// `~/.config/tool/mcp.json` do. The folder in which the user works is a project, whatever its name.
-pub(super) fn above_settings(file: &Path) -> Option<&Path> {
+pub(crate) fn above_settings(file: &Path) -> Option<&Path> {
     let is_hidden = |path: &Path| {
         path.file_name()
             .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
@@ -137,7 +144,7 @@ pub(super) fn above_settings(file: &Path) -> Option<&Path> {
 }
 
 /// The files of a client that count in all of this user's projects, as far as their whole paths are known.
-pub(super) fn user_files(app: App) -> Vec<PathBuf> {
+pub(crate) fn user_files(app: App) -> Vec<PathBuf> {
     let path = |pattern: &&str| {
         let below = Path::new(pattern.strip_prefix("~/")?);
         let mut movable = [(".codex", "CODEX_HOME"), (".config", "XDG_CONFIG_HOME")].into_iter();
@@ -170,10 +177,10 @@ pub(super) fn user_files(app: App) -> Vec<PathBuf> {
         .collect()
 }
 
-pub(super) fn is_home(path: &Path) -> bool {
+pub(crate) fn is_home(path: &Path) -> bool {
     env::home_dir().is_some_and(|home| is_same(&home, path))
 }
 
-pub(super) fn is_same(one: &Path, other: &Path) -> bool {
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::path::Path;
 
 #[derive(Debug, PartialEq)]
-pub(super) struct CommandLine {
+pub(crate) struct CommandLine {
     /// What `env` sets before the command.
     pub env: Vec<(String, String)>,
     /// The policy with which Intercept stands before the command.
@@ -16,12 +16,12 @@ pub(super) struct CommandLine {
 }
 
 impl CommandLine {
-    pub(super) fn of(entry: &Value) -> anyhow::Result<Self> {
+    pub(crate) fn of(entry: &Value) -> anyhow::Result<Self> {
         Self::read(&Self::words(entry)?)
     }
 
     /// The program and its arguments, as the client starts them.
-    pub(super) fn words(entry: &Value) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn words(entry: &Value) -> anyhow::Result<Vec<String>> {
         let (command, args) = app::command(entry);
         let word = |word: &Value| match word {
             Value::String(text) => Ok(text.clone()),

@@ -1,7 +1,7 @@
 //! Names for what an import adds.
 
 /// The text with `-` for whatever is neither a letter, a digit nor one of these, at most so long.
-pub(super) fn plain(text: &str, others: &str, most: usize) -> String {
+pub(crate) fn plain(text: &str, others: &str, most: usize) -> String {
     let fits = |c: char| c.is_ascii_alphanumeric() || others.contains(c);
     let mut name = text.replace(|c| !fits(c), "-");
     name.truncate(most);
@@ -9,14 +9,14 @@ pub(super) fn plain(text: &str, others: &str, most: usize) -> String {
 }
 
 /// A name that the gateway takes for a server, with room for a number.
-pub(super) fn server(written: &str) -> String {
+pub(crate) fn server(written: &str) -> String {
     let name = Some(plain(written, "_.-", 60));
     name.filter(|name| crate::config::is_name(name))
         .unwrap_or_else(|| "server".into())
 }
 
 /// The name, or with a number behind it if it is taken.
-pub(super) fn unused(plain: &str, taken: impl Fn(&str) -> bool) -> String {
+pub(crate) fn unused(plain: &str, taken: impl Fn(&str) -> bool) -> String {
     let mut name = plain.to_owned();
     let mut n = 2;
     while taken(&name) {

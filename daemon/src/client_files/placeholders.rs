@@ -18,7 +18,7 @@ const OF_THE_EDITOR: &[&str] = &[
 
 /// A value of an entry, with all filled in that is known before the gateway starts.
 #[derive(Debug, Default)]
-pub(super) struct Template(Vec<Part>);
+pub(crate) struct Template(Vec<Part>);
 
 #[derive(Debug)]
 enum Part {
@@ -33,7 +33,7 @@ enum Part {
 }
 
 impl Template {
-    pub(super) fn text(text: &str) -> Self {
+    pub(crate) fn text(text: &str) -> Self {
         Self(vec![Part::Text(text.to_owned())])
     }
 
@@ -46,7 +46,7 @@ impl Template {
     }
 
     /// The value, if it has no placeholder.
-    pub(super) fn as_text(&self) -> Option<&str> {
+    pub(crate) fn as_text(&self) -> Option<&str> {
         match &self.0[..] {
             [] => Some(""),
             [Part::Text(text)] => Some(text),
@@ -55,7 +55,7 @@ impl Template {
     }
 
     /// The text before a file, and the file, if that is all.
-    pub(super) fn as_file(&self) -> Option<(&str, &Path)> {
+    pub(crate) fn as_file(&self) -> Option<(&str, &Path)> {
         match &self.0[..] {
             [Part::File(path)] => Some(("", path)),
             [Part::Text(prefix), Part::File(path)] => Some((prefix, path)),
@@ -64,7 +64,7 @@ impl Template {
     }
 
     /// The pieces that are written out, defaults included.
-    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|part| match part {
             Part::Text(text) => Some(text.as_str()),
             Part::Variable { default, .. } => default.as_deref(),
@@ -73,7 +73,7 @@ impl Template {
     }
 
     /// The value in this process's environment.
-    pub(super) fn now(&self) -> anyhow::Result<String> {
+    pub(crate) fn now(&self) -> anyhow::Result<String> {
         let each = self.0.iter().map(|part| match part {
             Part::Text(text) => Ok(text.clone()),
             Part::Variable { name, default } => {
@@ -85,7 +85,7 @@ impl Template {
     }
 
     /// As the gateway reads it. Without `env:` the gateway leaves a variable to a server that has it as its own.
-    pub(super) fn written(&self, is_own: impl Fn(&str) -> bool) -> anyhow::Result<String> {
+    pub(crate) fn written(&self, is_own: impl Fn(&str) -> bool) -> anyhow::Result<String> {
         let mut out = String::new();
         for part in &self.0 {
             match part {
@@ -110,7 +110,7 @@ const FILE_ONLY_AT_THE_END: &str =
     "the gateway takes `${file:…}` only at the end of a header or variable";
 
 /// Reads the values of one entry as its client does.
-pub(super) struct Placeholders<'a> {
+pub(crate) struct Placeholders<'a> {
     pub file: &'a Document,
     pub entry: &'a Entry,
     /// What the user should know, without the server's name.
@@ -119,7 +119,7 @@ pub(super) struct Placeholders<'a> {
 
 /// Where a value stands.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Field {
+pub(crate) enum Field {
     Variable,
     Header,
     /// A program or a folder.
@@ -138,14 +138,14 @@ enum Unset {
 }
 
 impl Placeholders<'_> {
-    pub(super) fn remark(&mut self, what: impl Into<String>) {
+    pub(crate) fn remark(&mut self, what: impl Into<String>) {
         let what = what.into();
         if !self.remarks.contains(&what) {
             self.remarks.push(what);
         }
     }
 
-    pub(super) fn read(&mut self, text: &str, field: Field) -> anyhow::Result<Template> {
+    pub(crate) fn read(&mut self, text: &str, field: Field) -> anyhow::Result<Template> {
         let app = self.file.origin.app;
         if app == App::Opencode {
             return self.read_opencode(text);
@@ -210,11 +210,11 @@ impl Placeholders<'_> {
     }
 
     /// The value of one of Goose's `env_keys`.
-    pub(super) fn stored_secret(&mut self, name: &str) -> anyhow::Result<Template> {
+    pub(crate) fn stored_secret(&mut self, name: &str) -> anyhow::Result<Template> {
         self.optional(name)?.with_context(|| {
             format!(
                 "Goose keeps `{name}` among its own secrets: set that environment variable, for the gateway too, and \
-                 import again, or import a command with --wrap"
+                 import again"
             )
         })
     }
@@ -233,7 +233,7 @@ impl Placeholders<'_> {
     }
 
     /// A bearer token from a variable, for clients that have a key for that.
-    pub(super) fn bearer(&mut self, name: &str) -> anyhow::Result<Template> {
+    pub(crate) fn bearer(&mut self, name: &str) -> anyhow::Result<Template> {
         let mut template = Template::text("Bearer ");
         let variable = self.variable(name, None, Unset::Needed)?;
         template.push(variable.context("its token's variable has no name")?);
@@ -241,7 +241,7 @@ impl Placeholders<'_> {
     }
 
     /// The value of a variable, if it has one.
-    pub(super) fn optional(&mut self, name: &str) -> anyhow::Result<Option<Template>> {
+    pub(crate) fn optional(&mut self, name: &str) -> anyhow::Result<Option<Template>> {
         let variable = self.variable(name, None, Unset::Kept)?;
         Ok(variable.map(|variable| Template(vec![variable])))
     }
@@ -273,9 +273,7 @@ impl Placeholders<'_> {
             (GeminiExtension, "/" | "pathSeparator") => return text(Path::new("/")),
             (GeminiExtension, "workspacePath") => return text(self.project(name)?),
             (ClaudeCode | ClaudePlugin, _) if name.starts_with("user_config.") => {
-                bail!(
-                    "only Claude Code can fill in `${{{name}}}`: write its value there, or import a command with --wrap"
-                )
+                bail!("only Claude Code can fill in `${{{name}}}`: write its value there")
             }
             (ClaudePlugin, _) => ClaudeCode,
             (GeminiExtension, _) => Gemini,
@@ -324,7 +322,7 @@ impl Placeholders<'_> {
         self.file.project(self.entry).with_context(|| {
             format!(
                 "`${{{placeholder}}}` is whichever project is open, which the gateway does not know: move the entry \
-                 to a project's file, or import it with --wrap"
+                 to a project's file"
             )
         })
     }
@@ -337,6 +335,10 @@ impl Placeholders<'_> {
     ) -> anyhow::Result<Option<Part>> {
         if !is_name(name) {
             return Ok(None);
+        }
+        // The gateway's own value would be the folder in which it was started.
+        if name == "PWD" {
+            return Ok(Some(Part::Text(self.project(name)?.display().to_string())));
         }
         let (default, state) = match (default, environment(name), unset) {
             (Some(default), ..) => (Some(default), "if it has one"),
@@ -379,7 +381,7 @@ impl Placeholders<'_> {
 }
 
 /// What these texts of an entry mean now. Those that cannot be filled in are left out.
-pub(super) fn filled_in(file: &Document, entry: &Entry, texts: &[String]) -> Vec<String> {
+pub(crate) fn filled_in(file: &Document, entry: &Entry, texts: &[String]) -> Vec<String> {
     let mut values = Placeholders {
         file,
         entry,
@@ -392,7 +394,7 @@ pub(super) fn filled_in(file: &Document, entry: &Entry, texts: &[String]) -> Vec
 }
 
 /// The path with the home folder in the place of `~`.
-pub(super) fn with_home(path: &str) -> anyhow::Result<PathBuf> {
+pub(crate) fn with_home(path: &str) -> anyhow::Result<PathBuf> {
     let Ok(below) = Path::new(path).strip_prefix("~") else {
         return Ok(path.into());
     };
@@ -404,11 +406,11 @@ fn filled(name: &str) -> Option<String> {
     environment(name).filter(|value| !value.is_empty())
 }
 
-pub(super) fn is_word(c: char) -> bool {
+pub(crate) fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
 /// Whether a shell can set a variable of this name.
-pub(super) fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(is_word)
 }

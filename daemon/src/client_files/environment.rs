@@ -1,16 +1,16 @@
 //! The variables that a command got from its client without the entry naming them. The gateway passes on only those under
 //! `pass_env`.
 
-use super::{
-    clients::App,
-    placeholders::{is_name, is_word},
-};
+use super::placeholders::{is_name, is_word};
 
-/// Variables without which commands do not reach the network where there is a proxy or an authority of one's own.
+/// Variables without which commands do not reach the network where there is a proxy, an authority or a package
+/// source of one's own.
 #[rustfmt::skip]
 const NETWORK: &[&str] = &[
     "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "all_proxy", "no_proxy",
-    "SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE",
+    "SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE",
+    "PIP_CERT", "PIP_INDEX_URL", "UV_NATIVE_TLS", "UV_INDEX_URL", "UV_DEFAULT_INDEX",
+    "NPM_CONFIG_REGISTRY", "npm_config_registry",
 ];
 
 /// Variables that select an account, a cluster, a display or an installation, and hold no secret themselves. Without them a
@@ -26,9 +26,9 @@ const SURROUNDINGS: &[&str] = &[
 ];
 
 /// The variables of this process that such a command would miss. `arguments` are without what the client fills in.
-pub(super) fn inherited(app: App, arguments: &[String]) -> Vec<String> {
+pub(crate) fn inherited(passes_environment: bool, arguments: &[String]) -> Vec<String> {
     let mut names = NETWORK.to_vec();
-    if app.client().passes_environment {
+    if passes_environment {
         names.extend(SURROUNDINGS);
         // `docker run -e NAME`
         let options = arguments.windows(2);

@@ -8,15 +8,19 @@ use super::{
 use anyhow::{Context as _, ensure};
 use proto::doc::{self, Cause, Node, Pos, Problem};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// The keys that lead to servers, and whose they are where the file's name does not tell.
-const SECTIONS: [(&[&str], Option<App>); 5] = [
+const SECTIONS: [(&[&str], Option<App>); 6] = [
     (&["mcpServers"], None),
     (&["servers"], Some(App::Vscode)),
     (&["mcp", "servers"], Some(App::Vscode)),
     (&["context_servers"], Some(App::Zed)),
     (&["mcp_servers"], None),
+    (&["powers", "mcpServers"], Some(App::Kiro)),
 ];
 
 /// Keys that lead to servers only in the files of one client, and the values of `type` that show it.
@@ -31,7 +35,7 @@ const TYPED_SECTIONS: [(&str, App, &[&str]); 2] = [
 
 /// A client's file.
 #[derive(Debug)]
-pub(super) struct Document {
+pub(crate) struct Document {
     pub origin: Origin,
     /// Absolute.
     pub path: PathBuf,
@@ -41,11 +45,13 @@ pub(super) struct Document {
     pub inputs: Vec<Value>,
     /// The folders of the projects that a user's file knows.
     pub projects: Vec<String>,
+    /// How long Zed waits for a call of any server that has no timeout of its own.
+    pub timeout: Option<Duration>,
 }
 
 /// A server as the client has it.
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     pub name: String,
     /// The keys that lead to it, its name last.
     pub keys: Vec<String>,
@@ -67,7 +73,7 @@ struct Section<'a> {
 }
 
 impl Document {
-    pub(super) fn parse(text: &str, path: &Path, app: Option<App>) -> anyhow::Result<Self> {
+    pub(crate) fn parse(text: &str, path: &Path, app: Option<App>) -> anyhow::Result<Self> {
         let is_empty = text.trim_start_matches('\u{feff}').trim().is_empty();
         ensure!(!is_empty, "the file is empty");
         Self::parse_if_any(text, path, app)?.context(
@@ -77,7 +83,7 @@ impl Document {
     }
 
     /// `None` if the file has no section for servers.
-    pub(super) fn parse_if_any(
+    pub(crate) fn parse_if_any(
         text: &str,
         path: &Path,
         app: Option<App>,
@@ -124,7 +130,10 @@ impl Document {
         }
         let inputs = below(&root, &["inputs"]).or(below(&root, &["mcp", "inputs"]));
         let inputs = inputs.and_then(|inputs| doc::from_node(inputs).ok());
+        let seconds = root.child("context_server_timeout");
+        let seconds = seconds.and_then(|seconds| doc::from_node(seconds).ok());
         Ok(Some(Self {
+            timeout: seconds.map(Duration::from_secs),
             origin,
             path: path.to_owned(),
             text: text.to_owned(),
@@ -138,7 +147,7 @@ impl Document {
     }
 
     /// Another text of the same file, such as its backup.
-    pub(super) fn with_text(&self, text: &str) -> anyhow::Result<Self> {
+    pub(crate) fn with_text(&self, text: &str) -> anyhow::Result<Self> {
         let other = Self::parse(text, &self.path, Some(self.origin.app))?;
         Ok(Self {
             origin: self.origin.clone(),
@@ -147,23 +156,23 @@ impl Document {
     }
 
     /// The folder in which the client starts an entry's command, unless that is whichever project is open.
-    pub(super) fn project<'a>(&'a self, entry: &'a Entry) -> Option<&'a Path> {
+    pub(crate) fn project<'a>(&'a self, entry: &'a Entry) -> Option<&'a Path> {
         let own = entry.project.as_deref().map(Path::new);
         own.or(self.origin.is_of_project.then_some(&*self.origin.base))
     }
 
-    pub(super) fn imported(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn imported(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.is_imported())
     }
 }
 
 impl Entry {
-    pub(super) fn is_imported(&self) -> bool {
+    pub(crate) fn is_imported(&self) -> bool {
         app::is_imported(&self.value)
     }
 
     /// What tells it from the file's other entries.
-    pub(super) fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         match &self.project {
             Some(project) => format!("{} of {project}", self.name),
             None => self.name.clone(),
@@ -171,7 +180,7 @@ impl Entry {
     }
 
     /// The sentence for an entry that is not changed.
-    pub(super) fn stays(&self, why: impl std::fmt::Display) -> String {
+    pub(crate) fn stays(&self, why: impl std::fmt::Display) -> String {
         let at = self.at.map(|at| format!("{at}: ")).unwrap_or_default();
         let of = self
             .project
@@ -275,13 +284,13 @@ fn tree(json: &str) -> anyhow::Result<Node> {
     }
 }
 
-pub(super) fn unreadable(problems: Vec<Problem>) -> anyhow::Error {
+pub(crate) fn unreadable(problems: Vec<Problem>) -> anyhow::Error {
     let lines = problems.iter().map(|p| format!("{}: {}", p.at, p.message));
     anyhow::anyhow!(lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// A number or a truth value as a client passes it on: `8080.0` is `8080`.
-pub(super) fn scalar(value: &Value) -> Option<String> {
+pub(crate) fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::Number(number) if number.is_f64() => Some(number.as_f64()?.to_string()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
@@ -289,6 +298,6 @@ pub(super) fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-pub(super) fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(crate) fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }

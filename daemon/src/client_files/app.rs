@@ -2,10 +2,11 @@
 //! and `url`. The rest of the import works on that, and `App::own_shape` translates the result back.
 
 use super::{
+    LOCAL_ENDPOINTS,
     clients::{App, Transports},
     document::members,
 };
-use crate::{cli::LOCAL_ENDPOINTS, config::environment};
+use crate::config::environment;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
@@ -15,17 +16,17 @@ const CLAUDE_CODE_CALL_MS: u64 = 100_000_000;
 /// The keys of an entry that say how its server is reached. Others, such as tools that the user has switched off, are the
 /// client's own and stay.
 #[rustfmt::skip]
-pub(super) const TRANSPORT_KEYS: &[&str] = &[
+pub(crate) const TRANSPORT_KEYS: &[&str] = &[
     "type", "transport", "transportType", "source",
     "command", "args", "env", "env_vars", "env_keys", "cwd",
     "url", "serverUrl", "httpUrl", "headers", "http_headers", "env_http_headers", "bearer_token", "bearer_token_env_var",
 ];
 /// Gemini CLI prefers the first where an entry has several.
-pub(super) const URL_KEYS: [&str; 3] = ["httpUrl", "serverUrl", "url"];
+pub(crate) const URL_KEYS: [&str; 3] = ["httpUrl", "serverUrl", "url"];
 
 impl App {
     /// An entry of this client in the usual shape.
-    pub(super) fn usual_shape(self, written: &Value) -> Value {
+    pub(crate) fn usual_shape(self, written: &Value) -> Value {
         let Some(written) = written.as_object() else {
             return written.clone();
         };
@@ -49,7 +50,7 @@ impl App {
     }
 
     /// An entry of the usual shape as this client reads it.
-    pub(super) fn own_shape(self, entry: &Value) -> Value {
+    pub(crate) fn own_shape(self, entry: &Value) -> Value {
         let own = members(entry).filter_map(|(key, value)| match (self, key.as_str()) {
             (Self::Opencode, "args") => None,
             (Self::Opencode, "command") => {
@@ -76,7 +77,7 @@ impl App {
     }
 
     /// The `transport` of an entry with a URL, if this client tries no other.
-    pub(super) fn transport(self, entry: &Value) -> Option<&'static str> {
+    pub(crate) fn transport(self, entry: &Value) -> Option<&'static str> {
         match (self.client().transports, declared_type(entry)) {
             (Transports::Both, _) => None,
             (Transports::StreamableHttp, _) => Some("http"),
@@ -88,7 +89,7 @@ impl App {
     }
 
     /// How long this client waits for a call, if that is known. The error is the key of a timeout that is no number.
-    pub(super) fn timeout(self, entry: &Value) -> Result<Option<Duration>, &'static str> {
+    pub(crate) fn timeout(self, entry: &Value) -> Result<Option<Duration>, &'static str> {
         let client = self.client();
         let Some((key, in_a_second)) = client.timeout_key.filter(|(key, _)| !entry[key].is_null())
         else {
@@ -104,7 +105,7 @@ impl App {
 
     /// The entry for a server of the gateway, with the client's own settings of the `former` one. `program` is this
     /// program's path.
-    pub(super) fn entry(
+    pub(crate) fn entry(
         self,
         is_assumed: bool,
         former: &Value,
@@ -146,24 +147,24 @@ impl App {
     }
 }
 
-pub(super) fn declared_type(entry: &Value) -> Option<&str> {
+pub(crate) fn declared_type(entry: &Value) -> Option<&str> {
     entry["type"].as_str().or(entry["transport"].as_str())
 }
 
 /// Whether an entry leads through Tollgate already.
-pub(super) fn is_imported(entry: &Value) -> bool {
+pub(crate) fn is_imported(entry: &Value) -> bool {
     let is_local = |url: &str| url.starts_with(LOCAL_ENDPOINTS);
     matches!(own_command(entry), Some("wrap" | "connect"))
         || url(entry).is_some_and(is_local)
         || bearer(entry).is_some_and(|token| token.starts_with("tg_"))
 }
 
-pub(super) fn is_wrapped(entry: &Value) -> bool {
+pub(crate) fn is_wrapped(entry: &Value) -> bool {
     own_command(entry) == Some("wrap")
 }
 
 /// The gateway's name for the server of an imported entry.
-pub(super) fn endpoint(entry: &Value) -> Option<&str> {
+pub(crate) fn endpoint(entry: &Value) -> Option<&str> {
     let target = match own_command(entry) {
         Some("connect") => entry["args"][1].as_str(),
         _ => url(entry).filter(|_| is_imported(entry)),
@@ -172,11 +173,11 @@ pub(super) fn endpoint(entry: &Value) -> Option<&str> {
 }
 
 /// The token of an imported entry.
-pub(super) fn token(entry: &Value) -> Option<&str> {
+pub(crate) fn token(entry: &Value) -> Option<&str> {
     bearer(entry).or(entry["env"]["TOLLGATE_TOKEN"].as_str())
 }
 
-pub(super) fn url(entry: &Value) -> Option<&str> {
+pub(crate) fn url(entry: &Value) -> Option<&str> {
     URL_KEYS.iter().find_map(|key| entry[key].as_str())
 }
 
@@ -195,14 +196,14 @@ fn own_command(entry: &Value) -> Option<&str> {
 }
 
 /// An entry's program and arguments. Earlier versions of Zed have them in a mapping of their own.
-pub(super) fn command(entry: &Value) -> (&Value, &Value) {
+pub(crate) fn command(entry: &Value) -> (&Value, &Value) {
     match &entry["command"] {
         inner @ Value::Object(_) => (&inner["path"], &inner["args"]),
         program => (program, &entry["args"]),
     }
 }
 
-pub(super) fn arguments_mut(entry: &mut Value) -> Option<&mut Vec<Value>> {
+pub(crate) fn arguments_mut(entry: &mut Value) -> Option<&mut Vec<Value>> {
     let is_inner = entry["command"].is_object();
     let pointer = if is_inner { "/command/args" } else { "/args" };
     entry.pointer_mut(pointer)?.as_array_mut()

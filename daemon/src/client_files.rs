@@ -1,0 +1,48 @@
+//! Reads the files of MCP clients, and translates their entries into servers of a gateway. It
+//! writes nothing: `tollgate import`, `tollgate protect` and the dashboard do that.
+
+pub(crate) mod app;
+pub(crate) mod clients;
+pub(crate) mod command_line;
+pub(crate) mod document;
+mod environment;
+pub(crate) mod names;
+pub(crate) mod origin;
+pub(crate) mod placeholders;
+pub(crate) mod server;
+
+use anyhow::Context as _;
+use document::Document;
+use serde_json::{Map, Value, json};
+use std::path::Path;
+
+/// Where a gateway with the default listener has its servers.
+pub(crate) const LOCAL_ENDPOINTS: &str = "http://127.0.0.1:7420/mcp";
+
+/// Whether [`pasted_server`] carries this key of an entry over.
+pub(crate) fn is_translated(key: &str, value: &Value) -> bool {
+    match key {
+        "timeout" => value.is_number(),
+        // A gateway has this key too, for other values.
+        "transport" => false,
+        _ => app::TRANSPORT_KEYS.contains(&key),
+    }
+}
+
+/// The server of an entry that comes from no file. `section` is the key under which it stood.
+pub(crate) fn pasted_server(
+    section: &str,
+    entry: Map<String, Value>,
+) -> anyhow::Result<Map<String, Value>> {
+    let text = json!({ section: { "pasted": entry } }).to_string();
+    let mut file = Document::parse(&text, Path::new("/pasted.json"), None)?;
+    file.origin.is_of_project = false;
+    let server = server::translate(&file, file.entries.first().context("it is empty")?)?;
+    let mut keys = server.keys;
+    for secret in server.secrets {
+        keys[secret.key][&secret.name] = secret.value.replace("${", "$${").into();
+    }
+    // These would give each of a gateway's callers the files of the user who runs it.
+    keys.retain(|key, _| !["same_user", "roots", "pass_env"].contains(&&**key));
+    Ok(keys)
+}

@@ -1,0 +1,55 @@
+//! Lets commands change a grant that `tollgate import` has written into a file.
+//!
+//! The first change stores a copy whose `replaces` names one of the grant's tokens. The copy takes
+//! the grant's place for as long as the file has that token and does not revoke it. So its id, its
+//! counters and its client's token stay, and an edit of the file can still end it.
+
+use crate::view::{DefinedIn, View};
+use proto::{
+    grant::{TokenHash, is_imported},
+    time::rfc3339,
+};
+use serde_json::{Map, Value, json};
+
+/// The token that a stored grant's document names under `replaces`.
+pub(super) fn replaced_token(body: &[u8]) -> Option<TokenHash> {
+    let document: Value = serde_json::from_slice(body).ok()?;
+    TokenHash::parse(document["replaces"].as_str()?).ok()
+}
+
+/// Whether the token is that of an imported grant with this id, in a file that does not revoke it.
+pub(super) fn is_replaceable(view: &View, id: &str, token: TokenHash) -> bool {
+    view.grants.get(&token).is_some_and(|grant| {
+        grant.origin == DefinedIn::File
+            && *grant.id == *id
+            && !grant.revoked
+            && grant.who.is_none()
+            && is_imported(grant.label.as_deref())
+    })
+}
+
+/// The document of the copy, if the view still has this imported grant as its file does.
+pub(super) fn copy(view: &View, id: &str) -> Option<Vec<u8>> {
+    let own = (view.grants.iter()).filter(|(token, _)| is_replaceable(view, id, **token));
+    let (former, present): (Vec<_>, Vec<_>) = own.partition(|(_, grant)| grant.former);
+    let (token, grant) = present.first()?;
+    let servers = grant.servers.iter().map(|(server, binding)| {
+        let policy = binding.policy.as_ref().map(|policy| &*policy.name);
+        (server.to_string(), json!(policy))
+    });
+    let former = former.iter().map(|(token, grant)| {
+        json!({ "token_sha256": token.to_string(), "until": grant.expires_ms.map(rfc3339) })
+    });
+    let mut document = json!({
+        "replaces": token.to_string(),
+        "label": grant.label.as_deref(),
+        "client": grant.client_name(),
+        "token_sha256": Value::from_iter(present.iter().map(|(token, _)| token.to_string())),
+        "former_tokens": Value::from_iter(former),
+        "expires": grant.expires_ms.map(rfc3339),
+        "servers": Map::from_iter(servers),
+    });
+    let keys = document.as_object_mut()?;
+    keys.retain(|_, value| !value.is_null() && *value != json!([]));
+    Some(document.to_string().into_bytes())
+}

@@ -1,0 +1,136 @@
+//! The grants of an import: one caller, which commands and the dashboard can change.
+
+use super::STRICT;
+use rustix::process::Signal;
+use serde_json::json;
+use std::fs;
+use support::{
+    Gate, Token, ask,
+    dashboard::Tab,
+    eventually,
+    setups::{
+        import::{Project, assert_says},
+        rules::done,
+    },
+    told, upstream,
+};
+
+fn imported(url: &str) -> Project {
+    let entry = json!({ "url": url });
+    let project = Project::of(".mcp.json", json!({ "mail": entry, "notes": entry }));
+    project.import(&["--write"]).unwrap();
+    project
+}
+
+/// Also returns the tokens of `mail` and `notes`.
+fn start(project: Project) -> (Gate, [Token; 2]) {
+    let tokens = ["mail", "notes"].map(|server| project.token(server));
+    // The tests' gateway has an audit file of its own.
+    let config = project
+        .read("tollgate.yaml")
+        .replace("\naudit:", "\n#audit:");
+    (Gate::start_in(project.0, &config), tokens)
+}
+
+#[test]
+fn a_mark_reaches_the_clients_other_servers_also_where_an_earlier_import_named_no_client() {
+    let server = upstream();
+    let project = imported(&server.url());
+    let earlier = project.read("tollgate.yaml");
+    let earlier = earlier.split_inclusive('\n');
+    let earlier = String::from_iter(earlier.filter(|line| !line.contains("client: ")));
+    project.write("tollgate.yaml", &earlier);
+    for (file, rule) in [
+        ("mail.yaml", "marks: [untrusted]"),
+        ("notes.yaml", "deny_if: [{ after: [untrusted] }]"),
+    ] {
+        let policy = format!("version: \"1\"\ndefault: allow\ntools: {{ echo: {{ {rule} }} }}\n");
+        project.write(file, &policy);
+    }
+    let policies = ["--policy", "mail=mail.yaml", "--policy", "notes=notes.yaml"];
+    let said = project.import(&policies).unwrap();
+    assert!(!said.contains("never applies"), "{said}");
+
+    let (gate, [mail, notes]) = start(project);
+    let echo = |server, token| gate.client(server, token).call("echo", json!({})).denial();
+    assert_eq!(echo("notes", &notes), None);
+    assert_eq!(echo("mail", &mail), None);
+    assert_eq!(echo("notes", &notes).as_deref(), Some("rule"));
+    assert_says(&done(&gate, "marks"), "Claude Code");
+    let lines = gate.audit(3, |line| line["client"] == "Claude Code");
+    assert_eq!(lines[1]["grant"], "mail");
+}
+
+#[test]
+fn an_imported_grant_takes_a_stored_policy_and_stays_revoked() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    let strict = gate.path("strict.yaml");
+    let limit = "{ limits: [{ counter: calls, window: 366d, max: 2 }] }";
+    fs::write(&strict, STRICT.replace("{}", limit)).unwrap();
+    done(&gate, &format!("policy put strict {}", strict.display()));
+    done(&gate, "grant set mail --server mail=strict");
+    let call = |gate: &Gate, tool| gate.client("mail", &mail).call(tool, json!({}));
+    assert_eq!(call(&gate, "other").denial().as_deref(), Some("default"));
+    assert_eq!(call(&gate, "echo").denial(), None);
+    assert_eq!(done(&gate, "grant list").matches("\nmail ").count(), 1);
+    done(&gate, "reload");
+    done(&gate, "grant set mail --expires 90d");
+
+    let gate = gate.restart(Signal::INT);
+    eventually("the stored grant is served", || {
+        call(&gate, "other").denial().as_deref() == Some("default")
+    });
+    assert_eq!(call(&gate, "echo").denial(), None);
+    assert_eq!(call(&gate, "echo").denial().as_deref(), Some("limit"));
+    done(&gate, "grant revoke mail");
+    assert_eq!(call(&gate, "echo").status, 401);
+    let deleted = ask(&gate, &["grant", "delete", "mail"]);
+    assert_says(&told(&deleted), "remove it there first");
+
+    let tab = Tab::open(&gate);
+    assert_says(&tab.page("grants/show?name=notes"), "grants/revoke");
+    tab.submit("grants/revoke", &[("name", "notes")]);
+    let gate = gate.restart(Signal::INT);
+    assert_eq!(call(&gate, "echo").status, 401);
+    let noted = gate.client("notes", &notes).call("echo", json!({}));
+    assert_eq!(noted.status, 401);
+}
+
+#[test]
+fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    let status = |server, token: &Token| gate.client(server, token).call("echo", json!({})).status;
+    let output = ask(&gate, &["grant", "rotate", "mail"]);
+    let rotated = Token {
+        text: String::from_utf8(output.stdout).unwrap().trim().to_owned(),
+        sha256: String::new(),
+    };
+    done(&gate, "grant revoke notes");
+    assert_eq!(
+        [status("mail", &mail), status("mail", &rotated)],
+        [401, 200]
+    );
+
+    let path = gate.path("tollgate.yaml");
+    let edited = (fs::read_to_string(&path).unwrap())
+        .replace("- id: mail\n", "- id: mail\n    revoked: true\n")
+        .replace("- id: notes\n", "- id: renamed\n");
+    fs::write(&path, edited).unwrap();
+    done(&gate, "reload");
+    for (server, token) in [("mail", &mail), ("mail", &rotated), ("notes", &notes)] {
+        assert_eq!(status(server, token), 401, "{server}");
+    }
+    done(&gate, "grant delete mail");
+}
+
+#[test]
+fn a_new_setup_has_a_data_directory_of_its_own() {
+    let project = imported("http://127.0.0.1:9/mcp");
+    let data = || project.json("tollgate.yaml")["cluster"]["data_dir"].clone();
+    let first = data();
+    project.import(&["--undo"]).unwrap();
+    project.import(&["--write", "--force"]).unwrap();
+    assert!(first.is_string() && data().is_string() && data() != first);
+}
