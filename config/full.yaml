@@ -275,6 +275,9 @@ grants:
 # Files that hold further grants, each a list as under `grants` of at most 4 MiB (about 25,000 grants). Default: none.
 grants_files: []
 
+# The default of `cluster.data_dir`, for a gateway that has no section `cluster`. Default: none.
+#data_dir: data
+
 # Calls that wait for a person's approval.
 approvals:
   # How long a call is held before its agent is told to call again, at most `10m`; `0s` = not at all. Default: `45s`.

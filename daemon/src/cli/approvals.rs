@@ -143,7 +143,9 @@ fn list(all: &Approvals, closed: bool) -> String {
         [
             approval.id.clone(),
             state(approval),
-            approval.person.as_ref().unwrap_or(&approval.grant).clone(),
+            (approval.person.as_ref().or(approval.client.as_ref()))
+                .unwrap_or(&approval.grant)
+                .clone(),
             format!("{}/{}", approval.server, approval.tool),
             approval.until.clone(),
             approval.message.clone(),
@@ -165,7 +167,9 @@ fn state(approval: &Approval) -> String {
 }
 
 fn details(approval: &Approval) -> String {
-    let names = [&approval.label, &approval.person].into_iter().flatten();
+    let names = [&approval.label, &approval.client, &approval.person]
+        .into_iter()
+        .flatten();
     let who = names.fold(approval.grant.clone(), |who, name| format!("{who}, {name}"));
     let mut lines = vec![
         ("approval", format!("{}: {}", approval.id, state(approval))),

@@ -110,6 +110,7 @@ fn active(loaded: &Loaded) -> Config {
         listeners: some(settings.listeners.iter().map(listener).collect()),
         grants: grants(view),
         grants_files: Vec::new(),
+        data_dir: None,
         bounds: (&*view.bounds).into(),
         log: raw::Log {
             format: Some(match settings.log.json {

@@ -24,6 +24,8 @@ use std::{
 
 /// Most errors that are kept for one resource.
 pub(super) const WHY_MAX: usize = 4;
+const WITHOUT_ORIGINAL: &str = "the imported grant that it replaces is revoked, removed, renamed or has another token, so \
+    both are refused. Take that edit back, or delete this one: then the file counts again, without what commands have changed";
 
 /// Builds views, and remembers what it read.
 #[derive(Clone, Default)]
@@ -109,7 +111,7 @@ pub(super) fn conflicts(files: &Loaded, control: &Control) -> Vec<(Kind, String)
     let kinds = [Kind::Server, Kind::Policy, Kind::Access, Kind::Grant];
     let resources = kinds.into_iter().flat_map(|kind| control.iter(kind));
     let both = resources.filter(|resource| files.has(resource.kind, &resource.name));
-    // The copy of an imported grant gives way to a new grant with its id.
+    // The copy of an imported grant has its id on purpose.
     let both = both.filter(|resource| {
         let body = resource
             .body
@@ -219,30 +221,33 @@ impl ViewBuilder {
         let (mut grants, mut people) = (files.view.grants.clone(), files.view.people.clone());
         let replaced = self.replaced_grants(files);
         if !replaced.is_empty() {
-            grants.retain(|_, grant| !replaced.contains(&*grant.id));
+            grants.retain(|_, grant| grant.revoked || !replaced.contains(&*grant.id));
         }
         for resource in control.iter(Kind::Grant) {
             let Some(cached) = self.grants.get(&resource.name).cloned() else {
                 continue;
             };
             failures.add(resource, cached.why.iter().cloned());
-            let double =
-                files.has(Kind::Grant, &resource.name) && !replaced.contains(&resource.name);
-            if let Some(copy) = cached.value.as_ref().filter(|own| own.replaces.is_some())
-                && !replaced.contains(&resource.name)
-                // A revocation also holds for a token that the file has moved to another grant.
-                && (double || !copy.revoked)
-            {
-                let why = "the imported grant that it replaces is revoked or gone: delete this one";
-                failures.add(resource, [why.to_owned()]);
+            let token = cached.value.as_ref().and_then(|copy| copy.replaces);
+            let original =
+                token.and_then(|token| imported::original(&files.view, &resource.name, token));
+            if token.is_some() && original.is_none() {
+                failures.add(resource, [WITHOUT_ORIGINAL.to_owned()]);
                 continue;
             }
+            let double = files.has(Kind::Grant, &resource.name) && original.is_none();
             if double {
                 failures.add(resource, [in_both(resource)]);
             }
             let Some(grant) = &cached.value else {
                 continue;
             };
+            let shortened = original.and_then(|own| own.expires_ms).map(|end_ms| {
+                let mut copy = GrantDocument::clone(grant);
+                copy.expires_ms = Some(copy.expires_ms.map_or(end_ms, |own| own.min(end_ms)));
+                copy
+            });
+            let grant = shortened.as_ref().unwrap_or(grant);
             let unfit = grant
                 .who
                 .as_ref()
@@ -303,13 +308,17 @@ impl ViewBuilder {
         view
     }
 
-    /// The ids of the imported grants whose places stored copies take.
+    /// The ids of the files' grants that have the id or the token of a stored copy.
     fn replaced_grants(&self, files: &Loaded) -> HashSet<String> {
-        let replaced = self.grants.iter().filter(|(name, cached)| {
-            let token = cached.value.as_ref().and_then(|copy| copy.replaces);
-            token.is_some_and(|token| imported::is_replaceable(&files.view, name, token))
-        });
-        replaced.map(|(name, _)| name.clone()).collect()
+        let mut ids = HashSet::new();
+        for (name, cached) in &self.grants {
+            if let Some(token) = cached.value.as_ref().and_then(|copy| copy.replaces) {
+                let holder = files.view.grants.get(&token);
+                ids.extend(holder.map(|grant| grant.id.to_string()));
+                ids.insert(name.clone());
+            }
+        }
+        ids
     }
 
     /// Commands that cannot start, then what is wrong with policies and servers of the cluster, which no `check` of a file
@@ -389,6 +398,7 @@ impl ViewBuilder {
                     let old = bound.tokens.first().map(|(_, old)| old);
                     old.is_some_and(|old| {
                         old.barred == barred
+                            && old.expires_ms == grant.expires_ms
                             && same(&old.servers, &servers)
                             && old.unresolved == grant.unresolved(&servers)
                     })

@@ -179,20 +179,23 @@ fn check_document(
         let why = "viewers can read a grant, so its id, label and claims must not contain a token";
         return Err(Objection::Unreadable(why.to_owned()));
     }
-    let replaces = |body: Option<&[u8]>| {
-        let token = body
-            .filter(|_| kind == Kind::Grant)
-            .and_then(imported::replaced_token);
-        token.is_some_and(|token| imported::is_replaceable(&files.view, name, token))
+    let replaced = |body: Option<&[u8]>| {
+        body.filter(|_| kind == Kind::Grant)
+            .and_then(imported::replaced_token)
     };
     let stored = control.get(kind, name).and_then(|own| own.body.as_deref());
-    if change.body.is_none() && replaces(stored) {
+    let kept =
+        replaced(stored).filter(|token| imported::original(&files.view, name, *token).is_some());
+    let is_copy = replaced(change.body.as_deref()).is_some_and(|token| {
+        kept == Some(token) || imported::is_replaceable(&files.view, name, token)
+    });
+    if change.body.is_none() && kept.is_some() {
         return Err(Objection::Taken(format!(
             "the grant `{name}` would be again what it is in {}: remove it there first",
             files.grant_places.get(name).map_or("", String::as_str)
         )));
     }
-    if change.body.is_some() && files.has(kind, name) && !replaces(change.body.as_deref()) {
+    if change.body.is_some() && files.has(kind, name) && !is_copy {
         return Err(Objection::Taken(format!(
             "{a_kind} `{name}` is in this node's files: give it another name, or remove it from the files first"
         )));

@@ -2,9 +2,10 @@
 //!
 //! The first change stores a copy whose `replaces` names one of the grant's tokens. The copy takes
 //! the grant's place for as long as the file has that token and does not revoke it. So its id, its
-//! counters and its client's token stay, and an edit of the file can still end it.
+//! counters and its client's token stay, and an edit of the file can still end it. No edit brings
+//! the file's own grant back while the copy exists, since that may allow more.
 
-use crate::view::{DefinedIn, View};
+use crate::view::{DefinedIn, Grant, View};
 use proto::{
     grant::{TokenHash, is_imported},
     time::rfc3339,
@@ -17,15 +18,16 @@ pub(super) fn replaced_token(body: &[u8]) -> Option<TokenHash> {
     TokenHash::parse(document["replaces"].as_str()?).ok()
 }
 
-/// Whether the token is that of an imported grant with this id, in a file that does not revoke it.
+/// The grant of a file that has this id and this token, unless that file revokes it.
+pub(super) fn original<'v>(view: &'v View, id: &str, token: TokenHash) -> Option<&'v Grant> {
+    let grant = view.grants.get(&token)?;
+    let is_meant = grant.origin == DefinedIn::File && *grant.id == *id && grant.who.is_none();
+    (is_meant && !grant.revoked).then_some(grant)
+}
+
+/// Whether a first copy of that grant may be stored.
 pub(super) fn is_replaceable(view: &View, id: &str, token: TokenHash) -> bool {
-    view.grants.get(&token).is_some_and(|grant| {
-        grant.origin == DefinedIn::File
-            && *grant.id == *id
-            && !grant.revoked
-            && grant.who.is_none()
-            && is_imported(grant.label.as_deref())
-    })
+    original(view, id, token).is_some_and(|grant| is_imported(grant.label.as_deref()))
 }
 
 /// The document of the copy, if the view still has this imported grant as its file does.

@@ -132,14 +132,7 @@ impl Writer<'_> {
         }
         self.write(Kind::Grant, name, None, checked, |known| {
             let stored = known.and_then(|resource| resource.body.as_deref());
-            // The view may not have a copy yet that was just stored.
-            let is_outdated = |body: &&[u8]| {
-                let replaced = imported::replaced_token(body).zip(view.as_ref());
-                copy.is_some()
-                    && replaced
-                        .is_some_and(|(token, view)| !imported::is_replaceable(view, name, token))
-            };
-            let body = stored.filter(|body| !is_outdated(body)).or(copy.as_deref());
+            let body = stored.or(copy.as_deref());
             let edited = edit(body.ok_or(WriteError::Unknown)?)?;
             Ok(Some(edited.into()))
         })

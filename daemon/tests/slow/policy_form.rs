@@ -1,6 +1,8 @@
 //! The model behind the policy editor: rows are read from a document's text, and written back as small edits of it.
 
-use daemon::policy_form::{ALL_TOOLS, Action, EMPTY, Field, PolicyForm, PolicySection, Row};
+use daemon::policy_form::{
+    ALL_TOOLS, Action, EMPTY, Effect, Field, PolicyForm, PolicySection, Row,
+};
 use serde_json::json;
 use support::setups::policy_form::{GUARDED, RICH, change, read, shipped};
 
@@ -49,7 +51,9 @@ fn any_edit_of_a_row_changes_the_meaning_of_that_tool_alone() {
                 Ok(changed) => changed,
                 Err(refusal) => {
                     let has_cause = form.text().contains('&')
-                        || before.action == Action::Hide && !form.standing(tool).named;
+                        || before.action == Action::Hide && !form.standing(tool).named
+                        || row.action == Action::Limit
+                            && row.rules.iter().any(|rule| rule.effect == Effect::Approve);
                     assert!(
                         has_cause && refusal.field == Field::Row,
                         "{refusal:?}, {story}"

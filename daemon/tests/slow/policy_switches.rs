@@ -110,16 +110,8 @@ fn a_changed_maximum_in_between_loses_neither_approvers_nor_a_shared_budget() {
         max.clone_into(&mut row.limits[0].max);
         form.with_row_since(Some(&saved), tool, &row, &[]).unwrap()
     };
-    let lowered = with_max(
-        &switched(&saved, &saved, "wire", Action::Limit).unwrap(),
-        "wire",
-        "4000",
-    );
-    let wire = with_max(
-        &switched(&lowered, &saved, "wire", Action::Approve).unwrap(),
-        "wire",
-        "5000",
-    );
+    assert!(switched(&saved, &saved, "wire", Action::Limit).is_none());
+    let wire = with_max(&with_max(&saved, "wire", "4000"), "wire", "5000");
     let refund = with_max(
         &with_max(&saved, "refund_card", "500"),
         "refund_card",

@@ -91,7 +91,7 @@ impl Setup {
                  # The tokens of the grants are in the client's configuration, only their hashes are here.\n\
                  # `same_user`: commands run as you, as your client ran them. Delete it for a service of the system.\n\n\
                  identity_secret: {{ file: {identity} }}\n\
-                 cluster: {{ data_dir: {data} }} # like `same_user`, not for a service of the system\n\
+                 data_dir: {data} # like `same_user`, not for a service of the system\n\
                  audit: {{ sink: {{ file: {{ path: {AUDIT}/audit.jsonl }} }} }} # like `same_user`, not for a service of the system\n"
             )
         });
@@ -222,7 +222,7 @@ impl Setup {
                     && !self.policies.contains_key(POLICY)
                 {
                     self.remarks.push(format!(
-                        "agents get placeholders for the secrets in results: delete `mask` in {CONFIG} if they need to read them"
+                        "agents get placeholders for the secrets in results: delete `mask` in {CONFIG}, also under `baseline`, if they need to read them"
                     ));
                     let policy = json!({ "inline": allow_all() });
                     self.policies.insert(POLICY.into(), policy);
@@ -306,7 +306,9 @@ impl Setup {
         }
         let keys = ["url", "headers", "command", "args", "env", "dir"].into_iter();
         let differing: Vec<_> = keys.filter(|key| here[key] != there[key]).collect();
-        let mut remark = format!("{name}: was imported before and gets a further grant");
+        let mut remark = format!(
+            "{name}: was imported before and gets a further grant, without what commands or the dashboard have changed in the first"
+        );
         if !differing.is_empty() {
             remark += &format!(
                 ". Its entry differs in `{}` from {CONFIG}, which counts: delete the server there and import again to \
@@ -385,7 +387,7 @@ impl Setup {
     /// and none whose user has deleted it.
     fn adds_baseline(&self) -> bool {
         let of_import = &self.known["policies"][POLICY]["inline"];
-        self.loses_mask
+        (self.loses_mask || self.is_new)
             && self.known.get("baseline").is_none()
             && self.service_group.is_none()
             && (self.is_new || *of_import == allow_all())
@@ -429,7 +431,7 @@ impl Setup {
         }
         changes.file(path, text, Access::AsBefore(0o600));
         changes.said.push(format!("written: {shown}"));
-        if self.adds_baseline() {
+        if self.adds_baseline() && self.loses_mask {
             changes.said.push(format!(
                 "remark: the `baseline` in {shown} masks secrets in results under every policy"
             ));

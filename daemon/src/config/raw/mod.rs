@@ -56,6 +56,9 @@ pub struct Config {
     /// none.
     #[serde(deserialize_with = "or_default")]
     pub grants_files: Vec<Spanned<String>>,
+    /// The default of `cluster.data_dir`, for a gateway that has no section `cluster`. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<Spanned<String>>,
     /// Calls that wait for a person's approval.
     #[serde(deserialize_with = "or_default")]
     pub approvals: Approvals,

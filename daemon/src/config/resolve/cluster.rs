@@ -23,7 +23,11 @@ const FRESHNESS_MOST: Duration = Duration::from_secs(3_600);
 const FRESHNESS_DEFAULT: Duration = Duration::from_secs(5);
 
 impl Resolver<'_> {
-    pub(super) fn cluster(&mut self, raw: &raw::Cluster) -> ClusterSettings {
+    pub(super) fn cluster(
+        &mut self,
+        raw: &raw::Cluster,
+        own_dir: Option<&Spanned<String>>,
+    ) -> ClusterSettings {
         let role = match raw.role.as_ref().map(|role| role.value) {
             Some(raw::Role::Client) => Role::Client,
             _ => Role::Voter,
@@ -50,7 +54,7 @@ impl Resolver<'_> {
             self.bootstrap(join, advertise.as_ref(), raw);
         }
         ClusterSettings {
-            data_dir: match &raw.data_dir {
+            data_dir: match raw.data_dir.as_ref().or(own_dir) {
                 Some(dir) => {
                     if dir.is_empty() {
                         self.error(dir.at, "`data_dir` is the path of a directory");

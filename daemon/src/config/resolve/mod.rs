@@ -125,9 +125,10 @@ pub(super) fn local(source: Source, sources: &Sources<'_>) -> Result<Local, Vec<
     let section = |key| node.as_ref().and_then(|node| node.field(key));
     let admin = section("admin").and_then(|node| resolver.read::<raw::Admin>(node));
     let cluster = section("cluster").and_then(|node| resolver.read::<raw::Cluster>(node));
+    let data_dir = section("data_dir").and_then(|node| resolver.read(node));
     let local = Local {
         admin_socket: resolver.admin_socket(&admin.unwrap_or_default()),
-        cluster: resolver.cluster(&cluster.unwrap_or_default()),
+        cluster: resolver.cluster(&cluster.unwrap_or_default(), data_dir.as_ref()),
     };
     resolver.settle().map(|()| local)
 }
@@ -186,7 +187,7 @@ impl Resolver<'_> {
         let bounds = config
             .bounds
             .resolve(&mut |at, message| self.error(at, message));
-        let mut cluster = self.cluster(&config.cluster);
+        let mut cluster = self.cluster(&config.cluster, config.data_dir.as_ref());
         cluster.commands_from_cluster = self.allows_stored_commands(&config);
         let secret = self.secret(&config, &cluster.data_dir, running);
         let mut resources = Resources::new(CompileSettings::new(&secret, &bounds));

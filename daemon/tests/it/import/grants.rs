@@ -7,7 +7,7 @@ use std::fs;
 use support::{
     Gate, Token, ask,
     dashboard::Tab,
-    eventually,
+    eventually, new_token,
     setups::{
         import::{Project, assert_says},
         rules::done,
@@ -126,11 +126,50 @@ fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
 }
 
 #[test]
+fn no_edit_of_the_file_takes_back_what_a_command_has_restricted() {
+    let server = upstream();
+    let (gate, [mail, notes]) = start(imported(&server.url()));
+    done(&gate, "grant set mail --server mail");
+    done(&gate, "grant revoke notes");
+    let path = gate.path("tollgate.yaml");
+    let original = fs::read_to_string(&path).unwrap();
+    let other = new_token();
+    let hash = daemon::hash::hash_token(mail.text.as_bytes()).to_string();
+    for (old, new, is_served) in [
+        ("(imported from", "(mine from", true),
+        ("- id: ", "- id: renamed-", false),
+        (&*hash, &*other.sha256, false),
+        (
+            "- id: mail\n",
+            "- id: mail\n    expires: 2020-01-01T00:00:00Z\n",
+            false,
+        ),
+        ("- id: ", "- id: ", true),
+    ] {
+        assert_says(&original, old);
+        fs::write(&path, original.replace(old, new)).unwrap();
+        done(&gate, "reload");
+        let call = |server, token: &Token| gate.client(server, token).call("echo", json!({}));
+        assert_eq!(call("notes", &notes).status, 401, "{new}");
+        assert_eq!(call("mail", &other).status, 401, "{new}");
+        let reply = call("mail", &mail);
+        if is_served {
+            assert_eq!(reply.denial().as_deref(), Some("no_policy"), "{new}");
+        } else {
+            assert_eq!(reply.status, 401, "{new}");
+        }
+    }
+}
+
+#[test]
 fn a_new_setup_has_a_data_directory_of_its_own() {
     let project = imported("http://127.0.0.1:9/mcp");
-    let data = || project.json("tollgate.yaml")["cluster"]["data_dir"].clone();
+    let data = || {
+        let local = daemon::config::local(project.path("tollgate.yaml").as_ref());
+        local.unwrap().cluster.data_dir
+    };
     let first = data();
     project.import(&["--undo"]).unwrap();
     project.import(&["--write", "--force"]).unwrap();
-    assert!(first.is_string() && data().is_string() && data() != first);
+    assert!(first.starts_with(project.path("")) && data() != first);
 }

@@ -137,7 +137,11 @@ fn a_policy_without_a_mask_does_not_end_the_masking_unnoticed() {
     let project = Project::of(".mcp.json", json!({ "a": { "command": "cat" } }));
     project.write("strict.yaml", STRICT);
     project.import(&["--write"]).unwrap();
-    let first = project.read("tollgate.yaml");
+    // An earlier release wrote no baseline.
+    let written = project.read("tollgate.yaml");
+    let start = written.find("\nbaseline:").unwrap();
+    let first = written[..start].to_owned() + &written[written.find("\nservers:").unwrap()..];
+    project.write("tollgate.yaml", &first);
     let attach = || project.import(&["--policy", "a=strict.yaml"]).unwrap();
     assert_says(&attach(), "`baseline`");
     assert_eq!(
