@@ -76,7 +76,7 @@ impl LocalStatus {
     pub fn slow_disk(&self) -> Option<String> {
         let own = self.slow_sync.map(|took| {
             let ms = took.as_millis();
-            format!("a sync of this node's Raft log takes {ms} ms: put `cluster.data_dir` on a faster or less busy disk")
+            format!("a sync of this node's Raft log takes {ms} ms: put its `data_dir` on a faster or less busy disk")
         });
         let any = self.slow_commit.map(|took| {
             let ms = took.as_millis();
