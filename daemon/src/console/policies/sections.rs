@@ -52,6 +52,7 @@ pub(super) fn posture(work: &Work) -> Markup {
     });
     html! {
         section.card #posture {
+            h2.unseen { "Posture of all tools" }
             @if let Ok(form) = &work.form {
                 @let chosen = form.loaded().policy.posture;
                 fieldset.rows aria-label="Posture" disabled[!form.is_native()] {
