@@ -64,13 +64,19 @@ def isolate(install: Callable[[], object]) -> None:
     os.execvpe(UNSHARE[0], [*UNSHARE, sys.executable, *sys.argv], variables)
 
 
-def main(description: str, checks: Checks, isolated_after: Callable[[], object] | None = None) -> None:
-    """With `isolated_after`, which installs what they need, the checks run without a network."""
+def main(description: str, checks: Checks, isolated_after: Callable[[], object] | None = None,
+         prepare: Callable[[Path], None] | None = None) -> None:
+    """With `isolated_after`, which installs what they need, the checks run without a network.
+
+    `prepare` gets the path of `tollgate`, and runs in the process of the checks before their folder is made.
+    """
     args = arguments(description, checks)
     # Debian keeps nginx and ip there.
     os.environ["PATH"] += ":/usr/sbin"
     if isolated_after:
         isolate(isolated_after)
+    if prepare:
+        prepare(args.tollgate.resolve())
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     folder = Path(tempfile.mkdtemp(prefix="checks-"))
     try:
