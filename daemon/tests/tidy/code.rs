@@ -154,6 +154,8 @@ fn only_the_composition_root_the_control_plane_the_limiter_the_admin_plane_and_c
             "control",
             "state/limiter",
             "state/peers",
+            "state/storage",
+            "auth/credentials/store",
             "rules/approvals",
             "state/marks/store",
             "state/pins/store",

@@ -43,6 +43,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("state/marks", &["gateway", "mcp", "scan"]),
     ("state/pins", &["gateway", "Grant", "GrantId", "Policy"]),
     ("state/limiter", &["mcp", "scan"]),
+    ("state/storage", &["mcp", "scan"]),
     ("state/peers", &["mcp", "scan"]),
     ("audit", &[]),
     ("net/fetch", &["mcp", "scan"]),

@@ -54,19 +54,7 @@ impl StateFile {
     pub fn lock(&self) -> io::Result<File> {
         make_private(self.directory())?;
         let lock = private().open(self.path.with_extension("lock"))?;
-        let began = clock::instant();
-        loop {
-            match lock.try_lock() {
-                Ok(()) => return Ok(lock),
-                Err(TryLockError::WouldBlock) if clock::since(began) < LOCK_WAIT => {
-                    std::thread::sleep(LOCK_POLL)
-                }
-                Err(TryLockError::WouldBlock) => {
-                    return Err(io::Error::other("another process keeps them locked"));
-                }
-                Err(TryLockError::Error(error)) => return Err(error),
-            }
-        }
+        wait_for_lock(lock)
     }
 
     /// The file is synced: an approval that is spent must not come back after a power cut, and a mark must not go.
@@ -87,6 +75,23 @@ impl StateFile {
         let done = tokio::task::spawn_blocking(move || work(&file)).await;
         done.unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| format!("{}: {error}", self.directory().display()))
+    }
+}
+
+/// Locks a file or a directory against other processes, until the result is dropped.
+pub fn wait_for_lock(file: File) -> io::Result<File> {
+    let began = clock::instant();
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) if clock::since(began) < LOCK_WAIT => {
+                std::thread::sleep(LOCK_POLL)
+            }
+            Err(TryLockError::WouldBlock) => {
+                return Err(io::Error::other("another process keeps them locked"));
+            }
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
     }
 }
 

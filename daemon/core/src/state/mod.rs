@@ -5,3 +5,4 @@ pub mod limiter;
 pub mod marks;
 pub mod peers;
 pub mod pins;
+pub mod storage;

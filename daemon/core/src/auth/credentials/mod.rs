@@ -41,7 +41,7 @@ use crate::{
     },
     lock,
     net::fetch::in_background,
-    state::peers::Peers,
+    state::{peers::Peers, storage::Storage},
 };
 use dashmap::DashMap;
 use std::{
@@ -146,7 +146,10 @@ pub struct Credentials {
 impl Credentials {
     /// Those of a gateway.
     pub fn of_node(peers: Arc<Peers>, views: Arc<ActiveView>) -> Arc<Self> {
-        Self::new(Store::Vault(peers, views))
+        Self::new(Store {
+            storage: Some(Storage::Cluster(peers.handle().clone())),
+            views: Some(views),
+        })
     }
 
     /// Those of the user who runs a command.
@@ -154,9 +157,10 @@ impl Credentials {
         let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
         let base = named.filter(|base| base.is_absolute());
         let base = base.or_else(|| Some(std::env::home_dir()?.join(".local/state")));
-        Self::new(Store::Directory(
-            base.map(|base| base.join("tollgate/credentials")),
-        ))
+        Self::new(Store {
+            storage: base.map(|base| Storage::Directory(base.join("tollgate/credentials"))),
+            views: None,
+        })
     }
 
     fn new(store: Store) -> Arc<Self> {
@@ -258,7 +262,7 @@ impl Credentials {
             return Ok(Arc::default());
         };
         let needs_caller = auth.exchanges() || !auth.claims.is_empty() || !auth.personal.is_empty();
-        let is_node = matches!(self.store, Store::Vault(..));
+        let is_node = self.store.is_of_node();
         match &target.account {
             None if needs_caller || is_node && auth.is_personal() => {
                 return Err(Problem::NotConnected(AS_EACH_PERSON.into()));
@@ -306,17 +310,17 @@ impl Credentials {
     /// Says who must connect, and how.
     fn unconnected(&self, target: &HttpTarget, why: Option<&str>) -> Problem {
         let why = proto::printable::line(why.unwrap_or("it wants an OAuth sign-in"));
-        match (&self.store, connection_holder(target)) {
-            (Store::Directory(_), _) => {
+        match (self.store.handle(), connection_holder(target)) {
+            (None, _) => {
                 let account = target.oauth().and_then(|oauth| oauth.account.as_ref());
                 let flag = account.map(|name| format!(", with --account {name}"));
                 Problem::NotConnected(format!("{why}: {USE_LOGIN}{}", flag.unwrap_or_default()))
             }
-            (Store::Vault(..), SHARED) => Problem::Failed(format!(
+            (Some(_), SHARED) => Problem::Failed(format!(
                 "{why}: run `tollgate server connect {}`",
                 target.server
             )),
-            (Store::Vault(..), _) => Problem::NotConnected(why.into_owned()),
+            (Some(_), _) => Problem::NotConnected(why.into_owned()),
         }
     }
 
@@ -339,7 +343,7 @@ impl Credentials {
             Err(problem @ Problem::Failed(_)) => {
                 state.failure = Some((problem.clone(), now));
                 // What the server has asked for may be what the authorization server refuses.
-                if matches!(self.store, Store::Vault(..)) {
+                if self.store.is_of_node() {
                     (state.challenge, state.wanted) = (None, Vec::new());
                 }
                 // An exchanged token holds only while the issuer vouches for its caller.
@@ -451,9 +455,7 @@ impl Credentials {
     }
 
     fn exchanger(&self, issuer: &str) -> Option<Arc<Issuer>> {
-        let Store::Vault(_, views) = &self.store else {
-            return None;
-        };
+        let views = self.store.views.as_ref()?;
         Some(views.load()?.auth.issuer(issuer)?.clone())
     }
 }

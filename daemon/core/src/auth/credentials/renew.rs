@@ -10,7 +10,7 @@ use super::{
     Problem,
     record::{Connection, Record},
     revoke,
-    store::{Place, Store},
+    store::Place,
     tokens::{NoToken, Tokens},
 };
 use crate::{
@@ -79,9 +79,10 @@ pub(super) async fn current(
     refused: Option<&Hidden>,
 ) -> Result<(Record, Option<Problem>), Problem> {
     let began = clock::instant();
-    let mut claims = ClaimWatch::new(match place.store {
-        Store::Vault(..) => CLUSTER_CLAIM,
-        Store::Directory(_) => FILE_CLAIM,
+    let mut claims = ClaimWatch::new(if place.store.is_of_node() {
+        CLUSTER_CLAIM
+    } else {
+        FILE_CLAIM
     });
     let ended = |mut record: Record, why| {
         record.end(why, oauth);

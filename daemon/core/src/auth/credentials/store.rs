@@ -10,22 +10,21 @@ use crate::{
     base::{
         clock, file,
         hash::{fingerprint, sha256},
+        state_file::{make_private, wait_for_lock},
         view::{ActiveView, Hidden, HttpTarget, NO_VAULT_KEY},
     },
-    state::peers::Peers,
+    state::storage::{Operation, Storage, StorageError},
 };
+use cluster::handle::Handle;
 use platform::atomic_file;
 use proto::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
 use serde_json::Value;
 use std::{
-    fs::{self, DirBuilder, File, TryLockError},
+    fs::{self, File},
     io,
-    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
-use tokio::time::sleep;
 
 /// The holder of the connection of `oauth: shared`.
 pub const SHARED: &str = "shared";
@@ -35,14 +34,29 @@ pub(super) const CLIENT: &str = "client";
 /// How often a change is tried while others change the same record.
 const TRIES_MAX: usize = 16;
 const CONTENDED: &str = "others keep changing the credential: try again";
-const LOCK_WAIT: Duration = Duration::from_secs(5);
-const LOCK_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]
-pub(super) enum Store {
-    Vault(Arc<Peers>, Arc<ActiveView>),
+pub(super) struct Store {
     /// `None`: the user has no home directory.
-    Directory(Option<PathBuf>),
+    pub storage: Option<Storage>,
+    /// A node's Views have the keys with which its records are sealed.
+    pub views: Option<Arc<ActiveView>>,
+}
+
+/// The name of a record in the vault, and that of its file.
+struct RecordName {
+    key: Arc<str>,
+    file: String,
+}
+
+/// Gives the stored bytes of a record and their version, if there is one.
+struct ReadRecord(RecordName);
+
+/// Replaces or deletes a record if it still has this version, and then gives the new one.
+struct ReplaceRecord {
+    name: RecordName,
+    version: u64,
+    value: Option<Vec<u8>>,
 }
 
 /// The record of one holder at one server.
@@ -56,19 +70,31 @@ pub(super) struct Place<'a> {
 impl Store {
     /// The time on which all who share the records agree, milliseconds since 1970.
     pub fn now_ms(&self) -> u64 {
-        let now = crate::base::clock::now();
-        match self {
-            Self::Vault(peers, _) => peers.handle().ledger_ms(now),
-            Self::Directory(_) => now.unix_ms,
-        }
+        let now = clock::now();
+        (self.storage.as_ref()).map_or(now.unix_ms, |storage| storage.now_ms(now))
+    }
+
+    /// The cluster, if these are the credentials of a node.
+    pub fn handle(&self) -> Option<&Handle> {
+        self.storage.as_ref()?.handle()
+    }
+
+    pub fn is_of_node(&self) -> bool {
+        self.handle().is_some()
+    }
+
+    async fn run<O: Operation>(&self, operation: O) -> Result<O::Output, Problem> {
+        let why = "there is no home directory to keep a sign-in in: set XDG_STATE_HOME";
+        let storage = self.storage.as_ref().ok_or_else(|| why.to_owned())?;
+        storage.run(operation).await.map_err(|error| match error {
+            StorageError::Cluster(error) => unanswered(error),
+            other => other.to_string().into(),
+        })
     }
 
     /// The first seals, and all open.
     pub fn keys(&self) -> Result<Arc<[Hidden]>, Problem> {
-        let view = match self {
-            Self::Vault(_, views) => views.load(),
-            Self::Directory(_) => None,
-        };
+        let view = self.views.as_ref().and_then(|views| views.load());
         let keys = view.map(|view| view.auth.vault_keys.clone());
         keys.filter(|keys| !keys.is_empty())
             .ok_or_else(|| NO_VAULT_KEY.to_owned().into())
@@ -111,14 +137,8 @@ impl<'a> Place<'a> {
         let _ = self.of_client().update(forget).await;
     }
 
-    fn key(&self) -> Arc<str> {
-        format!("{}/{}", self.target.server, self.holder).into()
-    }
-
     /// A user has one file for each URL and account, whichever command asks.
-    pub fn path(&self, directory: &Option<PathBuf>) -> Result<PathBuf, Problem> {
-        let why = "there is no home directory to keep a sign-in in: set XDG_STATE_HOME";
-        let directory = directory.as_ref().ok_or_else(|| why.to_owned())?;
+    fn name(&self) -> RecordName {
         let kind = if self.holder == CLIENT { ".client" } else { "" };
         let mut name = url(self.target);
         name.extend(
@@ -127,31 +147,38 @@ impl<'a> Place<'a> {
                 .and_then(|oauth| oauth.account.as_ref())
                 .map(|account| format!(" {account}")),
         );
-        Ok(directory.join(format!("{}{kind}.json", fingerprint(&name))))
+        RecordName {
+            key: format!("{}/{}", self.target.server, self.holder).into(),
+            file: format!("{}{kind}.json", fingerprint(&name)),
+        }
+    }
+
+    /// The record's file, if it is a user's.
+    pub fn path(&self) -> Option<PathBuf> {
+        let directory = self.store.storage.as_ref()?.directory()?;
+        Some(directory.join(self.name().file))
     }
 
     /// The record, which is empty if there is none, and its version.
     pub async fn read(&self) -> Result<(Record, u64), Problem> {
-        let peers = match self.store {
-            Store::Vault(peers, _) => peers,
-            Store::Directory(directory) => {
-                let path = self.path(directory)?;
-                return read_file(&path).map_err(|error| failed(&path, &error));
-            }
-        };
-        self.store.keys()?;
-        let page = peers.handle().vault(Query::One(self.key())).await;
-        let Some(stored) = page.map_err(unanswered)?.records.pop() else {
+        if self.store.is_of_node() {
+            self.store.keys()?;
+        }
+        let Some((stored, version)) = self.store.run(ReadRecord(self.name())).await? else {
             return Ok((Record::default(), 0));
         };
-        let (record, is_current) = self.opened(&stored.value)?;
+        if let Some(path) = self.path() {
+            let record = parse_file(&stored).map_err(|error| failed(&path, &error))?;
+            return Ok((record, version));
+        }
+        let (record, is_current) = self.opened(&stored)?;
         if !is_current {
             // Sealed anew, it no longer needs the key that is being retired.
-            if let Ok(Some(version)) = self.put(stored.version, &record).await {
+            if let Ok(Some(version)) = self.put(version, &record).await {
                 return Ok((record, version));
             }
         }
-        Ok((record, stored.version))
+        Ok((record, version))
     }
 
     /// Also says whether it needs no new seal.
@@ -168,16 +195,15 @@ impl<'a> Place<'a> {
 
     /// Seals the record with the first key. Unlike [`Self::read`], it fails if that does.
     pub async fn reseal(&self) -> Result<(), Problem> {
-        let Store::Vault(peers, _) = self.store else {
+        if !self.store.is_of_node() {
             return Ok(());
-        };
+        }
         for _ in 0..TRIES_MAX {
-            let page = peers.handle().vault(Query::One(self.key())).await;
-            let Some(stored) = page.map_err(unanswered)?.records.pop() else {
+            let Some((stored, version)) = self.store.run(ReadRecord(self.name())).await? else {
                 return Ok(());
             };
-            let (record, is_current) = self.opened(&stored.value)?;
-            if is_current || self.write(stored.version, &record).await? {
+            let (record, is_current) = self.opened(&stored)?;
+            if is_current || self.write(version, &record).await? {
                 return Ok(());
             }
         }
@@ -192,32 +218,25 @@ impl<'a> Place<'a> {
     /// Returns the new version. An empty record is deleted.
     async fn put(&self, version: u64, record: &Record) -> Result<Option<u64>, Problem> {
         let json = (*record != Record::default()).then(|| serde_json::json!(record));
-        let peers = match self.store {
-            Store::Vault(peers, _) => peers,
-            Store::Directory(directory) => {
-                let path = self.path(directory)?;
-                let written = write_file(&path, version, json).await;
-                return written.map_err(|error| failed(&path, &error));
-            }
+        let value = if self.store.is_of_node() {
+            let keys = self.store.keys()?;
+            let url = url(self.target);
+            let context = [&*self.target.server, &*url, self.holder];
+            json.map(|json| record::seal(&keys[0], &context, json.to_string().into_bytes()))
+        } else {
+            json.map(|mut json| {
+                json["version"] = VERSION.into();
+                json.to_string().into_bytes()
+            })
         };
-        let (keys, url) = (self.store.keys()?, url(self.target));
-        let context = [&*self.target.server, &*url, self.holder];
-        let seal = |json: Value| record::seal(&keys[0], &context, json.to_string().into_bytes());
-        let change = Change {
-            key: self.key(),
-            expect: Some(version),
-            value: json.map(|json| seal(json).into()),
-        };
-        let changed = match peers.handle().change_vault(change.clone()).await {
-            // The same change does nothing if the first has arrived.
-            Err(_) => peers.handle().change_vault(change).await,
-            changed => changed,
-        };
-        match changed.map_err(unanswered)? {
-            Ok(stored) => Ok(Some(stored.map_or(0, |stored| stored.version))),
-            Err(Refusal::Changed(_)) => Ok(None),
-            Err(refusal) => Err(refusal.to_string().into()),
-        }
+        let name = self.name();
+        self.store
+            .run(ReplaceRecord {
+                name,
+                version,
+                value,
+            })
+            .await
     }
 
     /// Changes the record as it is now, and returns what it has become.
@@ -237,9 +256,8 @@ impl<'a> Place<'a> {
     pub async fn remove(&self) -> Result<Record, Problem> {
         let mut removed = Record::default();
         let taken = self.update(|record| removed = std::mem::take(record)).await;
-        match (taken, self.store) {
-            (Err(_), Store::Directory(directory)) => {
-                let path = self.path(directory)?;
+        match (taken, self.path()) {
+            (Err(_), Some(path)) => {
                 fs::remove_file(&path).map_err(|error| failed(&path, &error))?;
             }
             (taken, _) => drop(taken?),
@@ -257,54 +275,74 @@ fn version_of(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(sha256(bytes).as_chunks().0[0])
 }
 
-fn read_file(path: &Path) -> io::Result<(Record, u64)> {
-    let bytes = match file::regular(path, 4 * VALUE_BYTES_MAX as u64) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Record::default(), 0)),
-        read => read?,
-    };
+fn parse_file(bytes: &[u8]) -> io::Result<Record> {
     let damaged = || io::Error::other("it is damaged: delete it, and sign in again");
-    let json: Value = serde_json::from_slice(&bytes).map_err(|_| damaged())?;
+    let json: Value = serde_json::from_slice(bytes).map_err(|_| damaged())?;
     match json["version"].as_u64().ok_or_else(damaged)? {
         newer if newer > VERSION.into() => Err(io::Error::other(format!(
             "a newer Tollgate wrote it, in format {newer}: upgrade this one"
         ))),
-        _ => Ok((
-            serde_json::from_value(json).map_err(|_| damaged())?,
-            version_of(&bytes),
-        )),
+        _ => serde_json::from_value(json).map_err(|_| damaged()),
     }
 }
 
-/// Makes a file's directory, and opens that.
-pub(super) fn directory_of(path: &Path) -> io::Result<File> {
-    let directory = path.parent().unwrap_or(path);
-    (DirBuilder::new().recursive(true).mode(0o700)).create(directory)?;
-    File::open(directory)
-}
-
-async fn write_file(path: &Path, version: u64, json: Option<Value>) -> io::Result<Option<u64>> {
-    let (directory, began) = (directory_of(path)?, clock::instant());
-    loop {
-        match directory.try_lock() {
-            Ok(()) => break,
-            Err(TryLockError::WouldBlock) if clock::since(began) < LOCK_WAIT => {
-                sleep(LOCK_POLL).await
-            }
-            Err(TryLockError::WouldBlock) => {
-                return Err(io::Error::other("another process keeps it locked"));
-            }
-            Err(TryLockError::Error(error)) => return Err(error),
+fn read_file(path: &Path) -> io::Result<Option<(Arc<[u8]>, u64)>> {
+    match file::regular(path, 4 * VALUE_BYTES_MAX as u64) {
+        Ok(bytes) => Ok(Some((bytes[..].into(), version_of(&bytes)))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => {
+            let name = path.file_name().unwrap_or_default().display();
+            Err(io::Error::other(format!("{name}: {error}")))
         }
     }
-    if read_file(path)?.1 != version {
-        return Ok(None);
+}
+
+impl Operation for ReadRecord {
+    type Output = Option<(Arc<[u8]>, u64)>;
+
+    async fn in_cluster(self, handle: &Handle) -> Result<Self::Output, StorageError> {
+        let stored = handle.vault(Query::One(self.0.key)).await?.records.pop();
+        Ok(stored.map(|stored| (stored.value, stored.version)))
     }
-    let Some(mut json) = json else {
-        return fs::remove_file(path).map(|()| Some(0));
-    };
-    json["version"] = VERSION.into();
-    let bytes = json.to_string();
-    // The old refresh token is spent, so the new one must outlast a power cut.
-    atomic_file::write(path, bytes.as_bytes())?;
-    Ok(Some(version_of(bytes.as_bytes())))
+
+    fn in_directory(self, directory: &Path) -> io::Result<Self::Output> {
+        read_file(&directory.join(self.0.file))
+    }
+}
+
+impl Operation for ReplaceRecord {
+    type Output = Option<u64>;
+
+    async fn in_cluster(self, handle: &Handle) -> Result<Option<u64>, StorageError> {
+        let change = Change {
+            key: self.name.key,
+            expect: Some(self.version),
+            value: self.value.map(Into::into),
+        };
+        let changed = match handle.change_vault(change.clone()).await {
+            // The same change does nothing if the first has arrived.
+            Err(_) => handle.change_vault(change).await,
+            changed => changed,
+        };
+        match changed? {
+            Ok(stored) => Ok(Some(stored.map_or(0, |stored| stored.version))),
+            Err(Refusal::Changed(_)) => Ok(None),
+            Err(refusal) => Err(StorageError::Content(refusal.to_string())),
+        }
+    }
+
+    fn in_directory(self, directory: &Path) -> io::Result<Option<u64>> {
+        make_private(directory)?;
+        let _lock = wait_for_lock(File::open(directory)?)?;
+        let path = directory.join(self.name.file);
+        if read_file(&path)?.map_or(0, |(_, version)| version) != self.version {
+            return Ok(None);
+        }
+        let Some(bytes) = self.value else {
+            return fs::remove_file(path).map(|()| Some(0));
+        };
+        // The old refresh token is spent, so the new one must outlast a power cut.
+        atomic_file::write(&path, &bytes)?;
+        Ok(Some(version_of(&bytes)))
+    }
 }

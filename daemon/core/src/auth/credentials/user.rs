@@ -5,12 +5,12 @@ use super::{
     authorize::{self, Callback, LINK_LIFE, is_same, parameter},
     html,
     record::Pending,
-    store::{Store, directory_of},
 };
 use crate::{
     auth::oauth::random_text,
     base::{
         logs::tell_user,
+        state_file::{make_private, private},
         view::{HttpTarget, OAuth, OAuthMode, Server, ServerAuth},
     },
     lock,
@@ -20,7 +20,6 @@ use http::header::AUTHORIZATION;
 use std::{
     fs::File,
     net::Ipv4Addr,
-    os::unix::fs::OpenOptionsExt as _,
     process::{Command, Stdio},
     sync::Arc,
     time::Duration,
@@ -115,16 +114,11 @@ impl UserSignIn {
         let challenge = lock(&credentials.entry(target).state).challenge.clone();
         let (link, pending) =
             Box::pin(authorize::begin(&place, "", oauth, challenge, callback)).await?;
-        let turn = match &credentials.store {
-            Store::Directory(directory) if !browser.stays_closed => {
-                let path = place.path(directory)?.with_extension("lock");
-                let mut options = File::options();
-                options.append(true).create(true).mode(0o600);
-                let file = directory_of(&path).and_then(|_| options.open(&path));
-                file.ok().filter(|file| file.try_lock().is_ok())
-            }
-            Store::Directory(_) | Store::Vault(..) => None,
-        };
+        let turn = (place.path().filter(|_| !browser.stays_closed)).and_then(|path| {
+            make_private(path.parent()?).ok()?;
+            let file = private().open(path.with_extension("lock")).ok()?;
+            file.try_lock().is_ok().then_some(file)
+        });
         if turn.is_some() {
             open(&link);
         }

@@ -4,7 +4,7 @@ use super::{
     Credentials, Problem, SHARED, grant_holder,
     record::Record,
     renew::NOT_RENEWABLE,
-    store::{CLIENT, Store, open_stored, unanswered},
+    store::{CLIENT, open_stored, unanswered},
 };
 use crate::base::view::{HttpTarget, OAuth, View};
 use futures_util::future::join_all;
@@ -84,7 +84,7 @@ impl Credentials {
 
     /// `false`: the record has changed since it was read, and stays.
     async fn delete(&self, stored: &SealedRecord) -> Result<bool, Problem> {
-        let Store::Vault(peers, _) = &self.store else {
+        let Some(handle) = self.store.handle() else {
             return Ok(false);
         };
         let change = Change {
@@ -92,8 +92,7 @@ impl Credentials {
             expect: Some(stored.version),
             value: None,
         };
-        Ok(peers
-            .handle()
+        Ok(handle
             .change_vault(change)
             .await
             .map_err(unanswered)?
@@ -236,10 +235,10 @@ impl Credentials {
 
     /// Also says whether there are more.
     async fn stored(&self, query: Query) -> Result<(Vec<SealedRecord>, bool), Problem> {
-        let Store::Vault(peers, _) = &self.store else {
+        let Some(handle) = self.store.handle() else {
             return Ok((Vec::new(), false));
         };
-        let page = peers.handle().vault(query).await.map_err(unanswered)?;
+        let page = handle.vault(query).await.map_err(unanswered)?;
         let has_more = page.total > page.records.len() as u64;
         Ok((page.records, has_more))
     }

@@ -3,11 +3,11 @@
 //! into an approval, and `withdrawn` closes what has lost its grant, its server or its approver.
 //! `trial` knows the admins behind trial calls.
 
-mod directory;
 mod held;
 mod large;
 mod message;
 mod notify;
+mod operations;
 mod store;
 mod trial;
 mod withdrawn;

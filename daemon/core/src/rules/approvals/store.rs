@@ -1,10 +1,14 @@
 //! Where approvals are asked for, answered and spent.
 
 use super::{
-    TrialCaller, directory,
+    TrialCaller,
     large::{self, LargeArguments},
 };
-use crate::{base::clock, lock};
+use crate::{
+    base::clock,
+    lock,
+    state::storage::{Storage, StorageError},
+};
 use cluster::handle::{Error, Handle};
 use proto::{
     approval::{Answer, Approval, ApprovalId, Approver, Change, Fingerprint, Page, Query, Refusal},
@@ -42,6 +46,16 @@ pub enum ApprovalError {
     Directory(#[from] io::Error),
 }
 
+impl From<StorageError> for ApprovalError {
+    fn from(error: StorageError) -> Self {
+        match error {
+            StorageError::Cluster(error) => Self::Cluster(error),
+            StorageError::Directory { error, .. } => Self::Directory(error),
+            StorageError::Content(why) => Self::Directory(io::Error::other(why)),
+        }
+    }
+}
+
 impl ApprovalError {
     /// Whether it fails until somebody upgrades the cluster.
     pub fn needs_upgrade(&self) -> bool {
@@ -67,14 +81,8 @@ pub struct SpentApproval {
 }
 
 #[derive(Debug)]
-enum Backing {
-    Cluster(Handle),
-    Directory(PathBuf),
-}
-
-#[derive(Debug)]
 pub struct ApprovalStore {
-    backing: Backing,
+    storage: Storage,
     /// The approvals that were open at the last look, and when that began.
     open: Mutex<Option<(Instant, Vec<ApprovalId>)>>,
     looking: tokio::sync::Mutex<()>,
@@ -87,17 +95,17 @@ pub struct ApprovalStore {
 
 impl ApprovalStore {
     pub fn in_cluster(handle: Handle) -> Self {
-        Self::new(Backing::Cluster(handle))
+        Self::new(Storage::Cluster(handle))
     }
 
     /// For `wrap`, whose processes share a state directory.
     pub fn in_directory(directory: PathBuf) -> Self {
-        Self::new(Backing::Directory(directory))
+        Self::new(Storage::Directory(directory))
     }
 
-    fn new(backing: Backing) -> Self {
+    fn new(storage: Storage) -> Self {
         Self {
-            backing,
+            storage,
             open: Mutex::default(),
             looking: tokio::sync::Mutex::default(),
             large: LargeArguments::default(),
@@ -108,26 +116,21 @@ impl ApprovalStore {
 
     /// In a directory there are no nodes, and this is zero.
     pub fn node(&self) -> NodeId {
-        match &self.backing {
-            Backing::Cluster(handle) => handle.node(),
-            Backing::Directory(_) => NodeId(0),
-        }
+        self.storage.handle().map_or(NodeId(0), Handle::node)
     }
 
     /// The version of the control plane that this node has read.
     pub(super) fn control_version(&self) -> u64 {
-        match &self.backing {
-            Backing::Cluster(handle) if handle.freshness().borrow().asked_ns == 0 => u64::MAX,
-            Backing::Cluster(handle) => handle.control().borrow().version(),
-            Backing::Directory(_) => 0,
+        match self.storage.handle() {
+            Some(handle) if handle.freshness().borrow().asked_ns == 0 => u64::MAX,
+            Some(handle) => handle.control().borrow().version(),
+            None => 0,
         }
     }
 
     /// The other voters, each with whether this one reaches it. `None`: this is no voter.
     pub(super) async fn other_voters(&self) -> Option<Vec<(NodeId, bool)>> {
-        let Backing::Cluster(handle) = &self.backing else {
-            return None;
-        };
+        let handle = self.storage.handle()?;
         if handle.role() != Role::Voter {
             return None;
         }
@@ -156,9 +159,9 @@ impl ApprovalStore {
     }
 
     async fn keeps_details(&self) -> Result<bool, Error> {
-        match &self.backing {
-            Backing::Cluster(handle) => handle.keeps_details().await,
-            Backing::Directory(_) => Ok(true),
+        match self.storage.handle() {
+            Some(handle) => handle.keeps_details().await,
+            None => Ok(true),
         }
     }
 
@@ -201,16 +204,17 @@ impl ApprovalStore {
             return Ok(());
         };
         let sha256 = TokenHash(whole.sha256);
-        match &self.backing {
-            Backing::Cluster(_) => self.large.keep(
+        match self.storage.directory() {
+            None => self.large.keep(
                 sha256,
                 &inquiry.question.grant,
                 text,
                 Duration::from_millis(inquiry.life_ms),
             ),
-            Backing::Directory(path) => {
-                let path = path.clone();
-                blocking(move || large::save(&path, sha256, &text)).await?;
+            Some(path) => {
+                let path = path.to_owned();
+                let saved = spawn_blocking(move || large::save(&path, sha256, &text)).await;
+                saved.map_err(io::Error::other)??;
             }
         }
         Ok(())
@@ -218,9 +222,9 @@ impl ApprovalStore {
 
     /// The large arguments with this hash, if they are kept here.
     pub fn arguments(&self, sha256: TokenHash) -> Option<Arc<str>> {
-        match &self.backing {
-            Backing::Cluster(_) => self.large.get(sha256),
-            Backing::Directory(path) => large::load(path, sha256),
+        match self.storage.directory() {
+            None => self.large.get(sha256),
+            Some(path) => large::load(path, sha256),
         }
     }
 
@@ -324,33 +328,12 @@ impl ApprovalStore {
     }
 
     pub async fn read(&self, query: Query) -> Result<Page, ApprovalError> {
-        match &self.backing {
-            Backing::Cluster(handle) => Ok(handle.approvals(query).await?),
-            Backing::Directory(path) => {
-                let path = path.clone();
-                blocking(move || directory::read(&path, query)).await
-            }
-        }
+        Ok(self.storage.run(query).await?)
     }
 
     pub(super) async fn change(&self, change: Change) -> Result<Approval, ApprovalError> {
-        let changed = match &self.backing {
-            Backing::Cluster(handle) => {
-                let changed = handle.change_approval(change).await;
-                self.note_pending();
-                changed?
-            }
-            Backing::Directory(path) => {
-                let path = path.clone();
-                blocking(move || directory::change(&path, &change)).await?
-            }
-        };
-        Ok(changed?)
+        let changed = self.storage.run(change).await;
+        self.note_pending();
+        Ok(changed??)
     }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, ApprovalError> {
-    Ok(spawn_blocking(work).await.map_err(io::Error::other)??)
 }

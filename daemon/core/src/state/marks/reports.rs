@@ -3,7 +3,7 @@
 //! A caller's first call in each interval starts a task that reports it. That task goes on for as
 //! long as the caller has a call in flight, or the report has not succeeded.
 
-use super::{CallerMarks, MarkStore, NS_PER_MS, store::NOT_UPGRADED};
+use super::{CallerMarks, NS_PER_MS, store::NOT_UPGRADED};
 use crate::base::{clock, tasks::spawn};
 use proto::{
     id::GrantId,
@@ -101,7 +101,7 @@ impl CallerMarks {
         let reporting = reporting();
         let interval_ms = reporting.interval_ms.unwrap_or(report_interval_ms(LAST_MS));
         let mut report = self.reports.entry(caller.clone()).or_default();
-        if reporting.may_be_marked && matches!(self.store, MarkStore::Cluster(_)) {
+        if reporting.may_be_marked && self.store.0.handle().is_some() {
             report.patience_ms = Some(interval_ms.max(RETRY_MS));
         }
         report.revision = revision;
@@ -109,7 +109,7 @@ impl CallerMarks {
         report.due_ns = now.boot_ns + interval_ms * NS_PER_MS;
         report
             .unreported
-            .get_or_insert((self.ledger_ms(now), now.boot_ns));
+            .get_or_insert((self.store.0.now_ms(now), now.boot_ns));
         spawn(
             self.clone()
                 .report(caller.clone(), report.task, reporting, interval_ms),
@@ -129,13 +129,6 @@ impl CallerMarks {
             marks: self.clone(),
             caller: caller.clone(),
             given,
-        }
-    }
-
-    fn ledger_ms(&self, now: Now) -> u64 {
-        match &self.store {
-            MarkStore::Cluster(handle) => handle.ledger_ms(now),
-            MarkStore::File(_) => now.unix_ms,
         }
     }
 
@@ -169,12 +162,12 @@ impl CallerMarks {
                 report.unreported = report
                     .unreported
                     .filter(|_| !is_own)
-                    .map(|first| first.max((self.ledger_ms(began), began.boot_ns)));
+                    .map(|first| first.max((self.store.0.now_ms(began), began.boot_ns)));
                 if !is_own {
                     return;
                 }
                 let has_marks = of_marks.is_some() || reporting.may_be_marked;
-                let is_shared = matches!(self.store, MarkStore::Cluster(_));
+                let is_shared = self.store.0.handle().is_some();
                 report.patience_ms = (has_marks && is_shared).then_some(interval_ms.max(RETRY_MS));
                 report.due_ns = due_ns;
             }
@@ -185,7 +178,7 @@ impl CallerMarks {
             if let Some(mut report) = own().filter(|report| report.in_flight > 0) {
                 let now = clock::now();
                 report.due_ns = now.boot_ns + interval_ms * NS_PER_MS;
-                report.unreported = Some((self.ledger_ms(now), now.boot_ns));
+                report.unreported = Some((self.store.0.now_ms(now), now.boot_ns));
             }
         }
     }

@@ -1,6 +1,9 @@
 //! Where marks are kept: in the cluster, or in one file for all `wrap`s of a user.
 
-use crate::base::{clock, state_file::StateFile};
+use crate::{
+    base::{clock, state_file::StateFile},
+    state::storage::{Operation, Storage, StorageError},
+};
 use cluster::handle::{Error, Handle};
 use proto::{
     admin::marks::{MarkList, MarkOfCaller},
@@ -19,10 +22,7 @@ const LISTED_MAX: usize = 2_000;
 
 /// Errors are the end of a sentence.
 #[derive(Clone, Debug)]
-pub enum MarkStore {
-    Cluster(Handle),
-    File(StateFile),
-}
+pub struct MarkStore(pub(super) Storage);
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -32,30 +32,20 @@ struct Stored {
 }
 
 impl MarkStore {
+    pub fn in_cluster(handle: Handle) -> Self {
+        Self(Storage::Cluster(handle))
+    }
+
     pub fn in_directory(directory: &Path) -> Self {
-        Self::File(StateFile {
-            path: directory.join("marks.json"),
-            version_max: VERSION,
-            bytes_max: 1 << 20,
-            without_it: "to clear all marks",
-        })
+        Self(Storage::Directory(directory.to_owned()))
     }
 
     pub async fn read(&self, query: Query) -> Result<Page, String> {
-        match self {
-            Self::Cluster(handle) => handle.marks(query).await.map_err(explain),
-            Self::File(file) => {
-                file.aside(move |file| Ok(load(file)?.read(&query, clock::now().unix_ms)))
-                    .await
-            }
-        }
+        self.0.run(query).await.map_err(explain)
     }
 
     pub(super) async fn change(&self, change: Change) -> Result<(), String> {
-        let changed = match self {
-            Self::Cluster(handle) => handle.change_marks(change).await.map_err(explain)?,
-            Self::File(file) => file.aside(move |file| change_file(file, &change)).await?,
-        };
+        let changed = self.0.run(change).await.map_err(explain)?;
         changed.map_err(|refusal| refusal.to_string())
     }
 
@@ -144,11 +134,22 @@ impl MarkStore {
     }
 }
 
-fn explain(error: Error) -> String {
+fn explain(error: StorageError) -> String {
     match error {
-        Error::Member(MemberRefusal::Rules) => NOT_UPGRADED.to_owned(),
-        Error::Forbidden => "a lease client clears none: run the command on a voter".to_owned(),
+        StorageError::Cluster(Error::Member(MemberRefusal::Rules)) => NOT_UPGRADED.to_owned(),
+        StorageError::Cluster(Error::Forbidden) => {
+            "a lease client clears none: run the command on a voter".to_owned()
+        }
         other => other.to_string(),
+    }
+}
+
+fn file(directory: &Path) -> StateFile {
+    StateFile {
+        path: directory.join("marks.json"),
+        version_max: VERSION,
+        bytes_max: 1 << 20,
+        without_it: "to clear all marks",
     }
 }
 
@@ -159,22 +160,43 @@ fn load(file: &StateFile) -> io::Result<Marks> {
         .unwrap_or_default())
 }
 
-fn change_file(file: &StateFile, change: &Change) -> io::Result<Result<(), proto::marks::Refusal>> {
-    // Every `wrap` reports its calls, also where none has ever set a mark.
-    if !matches!(change, Change::Set { .. }) && !file.path.exists() {
-        return Ok(Ok(()));
+impl Operation for Query {
+    type Output = Page;
+
+    async fn in_cluster(self, handle: &Handle) -> Result<Page, StorageError> {
+        Ok(handle.marks(self).await?)
     }
-    let _lock = file.lock()?;
-    let mut marks = load(file)?;
-    let before = marks.hash();
-    let changed = marks.apply(change, clock::now().unix_ms);
-    if marks.hash() != before {
-        let callers = marks.entries().cloned().collect();
-        file.write(&Stored {
-            version: VERSION,
-            head: marks.head(),
-            callers,
-        })?;
+
+    fn in_directory(self, directory: &Path) -> io::Result<Page> {
+        Ok(load(&file(directory))?.read(&self, clock::now().unix_ms))
     }
-    Ok(changed)
+}
+
+impl Operation for Change {
+    type Output = Result<(), proto::marks::Refusal>;
+
+    async fn in_cluster(self, handle: &Handle) -> Result<Self::Output, StorageError> {
+        Ok(handle.change_marks(self).await?)
+    }
+
+    fn in_directory(self, directory: &Path) -> io::Result<Self::Output> {
+        let file = file(directory);
+        // Every `wrap` reports its calls, also where none has ever set a mark.
+        if !matches!(self, Change::Set { .. }) && !file.path.exists() {
+            return Ok(Ok(()));
+        }
+        let _lock = file.lock()?;
+        let mut marks = load(&file)?;
+        let before = marks.hash();
+        let changed = marks.apply(&self, clock::now().unix_ms);
+        if marks.hash() != before {
+            let callers = marks.entries().cloned().collect();
+            file.write(&Stored {
+                version: VERSION,
+                head: marks.head(),
+                callers,
+            })?;
+        }
+        Ok(changed)
+    }
 }

@@ -5,7 +5,10 @@
 //! has a `#`, so these are not taken for credentials.
 
 use super::document::{BYTES_MAX, PinDocument, VERSION};
-use crate::base::{clock, hash::fingerprint, state_file::StateFile};
+use crate::{
+    base::{clock, hash::fingerprint, state_file::StateFile},
+    state::storage::{Operation, Storage, StorageError},
+};
 use cluster::handle::Handle;
 use flate2::{Compression, read::DeflateDecoder, write::DeflateEncoder};
 use proto::vault::{Change, Query, Refusal, VALUE_BYTES_MAX};
@@ -27,11 +30,28 @@ const CONTENDED: &str = "other nodes keep changing them";
 
 /// Errors are the end of a sentence.
 #[derive(Clone, Debug)]
-pub enum PinStore {
-    Cluster(Handle),
-    /// The file of one server, and that server in a few words.
-    File(StateFile, String),
+pub struct PinStore {
+    storage: Storage,
+    /// A store in a directory is that of one server.
+    file: PinFile,
 }
+
+#[derive(Clone, Debug, Default)]
+struct PinFile {
+    name: PathBuf,
+    /// The server in a few words.
+    label: String,
+}
+
+/// Which document an operation is about.
+struct Place {
+    server: String,
+    file: PinFile,
+}
+
+struct ReadVersion(Place);
+struct ReadDocument(Place);
+struct UpdateDocument<F>(Place, F);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Head {
@@ -46,6 +66,13 @@ struct Head {
 pub type Versioned = (PinDocument, u64);
 
 impl PinStore {
+    pub fn in_cluster(handle: Handle) -> Self {
+        Self {
+            storage: Storage::Cluster(handle),
+            file: PinFile::default(),
+        }
+    }
+
     /// The store of the server that a `wrap` reaches by this command or URL.
     pub fn in_directory(directory: &Path, address: &str, label: &str) -> Self {
         Self::by_fingerprint(directory, &fingerprint(address), label)
@@ -53,14 +80,23 @@ impl PinStore {
 
     /// The same for whoever knows only the fingerprint of that command or URL.
     pub fn by_fingerprint(directory: &Path, fingerprint: &str, label: &str) -> Self {
-        let path = directory.join(FOLDER).join(format!("{fingerprint}.json"));
-        Self::File(file(path), label.to_owned())
+        Self::of_file(directory, format!("{fingerprint}.json").into(), label)
+    }
+
+    fn of_file(directory: &Path, name: PathBuf, label: &str) -> Self {
+        Self {
+            storage: Storage::Directory(directory.join(FOLDER)),
+            file: PinFile {
+                name,
+                label: label.to_owned(),
+            },
+        }
     }
 
     /// The stores of all servers that have pins in a state directory.
     pub fn all_in_directory(directory: &Path) -> std::io::Result<Vec<Self>> {
         let mut paths: Vec<_> = std::fs::read_dir(directory.join(FOLDER))?
-            .map(|entry| Ok(entry?.path()))
+            .map(|entry| Ok(PathBuf::from(entry?.file_name())))
             .collect::<std::io::Result<_>>()?;
         paths.retain(|path| {
             path.extension()
@@ -69,28 +105,30 @@ impl PinStore {
         paths.sort();
         Ok(paths
             .into_iter()
-            .map(|path| Self::File(file(path), String::new()))
+            .map(|path| Self::of_file(directory, path, ""))
             .collect())
+    }
+
+    async fn run<O: Operation>(
+        &self,
+        server: &str,
+        operation: impl FnOnce(Place) -> O,
+    ) -> Result<O::Output, String> {
+        let place = Place {
+            server: server.to_owned(),
+            file: self.file.clone(),
+        };
+        let done = self.storage.run(operation(place)).await;
+        done.map_err(|error| error.to_string())
     }
 
     /// The number of the stored document; 0: there is none.
     pub(super) async fn version(&self, server: &str) -> Result<u64, String> {
-        match self {
-            Self::Cluster(handle) => Ok(head(handle, server).await?.1),
-            Self::File(file, _) => Ok(file_version(file)),
-        }
+        self.run(server, ReadVersion).await
     }
 
     pub async fn read(&self, server: &str) -> Result<Versioned, String> {
-        match self {
-            Self::Cluster(handle) => read(handle, server)
-                .await
-                .map(|(document, _, version)| (document, version)),
-            Self::File(file, label) => {
-                let label = label.clone();
-                file.aside(move |file| read_file(file, &label)).await
-            }
-        }
+        self.run(server, ReadDocument).await
     }
 
     /// Changes a document as it is stored now. Returns it, with the result of the last call of `change`.
@@ -99,42 +137,15 @@ impl PinStore {
         server: &str,
         change: impl Fn(&mut PinDocument) -> T + Send + 'static,
     ) -> Result<(Versioned, T), String> {
-        let handle = match self {
-            Self::Cluster(handle) => handle,
-            Self::File(file, label) => {
-                let label = label.clone();
-                return file
-                    .aside(move |file| {
-                        let _lock = file.lock()?;
-                        let (before, _) = read_file(file, &label)?;
-                        let mut document = before.clone();
-                        let result = change(&mut document);
-                        if document != before {
-                            file.write(&document)?;
-                        }
-                        Ok(((document, file_version(file)), result))
-                    })
-                    .await;
-            }
-        };
-        for _ in 0..ATTEMPTS_MAX {
-            let (before, head, version) = read(handle, server).await?;
-            let mut document = before.clone();
-            let result = change(&mut document);
-            if document == before {
-                return Ok(((document, version), result));
-            }
-            if let Some(version) = replace(handle, server, &document, (&head, version)).await? {
-                return Ok(((document, version), result));
-            }
-        }
-        Err(CONTENDED.into())
+        self.run(server, |place| UpdateDocument(place, change))
+            .await
     }
 
     /// For each server of the cluster: the number of its document, and how many of its definitions have changed.
     pub(super) async fn heads(&self) -> Result<BTreeMap<String, (u64, usize)>, String> {
-        let (Self::Cluster(handle), mut heads) = (self, BTreeMap::new()) else {
-            return Ok(BTreeMap::new());
+        let mut heads = BTreeMap::new();
+        let Some(handle) = self.storage.handle() else {
+            return Ok(heads);
         };
         let mut after = String::new();
         loop {
@@ -165,12 +176,83 @@ impl PinStore {
     }
 }
 
-fn file(path: PathBuf) -> StateFile {
-    StateFile {
-        path,
-        version_max: VERSION,
-        bytes_max: 2 * BYTES_MAX as u64,
-        without_it: "to accept the server's definitions as they are now",
+impl Operation for ReadVersion {
+    type Output = u64;
+
+    async fn in_cluster(self, handle: &Handle) -> Result<u64, StorageError> {
+        let (_, version) = head(handle, &self.0.server)
+            .await
+            .map_err(StorageError::Content)?;
+        Ok(version)
+    }
+
+    fn in_directory(self, directory: &Path) -> std::io::Result<u64> {
+        Ok(file_version(&self.0.file.within(directory)))
+    }
+}
+
+impl Operation for ReadDocument {
+    type Output = Versioned;
+
+    async fn in_cluster(self, handle: &Handle) -> Result<Versioned, StorageError> {
+        let (document, _, version) = read(handle, &self.0.server)
+            .await
+            .map_err(StorageError::Content)?;
+        Ok((document, version))
+    }
+
+    fn in_directory(self, directory: &Path) -> std::io::Result<Versioned> {
+        read_file(&self.0.file.within(directory), &self.0.file.label)
+    }
+}
+
+impl<T, F> Operation for UpdateDocument<F>
+where
+    T: Send + 'static,
+    F: Fn(&mut PinDocument) -> T + Send + 'static,
+{
+    type Output = (Versioned, T);
+
+    async fn in_cluster(self, handle: &Handle) -> Result<Self::Output, StorageError> {
+        let Self(Place { server, .. }, change) = self;
+        for _ in 0..ATTEMPTS_MAX {
+            let (before, head, version) =
+                read(handle, &server).await.map_err(StorageError::Content)?;
+            let mut document = before.clone();
+            let result = change(&mut document);
+            if document == before {
+                return Ok(((document, version), result));
+            }
+            let replaced = replace(handle, &server, &document, (&head, version)).await;
+            if let Some(version) = replaced.map_err(StorageError::Content)? {
+                return Ok(((document, version), result));
+            }
+        }
+        Err(StorageError::Content(CONTENDED.into()))
+    }
+
+    fn in_directory(self, directory: &Path) -> std::io::Result<Self::Output> {
+        let Self(place, change) = self;
+        let file = place.file.within(directory);
+        let _lock = file.lock()?;
+        let (before, _) = read_file(&file, &place.file.label)?;
+        let mut document = before.clone();
+        let result = change(&mut document);
+        if document != before {
+            file.write(&document)?;
+        }
+        Ok(((document, file_version(&file)), result))
+    }
+}
+
+impl PinFile {
+    fn within(&self, directory: &Path) -> StateFile {
+        StateFile {
+            path: directory.join(&self.name),
+            version_max: VERSION,
+            bytes_max: 2 * BYTES_MAX as u64,
+            without_it: "to accept the server's definitions as they are now",
+        }
     }
 }
 
