@@ -119,6 +119,11 @@ pub fn all() -> Vec<Case> {
         make: Box::new(|| request(Gateway::start_masking(), Ends::connect)),
         within: Some(TASKS),
     });
+    cases.push(Case {
+        name: "request under a posture".into(),
+        make: Box::new(|| request(Gateway::start_asking(), Ends::answered)),
+        within: Some(TASKS),
+    });
     cases.push(case("tool definition, simd-json", || {
         definition(|json| ToolDefinition::read(json).ok())
     }));

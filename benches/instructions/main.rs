@@ -14,7 +14,12 @@ use baseline::{Baseline, Compared};
 use std::process::ExitCode;
 
 /// Cases that may cost only so many percent more than another of the same run.
-const ALMOST_FREE: [(&str, &str, f64); 7] = [
+const ALMOST_FREE: [(&str, &str, f64); 8] = [
+    (
+        "request under a posture",
+        "request through the gateway",
+        1.0,
+    ),
     (
         "request with dashboard and spans",
         "request through the gateway",

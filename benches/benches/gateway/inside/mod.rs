@@ -18,6 +18,7 @@ pub const SMALL: Size = Size {
     grants: 1,
     servers: 1,
     masks: false,
+    asks: false,
 };
 /// Bytes of a call's body, and of its reply's.
 pub const CALL_BYTES: usize = 500;

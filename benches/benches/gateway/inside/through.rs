@@ -42,6 +42,19 @@ impl Gateway {
         )
     }
 
+    /// With a baseline under which dangerous calls wait.
+    #[allow(dead_code, reason = "only the count of instructions uses it")]
+    pub fn start_asking() -> Self {
+        Self::start_with(
+            Size {
+                asks: true,
+                ..SMALL
+            },
+            false,
+            None,
+        )
+    }
+
     /// Before a server that speaks only this era.
     #[allow(dead_code, reason = "only the count of instructions uses it")]
     pub fn start_before(era: Era) -> Self {
@@ -151,6 +164,14 @@ impl Ends {
             request: world::request(&world::call(CALL_BYTES)),
             buffer: Vec::new(),
         }
+    }
+
+    /// The same call, once it has been seen to reach the server.
+    #[allow(dead_code, reason = "only the count of instructions uses it")]
+    pub fn answered(address: SocketAddr) -> Self {
+        let mut ends = Self::connect(address);
+        ends.until_answered();
+        ends
     }
 
     /// The same call with a person's token, which the gateway has seen after the first.

@@ -55,6 +55,8 @@ pub struct Size {
     pub servers: usize,
     /// Whether the policy masks secrets and all personal data in results.
     pub masks: bool,
+    /// Whether the baseline has the posture `ask`, which lets the call pass.
+    pub asks: bool,
 }
 
 /// A configuration of this size; its ledger and its audit stand in `folder`.
@@ -71,8 +73,10 @@ pub fn configuration(folder: &Path, upstream: &str, token_sha256: &str, size: Si
         true => ", mask: [{ find: [secrets, card, iban, ssn, email, ip, phone] }]",
         false => "",
     };
+    let posture = if size.asks { "ask" } else { "open" };
     format!(
         r#"
+baseline: {{ posture: {posture} }}
 listeners: [{{ address: "127.0.0.1:0" }}]
 servers:
   {SERVER}: {{ url: "{upstream}" }}
