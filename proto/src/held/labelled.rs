@@ -2,7 +2,9 @@
 //! a person has chosen looks like any other word, so only its label reveals it.
 
 use crate::mask::names_secret;
+use regex_automata::meta::Regex;
 use serde_json::Value;
+use std::sync::LazyLock;
 
 const HIDDEN: &str = "(hidden)";
 /// A longer text is no label.
@@ -20,6 +22,11 @@ const LABELS: [&str; 8] = [
 ];
 const CONTENTS: [&str; 2] = ["value", "text"];
 const CODES: [&str; 5] = ["pin", "otp", "totp", "cvv", "cvc"];
+
+/// One word of a shell, with its quotes.
+static WORD: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#"(?:'[^'\n]*'|"[^"\n]*"|[^ \t\n])+"#).expect("the pattern is constant")
+});
 
 pub(super) fn without_labelled_secrets(json: String) -> String {
     let Ok(mut value) = serde_json::from_str::<Value>(&json) else {
@@ -65,14 +72,57 @@ fn hide_within(value: &mut Value) -> bool {
         let mut before = String::new();
         for element in elements {
             let own = element.as_str().unwrap_or_default().to_owned();
-            let is_login = ["-u", "--user"].contains(&&*before) && own.contains(':');
-            let is_option = before.starts_with('-') && !before.contains('=');
-            let is_secret = is_login || (is_option || is_pair) && is_secret_label(&before);
+            let is_secret = is_secret_after(&before, &own) || is_pair && is_secret_label(&before);
             has_hidden |= is_secret && hide(element) || hide_within(element);
             before = own;
         }
+    } else if let Some(line) = value.as_str().and_then(without_secret_options) {
+        *value = line.into();
+        has_hidden = true;
     }
     has_hidden
+}
+
+/// Whether a word of a command is a secret by the option before it.
+fn is_secret_after(before: &str, word: &str) -> bool {
+    let is_login = ["-u", "--user"].contains(&before) && word.contains(':');
+    is_login || before.starts_with('-') && !before.contains('=') && is_secret_label(before)
+}
+
+/// A command line without the secrets among its options, if it has any.
+fn without_secret_options(line: &str) -> Option<String> {
+    let mut kept = String::new();
+    let mut copied = 0;
+    let mut before = "";
+    // The programs of MySQL and `sshpass` take a password with `-p`, and most others a port.
+    let mut program = "";
+    for word in WORD.find_iter(line) {
+        let own = &line[word.range()];
+        let joined = own.split_once('=').map(|(option, _)| option);
+        let is_database = program.starts_with("mysql") || program.starts_with("mariadb");
+        let shown = if own.starts_with('-') {
+            match joined {
+                Some(option) if is_secret_label(option) => Some(option.len() + 1),
+                _ => (is_database && own.len() > 2 && own.starts_with("-p")).then_some(2),
+            }
+        } else {
+            let is_secret = is_secret_after(before, own) || program == "sshpass" && before == "-p";
+            is_secret.then_some(0)
+        };
+        if let Some(shown) = shown {
+            kept.extend([&line[copied..word.start() + shown], HIDDEN]);
+            copied = word.end();
+        }
+        let name = own.rsplit('/').next().unwrap_or(own);
+        if ["mysql", "mariadb", "ssh"]
+            .iter()
+            .any(|known| name.starts_with(known))
+        {
+            program = name;
+        }
+        before = own;
+    }
+    (copied > 0).then(|| kept + &line[copied..])
 }
 
 #[cfg(test)]
@@ -90,6 +140,11 @@ mod tests {
             r#"{"password_confirmation":"sesame"}"#,
             r#"{"credentials":{"user":"bob","pass":"sesame"}}"#,
             r#"{"otp":"sesame"}"#,
+            r#"{"command":"psql --password sesame -h db"}"#,
+            r#"{"command":"login --api-key=sesame && ls"}"#,
+            r#"{"command":"curl -u bob:sesame https://a.test"}"#,
+            r#"{"command":"/usr/bin/mysql -uroot -psesame shop"}"#,
+            r#"{"command":"sshpass -p sesame ssh -p 22 host"}"#,
         ] {
             assert_eq!(
                 without_labelled_secrets(json.into()),
@@ -98,6 +153,7 @@ mod tests {
         }
         for json in [
             r#"{"element":"Search field","text":"password","max_tokens":100000000000000000000001}"#,
+            r#"{"command":"mkdir -p a && docker login --password-stdin --username bob"}"#,
             r#"{"args":["sort","-u","names.txt"],"page_token":"abc"}"#,
         ] {
             assert_eq!(without_labelled_secrets(json.into()), json);
