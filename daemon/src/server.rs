@@ -417,7 +417,10 @@ impl Running {
             (Some(_), _) => (Duration::ZERO, Duration::ZERO),
             // A person at a terminal waits, and no load balancer has to react.
             (None, true) => (Duration::ZERO, bounds.drain_timeout),
-            (None, false) => (bounds.drain_delay, bounds.drain_timeout),
+            (None, false) => (
+                shutdown::delay(&shared, &self.settings),
+                bounds.drain_timeout,
+            ),
         };
         let ending = async {
             shutdown::drain(&shared, &self.connections, delay, patience).await;

@@ -3,7 +3,12 @@
 //! Each such gateway keeps a symbolic link to its socket in a private directory beside that of the default socket. A link that a
 //! killed gateway has left does no harm, since only sockets that answer count.
 
-use crate::{config::default_admin_socket, hash::fingerprint, state_file::make_private};
+use crate::{
+    clock,
+    config::default_admin_socket,
+    hash::fingerprint,
+    state_file::{make_private, private},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
@@ -12,10 +17,16 @@ use std::{
         net::UnixStream,
     },
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// Most links that are followed.
 const LINKS_MAX: usize = 1_000;
+/// How long a gateway that was started just before a command gets to read its configuration.
+const START_GRACE: Duration = Duration::from_millis(300);
+/// How long a command waits for a gateway that is starting, and how often it looks.
+const START_WAIT: Duration = Duration::from_secs(30);
+const START_POLL: Duration = Duration::from_millis(20);
 
 /// The link of this process, which is removed when this is dropped.
 pub(super) struct Announcement(PathBuf);
@@ -71,6 +82,59 @@ pub fn answers(socket: &Path) -> bool {
     UnixStream::connect(socket).is_ok()
 }
 
+/// Tells commands that the gateway of a socket is starting, until this is dropped. The sign is the
+/// lock on the file, which also ends with a process that is killed.
+pub struct Starting(
+    PathBuf,
+    #[expect(dead_code, reason = "it keeps the lock")] fs::File,
+);
+
+impl Starting {
+    fn path(socket: &Path) -> Option<PathBuf> {
+        let socket = std::path::absolute(socket).ok()?;
+        let name = format!("{}.starting", fingerprint(&socket.to_string_lossy()));
+        Some(directory().join(name))
+    }
+
+    /// `None`: commands will not wait.
+    pub fn announce(socket: &Path) -> Option<Self> {
+        let path = Self::path(socket)?;
+        make_private(&directory()).ok()?;
+        let file = is_private(&directory())
+            .then(|| private().open(&path))?
+            .ok()?;
+        file.lock_shared().ok().map(|()| Self(path, file))
+    }
+
+    /// Waits while a gateway is about to open the socket, and returns whether one has.
+    pub fn wait(socket: &Path) -> bool {
+        let began = clock::instant();
+        let is_starting = || {
+            let path = Self::path(socket).filter(|_| is_private(&directory()));
+            let file = path.and_then(|path| fs::File::open(path).ok());
+            file.is_some_and(|file| file.try_lock().is_err())
+        };
+        while !answers(socket) {
+            let patience = if is_starting() {
+                START_WAIT
+            } else {
+                START_GRACE
+            };
+            if clock::since(began) >= patience {
+                return false;
+            }
+            std::thread::sleep(START_POLL);
+        }
+        true
+    }
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
 /// The sockets of this user's running gateways, without the default one.
 pub fn elsewhere() -> Vec<PathBuf> {
     let mut sockets: Vec<_> = links()
@@ -100,7 +164,7 @@ impl GatewayNote {
         let path = Self::path(socket);
         let _ = fs::remove_file(&path);
         Ok(serde_json::to_writer(
-            crate::state_file::private().create_new(true).open(path)?,
+            private().create_new(true).open(path)?,
             self,
         )?)
     }
@@ -129,5 +193,27 @@ impl std::fmt::Display for GatewayNote {
             Some(config) => write!(f, "the gateway of {}", config.display()),
             None => f.write_str("the demo"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::net::UnixListener;
+
+    #[test]
+    fn a_command_waits_for_a_gateway_that_starts_and_for_no_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("admin.sock");
+        assert!(!Starting::wait(&socket));
+        let starting = Starting::announce(&socket).unwrap();
+        std::thread::scope(|threads| {
+            let command = threads.spawn(|| Starting::wait(&socket));
+            // Without the announcement, the command would have given up by then.
+            std::thread::sleep(2 * START_GRACE);
+            let _listener = UnixListener::bind(&socket).unwrap();
+            drop(starting);
+            assert!(command.join().unwrap());
+        });
     }
 }

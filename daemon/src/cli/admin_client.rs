@@ -1,7 +1,7 @@
 //! How commands reach a running gateway, and print its replies.
 
 use super::admin_url::AdminUrl;
-use crate::admin::{self, AdminAddress};
+use crate::admin::{self, AdminAddress, ClientError, running::Starting};
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::admin::{AdminCall, GetStatus};
@@ -9,6 +9,7 @@ use serde::Serialize;
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 /// Which gateway receives the request, and how its reply is printed.
@@ -67,11 +68,21 @@ impl Gateway {
         let to = remote
             .as_ref()
             .map_or(AdminAddress::Socket(&socket), AdminAddress::Remote);
-        let mut reply = None;
-        complete(Box::pin(async {
-            reply = Some(admin::call_at(to, request, document).await)
-        }))?;
-        Ok(reply.context("the request was not sent")??)
+        let send = || {
+            let mut reply = None;
+            complete(Box::pin(async {
+                reply = Some(admin::call_at(to, request, document.clone()).await)
+            }))?;
+            reply.context("the request was not sent")
+        };
+        static IS_FIRST: AtomicBool = AtomicBool::new(true);
+        let is_first = IS_FIRST.swap(false, Relaxed);
+        match send()? {
+            Err(ClientError::NoGateway { .. }) if is_first && Starting::wait(&socket) => {
+                Ok(send()??)
+            }
+            reply => Ok(reply?),
+        }
     }
 
     /// The remote gateway if one is named, and otherwise the socket.

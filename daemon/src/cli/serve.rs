@@ -1,6 +1,7 @@
 //! `tollgate serve`
 
 use crate::{
+    admin::running::Starting,
     config::{self, Loaded, watch::Seen},
     hash, logs,
     server::{Server, Source},
@@ -36,6 +37,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
         print!("{}", config::print_config(&loaded));
         return Ok(ExitCode::SUCCESS);
     }
+    let starting = (loaded.settings.admin.unix.as_deref()).and_then(Starting::announce);
     let spawner = std::env::current_exe()
         .and_then(|program| Spawner::start(&program))
         .context("cannot start the process that starts commands")?;
@@ -66,6 +68,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<ExitCode> {
     let (_keep, stop) = tokio::sync::watch::channel(false);
     server
         .run(stop, || {
+            drop(starting);
             for (address, listener) in addresses.iter().zip(&listeners) {
                 let scheme = if listener.tls.is_some() {
                     "https"

@@ -1,6 +1,9 @@
 //! The shutdown of what clients see: load balancers notice, sockets close, calls finish, and what is left is cut off.
 
-use crate::{clock, downstream::Connections, drain::Phase, gateway::SharedState};
+use crate::{
+    bounds::Bounds, clock, downstream::Connections, drain::Phase, gateway::SharedState,
+    settings::Settings,
+};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -14,6 +17,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// When a shutdown first reports what it waits for, and how often it repeats that. Most are over before.
 const FIRST_REPORT: Duration = Duration::from_secs(1);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
+
+/// How long load balancers get to notice. A single gateway on loopback whose readiness nobody has
+/// ever checked has none before it, so the default delay would only keep its user waiting.
+pub(super) fn delay(shared: &SharedState, settings: &Settings) -> Duration {
+    let configured = shared.bounds().drain_delay;
+    let is_local = (settings.listeners.iter()).all(|listener| listener.address.ip().is_loopback());
+    let is_unbalanced = is_local && settings.cluster.is_alone() && !shared.drain.is_watched();
+    if is_unbalanced && configured == Bounds::default().drain_delay {
+        return Duration::ZERO;
+    }
+    configured
+}
 
 /// Serves new connections for `delay`, then lets what is in flight finish for `patience`. Afterwards nothing is served.
 pub(super) async fn drain(

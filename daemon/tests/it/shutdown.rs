@@ -68,6 +68,22 @@ fn ctrl_c_does_not_wait_for_a_load_balancer() {
 }
 
 #[test]
+fn the_default_delay_is_only_for_a_gateway_whose_readiness_is_checked() {
+    for is_checked in [false, true] {
+        let _simulation = Simulation::start();
+        let more = "bounds:\n  drain_delay: 8s\n";
+        let mut gate = Gate::before(&upstream(), &allow(), &[], more);
+        if is_checked {
+            assert_eq!(ready(&gate), 200);
+        }
+        let began = clock::instant();
+        gate.signal(Signal::TERM);
+        assert_eq!(gate.wait(), Some(0));
+        assert_eq!(clock::since(began) >= Duration::from_secs(8), is_checked);
+    }
+}
+
+#[test]
 fn a_second_signal_ends_at_once() {
     let (upstream, token) = (upstream(), new_token());
     let more = "bounds:\n  drain_delay: 60s\n";

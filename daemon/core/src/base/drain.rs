@@ -3,7 +3,7 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     task::{Context, Poll},
 };
 use tokio::{sync::watch, task::coop::unconstrained};
@@ -26,6 +26,7 @@ pub enum Phase {
 pub struct Drain {
     phase: watch::Sender<Phase>,
     replies: AtomicU64,
+    is_watched: AtomicBool,
 }
 
 impl Default for Drain {
@@ -33,6 +34,7 @@ impl Default for Drain {
         Self {
             phase: watch::channel(Phase::Running).0,
             replies: AtomicU64::new(0),
+            is_watched: AtomicBool::new(false),
         }
     }
 }
@@ -58,6 +60,14 @@ impl Drain {
     /// How many replies were sent since the shutdown began.
     pub fn replies(&self) -> u64 {
         self.replies.load(Relaxed)
+    }
+    /// Notes that somebody has checked the node's readiness, as a load balancer does.
+    pub fn note_check(&self) {
+        self.is_watched.store(true, Relaxed);
+    }
+    /// Whether such a check has come since the start.
+    pub fn is_watched(&self) -> bool {
+        self.is_watched.load(Relaxed)
     }
     /// A receiver of phases.
     pub fn subscribe(&self) -> watch::Receiver<Phase> {

@@ -17,7 +17,6 @@ fn a_server_at_a_url_gets_its_header_and_no_command_line_has_it() {
             { "name": "get_page", "inputSchema": { "type": "object" } },
             { "name": "delete_page", "inputSchema": { "type": "object" } },
         ] })),
-        "GET" => asked.raw("405 Method Not Allowed", ""),
         _ => asked.text(asked.head.contains("hunter2")),
     });
     let entry = json!({ "type": "http", "url": server.entry()["url"], "headers": { "X-Api-Key": "hunter2" } });

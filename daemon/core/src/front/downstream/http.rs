@@ -95,6 +95,7 @@ fn no_path(shared: &SharedState, info: ConnectionInfo, path: &str) -> Response<R
 
 #[cold]
 fn ready(shared: &SharedState) -> Response<ResponseBody> {
+    shared.drain.note_check();
     let unready = |why| plain(StatusCode::SERVICE_UNAVAILABLE, why);
     if shared.drain.phase() > Phase::Running {
         return unready("draining\n");

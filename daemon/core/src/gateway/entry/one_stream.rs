@@ -316,6 +316,10 @@ async fn listen_in(
         let reply = Box::pin(without_body(worker, &mut context, Method::GET)).await;
         drop(context);
         if reply.status == StatusCode::OK {
+            // Some servers answer every request alike, and that body is no message for the client.
+            if !is_media(&reply.headers, "text/event-stream") {
+                return;
+            }
             let mut messages = messages(reply, caller);
             while let Ok(Some(message)) = messages.next().await {
                 if has_method(&message) || loose::read(&message).is_some() {

@@ -115,6 +115,10 @@ fn make_unless_owned(directory: &Path, uid: u32) -> anyhow::Result<()> {
 /// can take the place of another one's home.
 fn open(homes: &Path) -> anyhow::Result<File> {
     let shown = homes.display();
+    if let Some(above) = homes.parent() {
+        // Every command must get through to its home. A failure shows in the next step.
+        let _ = DirBuilder::new().recursive(true).mode(0o711).create(above);
+    }
     match DirBuilder::new().mode(0o700).create(homes) {
         Ok(()) => fs::set_permissions(homes, Permissions::from_mode(0o771))?,
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

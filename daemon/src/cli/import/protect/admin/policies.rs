@@ -139,6 +139,14 @@ impl Entry {
 
     pub(super) fn compare(&self, new: &[u8]) -> anyhow::Result<Compared> {
         let old = self.text()?;
+        // The review of a policy that does not load shows its errors by itself.
+        if let Some(text) = str::from_utf8(new)
+            .ok()
+            .filter(|text| policy::load(text).is_ok())
+        {
+            let path = shown(&self.server.policy());
+            wrap::compile(text, &path, &self.server.present_baseline()?)?;
+        }
         let compared = admin::compare_alone(&self.title, version(&old), [old.as_bytes(), new]);
         let PolicyUse {
             grants,
