@@ -8,6 +8,7 @@ mod layers;
 mod plan;
 mod protect;
 mod setup;
+mod stored;
 mod wrap;
 mod yaml;
 

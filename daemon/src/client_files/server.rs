@@ -209,6 +209,13 @@ impl Translator<'_> {
             }
             !is_own
         });
+        // Some clients send such a header and others drop it, so what it means is not known.
+        anyhow::ensure!(
+            !headers
+                .iter()
+                .any(|(name, _)| name.eq_ignore_ascii_case("host")),
+            "a client usually sets `Host` itself: add it to the gateway's `headers` by hand if its server needs that"
+        );
         Ok(headers)
     }
 

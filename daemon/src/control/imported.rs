@@ -8,7 +8,7 @@
 use crate::view::{DefinedIn, Grant, View};
 use proto::{
     grant::{TokenHash, is_imported},
-    time::rfc3339,
+    time::{parse_rfc3339, rfc3339},
 };
 use serde_json::{Map, Value, json};
 
@@ -23,6 +23,24 @@ pub(super) fn original<'v>(view: &'v View, id: &str, token: TokenHash) -> Option
     let grant = view.grants.get(&token)?;
     let is_meant = grant.origin == DefinedIn::File && *grant.id == *id && grant.who.is_none();
     (is_meant && !grant.revoked).then_some(grant)
+}
+
+/// The end of the file's grant, if it makes this change to the copy useless.
+pub(super) fn outlasts(
+    original: &Grant,
+    stored: Option<&[u8]>,
+    new: &[u8],
+    now_ms: u64,
+) -> Option<String> {
+    let end_ms = original.expires_ms?;
+    let end_of = |body: &[u8]| {
+        let document: Value = serde_json::from_slice(body).ok()?;
+        parse_rfc3339(document["expires"].as_str()?).ok()
+    };
+    let is_revoked = serde_json::from_slice::<Value>(new).is_ok_and(|own| own["revoked"] == true);
+    let is_extended = end_of(new).is_none_or(|own_ms| own_ms > end_ms)
+        && (stored == Some(new) || stored.is_none_or(|stored| end_of(stored) != end_of(new)));
+    (!is_revoked && (is_extended || end_ms <= now_ms)).then(|| rfc3339(end_ms))
 }
 
 /// Whether a first copy of that grant may be stored.

@@ -248,14 +248,18 @@ pub(super) fn revoke(label: &str, dry_run: bool, gateway: &Gateway) -> anyhow::R
     let (mut revoked, mut left) = (Vec::new(), Vec::new());
     found.retain(|grant| grant.state != "revoked");
     // Only the last one waits for the nodes, so that a silent node delays no revocation.
-    let last = found.iter().rposition(|grant| grant.version.is_some());
+    let is_changeable = |grant: &Resource| {
+        grant.version.is_some() || proto::grant::is_imported(grant.label.as_deref())
+    };
+    let last = found.iter().rposition(is_changeable);
     let mut nodes = None;
     for (at, grant) in found.into_iter().enumerate() {
+        let can_revoke = is_changeable(&grant);
         let name = grant.name;
-        let result = match (grant.version, dry_run) {
-            (None, _) => Err("it is in the node's files: set `revoked: true` there".to_owned()),
-            (Some(_), true) => Ok("would be revoked"),
-            (Some(_), false) => {
+        let result = match (can_revoke, dry_run) {
+            (false, _) => Err("it is in the node's files: set `revoked: true` there".to_owned()),
+            (true, true) => Ok("would be revoked"),
+            (true, false) => {
                 let written = gateway.call(&Revoke {
                     name: name.clone(),
                     skip_confirmation: Some(at) != last,

@@ -277,10 +277,11 @@ impl<'a> Plan<'a> {
         let label = |entry: &Entry| setup::label(&file.path, &entry.title());
         for entry in file.imported().filter(|e| !app::is_wrapped(&e.value)) {
             setup.name_client(&label(entry), app::token(&entry.value));
+            setup.check_token(&entry.name, app::token(&entry.value));
             if let Some(policy) = policies.get(&*entry.keys) {
                 let server = app::endpoint(&entry.value).unwrap_or_default();
                 ensure!(
-                    setup.attach(server, &label(entry), app::token(&entry.value), policy),
+                    setup.attach(server, &label(entry), app::token(&entry.value), policy)?,
                     "--policy: {} has no grant for `{}`: name the folder of its first import with --out",
                     path.display(),
                     entry.name

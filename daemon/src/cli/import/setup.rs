@@ -6,6 +6,7 @@ use super::{
     git::Ignored,
     names,
     server::Server,
+    stored::StoredResources,
     yaml,
 };
 use crate::{
@@ -53,6 +54,7 @@ pub(super) struct Setup {
     /// The group of the system's service, if the configuration is for that.
     service_group: Option<u32>,
     text: String,
+    stored: Option<StoredResources>,
     root: Node,
     known: Value,
     /// The positions of its grants, by their labels and by the hashes of their tokens.
@@ -117,6 +119,9 @@ impl Setup {
             without_client: BTreeSet::new(),
             loses_mask: false,
             service_group: None,
+            stored: (!is_new)
+                .then(|| StoredResources::of(&out.join(CONFIG)))
+                .flatten(),
             text,
             root,
             known,
@@ -213,7 +218,7 @@ impl Setup {
         }
         let policy = match (policy.or(former), earlier) {
             (Some(file), _) => {
-                self.attach(&name, label, None, file);
+                self.attach(&name, label, None, file)?;
                 json!(self.policy(&name, file))
             }
             (None, Some((_, policy))) => policy,
@@ -344,11 +349,18 @@ impl Setup {
         label: &str,
         token: Option<&str>,
         file: &str,
-    ) -> bool {
+    ) -> anyhow::Result<bool> {
         let mut grants = self.grants_of(label, token);
         grants.retain(|at| self.known["grants"][at]["servers"].get(server).is_some());
         if grants.is_empty() {
-            return false;
+            return Ok(false);
+        }
+        if let Some(copy) = self.copies_of(&grants).find(|copy| copy.state != "revoked") {
+            anyhow::bail!(
+                "--policy cannot change the grant `{0}`, because a command or the dashboard has changed it. Run \
+                 `tollgate policy put NAME {file}` and `tollgate grant set {0} --server {server}=NAME`",
+                copy.id
+            );
         }
         let policy = self.policy(server, file);
         for at in grants {
@@ -357,11 +369,49 @@ impl Setup {
                     .insert((at, server.to_owned()), policy.clone());
             }
         }
-        self.remarks.push(format!(
-            "{server}: has the policy {file}. If a command or the dashboard has changed its grant, use `tollgate grant set` \
-             for this too"
-        ));
-        true
+        let doubt = if self.stored.is_none() {
+            ", unless a command or the dashboard has changed its grant. Only a running gateway can tell: see `tollgate grant list`"
+        } else {
+            ""
+        };
+        self.remarks
+            .push(format!("{server}: has the policy {file}{doubt}"));
+        Ok(true)
+    }
+
+    /// The stored copies of the grants at these positions.
+    fn copies_of(&self, grants: &[usize]) -> impl Iterator<Item = &proto::admin::Grant> {
+        let ids = grants
+            .iter()
+            .filter_map(|at| self.known["grants"][at]["id"].as_str());
+        ids.filter_map(|id| self.stored.as_ref()?.copy_of(id))
+    }
+
+    /// Warns if a command has withdrawn the token of an entry that is imported already.
+    pub(super) fn check_token(&mut self, entry: &str, token: Option<&str>) {
+        let Some(hash) = token.map(|token| hash_token(token.as_bytes()).to_string()) else {
+            return;
+        };
+        let is_accepted = |copy: &proto::admin::Grant| {
+            copy.state != "revoked"
+                && copy
+                    .tokens
+                    .iter()
+                    .any(|short| hash.starts_with(short.trim_end_matches('…')))
+        };
+        let grants: Vec<usize> = self
+            .known_grants
+            .get(&hash)
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect();
+        if self.copies_of(&grants).any(|copy| !is_accepted(copy)) {
+            self.remarks.push(format!(
+                "warning: the gateway no longer accepts the token of `{entry}`: put the new token into its entry, or run \
+                 this with --undo and then again"
+            ));
+        }
     }
 
     /// The name of a server's policy in this file, which is added if it is new.
@@ -369,7 +419,12 @@ impl Setup {
         self.loses_mask |= !masks(file);
         let named = |name: &str| self.policies.get(name).or(self.known["policies"].get(name));
         let name = names::unused(server, |name| {
-            name == POLICY || named(name).is_some_and(|policy| policy["file"] != file)
+            name == POLICY
+                || self
+                    .stored
+                    .iter()
+                    .any(|stored| stored.policies.iter().any(|own| own == name))
+                || named(name).is_some_and(|policy| policy["file"] != file)
         });
         if named(&name).is_none() {
             self.policies.insert(name.clone(), json!({ "file": file }));
@@ -481,8 +536,11 @@ impl Setup {
         let ids = Vec::from_iter(ids.filter_map(|at| grants.get(*at)?.child("id")));
         text = yaml::add_below_ids(&text, &ids, "client", &self.client);
         if self.adds_baseline() {
-            let baseline = &allow_all()["all_tools"];
-            yaml::add_to_section(&mut text, "baseline", false, baseline)?;
+            let mut baseline = allow_all()["all_tools"].take();
+            if self.is_new {
+                baseline["audit_args"] = true.into();
+            }
+            yaml::add_to_section(&mut text, "baseline", false, &baseline)?;
         }
         for (section, new) in [
             ("servers", json!(self.servers)),

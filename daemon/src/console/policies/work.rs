@@ -242,6 +242,10 @@ impl Work {
             return Ok(());
         };
         if let Some(posture) = posture {
+            // A posture only restricts, so it would add nothing to a new policy that denies all.
+            if form.text() == crate::policy_form::EMPTY && !posture.is_open() {
+                *form = form.with_default(true)?;
+            }
             *form = form.with_posture(posture)?;
         }
         for (section, allows) in defaults {

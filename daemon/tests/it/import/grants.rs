@@ -123,6 +123,71 @@ fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
         assert_eq!(status(server, token), 401, "{server}");
     }
     done(&gate, "grant delete mail");
+    let refused = ask(&gate, &["grant", "delete", "notes"]);
+    assert_says(&told(&refused), "`renamed` would be again what it is");
+    assert_eq!(status("notes", &notes), 401);
+}
+
+#[test]
+fn a_change_that_the_file_or_a_stored_copy_would_defeat_is_refused() {
+    let server = upstream();
+    let (gate, _) = start(imported(&server.url()));
+    let import = |arguments: &[&str]| {
+        let mut command = support::program(support::tollgate_binary());
+        command
+            .current_dir(gate.dir.path())
+            .env("HOME", gate.path("home"));
+        command
+            .args(["import", ".mcp.json"])
+            .args(arguments)
+            .output()
+            .unwrap()
+    };
+    fs::write(gate.path("strict.yaml"), STRICT).unwrap();
+    done(&gate, "grant set mail --label Mine");
+    let refused = import(&["--policy", "mail=strict.yaml"]);
+    assert!(!refused.status.success());
+    assert_says(&told(&refused), "grant set mail --server mail=NAME");
+
+    let path = gate.path("tollgate.yaml");
+    let ended = "- id: mail\n    expires: 2020-01-01T00:00:00Z\n";
+    fs::write(
+        &path,
+        fs::read_to_string(&path)
+            .unwrap()
+            .replace("- id: mail\n", ended),
+    )
+    .unwrap();
+    done(&gate, "reload");
+    for line in ["grant set mail --expires 90d", "grant rotate mail"] {
+        let refused = ask(&gate, &Vec::from_iter(line.split(' ')));
+        assert_says(&told(&refused), "ends at 2020-01-01");
+    }
+
+    assert!(!told(&import(&[])).contains("no longer accepts"));
+    done(&gate, "grant revoke --label notes*");
+    assert_says(
+        &told(&import(&[])),
+        "no longer accepts the token of `notes`",
+    );
+}
+
+#[test]
+fn the_gateway_starts_without_the_masks_of_an_import() {
+    let project = imported(&upstream().url());
+    let config = project.read("tollgate.yaml");
+    let is_of_mask = |line: &&str| ["mask:", "- find:", "- secrets"].contains(&line.trim());
+    let kept = config
+        .split_inclusive('\n')
+        .filter(|line| !is_of_mask(line));
+    let kept = String::from_iter(kept);
+    assert!(config.contains("find") && !kept.contains("find"), "{kept}");
+    project.write("tollgate.yaml", &kept);
+    let (gate, [mail, _]) = start(project);
+    assert_eq!(
+        gate.client("mail", &mail).call("echo", json!({})).denial(),
+        None
+    );
 }
 
 #[test]

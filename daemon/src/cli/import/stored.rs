@@ -1,0 +1,32 @@
+//! What commands have stored in the gateway of the configuration that an import continues. Its
+//! file does not show that, and only a gateway that runs can tell.
+
+use crate::{admin::running::GatewayNote, cli::status::Gateway};
+use proto::admin::{GetGrants, Grant, editor::GetPolicies};
+use std::path::Path;
+
+pub(super) struct StoredResources {
+    grants: Vec<Grant>,
+    pub policies: Vec<String>,
+}
+
+impl StoredResources {
+    /// `None`: no gateway runs with this configuration.
+    pub(super) fn of(config: &Path) -> Option<Self> {
+        let gateway = Gateway::configured(Some(config.to_owned()));
+        GatewayNote::read(&gateway.socket().ok()?).filter(|note| note.is_of(config))?;
+        let mut grants = gateway.call(&GetGrants {}).ok()?.grants;
+        grants.retain(|grant| grant.origin != "file");
+        let policies = gateway.call(&GetPolicies {}).ok()?.policies.into_iter();
+        let policies = policies.filter(|policy| policy.origin != "file");
+        Some(Self {
+            grants,
+            policies: policies.map(|policy| policy.name).collect(),
+        })
+    }
+
+    /// The copy that has taken the place of an imported grant.
+    pub(super) fn copy_of(&self, id: &str) -> Option<&Grant> {
+        self.grants.iter().find(|grant| grant.id == id)
+    }
+}
