@@ -12,6 +12,9 @@ listeners:
     # Addresses and networks, e.g. `10.0.0.0/24`, of load balancers that begin each connection with the PROXY protocol,
     # version 1 or 2. Default: none.
     proxy_protocol: []
+    # Addresses and networks of HTTP proxies, such as an ingress, whose `X-Forwarded-For` names the client. Default: none,
+    # so that header is not read.
+    trusted_proxies: []
     # Allows a listener without TLS off loopback, where tokens can be read on the way. Default: false.
     insecure: false
     # TLS. Default: none.
@@ -501,6 +504,14 @@ cluster:
   # cluster's resources can then run programs here. Default: false, except on a single node without `admin.tcp` that runs
   # as the ordinary user who owns the folder of this file.
   commands_from_cluster: false
+  # Backups that a voter makes by itself, as `tollgate cluster snapshot` does. Default: none.
+  backups:
+    # Their directory, best on another disk than `data_dir`. Required.
+    dir: /var/backups/tollgate
+    # The time between two, at least `1m`. Default: `24h`.
+    every: 24h
+    # How many of this node's are kept, 1 to 10000. Default: 7.
+    keep: 7
 
 # The gateway's log messages, on standard error.
 log:

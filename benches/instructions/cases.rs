@@ -124,6 +124,19 @@ pub fn all() -> Vec<Case> {
         make: Box::new(|| request(Gateway::start_asking(), Ends::answered)),
         within: Some(TASKS),
     });
+    for (name, connect) in [
+        (
+            "request to a name",
+            Ends::answered as fn(SocketAddr) -> Ends,
+        ),
+        ("request in a session to a name", Ends::in_session),
+    ] {
+        cases.push(Case {
+            name: name.into(),
+            make: Box::new(move || request(Gateway::start_by_name(), connect)),
+            within: Some(TASKS),
+        });
+    }
     cases.push(case("tool definition, simd-json", || {
         definition(|json| ToolDefinition::read(json).ok())
     }));

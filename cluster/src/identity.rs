@@ -185,6 +185,7 @@ impl DataDir {
     /// Opens and locks a directory. Creates it with mode 0700 if it is missing.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
         disk::make_dir(path).map_err(disk::at(path))?;
+        undo_volume_group(path);
         let meta = fs::metadata(path).map_err(disk::at(path))?;
         if meta.mode() & 0o022 != 0 {
             return Err(OpenError::Public {
@@ -281,6 +282,27 @@ fn write(path: &Path, value: &impl Serialize) -> Result<(), OpenError> {
         .map_err(disk::at(path))?;
     let head = format!("{MAGIC}{VERSION} {}\n", sha256_hex(&json));
     atomic_file::write(path, &[head.as_bytes(), &json, b"\n"].concat()).map_err(disk::at(path))
+}
+
+/// Kubernetes may give a pod's group access to all files of a volume at each mount, and marks the
+/// directories with the set-group-id bit. This takes that access back. If it fails, or if others
+/// have access too, the checks of the modes report that.
+fn undo_volume_group(dir: &Path) {
+    const MARK: u32 = 0o2070;
+    if !fs::metadata(dir).is_ok_and(|meta| meta.mode() & MARK == MARK) {
+        return;
+    }
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
+    // The directory comes last, so that an interrupted start finds the mark again.
+    for path in files.map(|entry| entry.path()).chain([dir.to_owned()]) {
+        if let Some(meta) = fs::symlink_metadata(&path)
+            .ok()
+            .filter(|meta| !meta.is_symlink())
+        {
+            let mode = std::os::unix::fs::PermissionsExt::from_mode(meta.mode() & 0o707);
+            let _ = fs::set_permissions(&path, mode);
+        }
+    }
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, OpenError> {

@@ -134,6 +134,15 @@ impl Machine {
         self
     }
 
+    /// Changes the control plane of a state that no cluster has yet.
+    pub(crate) fn change_offline(
+        &mut self,
+        change: &proto::control::Change,
+        now_ms: u64,
+    ) -> Result<(), proto::control::Refusal> {
+        self.control.apply(change, now_ms).map(drop)
+    }
+
     /// Turns the state of another cluster into that of a new one, at index 1. The control plane is kept, live windows
     /// count as used up, and all other members are removed and their ids blocked.
     pub fn into_new_cluster(

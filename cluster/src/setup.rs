@@ -254,16 +254,36 @@ pub fn restore(
     bounds: Bounds,
     now: Now,
 ) -> Result<Identity, SetupError> {
+    restore_with(data_dir, file, name, address, bounds, None, now)
+}
+
+/// Does what [`restore`] does, and makes a change to the control plane before anybody is served.
+pub fn restore_with(
+    data_dir: &Path,
+    file: &Path,
+    name: &str,
+    address: Option<&str>,
+    bounds: Bounds,
+    change: Option<&proto::control::Change>,
+    now: Now,
+) -> Result<Identity, SetupError> {
     let data = open_new(data_dir)?;
     let state = |error| SetupError::State {
         path: file.to_owned(),
         error,
     };
     // The file is read completely before anything is made from it.
-    let (_, about) = snapshot_file::load_any(file, bounds).map_err(state)?;
+    let (mut machine, about) = snapshot_file::load_any(file, bounds).map_err(state)?;
     let first = data.path(FIRST_STATE);
-    let bytes = fs::read(file).map_err(disk::at(file))?;
-    atomic_file::write(&first, &bytes).map_err(disk::at(&first))?;
+    if let Some(change) = change {
+        let changed = machine.change_offline(change, now.unix_ms);
+        changed.map_err(|refusal| disk::at(file)(std::io::Error::other(refusal.to_string())))?;
+        let about = snapshot_file::SnapshotInfo::new(&machine.image(), about.secret);
+        snapshot_file::write_to(&first, &machine.image(), &about).map_err(disk::at(&first))?;
+    } else {
+        let bytes = fs::read(file).map_err(disk::at(file))?;
+        atomic_file::write(&first, &bytes).map_err(disk::at(&first))?;
+    }
     let mut identity = Identity::new_cluster(name, address.unwrap_or_default());
     if let Some(secret) = about.secret {
         identity.secret = secret;

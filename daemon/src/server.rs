@@ -1,6 +1,7 @@
 //! The composition root: puts the parts together, starts one single-thread runtime a worker, reloads, shuts down.
 
 mod allocator;
+mod backups;
 mod leaders;
 pub mod node;
 mod observe;
@@ -44,6 +45,7 @@ use crate::{
 use anyhow::Context;
 use cluster::handle::{Failure, Handle, Stop};
 use platform::thread::{self, Thread};
+use proto::limit::HashKey;
 use std::{
     net::{SocketAddr, TcpListener},
     path::PathBuf,
@@ -107,6 +109,7 @@ impl Server {
                 serve: listener.serve,
                 tls,
                 proxies: listener.proxies.clone().into(),
+                trusted_proxies: listener.trusted_proxies.clone().into(),
             };
             let bound = sockets::bind(listener.address, sockets.len())
                 .with_context(|| format!("cannot listen on {}", listener.address))?;
@@ -282,7 +285,6 @@ impl Running {
         ready: impl FnOnce(),
     ) -> anyhow::Result<ExitCode> {
         let shared = self.shared.clone();
-
         let admin_listeners = admin::Listeners::open(&self.settings.admin)?;
         let note = admin::running::GatewayNote {
             config: self.keeper.path(),
@@ -328,6 +330,7 @@ impl Running {
             approvals: shared.approvals.clone(),
             peers: shared.peers.clone(),
             metrics: shared.metrics.clone(),
+            digests: admin::Digests::new(HashKey(self.settings.secret.key.0)),
             figures: admin::FleetFigures::new(sampler),
             servers: admin::Servers::new(shared.stdio.clone()),
             manager: view_requests.clone(),
@@ -348,6 +351,17 @@ impl Running {
         }
         let state = Arc::new(state);
         spawn_local(admin::leftovers::watch(state.clone()));
+        spawn_local(admin::nodes::export_digest(state.clone()));
+        let starting = spawn_local(admin::ended::note_start(shared.peers.clone()));
+        if let Some(schedule) = self.settings.cluster.backups.clone()
+            && self.handle.role() == proto::command::Role::Voter
+        {
+            spawn_local(backups::run(
+                schedule,
+                self.handle.clone(),
+                shared.metrics.clone(),
+            ));
+        }
         let admin = spawn_local(admin_listeners.serve(state, admin_stopped));
         let withdrawals = approvals::Withdrawals {
             views: shared.views.clone(),
@@ -445,8 +459,10 @@ impl Running {
             if let Some(admin) = admin {
                 let _ = tokio::time::timeout(Duration::from_secs(1), admin).await;
             }
+            starting.abort();
             // After a failure the cluster takes no tokens any more.
             if failure.is_none() {
+                admin::ended::note_end(&shared.peers).await;
                 let _ = tokio::task::spawn_blocking(crate::credentials::wait_for_renewals).await;
             }
             self.handle.shutdown().await;
@@ -480,7 +496,7 @@ async fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets
     let mut phase = shared.drain.subscribe();
     let worker = Rc::new(Worker {
         upstreams: Upstreams {
-            http: Rc::default(),
+            http: Rc::new(http_client::HttpClient::balancing()),
             stdio: shared.stdio.clone(),
             credentials: shared.credentials.clone(),
         },

@@ -9,6 +9,7 @@ pub mod editor;
 pub mod figures;
 pub mod marks;
 pub mod members;
+pub mod nodes;
 pub mod people;
 pub mod pins;
 pub mod policies;
@@ -223,6 +224,8 @@ calls! {
 
     /// Shows the cluster and its members.
     Viewer Get "/v1/cluster" members::GetCluster => members::Cluster;
+    /// Shows this node's release, its troubles, and digests of its files. Nodes ask each other this.
+    Viewer Get "/v1/cluster/node" nodes::GetNode => nodes::NodeReport;
     /// Makes a token with which one node can join.
     Admin Post "/v1/cluster/token" members::NewToken => members::Token;
     /// Removes nodes, by name or id.
@@ -384,6 +387,9 @@ pub struct NodeStatus {
 pub struct AuditStatus {
     /// Calls can be recorded.
     pub ready: bool,
+    /// What is wrong with the disk of the data directory, if that is why they cannot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
     /// Records that wait for the sink.
     pub queued: usize,
     /// Records that may wait.

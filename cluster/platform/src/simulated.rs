@@ -10,7 +10,8 @@ use crate::clock;
 use std::{
     cell::RefCell,
     collections::HashMap,
-    net::SocketAddr,
+    io,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, LazyLock, Mutex},
     thread::ThreadId,
     time::{Duration, Instant, SystemTime},
@@ -43,6 +44,15 @@ pub struct Machine {
     began: Instant,
     pub(crate) began_at: SystemTime,
     listeners: Mutex<HashMap<SocketAddr, mpsc::UnboundedSender<DuplexStream>>>,
+    names: Mutex<HashMap<String, Vec<IpAddr>>>,
+    outages: Mutex<HashMap<SocketAddr, Outage>>,
+}
+
+/// How an address fails to accept connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    Refuses,
+    Silent,
 }
 
 impl Machine {
@@ -56,12 +66,29 @@ impl Machine {
             began: clock::instant(),
             began_at,
             listeners: Mutex::default(),
+            names: Mutex::default(),
+            outages: Mutex::default(),
         })
     }
 
     /// Returns how far the clock has advanced, to a thread that has joined this machine.
     pub fn age(&self) -> Duration {
         clock::since(self.began)
+    }
+
+    /// Gives a name these addresses, in the place of those that it had.
+    pub fn set_name(&self, name: &str, addresses: Vec<IpAddr>) {
+        if let Ok(mut names) = self.names.lock() {
+            names.insert(name.to_owned(), addresses);
+        }
+    }
+
+    /// Makes new connections to an address fail, or with `None` succeed again.
+    pub fn set_outage(&self, address: SocketAddr, outage: Option<Outage>) {
+        if let Ok(mut outages) = self.outages.lock() {
+            outages.remove(&address);
+            outages.extend(outage.map(|outage| (address, outage)));
+        }
     }
 }
 
@@ -105,6 +132,25 @@ pub fn connect(address: &SocketAddr) -> Option<DuplexStream> {
         .send(theirs)
         .ok()?;
     Some(ours)
+}
+
+/// Looks up a name that a test has set on this thread's machine.
+#[inline(always)]
+pub fn resolve(name: &str, port: u16) -> Option<Vec<SocketAddr>> {
+    let machine = current()?;
+    let names = machine.names.lock().ok()?;
+    let addresses = names.get(name)?.iter();
+    Some(addresses.map(|ip| SocketAddr::new(*ip, port)).collect())
+}
+
+/// Does what [`connect`] does, but heeds an outage of the address.
+pub async fn dial(address: SocketAddr) -> Option<io::Result<DuplexStream>> {
+    let outage = current()?.outages.lock().ok()?.get(&address).copied();
+    match outage {
+        None => connect(&address).map(Ok),
+        Some(Outage::Refuses) => Some(Err(io::ErrorKind::ConnectionRefused.into())),
+        Some(Outage::Silent) => std::future::pending().await,
+    }
 }
 
 /// Stops a simulated clock while a real thread works, which the clock would otherwise outrun.

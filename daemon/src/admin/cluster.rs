@@ -40,7 +40,11 @@ const REMOVED_MAX: usize = 16;
 
 pub(super) async fn status(state: &AdminState) -> Cluster {
     let handle = &state.cluster;
-    let (members, status) = tokio::join!(handle.members(), quorum::status(handle));
+    let (members, status, fleet) = tokio::join!(
+        handle.members(),
+        quorum::status(handle),
+        Box::pin(super::nodes::all(state))
+    );
     let local = handle.local();
     let asked_ns = handle.freshness().borrow().asked_ns;
     let age_ns = clock::now().boot_ns.saturating_sub(asked_ns);
@@ -72,6 +76,7 @@ pub(super) async fn status(state: &AdminState) -> Cluster {
         problem: quorum::problem(&status),
         slow_disk: local.slow_disk(),
         led,
+        fleet: Some(fleet),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Asks every node whether a revocation or a rotation is active there.
 
-use super::{AdminState, departures, error::AdminError, fleet, uncancelled};
+use super::{AdminState, departures, ended, error::AdminError, fleet, uncancelled};
 use crate::view::{AdminPerson, View};
 use http::StatusCode;
 use proto::{
@@ -33,6 +33,7 @@ pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -
         Ok(reply) => all.replies.push((node, reply)),
         Err((_, why)) => all.unheard.push(Unheard { node, why }),
     }
+    let excused = ended::excuse(state, &mut all.unheard).await;
     all.replies.sort_by(|one, other| one.0.cmp(&other.0));
     // Each node has its own `admin.people`, and has seen other accounts.
     let mut remarks = BTreeMap::<&str, Vec<&str>>::new();
@@ -49,7 +50,7 @@ pub(super) async fn confirm(state: &AdminState, grant: &str, written: Written) -
         }
     });
     let mut nodes = Confirmed {
-        remarks: remarks.collect(),
+        remarks: remarks.chain(excused).collect(),
         confirmed: all.replies.into_iter().map(|(node, _)| node).collect(),
         unheard: [all.unheard, strays].concat(),
     };
@@ -68,7 +69,8 @@ pub(super) async fn warn_of_running_calls(
     written: Written,
 ) -> Written {
     let mut written = confirm(state, grant, written).await;
-    let warnings = written.nodes.take().into_iter().flat_map(|all| all.remarks);
+    let remarks = written.nodes.take().into_iter().flat_map(|all| all.remarks);
+    let warnings = remarks.filter(|remark| !remark.ends_with(ended::EXCUSE));
     (written.remarks).extend(warnings.map(|warning| format!("warning: {warning}")));
     written
 }

@@ -20,7 +20,9 @@ mod connections;
 mod control;
 mod dashboard;
 mod departures;
+mod digests;
 mod earlier;
+pub mod ended;
 mod error;
 mod figures;
 mod fleet;
@@ -34,6 +36,7 @@ mod lists;
 mod local;
 mod marks;
 mod names;
+pub mod nodes;
 mod openapi;
 mod operate;
 mod people;
@@ -43,6 +46,7 @@ mod policies;
 mod quorum;
 mod remembered;
 mod remote;
+mod replicas;
 mod routes;
 pub mod running;
 mod sealed;
@@ -59,6 +63,7 @@ pub use api::Api;
 pub use call_as::ToolCaller;
 pub use client::{AdminAddress, ClientError, call, call_at, call_with, send};
 pub use dashboard::{Browser, Pages};
+pub use digests::Digests;
 pub use error::AdminError;
 pub use figures::FleetFigures;
 pub use guard::Caller;
@@ -113,6 +118,7 @@ pub struct AdminState {
     pub failing_deciders: Arc<crate::deciders::DeciderFailures>,
     pub peers: Arc<Peers>,
     pub metrics: Arc<Metrics>,
+    pub digests: Digests,
     pub figures: FleetFigures,
     pub servers: Servers,
     pub reload_state: Arc<ReloadState>,

@@ -7,14 +7,18 @@ use super::{
     guard::Caller,
     operate::{ChangeError, ChangeResult, audited},
     remembered::Remembered,
+    replicas,
 };
 use crate::{
     catalog::{AssessedTools, describe},
     clock,
     control::ViewRequest,
+    lock,
+    tasks::spawn_local,
     upstream::{Context, Upstreams, stdio},
     view::{Server, Transport, View},
 };
+use futures_util::future::join_all;
 use http::StatusCode;
 use proto::{
     admin::{
@@ -38,6 +42,10 @@ const DEGRADED_ONE_IN: u64 = 20;
 const NAMES_MAX: usize = 20;
 /// A list of tools that is younger than this counts as refreshed: a viewer cannot keep a command starting.
 const REFRESH_PAUSE: Duration = Duration::from_secs(1);
+/// Whoever asks for the health of servers has those tried again whose last failure is this old,
+/// and waits so long for them.
+const RECHECK_AFTER: Duration = Duration::from_secs(10);
+const RECHECK_WAIT: Duration = Duration::from_millis(300);
 
 /// The admin plane's way to servers, and what it remembers of them.
 pub struct Servers {
@@ -67,9 +75,11 @@ pub(super) async fn health(
         Some(name) if inactive(&view, name).is_some() => Vec::new(),
         Some(name) => vec![&find(&view, name)?.name],
     };
+    let servers = Vec::from_iter(names.into_iter().filter_map(|name| view.servers.get(name)));
+    recheck(state, &view, &servers).await;
     state.figures.own.sample();
     list.servers
-        .extend(names.into_iter().map(|name| own_health(state, name)));
+        .extend(servers.into_iter().map(|server| own_health(state, server)));
     if !request.local {
         let all = GetHealth {
             server: None,
@@ -100,7 +110,43 @@ pub(super) async fn health(
     Ok(list)
 }
 
-fn own_health(state: &AdminState, name: &ServerName) -> Health {
+/// A server without calls would otherwise count as failing for ever. No command is started for this.
+async fn recheck(state: &AdminState, view: &View, servers: &[&Arc<Server>]) {
+    let before_ms = (clock::now().unix_ms).saturating_sub(RECHECK_AFTER.as_millis() as u64);
+    let mut checks = Vec::new();
+    for (server, target) in servers.iter().filter_map(|own| Some((*own, own.http()?))) {
+        let (success_ms, error) = state.metrics.health(&server.name).unwrap_or_default();
+        let is_failing = error
+            .is_some_and(|error| Some(error.unix_ms) >= success_ms && error.unix_ms <= before_ms);
+        let table = target.observed.addresses.table();
+        if !is_failing
+            && !table
+                .in_use()
+                .any(|own| own.is_listed && own.is_due_for_test(clock::boot_ms()))
+        {
+            continue;
+        }
+        let server = server.clone();
+        let catalog = state.catalog.clone();
+        let context = context(state, view);
+        let metrics = state.metrics.server(&server.name);
+        checks.push(spawn_local(async move {
+            let listing = async {
+                if is_failing {
+                    let _ =
+                        (catalog.assessed(&server, context.clone(), metrics, Some(RECHECK_AFTER)))
+                            .await;
+                }
+            };
+            tokio::join!(listing, replicas::test(&server, &context, true));
+        }));
+    }
+    let _ = tokio::time::timeout(RECHECK_WAIT, join_all(checks)).await;
+}
+
+fn own_health(state: &AdminState, server: &Server) -> Health {
+    let name = &server.name;
+    let losses = server.http().map(|target| &target.observed.session_losses);
     let (success_ms, error) = state.metrics.health(name).unwrap_or_default();
     let counts = state.figures.own.recent(name);
     let assessed = state.catalog.last_assessed(name);
@@ -109,6 +155,9 @@ fn own_health(state: &AdminState, name: &ServerName) -> Health {
         server: name.to_string(),
         last_success: success_ms.map(rfc3339),
         last_failure: error.as_ref().map(|error| rfc3339(error.unix_ms)),
+        last_error_code: error.as_ref().map(|error| error.code.to_owned()),
+        addresses: server.http().map(replicas::seen).unwrap_or_default(),
+        loses_sessions: losses.is_some_and(|losses| lock(losses).are_suspicious(clock::boot_ms())),
         last_error: error.map(|error| error.reason),
         calls: counts.calls.saturating_sub(counts.denials.values().sum()),
         errors: counts.errors,
@@ -124,7 +173,10 @@ fn add(sum: &mut Health, theirs: &Health) {
     if theirs.last_failure > sum.last_failure {
         sum.last_failure.clone_from(&theirs.last_failure);
         sum.last_error.clone_from(&theirs.last_error);
+        sum.last_error_code.clone_from(&theirs.last_error_code);
     }
+    replicas::add(&mut sum.addresses, &theirs.addresses);
+    sum.loses_sessions |= theirs.loses_sessions;
     sum.calls = sum.calls.saturating_add(theirs.calls);
     sum.errors = sum.errors.saturating_add(theirs.errors);
     sum.tools = sum.tools.or(theirs.tools);
@@ -138,6 +190,9 @@ fn judge(health: &Health, now_ms: u64) -> HealthState {
         (None, None) => HealthState::Unused,
         (success_ms, failure_ms) if failure_ms >= success_ms => HealthState::Failing,
         (_, Some(failure_ms)) if fails_often && now_ms < failure_ms + DEGRADED_MS => {
+            HealthState::Degraded
+        }
+        _ if health.loses_sessions || health.addresses.iter().any(|own| own.is_ill()) => {
             HealthState::Degraded
         }
         _ => HealthState::Healthy,
@@ -155,12 +210,21 @@ pub(super) async fn test(
         tools: described.as_ref().map_or(0, |list| list.tools.len()),
         error: described.err().map(|why| why.to_string()),
         took_ms: clock::since(began).as_millis() as u64,
+        addresses: Vec::new(),
     };
     if document.trim_ascii().is_empty() {
         let server = find(&view, &request.name)?;
         state.servers.stdio.end_pause(&server.name);
         let listed = listed(state, &view, server, Some(Duration::ZERO)).await;
-        let tested = explained(state, caller, server, tested(listed)).await;
+        let mut tested = explained(state, caller, server, tested(listed)).await;
+        if tested.error.is_none() {
+            tested.addresses = replicas::test(server, &context(state, &view), false).await;
+            let failing = tested.addresses.iter().filter(|own| own.is_ill()).count();
+            tested.error = (failing > 0).then(|| {
+                let all = tested.addresses.len();
+                format!("{failing} of its {all} addresses cannot serve. New calls go to the others")
+            });
+        }
         return Ok(beside_running_process(state, server, tested));
     }
     // It is recorded like a change: a document can start a command, or send this node's secrets to a URL.

@@ -1,7 +1,7 @@
 //! Stops, and their end. Each change is answered with the nodes on which it is in force.
 
 use super::{
-    AdminState, control,
+    AdminState, control, ended,
     error::{AdminError, bad, conflict},
     fleet,
     guard::Caller,
@@ -21,6 +21,7 @@ use crate::{
     view::{Stop, StopTarget},
 };
 use ::cluster::{handle::Error, wire::Operate};
+use futures_util::future::OptionFuture;
 use http::StatusCode;
 use proto::{
     admin::{
@@ -40,6 +41,11 @@ use tokio::time::timeout;
 
 /// How long the nodes may take to confirm.
 const CONFIRM_WAIT: Duration = Duration::from_millis(900);
+/// A node answers after this time, so that its reason arrives before it counts as silent.
+const OWN_WAIT: Duration = Duration::from_millis(750);
+/// How often a node is asked again while it says this.
+const STORING_ROUNDS: usize = 6;
+const STORING: &str = "it follows the change, but its disk has not stored it yet";
 /// How long they may take to say whether they have a name in their files.
 const NAME_WAIT: Duration = Duration::from_millis(500);
 const REASON_BYTES_MAX: usize = 500;
@@ -108,6 +114,7 @@ pub(super) async fn stop(
     let name = target.to_string();
     let (version, mut remarks) = audited(state, caller, "stop", Some(&name), change).await?;
     let mut confirmed = confirm(state, version).await;
+    remarks.append(&mut confirmed.remarks);
     if request.cut {
         confirmed
             .unheard
@@ -152,36 +159,62 @@ pub(super) async fn resume(
     Ok(confirm(state, version).await)
 }
 
-/// Waits until the stops of a version of the control plane are in force on this node.
+/// Waits until the stops of a version of the control plane are in force on this node, and on its disk.
 pub(super) async fn wait(state: &AdminState, version: u64) -> Result<Done, AdminError> {
-    let mut versions = state.views.stops_version();
-    match timeout(CONFIRM_WAIT, versions.wait_for(|known| *known >= version)).await {
-        Ok(Ok(_)) => Ok(Done {}),
-        _ => Err((
-            StatusCode::SERVICE_UNAVAILABLE,
-            "it has not heard of the change yet".into(),
-        )),
-    }
+    let mut stored = state.views.stored_stops.subscribe();
+    let is_stored = |stored: &Result<u64, String>| stored.as_ref().is_ok_and(|own| *own >= version);
+    let _ = timeout(OWN_WAIT, stored.wait_for(is_stored)).await;
+    let is_in_force = *state.views.stops_version().borrow() >= version;
+    let why = match &*stored.borrow() {
+        stored if is_stored(stored) => return Ok(Done {}),
+        _ if !is_in_force => "it has not heard of the change yet".to_owned(),
+        Ok(_) => STORING.to_owned(),
+        Err(error) => format!(
+            "it follows the change, but cannot store it, and would lose it in a restart without a leader: {error}"
+        ),
+    };
+    Err((StatusCode::SERVICE_UNAVAILABLE, why))
 }
 
 async fn confirm(state: &AdminState, version: u64) -> Confirmed {
-    let request = AwaitStops { version };
-    let (own, others, strays) = tokio::join!(
-        wait(state, version),
-        fleet::ask(state, &request, CONFIRM_WAIT),
+    let (mut confirmed, strays) = tokio::join!(
+        ask(state, version, |_| true),
         super::departures::unconfirmed(state)
+    );
+    for _ in 0..STORING_ROUNDS {
+        let storing = confirmed.unheard.extract_if(.., |node| node.why == STORING);
+        let storing = Vec::from_iter(storing.map(|unheard| unheard.node));
+        if storing.is_empty() {
+            break;
+        }
+        let again = ask(state, version, |name| storing.iter().any(|own| own == name)).await;
+        confirmed.confirmed.extend(again.confirmed);
+        confirmed.unheard.extend(again.unheard);
+    }
+    confirmed.remarks = ended::excuse(state, &mut confirmed.unheard).await;
+    confirmed.unheard.extend(strays);
+    confirmed.confirmed.sort();
+    confirmed
+}
+
+/// Asks the nodes whose names `is_asked` accepts, this one included.
+async fn ask(state: &AdminState, version: u64, is_asked: impl Fn(&str) -> bool) -> Confirmed {
+    let node = state.cluster.name().to_owned();
+    let request = AwaitStops { version };
+    let (own, others) = tokio::join!(
+        OptionFuture::from(is_asked(&node).then(|| wait(state, version))),
+        fleet::ask_among(state, &is_asked, &request, CONFIRM_WAIT),
     );
     let mut confirmed = Confirmed {
         confirmed: others.replies.into_iter().map(|(node, _)| node).collect(),
-        unheard: [others.unheard, strays].concat(),
+        unheard: others.unheard,
         remarks: Vec::new(),
     };
-    let node = state.cluster.name().to_owned();
     match own {
-        Ok(_) => confirmed.confirmed.push(node),
-        Err((_, why)) => confirmed.unheard.push(Unheard { node, why }),
+        Some(Ok(_)) => confirmed.confirmed.push(node),
+        Some(Err((_, why))) => confirmed.unheard.push(Unheard { node, why }),
+        None => {}
     }
-    confirmed.confirmed.sort();
     confirmed
 }
 

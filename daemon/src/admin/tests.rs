@@ -118,6 +118,7 @@ fn state(
         approvals: Arc::new(ApprovalStore::in_directory(dir.path().to_owned())),
         peers: Peers::none().into(),
         metrics,
+        digests: Digests::new(proto::limit::HashKey([0; 16])),
         figures: FleetFigures::new(sampler),
         servers: Servers::new(stdio.into()),
         manager: reload,

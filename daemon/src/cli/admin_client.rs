@@ -167,6 +167,10 @@ impl Gateway {
             || !matches!(self.url.remote(false), Ok(None))
     }
 
+    pub(super) fn is_remote(&self) -> anyhow::Result<bool> {
+        Ok(self.address()?.0.is_some())
+    }
+
     /// Whether a gateway has made the socket at which it would be asked.
     pub(super) fn has_socket(&self) -> bool {
         self.socket().map_or(true, |socket| socket.exists())

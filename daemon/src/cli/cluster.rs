@@ -8,14 +8,15 @@ pub(super) use offline::{forget_if_removed, join_first};
 
 use super::{new_file, status::Gateway};
 use crate::settings::ClusterSettings;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum;
 use proto::{
     admin::members::{AcceptClock, Forget, GetCluster, NewToken, Remove, Snapped, Snapshot, Token},
     command::Role,
 };
 use std::{
-    io::Write as _,
+    fs,
+    io::{self, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -83,7 +84,11 @@ enum Command {
     },
     /// Show the nodes, who leads, and what is wrong; ends with code 1 if no quota can be leased
     #[command(visible_alias = "list", alias = "show")]
-    Status,
+    Status {
+        /// Also end with code 1 if a node is in trouble, cannot be asked, or has other rules than the rest
+        #[arg(long)]
+        strict: bool,
+    },
     /// Remove nodes from the cluster; their ids are never used again
     Remove {
         /// Names or ids, as `tollgate cluster status` shows them
@@ -99,8 +104,11 @@ enum Command {
         nodes: Vec<String>,
     },
     /// Copy counters, control plane and members into a file, while the gateway runs
+    #[command(
+        after_help = "Example:\n  kubectl exec tollgate-0 -- tollgate cluster snapshot - > backup.snapshot"
+    )]
     Snapshot {
-        /// A new file on the gateway's machine [default: one under `backups` in the data directory]
+        /// A new file on the gateway's machine, or `-` for standard output [default: one under `backups` in the data directory]
         file: Option<PathBuf>,
     },
     /// Begin a new cluster from a file of `tollgate cluster snapshot`, in an empty data directory
@@ -110,6 +118,9 @@ enum Command {
     Restore {
         /// The file
         file: PathBuf,
+        /// Begin with all calls stopped, until you have repeated later revocations and run `tollgate resume all`
+        #[arg(long)]
+        stopped: bool,
     },
     /// Begin a new cluster from what a voter's data directory holds, when more than half of the voters are lost
     ///
@@ -144,12 +155,21 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
     match args.command {
         Command::Init => offline::init(&configured(gateway)?)?,
         Command::Join { peers, token } => offline::join(&configured(gateway)?, peers, token)?,
-        Command::Restore { file } => offline::restore(&configured(gateway)?, &file)?,
+        Command::Restore { file, stopped } => {
+            offline::restore(&configured(gateway)?, &file, stopped)?
+        }
         Command::Recover { force } => offline::recover(&configured(gateway)?, force)?,
         Command::Token { role, ttl, out } => token(gateway, role, ttl.0, out.as_deref())?,
-        Command::Status => {
+        Command::Status { strict } => {
             let cluster = gateway.show(&GetCluster {}, show::text)?;
-            return Ok(ExitCode::from(u8::from(cluster.problem.is_some())));
+            let is_troubled = strict
+                && cluster
+                    .fleet
+                    .as_ref()
+                    .is_none_or(|fleet| !fleet.problems().is_empty());
+            return Ok(ExitCode::from(u8::from(
+                cluster.problem.is_some() || is_troubled,
+            )));
         }
         Command::Remove { nodes } => {
             let named = nodes.join(", ");
@@ -164,6 +184,9 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
             gateway.show(&Forget { nodes }, |_| {
                 format!("{named}: noted as no longer running\n")
             })?;
+        }
+        Command::Snapshot { file: Some(file) } if file == Path::new("-") => {
+            stream_snapshot(gateway)?
         }
         Command::Snapshot { file } => {
             let path = file.as_deref().map(std::path::absolute).transpose()?;
@@ -180,6 +203,28 @@ pub fn run(args: ClusterArgs) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The gateway writes the file into its data directory, from where it is passed on and deleted.
+fn stream_snapshot(gateway: &Gateway) -> anyhow::Result<()> {
+    let mut out = io::stdout().lock();
+    ensure!(
+        !out.is_terminal(),
+        "a backup is binary: redirect it into a file, and give `kubectl exec` no -t"
+    );
+    ensure!(
+        !gateway.is_remote()?,
+        "a backup is streamed only on the gateway's machine: run this there, with `kubectl exec` or `ssh`"
+    );
+    let Snapped { path, index, bytes } = gateway.call(&Snapshot::default())?;
+    let mut file = fs::File::open(&path).with_context(|| {
+        format!("the backup is in {path}, which only the gateway's user can read")
+    })?;
+    fs::remove_file(&path).with_context(|| path.clone())?;
+    (io::copy(&mut file, &mut out).and_then(|_| out.flush()))
+        .context("the backup is incomplete")?;
+    remark!("The backup has everything up to index {index}, in {bytes} bytes.");
+    Ok(())
 }
 
 /// The section `cluster` of the configuration, for commands that work without a gateway.

@@ -183,6 +183,7 @@ pub fn run() -> anyhow::Result<ExitCode> {
 
 /// As [`run`], with the text that `--version` prints.
 pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
+    let _ = crate::admin::nodes::RELEASE.set(version);
     let matches = help::grouped(Cli::command()).version(version).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let ended = match cli.command {

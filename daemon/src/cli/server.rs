@@ -227,12 +227,18 @@ fn test(args: &Test) -> anyhow::Result<ExitCode> {
     };
     let request = TestServer { name: name.into() };
     let tested = args.gateway.call_with(&request, document.into())?;
-    args.gateway.print(&tested, |tested| match &tested.error {
-        Some(why) => format!("{name} FAILED: {}\n", proto::printable::lines(why)),
-        None => format!(
-            "{name} answered in {} ms; tools: {}\n",
-            tested.took_ms, tested.tools
-        ),
+    args.gateway.print(&tested, |tested| {
+        let mut text = match &tested.error {
+            Some(why) => format!("{name} FAILED: {}\n", proto::printable::lines(why)),
+            None => format!(
+                "{name} answered in {} ms; tools: {}\n",
+                tested.took_ms, tested.tools
+            ),
+        };
+        for address in &tested.addresses {
+            text += &format!("  {}\n", proto::printable::line(&address.sentence()));
+        }
+        text
     })?;
     Ok(ExitCode::from(u8::from(tested.error.is_some())))
 }

@@ -132,10 +132,10 @@ fn status_text(status: &Status) -> String {
         None => "none".to_owned(),
     };
     let up = span(status.uptime_s);
-    let recorded = if audit.ready {
-        "writing"
-    } else {
-        "NOT WRITING"
+    let recorded = match &audit.problem {
+        _ if audit.ready => "writing".to_owned(),
+        Some(problem) => format!("NOT WRITING: {}", proto::printable::line(problem)),
+        None => "NOT WRITING".to_owned(),
     };
     let is_alone = status.node.is_alone;
     let cluster = status.control.as_ref().map(if is_alone {
@@ -344,6 +344,7 @@ mod tests {
             bounds_reached: Vec::new(),
             audit: AuditStatus {
                 ready: true,
+                problem: None,
                 queued: 0,
                 places: 8,
                 refused: 0,

@@ -151,6 +151,9 @@ fn listener(listener: &Listener) -> raw::Listener {
         proxy_protocol: (listener.proxies.iter())
             .map(|network| at(network.to_string()))
             .collect(),
+        trusted_proxies: (listener.trusted_proxies.iter())
+            .map(|network| at(network.to_string()))
+            .collect(),
     }
 }
 
@@ -421,6 +424,11 @@ fn fill_cluster(raw: &mut raw::Cluster, active: &ClusterSettings, base: &Path) {
     raw.role.get_or_insert(at(raw::Role::Voter));
     raw.freshness_max = some(HumanDuration(active.freshness_max));
     raw.commands_from_cluster = Some(active.commands_from_cluster);
+    raw.backups = active.backups.as_ref().map(|backups| raw::Backups {
+        dir: path(&backups.dir),
+        every: some(HumanDuration(backups.every)),
+        keep: some(backups.keep as u64),
+    });
     raw.when_silent.get_or_insert(raw::WhenSilent::Allow);
     let join = raw.join.iter_mut().map(|join| &mut join.value);
     let admit = raw.admit.iter_mut().map(|admit| &mut admit.value);

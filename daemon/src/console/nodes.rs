@@ -30,6 +30,8 @@ use serde::Deserialize;
 const TOKEN_S: u64 = 3_600;
 /// Holders of one counter that are named.
 const HOLDERS_MAX: usize = 4;
+/// Most notices about other nodes.
+const PROBLEMS_MAX: usize = 10;
 
 pub(super) fn router() -> Router {
     Router::new()
@@ -95,13 +97,21 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
         .map(|member| &*member.name)
         .take(ROWS)
         .collect();
+    // This node's own troubles have notices of their own.
+    let mut others = state.fleet.clone().unwrap_or_default();
+    others.nodes.retain(|node| node.node != state.node);
+    others
+        .unheard
+        .retain(|node| !unheard.contains(&&*node.node));
+    let fleet_problems = others.problems();
     html! {
         @if !unheard.is_empty() {
             (problem(Tone::Warn, "Not heard by the leader:", &format!("{}. Quota is leased only while most voters run. Start such a node again, or remove it if it is lost for good.", unheard.join(", "))))
         }
         @if let Some(why) = &state.problem { (problem(Tone::Bad, "No quota can be leased:", why)) }
+        @for (title, sentence) in fleet_problems.iter().take(PROBLEMS_MAX) { (problem(Tone::Warn, &format!("{title}:"), sentence)) }
         @if let Some(why) = &status.reload_error { (problem(Tone::Bad, "The last reload has a problem:", why)) }
-        @if !status.audit.ready { (problem(Tone::Bad, "Calls are rejected:", "the audit trail cannot be written.")) }
+        @if !status.audit.ready { (problem(Tone::Bad, "Calls are rejected:", status.audit.problem.as_deref().unwrap_or("the audit trail cannot be written."))) }
         @if let Some(why) = led.and_then(|led| led.clock_problem.as_ref()) {
             (problem(Tone::Bad, "The leader's clock is not trusted:", why))
             @if visit.may::<AcceptClock>() {
@@ -184,8 +194,13 @@ fn members(visit: &Visit, state: &Cluster, listing: &Listing) -> Markup {
         @for member in listing.rows(all) {
             tr id={ "node-" (member.node) } {
                 td { b { (ui::text(&member.name)) } @if member.node == state.node { " " (ui::badge(Tone::Plain, "this node")) } }
-                td { (member_state(member)) }
-                td.wide { (role(member.role)) }
+                @let report = state.fleet.iter().flat_map(|fleet| &fleet.nodes).find(|own| own.node == member.node);
+                td {
+                    (member_state(member))
+                    @if report.is_some_and(|own| own.unready.is_some()) { " " (ui::badge(Tone::Bad, "not ready")) }
+                    @else if report.is_some_and(|own| !own.troubles.is_empty()) { " " (ui::badge(Tone::Warn, "in trouble")) }
+                }
+                td.wide { (role(member.role)) @if let Some(own) = report { span.muted { ", " (ui::text(&own.release)) } } }
                 td.wide.mono.muted { (ui::text(&member.address)) }
                 td.num { @if member.role == Role::Voter && !is_unheard(member) { (count(if member.leader { 0 } else { newest - member.matched })) } }
                 td.num.wide { @if let Some(ms) = member.clock_offset_ms { (format!("{ms:+} ms")) } }

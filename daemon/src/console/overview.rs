@@ -305,7 +305,7 @@ fn server_list(visit: &Visit, health: &HealthList) -> Markup {
                             }
                         }
                     }
-                    (servers::health_state(health.state))
+                    (servers::health_state(health))
                 }
             }
         }

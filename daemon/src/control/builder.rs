@@ -25,7 +25,7 @@ use std::{
 /// Most errors that are kept for one resource.
 pub(super) const WHY_MAX: usize = 4;
 const WITHOUT_ORIGINAL: &str = "the imported grant that it replaces is revoked, removed, renamed or has another token, so \
-    both are refused. Take that edit back, or delete this one: then the file counts again, without what commands have changed";
+    both are refused. Take that edit back. To be rid of this one, revoke or remove its token in the file, and then delete it";
 
 /// Builds views, and remembers what it read.
 #[derive(Clone, Default)]
@@ -331,7 +331,7 @@ impl ViewBuilder {
                 && target.run_as != RunAs::Gateway
                 && !privileges::may_change_users()
             {
-                stopped.push(format!("server {name} cannot start: {why}"));
+                stopped.push(format!("server {name} {}: {why}", super::CANNOT_START));
             }
             let cached = self
                 .servers

@@ -28,3 +28,6 @@ mod write;
 pub use check::Objection;
 pub use manager::{ReloadState, Targets, VIEW_REQUESTS_MAX, ViewManager, ViewRequest};
 pub use write::{WriteError, Writer};
+
+/// What the warning says of a command that this node may not start.
+pub const CANNOT_START: &str = "cannot start";

@@ -12,7 +12,7 @@ use crate::{
 };
 use cluster::handle::Handle;
 use platform::atomic_file;
-use proto::control::{Control, Kind, Resource};
+use proto::control::{Change, Control, Kind, Resource};
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,
@@ -20,7 +20,11 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 
 /// Most stops in force.
 pub const STOPS_MAX: usize = 1_000;
@@ -30,6 +34,8 @@ const FILE_FORMAT: u32 = 1;
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// How often stops that have ended are taken out of the view. Requests compare the time themselves.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time a copy that could not be written is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A stop as the cluster has it.
 #[derive(Serialize, Deserialize)]
@@ -70,6 +76,34 @@ pub fn document(stop: &Stop) -> Arc<[u8]> {
     serde_json::to_vec(&document)
         .expect("invariant: plain structs of texts and integers are written to memory")
         .into()
+}
+
+/// The stop of all calls with which `cluster restore --stopped` begins.
+pub fn after_restore() -> Change {
+    let stop = Stop {
+        target: StopTarget::All,
+        reason: "the gateway was restored from a backup, and is being brought up to date"
+            .to_owned(),
+        by: String::new(),
+        since_ms: 0,
+        until_ms: None,
+        cuts: false,
+    };
+    Change {
+        kind: Kind::Stop,
+        name: name(&stop.target),
+        body: Some(document(&stop)),
+        expect: None,
+        by: "restore".to_owned(),
+    }
+}
+
+/// Gives a restored node its copy, so that its stops hold even before it has elected itself.
+pub fn write_for_restore(data_dir: &Path, control: &Control) -> io::Result<()> {
+    write(
+        &data_dir.join(FILE),
+        control.iter(Kind::Stop).map(StoredStop::of).collect(),
+    )
 }
 
 /// The stop that a resource of the cluster is.
@@ -117,7 +151,14 @@ pub(super) struct StopKeeper {
     freshness: Arc<Freshness>,
     started: std::time::Instant,
     /// Those in force.
-    active: watch::Sender<Vec<StoredStop>>,
+    active: watch::Sender<ActiveStops>,
+}
+
+#[derive(Clone)]
+struct ActiveStops {
+    stops: Vec<StoredStop>,
+    /// The version of the control plane that they are from.
+    version: u64,
 }
 
 impl StopKeeper {
@@ -140,7 +181,10 @@ impl StopKeeper {
             ),
         };
         views.set_stops(Stops::new(stored.iter().map(StoredStop::read)));
-        let (active, to_store) = watch::channel(stored);
+        let (active, to_store) = watch::channel(ActiveStops {
+            stops: stored,
+            version: 0,
+        });
         let mut control = cluster.control();
         let keeper = Self {
             cluster,
@@ -150,7 +194,7 @@ impl StopKeeper {
             started: clock::instant(),
         };
         keeper.update(&mut control);
-        spawn(store(path, to_store));
+        spawn(store(path, to_store, keeper.views.clone()));
         spawn(async move {
             while !matches!(
                 timeout(EXPIRY_INTERVAL, control.changed()).await,
@@ -168,7 +212,7 @@ impl StopKeeper {
         let control = control.borrow_and_update().clone();
         let mut stops: Vec<_> = match is_confirmed || control.version() > 0 {
             true => control.iter(Kind::Stop).map(StoredStop::of).collect(),
-            false => self.active.borrow().clone(),
+            false => self.active.borrow().stops.clone(),
         };
         let now = clock::now();
         let mut at_ms = self.cluster.ledger_ms(now);
@@ -184,13 +228,17 @@ impl StopKeeper {
         }
         self.freshness.follow_ledger(at_ms, now);
         stops.retain(|stop| stop.read().is_in_force(at_ms));
-        if stops != *self.active.borrow() {
+        let has_changed = stops != self.active.borrow().stops;
+        if has_changed {
             self.views
                 .set_stops(Stops::new(stops.iter().map(StoredStop::read)));
             tracing::warn!(in_force = stops.len(), "the stops have changed");
-            self.active.send_replace(stops);
         }
-        self.views.confirm_stops(control.version());
+        let version = control.version();
+        self.views.confirm_stops(version);
+        if has_changed || version != self.active.borrow().version {
+            self.active.send_replace(ActiveStops { stops, version });
+        }
     }
 }
 
@@ -206,15 +254,31 @@ fn load(path: &Path) -> Result<Vec<StoredStop>, String> {
     }
 }
 
-/// Writes the copy whenever the stops change. A slow disk holds up no stop.
-async fn store(path: PathBuf, mut active: watch::Receiver<Vec<StoredStop>>) {
+/// Writes the copy whenever the stops change, until that succeeds. They are in force meanwhile.
+async fn store(path: PathBuf, mut active: watch::Receiver<ActiveStops>, views: Arc<ActiveView>) {
     // A copy that could not be read is replaced too.
+    let mut on_disk = None;
     active.mark_changed();
     while active.changed().await.is_ok() {
-        let (to, stops) = (path.clone(), active.borrow_and_update().clone());
-        if let Ok(Err(error)) = spawn_blocking(move || write(&to, stops)).await {
-            let path = path.display();
-            tracing::error!(%path, %error, "the stops cannot be stored: after a start without a leader this node would not know them");
+        let ActiveStops { stops, version } = active.borrow_and_update().clone();
+        let mut written = Ok(());
+        if on_disk.as_ref() != Some(&stops) {
+            let to = path.clone();
+            let copy = stops.clone();
+            let writing = spawn_blocking(move || write(&to, copy)).await;
+            written = writing.unwrap_or_else(|error| Err(error.into()));
+        }
+        on_disk = written.is_ok().then_some(stops);
+        let stored = written
+            .map(|()| version)
+            .map_err(|error| format!("{}: {error}", path.display()));
+        let was_fine = views.stored_stops.send_replace(stored.clone()).is_ok();
+        if let Err(error) = stored {
+            if was_fine {
+                tracing::error!(%error, "the stops cannot be stored: after a start without a leader this node would not know them");
+            }
+            sleep(RETRY_PAUSE).await;
+            active.mark_changed();
         }
     }
 }

@@ -124,9 +124,19 @@ fn a_full_btrfs_denies_calls_until_it_has_room_again() {
     }
     assert_eq!(upstream.recorder().count("echo"), served);
     gate.audit(1, |line| line["code"] == "audit");
+    let check = format!("GET /readyz HTTP/1.1\r\nHost: {}\r\n\r\n", gate.address);
+    eventually("it is not ready, and names the disk", || {
+        while filler.write_all(&[1; 4096]).is_ok() {}
+        is_served();
+        send(gate.address, &check).text().contains("disk")
+    });
+    assert!(told(&ask(&gate, &["status"])).contains("journal cannot grow"));
     drop(filler);
     fs::remove_file(gate.state().join("fill")).unwrap();
     sync();
+    eventually("it is ready without a call", || {
+        send(gate.address, &check).status == 200
+    });
     eventually("calls are served again", is_served);
 }
 

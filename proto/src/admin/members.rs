@@ -38,6 +38,9 @@ pub struct Cluster {
     pub slow_disk: Option<String>,
     /// What only the leader knows; none: it did not reply in time.
     pub led: Option<Led>,
+    /// What each node says of itself; none: the gateway is of an earlier release.
+    #[serde(default)]
+    pub fleet: Option<super::nodes::Fleet>,
 }
 
 /// A member as the node knows it that replies.

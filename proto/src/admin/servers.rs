@@ -46,6 +46,80 @@ pub struct Health {
     /// How many of its definitions are new or have changed, and wait to be accepted.
     #[serde(default)]
     pub changed_definitions: usize,
+    /// The word for the last failure, such as `upstream_throttled` or `upstream_silent`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_error_code: Option<String>,
+    /// The addresses of its name that nodes have used, each as the node sees it that fares worst.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<AddressHealth>,
+    /// It keeps losing new sessions, as replicas behind one address do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub loses_sessions: bool,
+}
+
+impl Health {
+    /// Its state in a word, which tells a server that is throttled or silent from one that fails.
+    pub fn word(&self) -> &'static str {
+        match (self.state, self.last_error_code.as_deref()) {
+            (HealthState::Unused, _) => "unused",
+            (HealthState::Healthy, _) => "healthy",
+            (_, Some("upstream_throttled")) => "throttled",
+            (HealthState::Failing, Some("upstream_silent")) => "silent",
+            (HealthState::Failing, _) => "failing",
+            (HealthState::Degraded, _) => "degraded",
+        }
+    }
+
+    /// What to do if it [`Self::loses_sessions`].
+    pub const HIDDEN_REPLICAS: &str = "keeps losing new sessions. If several replicas share its address, \
+        give its `url` a name with one address for each (a headless Service in Kubernetes), or let their load \
+        balancer keep a session at its replica with a cookie. Otherwise the server itself keeps restarting";
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AddressHealth {
+    pub address: String,
+    pub state: AddressState,
+    /// What is wrong with it.
+    pub why: Option<String>,
+    /// The name no longer has it, so it only serves the sessions that began there.
+    pub has_left: bool,
+}
+
+/// From the best to the worst.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum AddressState {
+    Unused,
+    Healthy,
+    Throttled,
+    Failing,
+    Silent,
+}
+
+impl AddressHealth {
+    /// For example `10.0.0.2:80 is failing: it answers 503`.
+    pub fn sentence(&self) -> String {
+        let state = format!("{:?}", self.state).to_lowercase();
+        let why = self.why.as_ref().map(|why| format!(": {why}"));
+        let left = if self.has_left {
+            " has left the name, and"
+        } else {
+            ""
+        };
+        format!(
+            "{}{left} is {state}{}",
+            self.address,
+            why.unwrap_or_default()
+        )
+    }
+
+    /// Whether it should get calls, and cannot serve them.
+    pub fn is_ill(&self) -> bool {
+        !self.has_left && self.state > AddressState::Healthy
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -74,6 +148,9 @@ pub struct Tested {
     pub error: Option<String>,
     pub tools: usize,
     pub took_ms: u64,
+    /// The result at each address, if calls go to several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<AddressHealth>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

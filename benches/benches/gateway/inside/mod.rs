@@ -19,6 +19,7 @@ pub const SMALL: Size = Size {
     servers: 1,
     masks: false,
     asks: false,
+    host: "127.0.0.1",
 };
 /// Bytes of a call's body, and of its reply's.
 pub const CALL_BYTES: usize = 500;

@@ -55,6 +55,19 @@ impl Gateway {
         )
     }
 
+    /// Before a server whose URL has a name, of which one address works.
+    #[allow(dead_code, reason = "only the count of instructions uses it")]
+    pub fn start_by_name() -> Self {
+        Self::start_with(
+            Size {
+                host: "localhost",
+                ..SMALL
+            },
+            false,
+            None,
+        )
+    }
+
     /// Before a server that speaks only this era.
     #[allow(dead_code, reason = "only the count of instructions uses it")]
     pub fn start_before(era: Era) -> Self {
@@ -113,7 +126,11 @@ impl Gateway {
     fn start_with(size: Size, has_spans: bool, only: Option<Era>) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let upstream = upstream(only);
-        let mut loaded = load(folder.path(), &format!("http://{upstream}/mcp"), size);
+        let mut loaded = load(
+            folder.path(),
+            &format!("http://{}:{}/mcp", size.host, upstream.port()),
+            size,
+        );
         if has_spans {
             let text = format!("telemetry: {{ otlp: 'http://{upstream}', sample: 0 }}");
             let section = config::load_text(&text, folder.path(), 1).expect("a configuration");

@@ -57,6 +57,8 @@ pub struct Size {
     pub masks: bool,
     /// Whether the baseline has the posture `ask`, which lets the call pass.
     pub asks: bool,
+    /// The host in the server's URL.
+    pub host: &'static str,
 }
 
 /// A configuration of this size; its ledger and its audit stand in `folder`.

@@ -49,6 +49,8 @@ pub(super) struct Journal {
 struct Room {
     free: Vec<JournalSlot>,
     mapped_bytes: u64,
+    /// The disk has refused a write, and has not taken one since.
+    has_failed: bool,
 }
 
 impl Journal {
@@ -82,6 +84,7 @@ impl Journal {
         *lock(&journal.room) = Room {
             free,
             mapped_bytes: room.mapped_bytes,
+            has_failed: false,
         };
         let batch = match was_left {
             true => recovered(used, trail, now_ms),
@@ -185,7 +188,21 @@ impl Journal {
         if self.is_mapped {
             return Ok(());
         }
-        self.file.write_all_at(&slot.bytes[..], slot.offset)
+        let written = self.file.write_all_at(&slot.bytes[..], slot.offset);
+        written.inspect_err(|_| lock(&self.room).has_failed = true)
+    }
+
+    /// Why calls cannot be entered, or not as many as have come at once. A node that is not ready
+    /// gets no calls, so this itself tries whether the disk has room again.
+    pub(super) fn problem(&self) -> Option<String> {
+        let mut room = lock(&self.room);
+        if !room.has_failed && !room.free.is_empty() {
+            return None;
+        }
+        let grown = self.grow(&mut room);
+        room.has_failed = grown.is_err();
+        let path = self.path.display();
+        (grown.err()).map(|error| format!("the journal {path} cannot grow: {error}"))
     }
 
     /// `None`: the disk has no room for another slot.
@@ -193,7 +210,7 @@ impl Journal {
     pub(super) fn take(&self) -> Option<JournalSlot> {
         let mut room = lock(&self.room);
         if room.free.is_empty() {
-            self.grow(&mut room).ok()?;
+            room.has_failed = self.grow(&mut room).is_err();
         }
         room.free.pop()
     }

@@ -317,6 +317,7 @@ impl Audit {
     pub fn status(&self) -> AuditStatus {
         AuditStatus {
             ready: self.ready(),
+            problem: self.journal_problem(),
             queued: self.queued(),
             places: self.shared.queue.capacity,
             refused: self.refused(),
@@ -324,9 +325,17 @@ impl Audit {
         }
     }
 
-    /// Whether calls can be recorded now (`/readyz`): the sink accepts lines and the queue has room.
+    /// Whether calls can be recorded now (`/readyz`): the sink accepts lines, and the queue and the
+    /// journal have room.
     pub fn ready(&self) -> bool {
-        self.shared.ready.load(Relaxed) && self.shared.queue.room.available_permits() > 0
+        self.shared.ready.load(Relaxed)
+            && self.shared.queue.room.available_permits() > 0
+            && self.journal_problem().is_none()
+    }
+
+    /// What is wrong with the disk of the data directory.
+    pub fn journal_problem(&self) -> Option<String> {
+        self.shared.journal.as_ref()?.problem()
     }
 
     /// Records that wait for the sink, and permits that were acquired.

@@ -57,12 +57,22 @@ impl sink::Out for SyslogSink {
         {
             self.socket = None;
         }
-        let time = rfc3339(unix_ms);
-        let header = format!(
-            "<{PRIORITY}>1 {time} {} tollgate {} audit - ",
-            self.host,
-            std::process::id()
-        );
+        let pid = std::process::id();
+        let header = if matches!(self.target, SyslogTarget::Unix(_)) {
+            // At a local socket, syslog daemons expect the traditional header of `syslog(3)`.
+            let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
+            let time = time.to_zoned(super::read::when::zone());
+            format!(
+                "<{PRIORITY}>{} tollgate[{pid}]: ",
+                time.strftime("%b %e %H:%M:%S")
+            )
+        } else {
+            format!(
+                "<{PRIORITY}>1 {} {} tollgate {pid} audit - ",
+                rfc3339(unix_ms),
+                self.host
+            )
+        };
         while let Some(line) = batch.line() {
             let message = [header.as_bytes(), line].concat();
             if let Err(error) = self.socket()?.send(&message) {

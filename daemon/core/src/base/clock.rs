@@ -109,6 +109,12 @@ pub fn is_message_id(id: u64) -> bool {
 }
 
 /// Runs a unit test on a simulated machine, whose clock skips whenever all tasks wait.
+/// Milliseconds of the boot clock.
+#[inline]
+pub fn boot_ms() -> u64 {
+    boot_ns() / 1_000_000
+}
+
 #[cfg(test)]
 pub(crate) fn simulate<T>(test: impl Future<Output = T>) -> T {
     let mut builder = tokio::runtime::Builder::new_current_thread();

@@ -49,6 +49,8 @@ pub struct Listener {
     pub serve: Serve,
     /// Load balancers that begin their connections with the PROXY protocol.
     pub proxies: Vec<IpNet>,
+    /// Proxies whose `X-Forwarded-For` is believed.
+    pub trusted_proxies: Vec<IpNet>,
 }
 
 /// What a listener serves.
@@ -213,6 +215,15 @@ pub struct ClusterSettings {
     pub denies_when_silent: bool,
     /// Whether servers of the cluster may be commands.
     pub commands_from_cluster: bool,
+    pub backups: Option<BackupSchedule>,
+}
+
+/// The backups that a voter makes by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupSchedule {
+    pub dir: PathBuf,
+    pub every: Duration,
+    pub keep: usize,
 }
 
 impl ClusterSettings {

@@ -1,5 +1,6 @@
 //! The immutable view: the grants, policies, servers and bounds that requests are checked by. It is replaced whole.
 
+mod addresses;
 mod admin_access;
 mod admin_accounts;
 mod admin_people;
@@ -12,11 +13,13 @@ mod people;
 mod proxy_variables;
 mod remote;
 mod rules;
+mod session_losses;
 mod shown_url;
 mod stops;
 mod withdrawn_proofs;
 mod zone;
 
+pub use addresses::{Address, AddressFault, AddressTable, Addresses};
 pub use admin_access::AdminAccess;
 pub use admin_accounts::KnownAccounts;
 pub use admin_people::AdminPerson;
@@ -27,7 +30,7 @@ pub use name::{NAME_MAX, is_name};
 pub use oauth::{AssertionAudience, KnownProvider, OAuthEndpoints, OAuthParams, SecretMethod};
 pub use people::{Identity, Person, PersonalGrant, Standing, split_grant_id};
 pub use proxy_variables::ProxyVariables;
-pub use remote::{ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
+pub use remote::{AddressPin, ClientTls, HttpTarget, HttpTransport, PoolKey, Proxy};
 pub use rules::{Decider, PinMode, RulesInUse, ServerRules, without_credentials};
 pub use shown_url::{HIDDEN, without_secrets};
 pub use stops::{Stop, StopSubject, StopTarget, Stops};
@@ -468,6 +471,8 @@ pub struct ActiveView {
     stops: Mutex<Option<Arc<Stops>>>,
     /// The version of the control plane whose stops are in force.
     stops_version: watch::Sender<u64>,
+    /// The version whose stops are on the disk too, or why the newest cannot be written.
+    pub stored_stops: watch::Sender<Result<u64, String>>,
     withdrawn: Mutex<WithdrawnProofs>,
     pub accounts: KnownAccounts,
 }
@@ -480,6 +485,7 @@ impl Default for ActiveView {
             changed: watch::channel(0).0,
             stops: Mutex::default(),
             stops_version: watch::channel(0).0,
+            stored_stops: watch::channel(Ok(0)).0,
             withdrawn: Mutex::default(),
             accounts: KnownAccounts::default(),
         }

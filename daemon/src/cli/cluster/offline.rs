@@ -2,7 +2,9 @@
 
 use super::undone;
 use crate::{
-    clock, logs,
+    clock,
+    control::stops,
+    logs,
     server::{node::join_secret, withdrawals},
     settings::{ClusterSettings, JoinToken, LogSettings},
 };
@@ -212,20 +214,33 @@ fn join_through(
     Ok(joined?)
 }
 
-pub(super) fn restore(cluster: &ClusterSettings, file: &Path) -> anyhow::Result<()> {
+pub(super) fn restore(
+    cluster: &ClusterSettings,
+    file: &Path,
+    is_stopped: bool,
+) -> anyhow::Result<()> {
     // A node without an address becomes a cluster of its own.
     let address = cluster.advertise.as_deref();
-    let identity = setup::restore(
+    let stop = is_stopped.then(stops::after_restore);
+    let identity = setup::restore_with(
         &cluster.data_dir,
         file,
         &cluster.name,
         address,
         Bounds::default(),
+        stop.as_ref(),
         clock::now(),
     )?;
     let state = setup::first_state(&cluster.data_dir, Bounds::default())?;
     withdrawals::write_for_restore(&cluster.data_dir, state.control(), clock::now().unix_ms)?;
-    began_anew(&identity, &cluster.data_dir)
+    stops::write_for_restore(&cluster.data_dir, state.control())?;
+    began_anew(&identity, &cluster.data_dir)?;
+    if is_stopped {
+        eprintln!(
+            "# No call runs until you have repeated the later changes and run `tollgate resume all`."
+        );
+    }
+    Ok(())
 }
 
 pub(super) fn recover(cluster: &ClusterSettings, force: bool) -> anyhow::Result<()> {

@@ -1,8 +1,11 @@
 //! The cluster's state for people.
 
-use crate::cli::table::table;
+use crate::cli::table::{plain, table};
 use proto::{
-    admin::members::{Cluster, KnownMember, Led, Member},
+    admin::{
+        members::{Cluster, KnownMember, Led, Member},
+        nodes::Fleet,
+    },
     command::Role,
     time::{rfc3339, span},
 };
@@ -46,11 +49,47 @@ pub(super) fn text(cluster: &Cluster) -> String {
             out += &table(&heading, &[], rows.map(|member| known_row(cluster, member)));
         }
     }
+    out.extend(cluster.fleet.as_ref().map(fleet_text));
     if let Some(slow) = &cluster.slow_disk {
         let _ = write!(out, "\nSLOW DISK: {slow}.\n");
     }
     if let Some(problem) = &cluster.problem {
         let _ = write!(out, "\nNO QUOTA CAN BE LEASED: {problem}.\n");
+    }
+    out
+}
+
+fn fleet_text(fleet: &Fleet) -> String {
+    let rows = fleet.nodes.iter().map(|node| {
+        let state = match (&node.unready, &node.troubles[..]) {
+            (Some(_), _) => "NOT READY",
+            (None, []) => "ready",
+            (None, _) => "IN TROUBLE",
+        };
+        let files = node.digest.as_deref().and_then(|digest| digest.get(..8));
+        [&node.name, &node.release, state, files.unwrap_or("none")]
+    });
+    let ended = fleet.ended.iter().map(|name| [name, "", "shut down", ""]);
+    let mut out = format!(
+        "\n{}",
+        table(
+            &["NODE", "RELEASE", "SERVING", "FILES"],
+            &[],
+            rows.chain(ended)
+        )
+    );
+    let problems = fleet.problems();
+    out.extend((!problems.is_empty()).then_some("\n"));
+    for (title, sentence) in problems {
+        let _ = writeln!(
+            out,
+            "{}: {}.",
+            title.to_uppercase(),
+            plain(sentence.trim_end_matches('.'))
+        );
+    }
+    if !fleet.differences.is_empty() {
+        out += "A call is decided by the node that it reaches: give all nodes the same files, and reload them.\n";
     }
     out
 }
@@ -233,6 +272,7 @@ mod tests {
             known: Vec::new(),
             problem: None,
             slow_disk: None,
+            fleet: None,
             led: Some(Led {
                 now_ms: 1_785_230_400_000,
                 rules_version: 1,

@@ -34,7 +34,8 @@ pub(super) fn text(control: &Control, state_ms: u64, now_ms: u64) -> String {
         ),
     };
     text += "# It lacks later marks, so under rules with `after` every caller counts as marked until it pauses for `marks_last`.\n\
-             # `tollgate marks clear --all` ends that.\n";
+             # `tollgate marks clear --all` ends that.\n\
+             # A server that was first listed later has no pins, so its next list is accepted, also under `pin: enforce`.\n";
     let valid = control.iter(Kind::Grant).filter(|grant| !is_revoked(grant));
     let mut names: Vec<String> = valid.map(|grant| plain(&grant.name)).collect();
     if names.is_empty() {

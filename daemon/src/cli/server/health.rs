@@ -45,13 +45,21 @@ fn word(state: HealthState) -> &'static str {
     }
 }
 
+/// As [`word`], but it tells a server that is throttled or silent from one that fails.
+fn own_word(health: &Health) -> String {
+    match health.state {
+        HealthState::Unused | HealthState::Healthy => word(health.state).to_owned(),
+        HealthState::Degraded | HealthState::Failing => health.word().to_uppercase(),
+    }
+}
+
 /// For example `healthy (0.5 % errors, p99 12 ms)`.
 pub(super) fn brief(health: &Health) -> String {
     let p99 = health.p99_us.map(|us| format!(", p99 {}", latency(us)));
     match health.calls {
-        0 => word(health.state).to_owned(),
+        0 => own_word(health),
         _ => {
-            let (state, errors) = (word(health.state), error_rate(health));
+            let (state, errors) = (own_word(health), error_rate(health));
             format!("{state} ({errors} errors{})", p99.unwrap_or_default())
         }
     }
@@ -59,7 +67,7 @@ pub(super) fn brief(health: &Health) -> String {
 
 /// All that is known, a line for each fact.
 pub(super) fn details(health: &Health) -> String {
-    let mut text = format!("health        {}\n", word(health.state));
+    let mut text = format!("health        {}\n", own_word(health));
     if health.state == HealthState::Unused {
         let name = &health.server;
         return format!(
@@ -77,16 +85,35 @@ pub(super) fn details(health: &Health) -> String {
         text += &format!("; p50 {}, p99 {}", latency(p50), latency(p99));
     }
     let tools = health.tools.map(|count| format!("tools         {count}\n"));
-    text + "\n" + &tools.unwrap_or_default()
+    text += &format!("\n{}", tools.unwrap_or_default());
+    for address in &health.addresses {
+        text += &format!("address       {}\n", plain(&address.sentence()));
+    }
+    if health.loses_sessions {
+        text += &format!("It {}.\n", Health::HIDDEN_REPLICAS);
+    }
+    text
 }
 
 /// A line for each server that needs attention, and one for nodes that were not heard.
 pub(super) fn problems(list: &HealthList) -> Vec<String> {
     let is_ill = |it: &&Health| matches!(it.state, HealthState::Failing | HealthState::Degraded);
-    let lines = list.servers.iter().filter(is_ill).map(|health| {
-        let (name, success) = (&health.server, ago(health.last_success.as_deref()));
-        let (state, error) = (word(health.state), last_error(health));
-        format!("{name} is {state}: last success {success}; last error {error}")
+    let lines = list.servers.iter().filter(is_ill).flat_map(|health| {
+        let name = &health.server;
+        let success = ago(health.last_success.as_deref());
+        let error = last_error(health);
+        let mut lines = vec![format!(
+            "{name} is {}: last success {success}; last error {error}",
+            own_word(health)
+        )];
+        let ill = health
+            .addresses
+            .iter()
+            .filter(|own| own.is_ill() && health.addresses.len() > 1);
+        lines.extend(ill.map(|own| format!("{name} at {}", plain(&own.sentence()))));
+        lines
+            .extend((health.loses_sessions).then(|| format!("{name} {}", Health::HIDDEN_REPLICAS)));
+        lines
     });
     unheard(list).into_iter().chain(lines).collect()
 }

@@ -44,6 +44,22 @@ pub struct Cluster {
     /// that runs as the ordinary user who owns the folder of this file.
     #[serde(alias = "commands_from_log")]
     pub commands_from_cluster: Option<bool>,
+    /// Backups that a voter makes by itself, as `tollgate cluster snapshot` does. Default: none.
+    pub backups: Option<Backups>,
+}
+
+/// A schedule of backups. Voters can share a directory, because each file has its node's name.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Backups {
+    /// Their directory, best on another disk than `data_dir`. Required.
+    pub dir: Spanned<String>,
+    /// The time between two, at least `1m`. Default: `24h`.
+    #[serde(default)]
+    pub every: Option<Spanned<HumanDuration>>,
+    /// How many of this node's are kept, 1 to 10000. Default: 7.
+    #[serde(default)]
+    pub keep: Option<Spanned<u64>>,
 }
 
 /// How a node finds the cluster that it joins.

@@ -11,7 +11,7 @@ mod rules;
 mod servers;
 mod telemetry;
 
-pub use self::cluster::{Cluster, Join, Role, WhenSilent};
+pub use self::cluster::{Backups, Cluster, Join, Role, WhenSilent};
 pub use access::Access;
 pub use admin_people::{AdminPerson, CertificateRole};
 pub use approvals::{Approvals, Webhook};
@@ -133,6 +133,10 @@ pub struct Listener {
     /// version 1 or 2. Default: none.
     #[serde(default)]
     pub proxy_protocol: Vec<Spanned<String>>,
+    /// Addresses and networks of HTTP proxies, such as an ingress, whose `X-Forwarded-For` names the
+    /// client. Default: none, so that header is not read.
+    #[serde(default)]
+    pub trusted_proxies: Vec<Spanned<String>>,
 }
 
 /// What a listener serves.
@@ -256,7 +260,7 @@ pub enum Sink {
     Stdout,
     /// A file that is rotated.
     File(AuditFile),
-    /// RFC 5424 messages to a syslog on this machine: exactly one of the three.
+    /// Messages to a syslog on this machine: exactly one of the three.
     Syslog(Spanned<Syslog>),
 }
 

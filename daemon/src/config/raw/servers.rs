@@ -22,7 +22,7 @@ pub struct Server {
     pub url: Option<Spanned<String>>,
     /// What `url` speaks: `http` (streamable HTTP), `sse` (HTTP+SSE), or `auto` to find out. Default: `auto`.
     pub transport: Option<Spanned<HttpTransport>>,
-    /// Headers added to every request to `url`. Default: none.
+    /// Headers added to every request to `url`; `Host` replaces that of the URL. Default: none.
     pub headers: Option<Spanned<Entries<Spanned<Header>>>>,
     /// Headers of the client that are passed on to `url`, at most 32. Default: none.
     pub forward_headers: Option<Spanned<Vec<Spanned<String>>>>,

@@ -3,7 +3,7 @@
 use super::{Resolver, is_name};
 use crate::{
     config::{raw, units::SecretRef},
-    settings::{ClusterSettings, Join, JoinToken},
+    settings::{BackupSchedule, ClusterSettings, Join, JoinToken},
 };
 use proto::{command::Role, doc::Spanned};
 use std::{
@@ -84,6 +84,26 @@ impl Resolver<'_> {
             freshness_max: self.freshness_max(raw),
             denies_when_silent: raw.when_silent == Some(raw::WhenSilent::Deny),
             commands_from_cluster: raw.commands_from_cluster == Some(true),
+            backups: raw.backups.as_ref().map(|backups| self.backups(backups)),
+        }
+    }
+
+    fn backups(&mut self, raw: &raw::Backups) -> BackupSchedule {
+        if raw.dir.is_empty() {
+            self.error(raw.dir.at, "`dir` is the path of a directory");
+        }
+        if let Some(keep) = raw
+            .keep
+            .as_ref()
+            .filter(|keep| !(1..=10_000).contains(&keep.value))
+        {
+            self.error(keep.at, "`keep` goes from 1 to 10000");
+        }
+        let every = self.duration("every", &raw.every, Duration::from_mins(1));
+        BackupSchedule {
+            dir: self.path(&raw.dir),
+            every: every.unwrap_or(Duration::from_hours(24)),
+            keep: raw.keep.as_ref().map_or(7, |keep| keep.value as usize),
         }
     }
 

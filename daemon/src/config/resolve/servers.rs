@@ -269,7 +269,10 @@ impl Resolver<'_> {
                 );
                 continue;
             };
-            if OWN_HEADERS.contains(&header.as_str()) || header.as_str().starts_with("mcp-") {
+            let is_fixed_host = header == http::header::HOST && fixed(&value.value).is_some();
+            if !is_fixed_host && OWN_HEADERS.contains(&header.as_str())
+                || header.as_str().starts_with("mcp-")
+            {
                 self.error(name.at, format!("the gateway sets `{}` itself", name.value));
             }
             if names.contains(&header) {
@@ -287,6 +290,14 @@ impl Resolver<'_> {
             let Some(value) = self.value(text, &[]) else {
                 continue;
             };
+            if is_fixed_host
+                && (value.contains('@') || value.parse::<http::uri::Authority>().is_err())
+            {
+                self.error(
+                    text.at,
+                    "`Host` is a name with an optional port, such as `localhost:8000`",
+                );
+            }
             match HeaderValue::try_from(value) {
                 Ok(mut value) => {
                     value.set_sensitive(true);

@@ -45,6 +45,7 @@ impl Resolver<'_> {
                 tls: None,
                 serve: serve(None, true),
                 proxies: Vec::new(),
+                trusted_proxies: Vec::new(),
             }];
         };
         if listeners.is_empty() && !self.lossy {
@@ -82,14 +83,26 @@ impl Resolver<'_> {
                 address,
                 tls,
                 serve: serve(raw.serve.as_ref().map(|s| &s.value[..]), loopback),
-                proxies: self.networks(&raw.proxy_protocol),
+                proxies: self.networks(&raw.proxy_protocol, "proxy_protocol"),
+                trusted_proxies: self.trusted_proxies(&raw.trusted_proxies),
             });
         }
         resolved
     }
 
-    fn networks(&mut self, texts: &[Spanned<String>]) -> Vec<IpNet> {
-        self.at_most(texts, NAMES_MAX, "proxy_protocol");
+    fn trusted_proxies(&mut self, texts: &[Spanned<String>]) -> Vec<IpNet> {
+        let is_everybody = |text: &&Spanned<String>| text.ends_with("/0");
+        if let Some(text) = texts.iter().find(is_everybody) {
+            self.warning(
+                text.at,
+                "every client can now claim any address: name only the networks of your proxies",
+            );
+        }
+        self.networks(texts, "trusted_proxies")
+    }
+
+    fn networks(&mut self, texts: &[Spanned<String>], key: &str) -> Vec<IpNet> {
+        self.at_most(texts, NAMES_MAX, key);
         let mut networks = Vec::new();
         for text in texts {
             let address = text.parse::<IpAddr>().map(IpNet::from);

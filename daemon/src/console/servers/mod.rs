@@ -61,19 +61,20 @@ pub(super) fn url(visit: &Visit, name: &str) -> String {
     visit.url_with("servers/show", &[("name", name)])
 }
 
-pub(super) fn health_state(state: HealthState) -> Markup {
-    match state {
-        HealthState::Unused => ui::state(Tone::Plain, "unused"),
-        HealthState::Healthy => ui::state(Tone::Good, "healthy"),
-        HealthState::Degraded => ui::state(Tone::Warn, "degraded"),
-        HealthState::Failing => ui::state(Tone::Bad, "failing"),
-    }
+pub(super) fn health_state(health: &Health) -> Markup {
+    let tone = match health.state {
+        HealthState::Unused => Tone::Plain,
+        HealthState::Healthy => Tone::Good,
+        HealthState::Degraded => Tone::Warn,
+        HealthState::Failing => Tone::Bad,
+    };
+    ui::state(tone, health.word())
 }
 
 fn state(server: &Resource, health: &Health, is_stopped: bool) -> Markup {
     match server.state.as_str() {
         "active" if is_stopped => ui::state(Tone::Bad, "stopped"),
-        "active" => health_state(health.state),
+        "active" => health_state(health),
         other => ui::state(Tone::Bad, other),
     }
 }
@@ -193,6 +194,10 @@ async fn show(visit: Visit) -> Reply {
         @if let Some(why) = health.last_error.as_ref().filter(|_| is_ill) {
             (ui::notice(Tone::Bad, html! { b { "Last error" @if let Some(time) = &health.last_failure { ", " (words::relative_text(time)) } ": " } (ui::message(why)) }))
         }
+        @for address in health.addresses.iter().filter(|own| own.is_ill() && health.addresses.len() > 1) {
+            (ui::notice(Tone::Warn, ui::message(&format!("The address {}.", address.sentence()))))
+        }
+        @if health.loses_sessions { (ui::notice(Tone::Warn, ui::message(&format!("This server {}.", Health::HIDDEN_REPLICAS)))) }
         (changes::notice(&visit, &health))
         (figures(&server, &health, is_stopped))
         (connections)

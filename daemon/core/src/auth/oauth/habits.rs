@@ -55,9 +55,19 @@ const KNOWN: &[Habits] = &[
     },
     Habits {
         provider: KnownProvider::Cognito,
-        hosts: &["cognito-idp.*.amazonaws.com"],
+        hosts: &[
+            "cognito-idp.*.amazonaws.com",
+            "issuer-cognito-idp.*.amazonaws.com",
+        ],
         // anthropics/claude-code#13275
         has_unlisted_pkce: true,
+        ..STANDARD
+    },
+    Habits {
+        provider: KnownProvider::Dropbox,
+        hosts: &["dropbox.com", "*.dropbox.com"],
+        // NousResearch/hermes-agent#102509
+        offline_parameters: &[("token_access_type", "offline")],
         ..STANDARD
     },
     Habits {

@@ -93,6 +93,10 @@ impl Health {
 
 /// The code of an HTTP error that the server has sent and its client has received.
 pub const HTTP_ERROR: &str = "upstream_status";
+/// The code of a reply of 429.
+pub const THROTTLED: &str = "upstream_throttled";
+/// The code of a call whose client has given up after a long time without a byte of the reply.
+pub const SILENT: &str = "upstream_silent";
 
 /// A failure in words, on one line.
 pub fn reason(code: &str, detail: &str) -> String {
@@ -113,6 +117,8 @@ fn summary(code: &str) -> &'static str {
         "session_gone" => "it keeps losing its sessions",
         "overloaded" => "the gateway has no room for it",
         HTTP_ERROR => "it answered with an error",
+        THROTTLED => "it throttles the gateway",
+        SILENT => "it was silent until a client gave up",
         _ => "it failed",
     }
 }

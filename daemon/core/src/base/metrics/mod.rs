@@ -9,7 +9,7 @@ mod refusals;
 mod table;
 
 pub use counts::{Counts, LATENCY_BUCKETS, latency_quantile_us};
-pub use health::{HTTP_ERROR, Health, LastError, reason};
+pub use health::{HTTP_ERROR, Health, LastError, SILENT, THROTTLED, reason};
 pub use ledger::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures};
 pub use refusals::BoundRefusals;
 pub use table::{Kind, Row, TABLE};
@@ -218,6 +218,14 @@ impl Metrics {
         self.registry.set(REVISION, revision as f64);
         self.registry.set(CONTROL_VERSION, control as f64);
         self.registry.set(CONTROL_UNRESOLVED, unresolved as f64);
+    }
+    /// Sets the number by which nodes with different files are told apart.
+    pub fn files_digest(&self, digest: u32) {
+        self.registry.set(FILES_DIGEST, digest.into());
+    }
+    /// Notes whether a scheduled backup was made.
+    pub fn backup(&self, ok: bool) {
+        self.registry.set(BACKUP_OK, f64::from(u8::from(ok)));
     }
     /// Sets the age of what is known of the control plane; `None`: nothing was ever confirmed.
     pub fn control_age(&self, age: Option<Duration>) {

@@ -78,6 +78,10 @@ metrics! {
         "Seconds since a majority confirmed that this version was the newest; -1 if none ever did.";
     CONTROL_UNRESOLVED: Gauge "tollgate_control_unresolved" []
         "Grants, policies and servers of the cluster that cannot be activated on this node.";
+    FILES_DIGEST: Gauge "tollgate_files_digest" []
+        "A number for the grants, policies and servers in this node's files. It is equal on nodes that agree, and 0 where there are none.";
+    BACKUP_OK: Gauge "tollgate_backup_last_success" []
+        "1 if the last scheduled backup was made, 0 if it failed. It is absent without a schedule.";
     LEDGER_LEADER: Gauge "tollgate_ledger_leader" []
         "1 if this node knows a leader of the ledger, else 0.";
     LEDGER_OUTSTANDING: Gauge "tollgate_ledger_outstanding" []

@@ -1,8 +1,13 @@
 //! A server at a URL, and the way to it.
 
-use super::{Account, Hidden, ProxyVariables, ServerAuth, Zone};
+use super::{
+    Account, Addresses, Hidden, ProxyVariables, ServerAuth, Zone, session_losses::SessionLosses,
+};
 pub use crate::base::settings::Proxy;
-use crate::{base::clock, lock};
+use crate::{
+    base::{clock, hash::fingerprint},
+    lock,
+};
 use http::{HeaderName, HeaderValue, Uri};
 use proto::id::ServerName;
 use serde::{Deserialize, Serialize};
@@ -10,6 +15,7 @@ use std::{
     collections::HashMap,
     fmt,
     hash::{Hash, Hasher},
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
     time::{Duration, Instant},
@@ -39,8 +45,19 @@ pub struct HttpTarget {
     pub observed: Arc<Observed>,
     /// How long a message waits while no connection can be opened, for a server that restarts.
     pub restart_wait: Duration,
-    /// The `Host` header.
+    /// The host and port of the URL, which are the `Host` header unless `headers` has one.
     pub host: String,
+    /// Set in a copy whose requests belong to one address.
+    pub pin: Option<AddressPin>,
+    /// Stands for the URL's host beside the address of a session. `None`: the host is an address.
+    pub name_tag: Option<Box<str>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct AddressPin {
+    pub address: SocketAddr,
+    /// A request fails rather than go to another address.
+    pub is_strict: bool,
 }
 
 /// What a URL speaks.
@@ -69,6 +86,8 @@ pub struct Observed {
     pub wants_oauth: AtomicBool,
     /// When such a rejection was last logged.
     pub warned: Mutex<Option<Instant>>,
+    pub addresses: Addresses,
+    pub session_losses: Mutex<SessionLosses>,
     /// The tokens and keys that it was sent lately, by account, for masks to find.
     presented: Mutex<HashMap<String, (Instant, Vec<Hidden>)>>,
 }
@@ -165,7 +184,10 @@ impl HttpTarget {
                 .map(|query| format!("?{query}"))
                 .unwrap_or_default()
         );
+        let is_named = pool.host.parse::<IpAddr>().is_err();
         Ok(Self {
+            pin: None,
+            name_tag: is_named.then(|| fingerprint(&pool.authority())[..6].into()),
             server: ServerName::new(&pool.host),
             transport: HttpTransport::Auto,
             headers,
@@ -178,6 +200,21 @@ impl HttpTarget {
             host: authority.to_string(),
             url,
         })
+    }
+
+    /// What stands for its name, if the gateway chooses among the addresses. A proxy does that itself.
+    #[inline]
+    pub fn name_tag(&self) -> Option<&str> {
+        (self.name_tag.as_deref()).filter(|_| self.pool.proxy.is_none())
+    }
+
+    /// The `Host` that `headers` sets.
+    pub fn own_host(&self) -> Option<&str> {
+        let (_, value) = self
+            .headers
+            .iter()
+            .find(|(name, _)| name == http::header::HOST)?;
+        value.to_str().ok()
     }
 
     /// Notes a token or a key that the server is sent for this target's account.

@@ -1,8 +1,8 @@
 //! What each path serves, in any version of HTTP.
 
-use super::{browser::Page, pages};
+use super::{browser::Page, forwarded_for, pages};
 use crate::{
-    base::{drain::Phase, heap::rarely, settings::Serve},
+    base::{clock, drain::Phase, heap::rarely, settings::Serve},
     gateway::{
         self, CallerCache, ConnectionInfo, NO_PATH, ResponseBody, SharedState, Worker,
         check_origin, respond,
@@ -12,8 +12,12 @@ use crate::{
 use bytes::Bytes;
 use http::StatusCode;
 use http_body::Body;
+use ipnet::IpNet;
 use proto::http1::{FieldName, RequestHead};
-use std::rc::Rc;
+use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
+
+/// A node has lost the ledger when its leader has confirmed nothing for this long.
+const LEDGER_SILENCE: Duration = Duration::from_secs(5);
 
 /// What the requests of a connection have in common.
 pub struct ClientConnection {
@@ -21,6 +25,8 @@ pub struct ClientConnection {
     info: ConnectionInfo,
     serve: Serve,
     caller: CallerCache,
+    /// Set if its peer is one of them.
+    pub trusted_proxies: Option<Arc<[IpNet]>>,
 }
 
 impl ClientConnection {
@@ -35,6 +41,7 @@ impl ClientConnection {
             info,
             serve,
             caller,
+            trusted_proxies: None,
         }
     }
 }
@@ -49,7 +56,16 @@ pub async fn route(
         info,
         serve,
         caller,
+        trusted_proxies,
     } = connection;
+    let forwarded;
+    let info = match trusted_proxies {
+        None => info,
+        Some(trusted) => {
+            forwarded = of_client(*info, request, trusted);
+            &forwarded
+        }
+    };
     let shared = &worker.shared;
     let page = match serve.mcp && request.headers.contains(FieldName::Origin) {
         true => Page::of(shared, request, info.local),
@@ -62,6 +78,7 @@ pub async fn route(
     let mut response = match path {
         "/healthz" if serve.health => plain(StatusCode::OK, "ok\n"),
         "/readyz" if serve.health => ready(shared),
+        "/readyz/ledger" if serve.health => ready_with_ledger(shared),
         "/metrics" if serve.metrics => metrics(shared, *info, request),
         _ if serve.mcp && gateway::endpoint(path).is_some() => {
             gateway::handle(worker, *info, caller, request, body).await
@@ -81,6 +98,14 @@ pub async fn route(
         page.let_read(headers);
     }
     response
+}
+
+#[inline(never)]
+fn of_client(mut info: ConnectionInfo, request: &RequestHead, trusted: &[IpNet]) -> ConnectionInfo {
+    let fields = (request.headers.iter()).filter(|field| field.name() == "x-forwarded-for");
+    let client = forwarded_for::client(info.peer.ip(), fields.map(|field| field.value()), trusted);
+    info.peer = SocketAddr::new(client, 0);
+    info
 }
 
 #[cold]
@@ -103,10 +128,30 @@ fn ready(shared: &SharedState) -> Response<ResponseBody> {
     if shared.views.load().is_none() {
         return unready("no configuration is active\n");
     }
+    // Anybody may ask this, so the path and the error are only in `tollgate status`.
+    if shared.audit.journal_problem().is_some() {
+        return unready(
+            "the audit trail cannot record: the disk of the data directory is full or failing\n",
+        );
+    }
     if !shared.audit.ready() {
         return unready("the audit trail cannot record\n");
     }
     plain(StatusCode::OK, "ready\n")
+}
+
+#[cold]
+fn ready_with_ledger(shared: &SharedState) -> Response<ResponseBody> {
+    let ready = ready(shared);
+    let silence_max = LEDGER_SILENCE.min(shared.freshness.max());
+    let is_heard = (shared.freshness.age(clock::now())).is_some_and(|age| age <= silence_max);
+    if ready.status.is_success() && !is_heard {
+        return plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the ledger cannot be reached\n",
+        );
+    }
+    ready
 }
 
 #[cold]

@@ -1,6 +1,7 @@
 //! Clients: sockets, TLS and timeouts. What they send goes to the gateway; `http1` and `http2` speak HTTP with them.
 
 mod browser;
+mod forwarded_for;
 mod http;
 mod http1;
 mod http2;
@@ -60,6 +61,14 @@ pub struct Listening {
     pub tls: Option<ListenerTls>,
     /// Load balancers that begin their connections with the PROXY protocol.
     pub proxies: Arc<[IpNet]>,
+    /// Proxies whose `X-Forwarded-For` is believed.
+    pub trusted_proxies: Arc<[IpNet]>,
+}
+
+impl Listening {
+    fn trusts(&self, peer: SocketAddr) -> bool {
+        (self.trusted_proxies.iter()).any(|network| network.contains(&peer.ip()))
+    }
 }
 
 /// Open connections, in all and by source.
@@ -270,7 +279,13 @@ fn serve(
         match identify(&shared, &mut tcp, info, &listening).await {
             Ok(info) => {
                 let of_source = connected.connections.sources.of(&source(info.peer.ip()));
-                match of_source.try_take(shared.bounds().connections_source) {
+                // A proxy's connections carry the requests of many clients.
+                let most = if listening.trusts(info.peer) {
+                    usize::MAX
+                } else {
+                    shared.bounds().connections_source
+                };
+                match of_source.try_take(most) {
                     Some(_permit) => connection(worker, tcp, info, listening, caller).await,
                     None => reject(&shared, info.peer, Bound::ConnectionsSource),
                 }
@@ -337,7 +352,9 @@ async fn connection(
     caller: CallerCache,
 ) {
     let shared = worker.shared.clone();
-    let connection = ClientConnection::new(worker, info, listening.serve, caller);
+    let mut connection = ClientConnection::new(worker, info, listening.serve, caller);
+    connection.trusted_proxies =
+        (listening.trusts(info.peer)).then(|| listening.trusted_proxies.clone());
     // What few connections need, or only for a moment, is boxed: an idle connection costs as much as this future is large.
     let opened = match &listening.tls {
         None => Ok((Box::new(tcp) as Box<dyn ByteStream>, false)),

@@ -18,6 +18,7 @@ use crate::{
         send::forward::{Forwarded, forward},
     },
 };
+use http::StatusCode;
 use std::{
     pin::{Pin, pin},
     rc::Rc,
@@ -37,6 +38,7 @@ pub(super) fn exchange<F: FnOnce() + 'static>(
         let (forwarded, mut exchange) = pin!(forward(admitted, recorder)).await;
         if exchange.progress.state == CallState::Admitted
             || matches!(forwarded, Forwarded::NotExecuted)
+            || matches!(&forwarded, Forwarded::Reply(reply) if reply.status == StatusCode::TOO_MANY_REQUESTS)
         {
             on_unsent();
         }

@@ -4,7 +4,7 @@
 use crate::{
     base::{clock, view::Binding},
     gateway::{
-        exchange::{CallResources, Continuation, Decision, Outgoing, rounds::Rounds},
+        exchange::{CallResources, Continuation, Decision, Outgoing, affinity, rounds::Rounds},
         request::{
             access::Caller,
             error::{self, LocalReply},
@@ -89,6 +89,11 @@ pub fn of(
         call.headers.insert(FieldName::McpProtocolVersion, version);
     }
     match message {
+        Some(message)
+            if connection.without_affinity().is_some() && affinity::continues(message) =>
+        {
+            Outgoing::Continued(connection, call)
+        }
         Some(_) => Outgoing::Call(connection, call),
         None => Outgoing::Stream(connection, call.headers),
     }

@@ -291,10 +291,14 @@ impl Exchange {
             &self.resources.link,
             &decision.caller.upstream,
         ) {
-            (Some(client), ..) => client.clone(),
+            (Some(client), ..) => {
+                let mut client = client.clone();
+                client.connection = client.connection.at(self.resources.address);
+                client
+            }
             (None, Some(ServerLink::Bridge(bridge)), _) => bridge.client.clone(),
             (None, Some(ServerLink::Direct(connection)), Some((server, _))) => {
-                Client::new(connection.clone(), MODERN[0], server)
+                Client::new(connection.at(self.resources.address), MODERN[0], server)
             }
             (None, ..) => return,
         };

@@ -6,6 +6,7 @@
 //! one. However an exchange is dropped, its charges are settled, its record is written and its
 //! permits are freed.
 
+pub mod affinity;
 mod decision;
 pub mod detached;
 mod ending;

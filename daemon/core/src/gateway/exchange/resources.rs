@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use proto::{held::ForwardedCall, http1::Fields};
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 #[derive(Default)]
 pub struct CallResources {
@@ -28,6 +28,8 @@ pub struct CallResources {
     pub continuation: Option<Box<Continuation>>,
     /// Where a request was sent that may begin a task, or that asks about one.
     pub link: Option<ServerLink>,
+    /// The replica that has replied, if the request had no session that leads there.
+    pub address: Option<SocketAddr>,
     /// The id of a request on its session's own connection, until it is answered.
     pub in_session: Option<RequestInFlight>,
     /// Until the reply to a call that is expected to begin a task.
@@ -40,6 +42,8 @@ pub struct CallResources {
 /// What `forward` does with a message.
 pub enum Outgoing {
     Call(Connection, Call),
+    /// A call that may belong to the replica of an earlier one.
+    Continued(Connection, Call),
     /// Opens the session's stream.
     Stream(Connection, Fields),
     Bridged(Box<(Arc<Bridge>, Call, Requester)>),

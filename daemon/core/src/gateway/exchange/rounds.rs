@@ -22,7 +22,7 @@ use proto::{
     },
     scan::{Object, loose},
 };
-use std::{rc::Rc, time::Duration};
+use std::{net::SocketAddr, rc::Rc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
 /// Most requests to a Modern server for one of a Legacy client.
@@ -73,6 +73,13 @@ impl Rounds {
             call,
             count: 0,
             question: None,
+        }
+    }
+
+    /// Sends further rounds to the replica that has asked.
+    pub fn stay_at(&mut self, address: Option<SocketAddr>) {
+        if let ServerLink::Direct(connection) = &mut self.link {
+            *connection = connection.at(address);
         }
     }
 

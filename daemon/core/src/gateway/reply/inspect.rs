@@ -157,6 +157,7 @@ fn act_on(reading: &mut Reading, reader: &Reader, exchange: &mut Exchange) {
             TaskRole::AsksResult(_) | TaskRole::AsksState(_)
         );
     if !is_plain {
+        exchange.note_affinity(reading);
         exchange.note_detached(reading);
         note(reader, reading, exchange);
     }
@@ -241,8 +242,10 @@ fn with_approval(question: Vec<u8>, call: &ForwardedCall, decision: &Decision) -
 /// The body that takes the place of the present one, if that has asked a Legacy client for input.
 #[inline]
 pub fn next_round(exchange: &mut Exchange) -> Option<Body> {
+    let address = exchange.resources.address;
     let rounds = exchange.resources.rounds()?;
     rounds.question.as_ref()?;
+    rounds.stay_at(address);
     let requester = outgoing::translated_requester(&exchange.decision);
     rounds.next(Rc::new(requester), exchange.decision.context())
 }

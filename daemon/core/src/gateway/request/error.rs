@@ -228,6 +228,8 @@ mod rows {
     pub const OAUTH: Rejection = fail(S::BAD_GATEWAY, "upstream_credentials", "The server behind the gateway wants an OAuth sign-in, and the gateway has no valid token for it: its log tells the operator what to do");
     pub const NOT_CONNECTED: Rejection = fail(S::BAD_GATEWAY, "not_connected", "The server behind the gateway needs the caller's own connection or key: call again for the link");
     pub const NO_ACCOUNT: Rejection = refuse(S::FORBIDDEN, RPC_GATEWAY, "no_account", "This server is called in a person's name");
+    pub const THROTTLED: Rejection = fail(S::TOO_MANY_REQUESTS, "upstream_throttled", "The server behind the gateway answered");
+    pub const UNAVAILABLE: Rejection = fail(S::SERVICE_UNAVAILABLE, "upstream_status", "The server behind the gateway answered");
     pub const REPLY: Rejection = fail(S::BAD_GATEWAY, "upstream_protocol", "The reply of the server behind the gateway was refused");
 }
 pub use rows::*;
@@ -444,6 +446,27 @@ impl LocalReply {
             ErrorKind::Credentials => CREDENTIALS.reply(id),
             ErrorKind::OAuth => OAUTH.reply(id),
             ErrorKind::NotConnected => NOT_CONNECTED.reply(id),
+            ErrorKind::Busy {
+                is_throttling,
+                retry_after_s,
+            } => {
+                let row = if is_throttling {
+                    THROTTLED
+                } else {
+                    UNAVAILABLE
+                };
+                let pause = retry_after_s.map(|seconds| format!(" (Retry-After: {seconds})"));
+                let message = format!(
+                    "{} {}{}",
+                    row.message,
+                    error.detail,
+                    pause.unwrap_or_default()
+                );
+                Self {
+                    retry_after_s: retry_after_s.map(u64::from),
+                    ..row.explain(id, &message)
+                }
+            }
         }
     }
 

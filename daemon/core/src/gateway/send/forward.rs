@@ -10,7 +10,8 @@ use crate::{
     gateway::{
         decide::{Admitted, outgoing},
         exchange::{
-            Decision, Exchange, ExchangeKind, Outgoing, detached::TaskRole, unless_abandoned,
+            Decision, Exchange, ExchangeKind, Outgoing, affinity, detached::TaskRole,
+            unless_abandoned,
         },
         request::{
             error::{self, Failure, LocalReply},
@@ -249,6 +250,16 @@ async fn send(
                 .await?;
             (connection, reply)
         }
+        Some(Outgoing::Continued(connection, call)) => {
+            rarely(|| async {
+                let connection = affinity::restore(decision, connection, &call).await;
+                let reply = connection
+                    .call(upstreams, call, bounds, may_have_arrived)
+                    .await?;
+                Ok::<_, Error>((connection, reply))
+            })
+            .await?
+        }
         Some(Outgoing::Stream(connection, headers)) => {
             let reply = rarely(|| connection.stream(upstreams, headers, bounds)).await?;
             (connection, reply)
@@ -263,6 +274,9 @@ async fn send(
         && rarely(|| is_mismatch(decision, &connection, status)).await
     {
         return Err(Failure::Mismatch);
+    }
+    if connection.without_affinity().is_some() {
+        exchange.resources.address = reply.body.address();
     }
     if !matches!(decision.task, TaskRole::None) {
         exchange.resources.link = Some(ServerLink::Direct(connection));
@@ -398,7 +412,7 @@ async fn send_otherwise(
             Err(LocalReply::session_ended().into())
         }
         Outgoing::Unavailable(unavailable) => Err(Failure::of(*unavailable, id.as_deref())),
-        Outgoing::Call(..) | Outgoing::Stream(..) => Err(internal()),
+        Outgoing::Call(..) | Outgoing::Continued(..) | Outgoing::Stream(..) => Err(internal()),
     }
 }
 

@@ -62,7 +62,8 @@ impl Request {
             head.headers
                 .insert_named(name.as_str(), &String::from_utf8_lossy(value.as_bytes()));
         }
-        head.headers.insert(FieldName::Host, &target.host);
+        head.headers
+            .insert(FieldName::Host, target.own_host().unwrap_or(&target.host));
         Self {
             to: target.pool.clone(),
             head,

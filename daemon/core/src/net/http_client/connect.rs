@@ -5,6 +5,7 @@ use crate::{
     base::{
         bounds::Bounds,
         clock,
+        sys::sockets,
         view::{ClientTls, PoolKey, Zone},
     },
     net::{http_io::ByteStream, tls},
@@ -13,6 +14,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use platform::simulated;
 use rustix::io::Errno;
 use rustls::{ClientConfig, pki_types::ServerName};
+use socket2::{SockRef, TcpKeepalive};
 use std::{
     cell::RefCell,
     collections::{HashMap, VecDeque},
@@ -35,37 +37,64 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const PROXIED_LOOKUP: Duration = Duration::from_secs(1);
 /// Most addresses of one name that are tried.
 const ADDRESSES_MAX: usize = 16;
+const NO_ADDRESS: &str = "the name has no address";
+/// A peer that acknowledges nothing for this long is given up. Its kernel acknowledges whatever its
+/// program does, so this does not limit a slow tool.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// A quiet connection is probed so that its last probe fails after [`SILENCE_MAX`].
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(10))
+    .with_interval(Duration::from_secs(2))
+    .with_retries(5);
 
 type Stream = Box<dyn ByteStream>;
+
+/// The addresses that a connection may lead to.
+#[derive(Clone, Copy, Default)]
+pub struct Destinations<'a> {
+    /// The best comes first. If there is none, the host is looked up.
+    pub addresses: &'a [SocketAddr],
+    /// How long they get to accept a connection, if that is less than `bounds.connect_timeout`.
+    pub patience: Option<Duration>,
+}
 
 /// TLS configurations by their files, and when each was read.
 #[derive(Default)]
 pub(super) struct Connector(RefCell<HashMap<ClientTls, (Instant, Arc<ClientConfig>)>>);
 
 impl Connector {
-    pub(super) async fn connect(&self, to: &PoolKey, bounds: &Bounds) -> Result<Stream, HttpError> {
-        let late = |_| {
-            Err(failed(&io::Error::other(
-                "timed out (bounds.connect_timeout)",
-            )))
-        };
-        let connected = timeout(bounds.connect_timeout, self.layers(to, bounds)).await;
-        connected.unwrap_or_else(late).map_err(|error| {
-            let (server, why) = (to.authority(), error.detail);
-            let detail = match (&to.proxy, to.unused_proxy) {
-                (Some(proxy), _) => format!("cannot connect to {server} through the proxy {proxy}: {why}"),
-                (None, Some(variable)) if error.kind == HttpErrorKind::Connect => format!(
-                    "cannot connect to {server}: {why}. {variable} is set, and is followed only with `proxy: env` (--proxy env)"
-                ),
-                (None, _) => format!("cannot connect to {server}: {why}"),
-            };
-            HttpError::unsent(error.kind, detail)
-        })
+    /// Also returns the one of the `destinations` that has answered.
+    pub(super) async fn connect(
+        &self,
+        to: &PoolKey,
+        destinations: Destinations<'_>,
+        bounds: &Bounds,
+    ) -> Result<(Stream, Option<SocketAddr>), HttpError> {
+        let mut reached = None;
+        let connecting = self.layers(to, destinations, &mut reached, bounds);
+        let connected = timeout(bounds.connect_timeout, connecting).await;
+        match connected.unwrap_or_else(|_| Err(late())) {
+            Ok(stream) => Ok((stream, reached)),
+            Err(error) => Err(naming(to, error)),
+        }
     }
 
-    async fn layers(&self, to: &PoolKey, bounds: &Bounds) -> Result<Stream, HttpError> {
+    async fn layers(
+        &self,
+        to: &PoolKey,
+        destinations: Destinations<'_>,
+        reached: &mut Option<SocketAddr>,
+        bounds: &Bounds,
+    ) -> Result<Stream, HttpError> {
         let mut stream = match &to.proxy {
-            None => tcp(&to.host, to.port, to.zone).await?,
+            None if destinations.addresses.is_empty() => tcp(&to.host, to.port, to.zone).await?,
+            None => {
+                let patience = destinations.patience.unwrap_or(bounds.connect_timeout);
+                let connected = timeout(patience, one_of(destinations.addresses.into())).await;
+                let (stream, address) = connected.map_err(|_| late())??;
+                *reached = Some(address);
+                stream
+            }
             Some(proxy) => {
                 // A name that only the proxy can resolve is left to the proxy's rules.
                 if to.zone.is_some()
@@ -139,6 +168,47 @@ impl Connector {
     }
 }
 
+fn late() -> HttpError {
+    HttpError::unsent(
+        HttpErrorKind::Silent,
+        "timed out (bounds.connect_timeout)".into(),
+    )
+}
+
+/// The error with the server and the proxy that it is about.
+fn naming(to: &PoolKey, error: HttpError) -> HttpError {
+    let (server, why) = (to.authority(), error.detail);
+    let is_unreached = matches!(error.kind, HttpErrorKind::Connect | HttpErrorKind::Silent);
+    let detail = match (&to.proxy, to.unused_proxy) {
+        (Some(proxy), _) => format!("cannot connect to {server} through the proxy {proxy}: {why}"),
+        (None, Some(variable)) if is_unreached => format!(
+            "cannot connect to {server}: {why}. {variable} is set, and is followed only with `proxy: env` (--proxy env)"
+        ),
+        (None, _) => format!("cannot connect to {server}: {why}"),
+    };
+    HttpError::unsent(error.kind, detail)
+}
+
+/// The addresses of a server's name, in the resolver's order.
+pub async fn look_up(to: &PoolKey, patience: Duration) -> Result<Vec<SocketAddr>, HttpError> {
+    let found = timeout(patience, resolve(&to.host, to.port, to.zone)).await;
+    (found.unwrap_or_else(|_| Err(late()))).map_err(|error| naming(to, error))
+}
+
+async fn resolve(host: &str, port: u16, zone: Option<Zone>) -> Result<Vec<SocketAddr>, HttpError> {
+    let found = match simulated::resolve(host, port) {
+        Some(found) => found,
+        None => lookup_host((host, port))
+            .await
+            .map_err(|error| failed(&error))?
+            .collect(),
+    };
+    if found.is_empty() {
+        return Err(failed(&io::Error::other(NO_ADDRESS)));
+    }
+    admitted(found, zone)
+}
+
 pub(super) fn failed(error: &io::Error) -> HttpError {
     if let Some(advice) = tls::client::advice(error) {
         return HttpError::unsent(HttpErrorKind::Forbidden, advice);
@@ -168,23 +238,36 @@ fn admitted(addresses: Vec<SocketAddr>, zone: Option<Zone>) -> Result<Vec<Socket
 
 /// The addresses that were judged are those that are connected to.
 async fn tcp(host: &str, port: u16, zone: Option<Zone>) -> Result<Stream, HttpError> {
-    let found = lookup_host((host, port))
+    let (stream, _) = one_of(resolve(host, port, zone).await?).await?;
+    Ok(stream)
+}
+
+async fn one_of(addresses: Vec<SocketAddr>) -> Result<(Stream, SocketAddr), HttpError> {
+    let connect = |address| async move {
+        if let Some(stream) = simulated::dial(address).await {
+            return Ok((Box::new(stream?) as Stream, address));
+        }
+        let tcp = TcpStream::connect(address).await?;
+        let _ = tcp.set_nodelay(true);
+        let _ = SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE);
+        let _ = sockets::limit_unacknowledged((&tcp).into(), SILENCE_MAX);
+        Ok((Box::new(tcp) as Stream, address))
+    };
+    race(addresses, connect)
         .await
-        .map_err(|error| failed(&error))?;
-    let addresses = admitted(found.collect(), zone)?;
-    if let Some(stream) = addresses.iter().find_map(simulated::connect) {
-        return Ok(Box::new(stream));
-    }
-    let tcp = first_to_answer(addresses)
-        .await
-        .map_err(|error| failed(&error))?;
-    let _ = tcp.set_nodelay(true);
-    Ok(Box::new(tcp))
+        .map_err(|error| failed(&error))
 }
 
 /// Connects to one of several addresses. The attempts overlap and take turns between IPv6 and IPv4, so that a silent address
 /// or family costs a quarter of a second.
 pub async fn first_to_answer(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    race(addresses, TcpStream::connect).await
+}
+
+async fn race<T, F: Future<Output = io::Result<T>>>(
+    addresses: Vec<SocketAddr>,
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<T> {
     let prefers_v6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (mut next, mut other): (VecDeque<_>, VecDeque<_>) = addresses
         .into_iter()
@@ -198,9 +281,9 @@ pub async fn first_to_answer(addresses: Vec<SocketAddr>) -> io::Result<TcpStream
         in_turns.take(ADDRESSES_MAX).peekable(),
         FuturesUnordered::new(),
     );
-    let mut failure = io::Error::other("the name has no address");
+    let mut failure = io::Error::other(NO_ADDRESS);
     loop {
-        attempts.extend(untried.next().map(TcpStream::connect));
+        attempts.extend(untried.next().map(&connect));
         tokio::select! {
             attempt = attempts.next() => match attempt {
                 Some(Ok(stream)) => return Ok(stream),

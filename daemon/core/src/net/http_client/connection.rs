@@ -1,6 +1,6 @@
 //! One connection to a server. The task that waits for the reply reads and writes it: no other has to be woken.
 
-use super::{HttpError, HttpErrorKind, SWEEP, SWEEPS_MAX, proxy};
+use super::{HttpError, HttpErrorKind, SWEEP, SWEEPS_MAX, connect::SILENCE_MAX, proxy};
 use crate::{
     base::{bounds::Bounds, budget::UNCOUNTED_BYTES, timer::DeadlineTimer, view::PoolKey},
     lock,
@@ -16,6 +16,8 @@ use proto::http1::{
 };
 use std::{
     future::poll_fn,
+    io,
+    net::SocketAddr,
     pin::pin,
     sync::{Arc, Mutex, Weak},
     task::{Context, Poll, Waker, ready},
@@ -29,9 +31,24 @@ const REPLY_HEAD_FACTOR: usize = 4;
 
 /// The idle connections to one server. Only their thread takes the lock. A reply must be `Send` all the same: those of commands
 /// cross threads.
-pub(super) type IdleConnections = Mutex<Vec<Box<PooledConnection>>>;
+pub(super) type IdleConnections = Mutex<Pool>;
 
-pub(super) struct PooledConnection {
+#[derive(Default)]
+pub(super) struct Pool {
+    #[expect(
+        clippy::vec_box,
+        reason = "a connection moves in and out without being copied"
+    )]
+    pub idle: Vec<Box<PooledConnection>>,
+    /// How many sweeps it has had, which is the clock by which its connections age.
+    pub sweeps: u32,
+}
+
+pub struct PooledConnection {
+    /// Where it leads, if its user has chosen that.
+    pub address: Option<SocketAddr>,
+    /// The sweep of its pool from which it takes no further request.
+    pub(super) retires_at: u32,
     io: HttpIo,
     timer: DeadlineTimer,
     body: BodyDecoder,
@@ -52,6 +69,8 @@ pub(super) struct PooledConnection {
 impl PooledConnection {
     pub(super) fn new(stream: Box<dyn ByteStream>, pool: Weak<IdleConnections>) -> Box<Self> {
         Box::new(Self {
+            address: None,
+            retires_at: 0,
             io: HttpIo::new(stream, READ_BYTES_MAX),
             timer: DeadlineTimer::default(),
             body: BodyDecoder::new(Framing::Length(0)),
@@ -83,7 +102,7 @@ impl PooledConnection {
 
     /// Sends a request, and waits for the head of the reply. If the body is short, it waits for that too: then both go on in
     /// one write, and a reply that breaks off can be replaced by an error.
-    pub(super) async fn send(
+    pub async fn send(
         mut self: Box<Self>,
         request: &mut RequestHead,
         body: Bytes,
@@ -220,8 +239,24 @@ fn is_awaited(head: &ResponseHead, bytes: u64) -> bool {
         && media.starts_with("application/json")
 }
 
+/// When the kernel gives a peer up, it reports the last complaint of a router if there was one.
+fn is_silence(error: &io::Error) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    matches!(
+        error.kind(),
+        TimedOut | HostUnreachable | NetworkUnreachable
+    )
+}
+
 impl From<ReadError> for HttpError {
     fn from(error: ReadError) -> Self {
+        if matches!(&error, ReadError::Io(error) if is_silence(error)) {
+            return Self {
+                kind: HttpErrorKind::Silent,
+                unsent: false,
+                detail: format!("it has acknowledged nothing for {SILENCE_MAX:?}"),
+            };
+        }
         let advice = match &error {
             ReadError::Io(error) => tls::client::advice(error),
             ReadError::Malformed(_) | ReadError::Closed => None,
@@ -244,6 +279,12 @@ impl HttpBody {
     /// Closes the connection. It may carry the reply to another request.
     pub fn close(&mut self) {
         self.0 = None;
+    }
+
+    /// Where it comes from, if that was chosen among the addresses of a name.
+    #[inline]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.0.as_ref()?.address
     }
 
     /// How many bytes are still to come, if that is known.
@@ -278,10 +319,11 @@ impl Drop for HttpBody {
             && connection.io.is_flushed()
             && connection.io.received() == 0
             && let Some(pool) = connection.pool.upgrade()
-            && let mut idle = lock(&pool)
-            && idle.len() < connection.idle_max
+            && let mut pool = lock(&pool)
+            && pool.idle.len() < connection.idle_max
+            && pool.sweeps < connection.retires_at
         {
-            idle.push(connection);
+            pool.idle.push(connection);
         }
     }
 }

@@ -4,22 +4,23 @@ mod connect;
 mod connection;
 mod proxy;
 
-pub use connect::first_to_answer;
-pub use connection::HttpBody;
+pub use connect::{Destinations, first_to_answer, look_up};
+pub use connection::{HttpBody, PooledConnection};
 
 use crate::{
-    base::{bounds::Bounds, heap::rarely, view::PoolKey},
+    base::{bounds::Bounds, clock, heap::rarely, view::PoolKey},
     lock,
     net::http_io::{ByteStream, Response, end_of_turn},
 };
 use bytes::Bytes;
 use connect::Connector;
-use connection::{IdleConnections, PooledConnection};
+use connection::IdleConnections;
 use foldhash::fast::RandomState;
 use proto::http1::RequestHead;
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::HashMap,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -41,6 +42,12 @@ pub const SWEEP: Duration = Duration::from_secs(2);
 /// An idle connection is dropped by the sweep after this many, after 20 s: many servers close theirs after a little more.
 /// Counted instead of timed, so that a request reads no clock for it.
 const SWEEPS_MAX: u32 = 10;
+
+/// A connection is retired between two requests after 5 minutes, so that a load balancer behind
+/// its address can choose anew.
+const LIFE_SWEEPS: u32 = 150;
+/// Where nobody watches the name, only a new connection finds its new address: after 24 s.
+const UNWATCHED_LIFE_SWEEPS: u32 = 12;
 
 /// A request that got no reply.
 #[derive(Debug)]
@@ -83,6 +90,8 @@ pub enum HttpErrorKind {
     /// A connection that had been idle ended without a byte of the reply. Mostly the server had closed it before the request
     /// arrived, but that is not certain.
     Stale,
+    /// The peer acknowledges nothing: it has not accepted a connection in time, or is lost.
+    Silent,
 }
 
 /// The connections of one thread.
@@ -90,9 +99,30 @@ pub enum HttpErrorKind {
 pub struct HttpClient {
     pools: RefCell<HashMap<Arc<PoolKey>, Arc<IdleConnections>, RandomState>>,
     connector: Connector,
+    /// The state of a random sequence, if this client spreads requests over replicas.
+    turns: Option<Cell<u64>>,
 }
 
 impl HttpClient {
+    /// A client for the calls of many agents. Any other keeps to one address for as long as that works.
+    pub fn balancing() -> Self {
+        Self {
+            turns: Some(Cell::new(u64::from_le_bytes(clock::random()))),
+            ..Self::default()
+        }
+    }
+
+    /// Chooses among replicas. A plain counter would send two servers that are called in turns to
+    /// one replica each.
+    #[inline]
+    pub fn next_turn(&self) -> Option<usize> {
+        let turns = self.turns.as_ref()?;
+        // This is Knuth's linear congruential generator, whose high bits are the good ones.
+        let next = (turns.get().wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1);
+        turns.set(next);
+        Some((next >> 33) as usize)
+    }
+
     /// Sends a request and returns the reply's head; its body streams. `sent` tells a caller that stops waiting whether the
     /// server may have received any of it.
     pub async fn send(
@@ -106,10 +136,10 @@ impl HttpClient {
     ) -> Result<Response<HttpBody>, HttpError> {
         end_of_turn().await;
         // A stream has no id by which it could be told from a surplus reply to the connection's last request.
-        let pooled = (request.method != http::Method::GET).then(|| self.take(to));
+        let pooled = (request.method != http::Method::GET).then(|| self.take(to, None));
         let connection = match pooled.flatten() {
             Some(connection) => connection,
-            None => rarely(|| self.open(to, deadline, bounds)).await?,
+            None => rarely(|| self.open(to, Destinations::default(), deadline, bounds)).await?,
         };
         *sent = true;
         connection.send(request, body, deadline, bounds).await
@@ -124,41 +154,74 @@ impl HttpClient {
         deadline: Instant,
         bounds: &Bounds,
     ) -> Result<Response<HttpBody>, HttpError> {
-        let connection = self.open(to, deadline, bounds).await?;
+        let connection = self
+            .open(to, Destinations::default(), deadline, bounds)
+            .await?;
         connection.send(request, body, deadline, bounds).await
     }
 
-    async fn open(
+    pub async fn open(
         &self,
         to: &Arc<PoolKey>,
+        destinations: Destinations<'_>,
         deadline: Instant,
         bounds: &Bounds,
     ) -> Result<Box<PooledConnection>, HttpError> {
-        let connected = timeout_at(deadline, self.connector.connect(to, bounds)).await;
-        let stream = connected.map_err(|_| HttpError::timeout(true))??;
+        let connected =
+            timeout_at(deadline, self.connector.connect(to, destinations, bounds)).await;
+        let (stream, address) = connected.map_err(|_| HttpError::timeout(true))??;
         if to.proxy.is_some() && !to.tls {
             return Ok(PooledConnection::to_proxy(stream, to.clone()));
         }
-        let pool = Arc::downgrade(self.pools.borrow_mut().entry(to.clone()).or_default());
-        Ok(PooledConnection::new(stream, pool))
+        let mut pools = self.pools.borrow_mut();
+        let pool = pools.entry(to.clone()).or_default();
+        let life = if address.is_some() || to.host.parse::<IpAddr>().is_ok() {
+            LIFE_SWEEPS
+        } else {
+            UNWATCHED_LIFE_SWEEPS
+        };
+        let mut connection = PooledConnection::new(stream, Arc::downgrade(pool));
+        connection.address = address;
+        connection.retires_at = lock(pool).sweeps + life;
+        Ok(connection)
     }
 
-    /// The idle connection that was used last.
-    fn take(&self, key: &Arc<PoolKey>) -> Option<Box<PooledConnection>> {
+    /// The idle connection to this address that was used last.
+    #[inline]
+    pub fn take(
+        &self,
+        key: &Arc<PoolKey>,
+        address: Option<SocketAddr>,
+    ) -> Option<Box<PooledConnection>> {
         let pools = self.pools.borrow();
-        let mut idle = lock(pools.get(key)?);
-        std::iter::from_fn(|| idle.pop())
-            .find_map(|mut connection| connection.is_ready().then_some(connection))
+        let idle = &mut lock(pools.get(key)?).idle;
+        loop {
+            let at = idle.iter().rposition(|own| own.address == address)?;
+            let mut connection = if at + 1 == idle.len() {
+                idle.pop()?
+            } else {
+                idle.remove(at)
+            };
+            if connection.is_ready() {
+                return Some(connection);
+            }
+        }
     }
 
-    /// Drops connections that were idle for too long or that the server has closed, and pools without any connection.
+    /// Drops connections that were idle for too long, that are too old or that the server has
+    /// closed, and pools without any connection.
     pub fn sweep(&self) {
-        self.pools.borrow_mut().retain(|_, pool| {
-            lock(pool).retain_mut(|connection| {
+        self.pools.borrow_mut().retain(|_, shared| {
+            let mut pool = lock(shared);
+            pool.sweeps += 1;
+            let sweeps = pool.sweeps;
+            pool.idle.retain_mut(|connection| {
                 connection.idle_sweeps += 1;
-                connection.idle_sweeps < connection.sweeps_max && connection.is_ready()
+                connection.idle_sweeps < connection.sweeps_max
+                    && sweeps < connection.retires_at
+                    && connection.is_ready()
             });
-            Arc::weak_count(pool) > 0
+            Arc::weak_count(shared) > 0
         });
     }
 }

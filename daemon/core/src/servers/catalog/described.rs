@@ -159,7 +159,9 @@ fn advice(server: &Server, error: &Error) -> String {
     let is_command = matches!(server.transport, Transport::Stdio(_));
     let advice = match error.kind {
         ErrorKind::OAuth | ErrorKind::NotConnected => return error.detail.clone(),
-        ErrorKind::Overloaded | ErrorKind::Descriptors => "Try again later",
+        ErrorKind::Overloaded | ErrorKind::Descriptors | ErrorKind::Busy { .. } => {
+            "Try again later"
+        }
         ErrorKind::Timeout if is_command => {
             "A command that installs itself first may need a second try"
         }
@@ -167,6 +169,9 @@ fn advice(server: &Server, error: &Error) -> String {
         ErrorKind::Credentials => "Check its credentials",
         ErrorKind::Connect | ErrorKind::Timeout => "Check its `url`, and that it runs",
         ErrorKind::Forbidden => "Check its `ca_file` and its `proxy`",
+        _ if error.detail.contains("(421 ") => {
+            "It does not serve this host name: set the one that it expects as `Host` in its `headers`"
+        }
         _ => "Check that its `url` is the endpoint for MCP, which mostly ends in /mcp",
     };
     format!("{reason}. {advice}")

@@ -15,7 +15,7 @@ use proto::{
     id::{GrantId, ServerName},
     location::{LOCATION_BYTES_MAX, Locate, LocationKey},
 };
-use std::{cell::Cell, sync::Arc, time::Duration};
+use std::{cell::Cell, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::Mutex,
     time::{sleep, timeout},
@@ -176,6 +176,40 @@ impl Claims {
         let taking = self.change(self.key("cancelling", call), life_ms, take);
         let _ = timeout(CLAIM_WAIT, taking).await;
         !is_taken.get()
+    }
+
+    /// Notes in the background which address of a host has begun a task, or has asked a question.
+    pub(crate) fn note_address(&self, host: &str, name: &str, address: SocketAddr) {
+        let claims = self.clone();
+        let key = self.address_key(host, name);
+        spawn(async move {
+            let value = |_: &[u8]| Some((address.to_string().into(), ()));
+            let _ = timeout(NOTE_WAIT, claims.change(key, TASK_LIFE_MS, value)).await;
+        });
+    }
+
+    pub(crate) async fn address(
+        &self,
+        host: &str,
+        name: &str,
+        is_patient: bool,
+    ) -> Option<SocketAddr> {
+        let key = self.address_key(host, name);
+        let value = if is_patient {
+            patiently(async || self.peers.location(key).await).await
+        } else {
+            timeout(CLAIM_WAIT, self.peers.location(key)).await.ok()?
+        };
+        text(&value?)?.parse().ok()
+    }
+
+    /// Tasks and questions have owners of their own, so that many questions displace no task.
+    fn address_key(&self, host: &str, name: &str) -> LocationKey {
+        let kind = name.split(' ').next().unwrap_or_default();
+        self.key(
+            &format!("{kind} address"),
+            format!("{host} {name}").as_bytes(),
+        )
     }
 
     /// Notes in the background which server has linked to these URIs.

@@ -10,7 +10,10 @@ use super::{
     messages::{self, Messages},
     pages::{PAGES_MAX, Pages},
 };
-use crate::base::{clock, tasks::spawn_local, view::Server};
+use crate::{
+    base::{clock, tasks::spawn_local, view::Server},
+    net::fetch::retry_after,
+};
 use futures_util::future::Either;
 use http::StatusCode;
 use proto::{
@@ -93,10 +96,18 @@ pub fn is_outage(status: StatusCode) -> bool {
     status != StatusCode::OK && !rejects_post(status)
 }
 
-/// What a reply of 429 without a response says, as the end of the error that takes its place.
+/// Whether the server says by this status that it has no capacity now. Its sessions outlast that.
+pub fn is_busy(status: StatusCode) -> bool {
+    matches!(
+        status,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+    )
+}
+
+/// What a reply of 429 or 503 without a response says, as the end of the error that takes its place.
 pub fn throttling_advice(status: StatusCode, retry_after: Option<&str>, body: &[u8]) -> String {
     let mut advice = String::new();
-    if status != StatusCode::TOO_MANY_REQUESTS {
+    if !is_busy(status) {
         return advice;
     }
     if let Some(pause) = retry_after {
@@ -427,7 +438,12 @@ impl Client {
             .unwrap_or_default();
         let reply = self.send(call, context).await?;
         let status = reply.status;
+        let pause = retry_after(&reply.headers);
         let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
+        if is_busy(status) {
+            let body = messages.response().await.ok().flatten().unwrap_or_default();
+            return Ok(Err(self.busy(status, pause, &body)));
+        }
         let mut response = messages.response_to(&id).await?.unwrap_or_default();
         if method == "tools/list"
             && let Some(repaired) = repair::message(&response, &context.bounds.scan())
@@ -444,13 +460,7 @@ impl Client {
             return Ok(Ok(result.to_vec()));
         }
         let error = response.child("error");
-        let target = match &self.connection {
-            Connection::Http(target, _) => Some(&**target),
-            Connection::Sse(_) | Connection::Stdio(_) => None,
-        };
-        let said = error.text("message").map(|said| {
-            crate::base::view::without_credentials(&said, &self.rules.credentials, target)
-        });
+        let said = error.text("message").map(|said| self.quoted(&said));
         let (kind, why) = match (self.connection.rejection(status), said) {
             (Some(rejection), None) => (rejection.kind, rejection.detail),
             (Some(rejection), Some(said)) => {
@@ -469,6 +479,29 @@ impl Client {
             kind,
             why: proto::printable::line(&format!("{method}: {why}")).into_owned(),
         }))
+    }
+
+    fn busy(&self, status: StatusCode, pause: Option<Duration>, body: &[u8]) -> Declined {
+        let said = Object::read(body).and_then(|response| response.child("error").text("message"));
+        let reason = throttling_advice(status, None, said.as_ref().map_or(body, String::as_bytes));
+        Declined {
+            status,
+            code: None,
+            kind: ErrorKind::Busy {
+                is_throttling: status == StatusCode::TOO_MANY_REQUESTS,
+                retry_after_s: pause.map(|pause| pause.as_secs().try_into().unwrap_or(u32::MAX)),
+            },
+            why: proto::printable::line(&format!("{status}{}", self.quoted(&reason))).into_owned(),
+        }
+    }
+
+    /// A text of the server without the credentials that it was sent.
+    fn quoted(&self, said: &str) -> String {
+        let target = match &self.connection {
+            Connection::Http(target, _) => Some(&**target),
+            Connection::Sse(_) | Connection::Stdio(_) => None,
+        };
+        crate::base::view::without_credentials(said, &self.rules.credentials, target)
     }
 
     /// Tells a server with a session over streamable HTTP that the request with this id has missed its deadline. Elsewhere the
@@ -520,6 +553,12 @@ impl Client {
     /// another era now. The status alone does not say that: it may come from a tool that has run. Nor does `ping` alone, which
     /// a server may lack.
     pub async fn is_lost(&self, status: StatusCode, context: &Context) -> bool {
+        let is_lost = self.rejects_all_with(status, context).await;
+        self.connection.note_rejection(status, is_lost);
+        is_lost
+    }
+
+    async fn rejects_all_with(&self, status: StatusCode, context: &Context) -> bool {
         let methods: &[&str] = match self.era() {
             Era::Legacy => &["ping", "tools/list"],
             Era::Modern => &["server/discover"],
@@ -544,9 +583,8 @@ impl Client {
     pub async fn is_broken(&self, context: &Context) -> bool {
         for method in ["ping", "tools/list"] {
             match self.request(method, &json!({}), context).await {
-                Ok(Err(declined))
-                    if declined.status != StatusCode::TOO_MANY_REQUESTS
-                        && declined.code != Some(-32601) => {}
+                Ok(Err(declined)) if !is_busy(declined.status) && declined.code != Some(-32601) => {
+                }
                 _ => return false,
             }
         }

@@ -3,7 +3,9 @@
 mod authorized;
 mod cookies;
 pub mod credentials;
+mod probe;
 pub(super) mod redirect;
+mod replicas;
 mod restart;
 
 pub(super) use cookies::cookies_of;
@@ -16,11 +18,12 @@ use crate::{
         budget::UNCOUNTED_BYTES,
         clock,
         heap::{apart, rarely},
-        view::HttpTarget,
+        view::{AddressPin, HttpTarget},
     },
+    lock,
     net::{
         http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind, USER_AGENT},
-        http_io::Response,
+        http_io::{Response, end_of_turn},
     },
 };
 use bytes::Bytes;
@@ -29,10 +32,18 @@ use proto::{
     http1::{FieldName, Fields, RequestHead},
     scan::Object,
 };
-use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
+use std::{
+    hash::BuildHasher as _,
+    net::SocketAddr,
+    rc::Rc,
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+};
 use tokio::time::Instant;
 
-/// The id by which a server knows its session, and the cookies that lead to it.
+/// Most further addresses at which a request that can be repeated is tried after an error.
+const FAILOVERS_MAX: usize = 3;
+
+/// The id by which a server knows its session, and the address and the cookies that lead to it.
 pub type SessionId = OnceLock<Arc<str>>;
 
 /// Where a session over HTTP+SSE takes its messages.
@@ -50,13 +61,20 @@ pub async fn call(
     sent: &mut bool,
 ) -> Result<Reply, Error> {
     let opens = call.expects.as_ref().is_some_and(|e| e.is_initialize);
-    let request = request(Method::POST, call.headers, target, session);
+    let request = request(Method::POST, call.headers, target);
     let mut sending = Sending::new(upstreams, target, request, call.deadline, bounds);
+    sending.join(session);
     let reply = sending.send(None, call.body, sent).await?;
     if opens && let Some(id) = reply.headers.get(FieldName::McpSessionId) {
-        let _ = session.set(cookies::with_id(id, &reply.headers));
+        let text = cookies::with_id(id, target, sending.reached, &reply.headers);
+        lock(&target.observed.session_losses).note_beginning(session_hash(&text));
+        let _ = session.set(text);
     }
     Ok(reply)
+}
+
+pub(super) fn session_hash(session: &str) -> u64 {
+    foldhash::fast::FixedState::default().hash_one(session)
 }
 
 /// Sends a message whose reply comes on another way.
@@ -68,11 +86,10 @@ pub async fn post(
     deadline: Option<std::time::Instant>,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let mut request = request(Method::POST, Fields::default(), target, &SessionId::new());
-    cookies::add(&mut request.headers, &endpoint.cookies);
-    Sending::new(upstreams, target, request, deadline, bounds)
-        .send(Some(&endpoint.path), body, &mut false)
-        .await
+    let request = request(Method::POST, Fields::default(), target);
+    let mut sending = Sending::new(upstreams, target, request, deadline, bounds);
+    sending.add_cookies(&endpoint.cookies);
+    sending.send(Some(&endpoint.path), body, &mut false).await
 }
 
 pub async fn stream(
@@ -82,10 +99,10 @@ pub async fn stream(
     headers: Fields,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let request = request(Method::GET, headers, target, session);
-    Sending::new(upstreams, target, request, None, bounds)
-        .send(None, Bytes::new(), &mut false)
-        .await
+    let request = request(Method::GET, headers, target);
+    let mut sending = Sending::new(upstreams, target, request, None, bounds);
+    sending.join(session);
+    sending.send(None, Bytes::new(), &mut false).await
 }
 
 pub async fn close(
@@ -95,18 +112,13 @@ pub async fn close(
     headers: Fields,
     bounds: &Bounds,
 ) -> Result<Reply, Error> {
-    let request = request(Method::DELETE, headers, target, session);
-    Sending::new(upstreams, target, request, None, bounds)
-        .send(None, Bytes::new(), &mut false)
-        .await
+    let request = request(Method::DELETE, headers, target);
+    let mut sending = Sending::new(upstreams, target, request, None, bounds);
+    sending.join(session);
+    sending.send(None, Bytes::new(), &mut false).await
 }
 
-fn request(
-    method: Method,
-    mut headers: Fields,
-    target: &HttpTarget,
-    session: &SessionId,
-) -> RequestHead {
+fn request(method: Method, mut headers: Fields, target: &HttpTarget) -> RequestHead {
     if method == Method::POST {
         headers.insert(FieldName::ContentType, "application/json");
     }
@@ -114,11 +126,6 @@ fn request(
     headers.insert(FieldName::UserAgent, USER_AGENT);
     for (name, value) in &target.headers {
         headers.insert_named(name.as_str(), &String::from_utf8_lossy(value.as_bytes()));
-    }
-    if let Some(session) = session.get() {
-        let (id, cookies) = cookies::split(session);
-        headers.insert(FieldName::McpSessionId, id);
-        cookies::add(&mut headers, cookies);
     }
     RequestHead {
         method,
@@ -129,13 +136,20 @@ fn request(
 
 /// One request, which may have to be sent more than once.
 struct Sending<'a> {
-    client: &'a HttpClient,
+    client: &'a Rc<HttpClient>,
     /// Until the request has the credential that its server needs.
     credentials: Option<&'a Arc<Credentials>>,
     target: &'a HttpTarget,
     request: RequestHead,
     deadline: Instant,
     bounds: &'a Bounds,
+    /// The address that it belongs to, and the one that its last attempt has gone to.
+    pin: Option<AddressPin>,
+    reached: Option<SocketAddr>,
+    /// See [`HttpClient::next_turn`].
+    turn: Option<usize>,
+    /// When its last attempt began, if the server has a name; milliseconds of the boot clock.
+    began_ms: u64,
 }
 
 type Attempt = Result<Response<HttpBody>, HttpError>;
@@ -159,7 +173,61 @@ impl<'a> Sending<'a> {
                 Instant::from_std,
             ),
             bounds,
+            pin: target.pin,
+            reached: None,
+            turn: None,
+            began_ms: 0,
         }
+    }
+
+    #[inline]
+    fn join(&mut self, session: &SessionId) {
+        if let Some(session) = session.get() {
+            let (id, cookies) = cookies::split(session);
+            self.request.headers.insert(FieldName::McpSessionId, id);
+            self.add_cookies(cookies);
+        }
+    }
+
+    #[inline]
+    fn add_cookies(&mut self, cookies: &str) {
+        let address = cookies::add(&mut self.request.headers, cookies, self.target);
+        if let Some(address) = address.filter(|_| self.pin.is_none()) {
+            self.pin = Some(AddressPin {
+                address,
+                is_strict: false,
+            });
+        }
+    }
+
+    /// Sends the request once. `sent` tells a caller that stops waiting whether the server may have
+    /// received any of it.
+    async fn attempt(&mut self, body: Bytes, must_be_new: bool, sent: &mut bool) -> Attempt {
+        end_of_turn().await;
+        // A stream has no id by which it could be told from a surplus reply to the connection's last request.
+        let must_be_new = must_be_new || self.request.method == Method::GET;
+        self.reached = None;
+        let idle = if must_be_new {
+            None
+        } else {
+            self.idle_connection()
+        };
+        let connection = match idle {
+            Some(connection) => connection,
+            None => rarely(|| self.connect(&body, must_be_new)).await?,
+        };
+        *sent = true;
+        self.reached = connection.address;
+        let attempt = (connection.send(&mut self.request, body, self.deadline, self.bounds)).await;
+        if let Some(address) = self.reached {
+            replicas::note(
+                &self.target.observed.addresses,
+                address,
+                self.began_ms,
+                &attempt,
+            );
+        }
+        attempt
     }
 
     /// `path` takes the place of the server's own.
@@ -182,16 +250,7 @@ impl<'a> Sending<'a> {
         let is_kept =
             known.is_none() || body.len() <= UNCOUNTED_BYTES || !target.restart_wait.is_zero();
         let kept = is_kept.then(|| body.clone());
-        let attempt = (self.client)
-            .send(
-                &target.pool,
-                &mut self.request,
-                body,
-                self.deadline,
-                self.bounds,
-                sent,
-            )
-            .await;
+        let attempt = self.attempt(body, false, sent).await;
         match attempt {
             Ok(reply) if known.is_some() && reply.status.is_success() => Ok(reply.map(Body::Http)),
             attempt => {
@@ -213,31 +272,34 @@ impl<'a> Sending<'a> {
         is_known: bool,
         mut finds_path: bool,
     ) -> Result<Reply, Error> {
-        let Self {
-            client,
-            target,
-            request,
-            deadline,
-            bounds,
-            ..
-        } = self;
+        let target = self.target;
         let failed = |kind, detail| Error {
             kind,
             unsent: false,
             detail,
         };
         let mut hops = 0;
+        let mut failovers = 0;
         loop {
-            let reply = match (attempt, &body) {
-                (Err(error), Some(body))
-                    if error.kind == HttpErrorKind::Stale && is_safe_to_repeat(body) =>
-                {
-                    client
-                        .send_again(&target.pool, request, body.clone(), *deadline, bounds)
-                        .await?
-                }
-                (attempt, _) => attempt?,
-            };
+            let repeatable = || body.clone().filter(|body| is_safe_to_repeat(body));
+            if matches!(&attempt, Err(error) if error.kind == HttpErrorKind::Stale)
+                && let Some(body) = repeatable()
+            {
+                attempt = self.attempt(body, true, &mut false).await;
+            }
+            if failovers < FAILOVERS_MAX
+                && !attempt
+                    .as_ref()
+                    .is_ok_and(|reply| reply.status.is_success())
+                && self.may_go_elsewhere()
+                && let Some(body) = repeatable()
+            {
+                failovers += 1;
+                attempt = self.attempt(body, false, &mut false).await;
+                continue;
+            }
+            let reply = attempt?;
+            let request = &mut self.request;
             let status = reply.status;
             if status.is_informational() {
                 return Err(Error::broken(format!("the server answered {status}")));
@@ -269,9 +331,7 @@ impl<'a> Sending<'a> {
                 return Err(Error::unsent(ErrorKind::Redirect, why));
             };
             (request.uri, finds_path) = (hop.path, finds_path && hop.holds_for_all);
-            attempt = client
-                .send(&target.pool, request, body, *deadline, bounds, &mut false)
-                .await;
+            attempt = self.attempt(body, false, &mut false).await;
         }
     }
 }

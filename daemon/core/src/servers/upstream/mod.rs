@@ -20,11 +20,13 @@ use crate::{
     base::{
         bounds::Bounds,
         budget::ByteShare,
+        clock,
         heap::apart,
-        metrics::Metrics,
+        metrics::{HTTP_ERROR, Metrics, THROTTLED},
         timer::DeadlineTimer,
-        view::{HttpTarget, HttpTransport, Server, Transport},
+        view::{AddressPin, HttpTarget, HttpTransport, Server, Transport},
     },
+    lock,
     net::{
         http_client::{HttpBody, HttpClient, HttpError, HttpErrorKind},
         http_io::Response,
@@ -34,6 +36,7 @@ use crate::{
 use bytes::Bytes;
 use proto::{http1::Fields, limit::Outcome};
 use std::{
+    net::SocketAddr,
     rc::Rc,
     sync::{Arc, OnceLock},
     task::{self, Poll},
@@ -163,6 +166,47 @@ impl Connection {
                 Ok(Self::Sse(session.into()).counted_in(context))
             }
             Transport::Stdio(_) => Err(Error::unsent(ErrorKind::Connect, "a command has no URL")),
+        }
+    }
+
+    /// The same way for a request that belongs to the replica at this address.
+    pub fn at(&self, address: Option<SocketAddr>) -> Self {
+        match (self, address) {
+            (Self::Http(target, session), Some(address)) if session.get().is_none() => {
+                let mut target = HttpTarget::clone(target);
+                target.pin = Some(AddressPin {
+                    address,
+                    is_strict: false,
+                });
+                Self::Http(target.into(), OnceLock::new())
+            }
+            (Self::Http(..) | Self::Sse(_) | Self::Stdio(_), _) => self.clone(),
+        }
+    }
+
+    /// The server, if no session says which of its addresses a request belongs to.
+    #[inline]
+    pub fn without_affinity(&self) -> Option<&HttpTarget> {
+        match self {
+            Self::Http(target, session) if session.get().is_none() => {
+                target.name_tag().map(|_| &**target)
+            }
+            Self::Http(..) | Self::Sse(_) | Self::Stdio(_) => None,
+        }
+    }
+
+    /// Notes that the server has rejected a request with this status, and whether it then went on
+    /// rejecting the session.
+    pub fn note_rejection(&self, status: ::http::StatusCode, is_lost: bool) {
+        if let Self::Http(target, session) = self
+            && let Some(session) = session.get()
+        {
+            let mut losses = lock(&target.observed.session_losses);
+            if is_lost {
+                losses.note_loss(http::session_hash(session), clock::boot_ms());
+            } else if status == ::http::StatusCode::NOT_FOUND {
+                losses.note_denial(clock::boot_ms());
+            }
         }
     }
 
@@ -376,6 +420,12 @@ pub enum ErrorKind {
     NotConnected,
     /// The server answered a POST with the stream of HTTP+SSE.
     OtherTransport,
+    /// The server answered a request of the gateway's own with 429 or 503. The detail is its reason,
+    /// which the agent gets too.
+    Busy {
+        is_throttling: bool,
+        retry_after_s: Option<u32>,
+    },
 }
 
 impl ErrorKind {
@@ -397,6 +447,11 @@ impl ErrorKind {
             ErrorKind::DuplicateId => "duplicate_id",
             ErrorKind::Credentials | ErrorKind::OAuth => "upstream_credentials",
             ErrorKind::NotConnected => "not_connected",
+            ErrorKind::Busy {
+                is_throttling: true,
+                ..
+            } => THROTTLED,
+            ErrorKind::Busy { .. } => HTTP_ERROR,
         }
     }
 }
@@ -409,7 +464,10 @@ impl From<HttpError> for Error {
                 HttpErrorKind::Descriptors => ErrorKind::Descriptors,
                 HttpErrorKind::Timeout => ErrorKind::Timeout,
                 HttpErrorKind::Forbidden => ErrorKind::Forbidden,
-                HttpErrorKind::Broken | HttpErrorKind::Stale => ErrorKind::Protocol,
+                HttpErrorKind::Silent if error.unsent => ErrorKind::Connect,
+                HttpErrorKind::Broken | HttpErrorKind::Stale | HttpErrorKind::Silent => {
+                    ErrorKind::Protocol
+                }
             },
             unsent: error.unsent,
             detail: error.detail,
@@ -448,6 +506,14 @@ impl Body {
             Body::Full(bytes) => Some(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
             Body::Http(body) => body.remaining(),
             Body::Channel(_) => None,
+        }
+    }
+    /// The address that it comes from, if the server has a name.
+    #[inline]
+    pub fn address(&self) -> Option<SocketAddr> {
+        match self {
+            Body::Http(body) => body.address(),
+            Body::Channel(_) | Body::Full(_) => None,
         }
     }
     /// Whether the gateway has made it of single messages: those of a command, for example.

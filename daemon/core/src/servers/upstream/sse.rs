@@ -113,7 +113,7 @@ async fn begin(target: &HttpTarget, context: &Context) -> Result<(Endpoint, Mess
         }
         _ => {}
     }
-    let cookies = http::cookies_of(&reply.headers);
+    let cookies = http::cookies_of(target, reply.body.address(), &reply.headers);
     let mut events = Messages::of(reply, context.bounds.reply_bytes, context.budget());
     let reference = events
         .next_named("endpoint")

@@ -8,6 +8,7 @@ use std::{
         linux::net::SocketAddrExt as _,
         unix::{ffi::OsStrExt as _, net::SocketAddr},
     },
+    time::Duration,
 };
 
 /// Whether the kernel spreads connections over sockets that share a port (SO_REUSEPORT).
@@ -40,6 +41,11 @@ pub fn hear_client(connection: SockRef<'_>) -> io::Result<()> {
 /// would seem for a long time not to read at all, and a transfer would go on after a cut.
 pub fn limit_unsent(connection: SockRef<'_>) -> io::Result<()> {
     connection.set_tcp_notsent_lowat(128 << 10)
+}
+
+/// Ends a connection whose peer has acknowledged neither data nor a keepalive probe for so long.
+pub fn limit_unacknowledged(connection: SockRef<'_>, silence: Duration) -> io::Result<()> {
+    connection.set_tcp_user_timeout(Some(silence))
 }
 
 fn set_min_ttl(socket: &Socket, ttl: u32) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Listening sockets: one for all workers.
 
 use socket2::SockRef;
-use std::{ffi::OsStr, io, os::unix::net::SocketAddr};
+use std::{ffi::OsStr, io, os::unix::net::SocketAddr, time::Duration};
 
 /// Whether the kernel spreads connections over sockets that share a port. macOS gives all to one of them.
 pub const BALANCES_PORTS: bool = false;
@@ -18,6 +18,11 @@ pub fn hear_client(_connection: SockRef<'_>) -> io::Result<()> {
 
 /// POSIX cannot limit the unsent data alone, so the system's buffer stays as it is.
 pub fn limit_unsent(_connection: SockRef<'_>) -> io::Result<()> {
+    Ok(())
+}
+
+/// POSIX has no such limit. Keepalive still finds a peer that is lost while nothing is being sent.
+pub fn limit_unacknowledged(_connection: SockRef<'_>, _silence: Duration) -> io::Result<()> {
     Ok(())
 }
 

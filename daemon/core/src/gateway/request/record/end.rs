@@ -129,6 +129,10 @@ impl Drop for Recorder {
         }
         let now_ns = self.left_ns.unwrap_or_else(clock::boot_ns);
         record.latency_us = now_ns.saturating_sub(self.arrived.boot_ns) / 1_000;
+        if self.left_ns.is_some() {
+            self.note_silence();
+        }
+        let record = &mut self.record;
         if self.forwarded {
             self.caller.metrics.call_ended();
         }

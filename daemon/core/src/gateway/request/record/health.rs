@@ -1,7 +1,15 @@
 //! What a request shows of its server's health, and of the bounds that it has met.
 
 use super::Recorder;
-use crate::base::{bounds::Bound, clock, metrics::HTTP_ERROR, view::ALL_SERVERS};
+use crate::base::{
+    bounds::Bound,
+    clock,
+    metrics::{HTTP_ERROR, SILENT, THROTTLED},
+    view::ALL_SERVERS,
+};
+
+/// A client that gives up after so long without a byte of the reply shows that the server is silent.
+const SILENCE_US: u64 = 30_000_000;
 
 impl Recorder {
     /// Keeps for operators why the server has failed.
@@ -45,14 +53,32 @@ impl Recorder {
     pub(super) fn relayed_error(&self, status: u16) {
         let record = &self.record;
         let must_exist = matches!(record.method.as_deref(), Some("tools/call" | "initialize"));
-        let has_failed = status >= 500 || must_exist && matches!(status, 404 | 405);
+        let has_failed =
+            status >= 500 || status == 429 || must_exist && matches!(status, 404 | 405);
         if has_failed && record.verb == "POST" && record.decision != "error" {
-            self.explain(HTTP_ERROR, &format!("HTTP {status}"));
-            self.caller
-                .metrics
-                .health
-                .failed(HTTP_ERROR, clock::now().unix_ms);
-            self.caller.metrics.count_error(record.tool.is_some());
+            let code = if status == 429 { THROTTLED } else { HTTP_ERROR };
+            self.explain(code, &format!("HTTP {status}"));
+            self.count_failure(code);
         }
+    }
+
+    /// Notes a call whose client has left, if it had waited for long and heard nothing.
+    #[cold]
+    pub(super) fn note_silence(&self) {
+        let record = &self.record;
+        let is_unanswered = record.result.is_none() && record.bytes_out == 0;
+        if self.forwarded
+            && record.tool.is_some()
+            && is_unanswered
+            && record.latency_us >= SILENCE_US
+        {
+            self.count_failure(SILENT);
+        }
+    }
+
+    fn count_failure(&self, code: &'static str) {
+        let metrics = &self.caller.metrics;
+        metrics.health.failed(code, clock::now().unix_ms);
+        metrics.count_error(self.record.tool.is_some());
     }
 }

@@ -4,7 +4,7 @@ use super::Bridge;
 use crate::{
     base::clock,
     lock,
-    servers::upstream::{Context, Error, ErrorKind},
+    servers::upstream::{Context, Error, ErrorKind, client::is_busy},
 };
 use http::StatusCode;
 use proto::{mcp::Era, scan::Kind};
@@ -50,7 +50,7 @@ impl Bridge {
                 false
             }
             Some(Kind::Error(-32602 | -32601)) if status.is_success() => false,
-            _ => status != StatusCode::TOO_MANY_REQUESTS,
+            _ => !is_busy(status),
         }
     }
 

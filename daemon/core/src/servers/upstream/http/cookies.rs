@@ -2,9 +2,14 @@
 //!
 //! They are kept behind the server's session id, in one text, so they reach every node that the id reaches and no other
 //! session. A node that knows nothing of cookies sends the whole text as the id, which the server does not know.
+//!
+//! The address at which the session began is written as the first cookie, and taken off before a
+//! request is sent. A node that knows nothing of addresses sends it along, which does no harm.
 
+use crate::base::view::HttpTarget;
 use proto::{http1::Fields, location::LOCATION_BYTES_MAX};
 use std::{
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
@@ -13,10 +18,23 @@ use std::{
 const SEPARATOR: u8 = b'\t';
 /// Most bytes of an id with its cookies: they must fit into the ledger, beside what else a location has.
 const BYTES_MAX: usize = LOCATION_BYTES_MAX - 64;
+/// Begins the name of the cookie with the address. The rest stands for the server's host, so that
+/// the address no longer counts when the `url` has changed.
+const ADDRESS: &str = "tg-at-";
 
-/// A session's id with the cookies of the reply that named it.
-pub(super) fn with_id(id: &str, reply: &Fields) -> Arc<str> {
-    let cookies = within(reply, BYTES_MAX.saturating_sub(id.len() + 1));
+/// A session's id with the cookies of the reply that named it, and the address that has sent that.
+pub(super) fn with_id(
+    id: &str,
+    target: &HttpTarget,
+    address: Option<SocketAddr>,
+    reply: &Fields,
+) -> Arc<str> {
+    let cookies = with_address(
+        target,
+        address,
+        reply,
+        BYTES_MAX.saturating_sub(id.len() + 1),
+    );
     match cookies.is_empty() && !id.as_bytes().contains(&SEPARATOR) {
         true => id.into(),
         false => format!("{id}{}{cookies}", char::from(SEPARATOR)).into(),
@@ -30,9 +48,37 @@ pub(super) fn split(session: &str) -> (&str, &str) {
         .map_or((session, ""), |at| (&session[..at], &session[at + 1..]))
 }
 
-/// What a reply sets, as the value of a `Cookie` header.
-pub fn cookies_of(reply: &Fields) -> String {
-    within(reply, BYTES_MAX)
+/// The same for a session over HTTP+SSE, which has no id.
+pub fn cookies_of(target: &HttpTarget, address: Option<SocketAddr>, reply: &Fields) -> String {
+    with_address(target, address, reply, BYTES_MAX)
+}
+
+fn with_address(
+    target: &HttpTarget,
+    address: Option<SocketAddr>,
+    reply: &Fields,
+    room: usize,
+) -> String {
+    let own =
+        (target.name_tag().zip(address)).map(|(tag, address)| format!("{ADDRESS}{tag}={address}"));
+    let Some(own) = own.filter(|own| own.len() + 2 <= room) else {
+        return within(reply, room);
+    };
+    match &*within(reply, room - own.len() - 2) {
+        "" => own,
+        theirs => format!("{own}; {theirs}"),
+    }
+}
+
+/// The session's address if it is one of this target, and the server's own cookies.
+#[inline]
+fn without_address<'c>(cookies: &'c str, target: &HttpTarget) -> (Option<SocketAddr>, &'c str) {
+    let Some(rest) = cookies.strip_prefix(ADDRESS) else {
+        return (None, cookies);
+    };
+    let (own, theirs) = rest.split_at(memchr::memchr(b';', rest.as_bytes()).unwrap_or(rest.len()));
+    let address = (target.name_tag()).and_then(|tag| own.strip_prefix(tag)?.get(1..)?.parse().ok());
+    (address, theirs.get(2..).unwrap_or_default())
 }
 
 /// Paths and domains are not compared: a session has one origin, and one endpoint there.
@@ -43,7 +89,12 @@ fn within(reply: &Fields, mut room: usize) -> String {
             let (name, value) = part.split_once('=')?;
             Some((name.trim(), value.trim()))
         });
-        if let Some(cookie) = parts.next().flatten() {
+        // A server must not be able to send the gateway to an address of its choice.
+        if let Some(cookie) = parts
+            .next()
+            .flatten()
+            .filter(|(name, _)| !name.starts_with(ADDRESS))
+        {
             cookies.retain(|(name, _)| *name != cookie.0);
             cookies.extend((!is_removal(&parts.flatten().collect::<Vec<_>>())).then_some(cookie));
         }
@@ -79,13 +130,44 @@ fn is_removal(attributes: &[(&str, &str)]) -> bool {
     })
 }
 
-/// Adds cookies to those that the configuration sets.
+/// Adds a session's cookies to those that the configuration sets, and returns its address.
 #[inline]
-pub(super) fn add(headers: &mut Fields, cookies: &str) {
+pub(super) fn add(headers: &mut Fields, cookies: &str, target: &HttpTarget) -> Option<SocketAddr> {
+    let (address, cookies) = without_address(cookies, target);
     if !cookies.is_empty() {
         let all = headers
             .named("cookie")
             .map_or_else(|| cookies.to_owned(), |own| format!("{own}; {cookies}"));
         headers.insert_named("cookie", &all);
+    }
+    address
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_kept_for_its_own_host_and_no_server_can_set_one() {
+        let target = |url| HttpTarget::new(http::Uri::from_static(url), Vec::new(), None).unwrap();
+        let own = target("http://a.test/mcp");
+        let mut reply = Fields::default();
+        reply.append_named(
+            "set-cookie",
+            &format!("{ADDRESS}{}=10.9.9.9:80", own.name_tag().unwrap()),
+        );
+        reply.append_named("set-cookie", "lb=1");
+        for address in [None, "10.0.0.1:80".parse().ok(), "[::1]:80".parse().ok()] {
+            let session = with_id("s", &own, address, &reply);
+            let (id, cookies) = split(&session);
+            assert_eq!(
+                (id, without_address(cookies, &own)),
+                ("s", (address, "lb=1"))
+            );
+            assert_eq!(
+                without_address(cookies, &target("http://b.test/mcp")),
+                (None, "lb=1")
+            );
+        }
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Hop {
 /// The path and query that a reference means at the server's URL; `None`: it is no URL, or one of another origin.
 pub fn resolve(target: &HttpTarget, reference: &str) -> Option<Uri> {
     let base = url_of(target, &target.path)?;
-    let url = base.join(reference).ok()?;
+    let url = joined(target, &base, reference)?;
     path_of(&url).filter(|_| url.origin() == base.origin())
 }
 
@@ -32,7 +32,7 @@ pub(super) fn hop(
     headers: &Fields,
 ) -> Result<Hop, String> {
     let urls = url_of(target, &request.uri).and_then(|from| {
-        let to = from.join(headers.get(FieldName::Location)?).ok()?;
+        let to = joined(target, &from, headers.get(FieldName::Location)?)?;
         Some((from, to))
     });
     let (from, mut to) = urls.ok_or_else(|| format!("the server answered {status}"))?;
@@ -62,6 +62,20 @@ pub(super) fn hop(
             crate::base::view::without_secrets(&to[Position::BeforeHost..Position::AfterPath])
         )),
     }
+}
+
+/// A server that is sent another `Host` than that of its URL names itself by that one.
+fn joined(target: &HttpTarget, base: &Url, reference: &str) -> Option<Url> {
+    let url = base.join(reference).ok()?;
+    let host = &url[Position::BeforeHost..Position::AfterPort];
+    if target
+        .own_host()
+        .is_some_and(|own| own.eq_ignore_ascii_case(host))
+    {
+        let own = &base[..Position::AfterPort];
+        return Url::parse(&format!("{own}{}", &url[Position::BeforePath..])).ok();
+    }
+    Some(url)
 }
 
 fn url_of(target: &HttpTarget, path: &Uri) -> Option<Url> {

@@ -20,15 +20,8 @@ pub(super) async fn outlast(
     body: Option<&Bytes>,
     sent: &mut bool,
 ) -> Attempt {
-    let Sending {
-        client,
-        target,
-        request,
-        deadline,
-        bounds,
-        ..
-    } = sending;
-    let wait = target.restart_wait;
+    let wait = sending.target.restart_wait;
+    let request = &sending.request;
     let (Err(error), Some(body)) = (&attempt, body) else {
         return attempt;
     };
@@ -43,12 +36,10 @@ pub(super) async fn outlast(
         error.detail,
         wait.as_secs()
     ));
-    let until = (clock::tokio_instant() + wait).min(*deadline);
+    let until = (clock::tokio_instant() + wait).min(sending.deadline);
     while attempt.as_ref().is_err_and(may_pass) && clock::tokio_instant() < until {
         sleep(RECONNECT_PAUSE).await;
-        attempt = client
-            .send(&target.pool, request, body.clone(), *deadline, bounds, sent)
-            .await;
+        attempt = sending.attempt(body.clone(), false, sent).await;
     }
     attempt
 }
@@ -57,6 +48,9 @@ fn may_pass(error: &HttpError) -> bool {
     error.unsent
         && matches!(
             error.kind,
-            HttpErrorKind::Connect | HttpErrorKind::Timeout | HttpErrorKind::Descriptors
+            HttpErrorKind::Connect
+                | HttpErrorKind::Silent
+                | HttpErrorKind::Timeout
+                | HttpErrorKind::Descriptors
         )
 }

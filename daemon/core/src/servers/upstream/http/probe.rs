@@ -1,0 +1,98 @@
+//! Finds out whether an address of a server works, without running anything there.
+//!
+//! A probe is a `ping` with the credentials of the request that has caused it, so that it passes a
+//! proxy that checks them. It names a session that does not exist, because some servers begin one
+//! for every request that names none. A rejection is as good an answer as a result.
+
+use super::{Sending, replicas};
+use crate::{
+    base::{
+        bounds::Bounds,
+        clock,
+        view::{AddressFault, HttpTarget},
+    },
+    net::http_client::{Destinations, HttpClient, HttpErrorKind},
+};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::Method;
+use proto::http1::{FieldName, RequestHead};
+use std::{future::poll_fn, net::SocketAddr, rc::Rc};
+
+const PING: &[u8] = br#"{"jsonrpc":"2.0","id":0,"method":"ping"}"#;
+const NO_SESSION: &str = "tollgate-probe";
+
+pub(super) struct Probe {
+    client: Rc<HttpClient>,
+    target: HttpTarget,
+    address: SocketAddr,
+    request: RequestHead,
+    bounds: Bounds,
+}
+
+impl Probe {
+    pub(super) fn like(sending: &Sending<'_>, address: SocketAddr) -> Self {
+        let mut headers = sending.request.headers.clone();
+        headers.retain(|field| {
+            let name = field.name();
+            !name.starts_with("mcp-") && !name.starts_with("trace") && name != "last-event-id"
+        });
+        headers.insert(FieldName::McpSessionId, NO_SESSION);
+        headers.insert(FieldName::ContentType, "application/json");
+        let target = sending.target;
+        Self {
+            client: sending.client.clone(),
+            target: target.clone(),
+            address,
+            request: RequestHead {
+                method: Method::POST,
+                uri: target.observed.path.get().unwrap_or(&target.path).clone(),
+                headers,
+                ..RequestHead::default()
+            },
+            bounds: sending.bounds.clone(),
+        }
+    }
+
+    /// Notes the outcome in the server's table of addresses, and returns whether the address works.
+    pub(super) async fn send(mut self) -> bool {
+        let addresses = &self.target.observed.addresses;
+        let address = self.address;
+        let fail = |fault| {
+            let now_ms = clock::boot_ms();
+            addresses.update(|table| table.note_fault(address, fault, now_ms));
+            false
+        };
+        let destinations = Destinations {
+            addresses: &[address],
+            patience: None,
+        };
+        let bounds = &self.bounds;
+        let deadline = clock::tokio_instant() + 2 * bounds.connect_timeout;
+        let opened = self
+            .client
+            .open(&self.target.pool, destinations, deadline, bounds);
+        let connection = match opened.await {
+            Ok(connection) => connection,
+            Err(error) if error.kind == HttpErrorKind::Descriptors => return false,
+            Err(error) if error.kind == HttpErrorKind::Silent => return fail(AddressFault::Silent),
+            Err(_) => return fail(AddressFault::Unreachable),
+        };
+        let began_ms = clock::boot_ms();
+        let deadline = clock::tokio_instant() + bounds.connect_timeout;
+        let mut attempt = (connection.send(
+            &mut self.request,
+            Bytes::from_static(PING),
+            deadline,
+            bounds,
+        ))
+        .await;
+        let Ok(reply) = &mut attempt else {
+            return fail(AddressFault::Unresponsive);
+        };
+        // The call can use this connection if the body has come with its head.
+        while let Some(Some(Ok(_))) = poll_fn(|cx| reply.body.poll_data(cx)).now_or_never() {}
+        replicas::note(addresses, address, began_ms, &attempt);
+        (addresses.table().get(address)).is_some_and(|own| own.outage.is_none())
+    }
+}

@@ -1,0 +1,100 @@
+//! Nodes that have ended in order. They serve nobody, so a change does not wait for them.
+//!
+//! A node says in the ledger that it has ended, and takes that back when it starts again. If the
+//! note is lost or has expired, the node counts as not heard.
+
+use super::AdminState;
+use crate::peers::Peers;
+use futures_util::future::join_all;
+use proto::{
+    admin::Unheard,
+    id::NodeId,
+    location::{Locate, LocationKey},
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// The owner of these notes among the ledger's locations, whose other owners are hashes.
+const OWNER: u64 = u64::from_be_bytes(*b"endings\0");
+const ENDED: &[u8] = b"ended";
+const RUNS: &[u8] = b"runs";
+const LIFE_MS: u64 = 24 * 3_600_000;
+/// How long a shutdown or a command waits for the ledger.
+const WAIT: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) const EXCUSE: &str =
+    "was shut down, and gets the change when it starts and reaches a leader";
+
+fn key(node: NodeId) -> LocationKey {
+    LocationKey {
+        owner: OWNER,
+        id: node.0,
+    }
+}
+
+/// Returns whether the ledger has answered, and has the note as wanted.
+async fn note(peers: &Peers, has_ended: bool) -> bool {
+    let key = key(peers.own());
+    let Ok(present) = peers.handle().location(key).await else {
+        return false;
+    };
+    if (present.as_deref() == Some(ENDED)) == has_ended {
+        return true;
+    }
+    let new = Arc::<[u8]>::from(if has_ended { ENDED } else { RUNS });
+    let locate = Locate {
+        key,
+        expected: present,
+        new: new.clone(),
+        life_ms: LIFE_MS,
+    };
+    peers.locate(locate).await == Some(new)
+}
+
+pub async fn note_start(peers: Arc<Peers>) {
+    while peers.are_possible() && !note(&peers, false).await {
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// To be called when no call runs any more.
+pub async fn note_end(peers: &Peers) {
+    if peers.are_possible() {
+        let _ = timeout(WAIT, note(peers, true)).await;
+    }
+}
+
+/// Takes the nodes that have ended out of `unheard`, and returns their names.
+pub(super) async fn take(state: &AdminState, unheard: &mut Vec<Unheard>) -> Vec<String> {
+    if unheard.is_empty() {
+        return Vec::new();
+    }
+    let members = state.cluster.members().await;
+    // A pod's successor has its name, so as many members of a name must have ended as are not heard.
+    let has_ended = async |name: &str| {
+        let named = members.iter().filter(|own| own.name == name);
+        let notes = join_all(named.map(|own| state.peers.location(key(own.node))));
+        let notes = timeout(WAIT, notes).await.unwrap_or_default();
+        let count = unheard.iter().filter(|own| own.node == name).count();
+        notes
+            .iter()
+            .filter(|note| note.as_deref() == Some(ENDED))
+            .count()
+            >= count
+    };
+    let mut ended = join_all(unheard.iter().map(|own| has_ended(&own.node)))
+        .await
+        .into_iter();
+    let taken = unheard.extract_if(.., |_| ended.next() == Some(true));
+    taken.map(|own| own.node).collect()
+}
+
+/// The same, with a remark for each.
+pub(super) async fn excuse(state: &AdminState, unheard: &mut Vec<Unheard>) -> Vec<String> {
+    let names = take(state, unheard).await;
+    names
+        .iter()
+        .map(|name| format!("{name} {EXCUSE}"))
+        .collect()
+}

@@ -1,0 +1,152 @@
+//! One view of all nodes: each reports on itself, and the one that is asked compares them.
+
+use super::{AdminState, ended, fleet, names};
+use crate::{clock, control::CANNOT_START, view::View};
+use proto::admin::{
+    control::kind_word,
+    nodes::{Fleet, GetNode, NodeReport},
+};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+/// What `--version` prints, which only the program's own crate knows.
+pub static RELEASE: OnceLock<&str> = OnceLock::new();
+
+/// How long a node may take to report, and to list its digests.
+const REPORT_WAIT: Duration = Duration::from_secs(1);
+const DIGESTS_WAIT: Duration = Duration::from_secs(5);
+/// Most troubles of one kind in a report.
+const TROUBLES_MAX: usize = 10;
+/// The metric follows changes of the View at most this often.
+const METRIC_PAUSE: Duration = Duration::from_secs(2);
+
+pub(super) async fn report(state: &AdminState, request: GetNode) -> NodeReport {
+    let view = state.views.load();
+    let mut report = NodeReport {
+        node: names::id(state.cluster.node()),
+        name: state.cluster.name().to_owned(),
+        release: RELEASE
+            .get()
+            .unwrap_or(&env!("CARGO_PKG_VERSION"))
+            .to_string(),
+        unready: unready(state, view.is_some()),
+        troubles: troubles(state, view.as_deref()),
+        ..NodeReport::default()
+    };
+    if let Some(view) = view {
+        let digests = state.digests.of(view).await;
+        let text = |digest: &u64| format!("{digest:016x}");
+        report.digest = digests.all.as_ref().map(text);
+        if request.resources {
+            let all = digests.resources.iter();
+            report.resources = all
+                .map(|(name, digest)| (name.clone(), text(digest)))
+                .collect();
+        }
+    }
+    report
+}
+
+fn unready(state: &AdminState, has_view: bool) -> Option<String> {
+    if state.draining.load(Relaxed) {
+        return Some("it is shutting down".to_owned());
+    }
+    if !has_view {
+        return Some("its configuration is not active yet".to_owned());
+    }
+    let audit = state.audit.status();
+    let why = audit
+        .problem
+        .as_deref()
+        .unwrap_or("its audit sink takes no lines");
+    (!audit.ready).then(|| format!("it cannot record calls: {why}"))
+}
+
+fn troubles(state: &AdminState, view: Option<&View>) -> Vec<String> {
+    let mut troubles = Vec::new();
+    if let Some(error) = state.reload_state.error() {
+        let first = error.lines().next().unwrap_or_default();
+        troubles.push(format!("its last reload has failed: {first}"));
+    }
+    let keys = state.reload_state.needs_restart();
+    if !keys.is_empty() {
+        troubles.push(format!(
+            "it needs a restart for the changes to {}",
+            keys.join(", ")
+        ));
+    }
+    if let Err(error) = &*state.views.stored_stops.borrow() {
+        troubles.push(format!("it cannot store its stops: {error}"));
+    }
+    if !state.freshness.is_fresh(clock::now()) {
+        troubles.push("no leader has confirmed its grants and stops lately".to_owned());
+    }
+    if let Some(view) = view {
+        troubles.extend(view.unresolved.iter().take(TROUBLES_MAX).map(|found| {
+            let kind = kind_word(found.kind);
+            format!(
+                "the {kind} {} is not active: {}",
+                found.name,
+                found.why.join("; ")
+            )
+        }));
+        let stopped = view
+            .warnings
+            .iter()
+            .filter(|warning| warning.contains(CANNOT_START));
+        troubles.extend(stopped.take(TROUBLES_MAX).cloned());
+    }
+    troubles
+}
+
+pub(super) async fn all(state: &AdminState) -> Fleet {
+    let mut fleet = ask(state, GetNode::default(), REPORT_WAIT).await;
+    let digests = BTreeSet::from_iter(fleet.nodes.iter().flat_map(|node| &node.digest));
+    if digests.len() > 1 {
+        fleet = ask(state, GetNode { resources: true }, DIGESTS_WAIT).await;
+        let mut nodes = std::mem::take(&mut fleet.nodes);
+        fleet.compare(&nodes);
+        nodes.iter_mut().for_each(|node| node.resources.clear());
+        fleet.nodes = nodes;
+    }
+    fleet.ended = ended::take(state, &mut fleet.unheard).await;
+    fleet
+}
+
+async fn ask(state: &AdminState, request: GetNode, patience: Duration) -> Fleet {
+    let (own, others) = tokio::join!(
+        report(state, request),
+        fleet::ask(state, &request, patience)
+    );
+    let mut nodes = Vec::from_iter(
+        others
+            .replies
+            .into_iter()
+            .map(|(_, report)| report)
+            .chain([own]),
+    );
+    nodes.sort_by(|one, other| one.name.cmp(&other.name));
+    Fleet {
+        nodes,
+        unheard: others.unheard,
+        ..Fleet::default()
+    }
+}
+
+/// Keeps `tollgate_files_digest` up to date, by which Prometheus compares the nodes.
+pub async fn export_digest(state: Arc<AdminState>) {
+    let mut changes = state.views.subscribe();
+    changes.mark_changed();
+    while changes.changed().await.is_ok() {
+        if let Some(view) = state.views.load() {
+            let all = state.digests.of(view).await.all;
+            state
+                .metrics
+                .files_digest(all.map_or(0, |digest| (digest as u32).max(1)));
+        }
+        tokio::time::sleep(METRIC_PAUSE).await;
+    }
+}
