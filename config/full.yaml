@@ -505,13 +505,13 @@ cluster:
   # as the ordinary user who owns the folder of this file.
   commands_from_cluster: false
   # Backups that a voter makes by itself, as `tollgate cluster snapshot` does. Default: none.
-  backups:
+  #backups:
     # Their directory, best on another disk than `data_dir`. Required.
-    dir: /var/backups/tollgate
+    #dir: /var/backups/tollgate
     # The time between two, at least `1m`. Default: `24h`.
-    every: 24h
+    #every: 24h
     # How many of this node's are kept, 1 to 10000. Default: 7.
-    keep: 7
+    #keep: 7
 
 # The gateway's log messages, on standard error.
 log:

@@ -272,12 +272,12 @@ fn problems_of_servers_are_reported_with_their_places() {
         ),
         (
             "servers:\n  a:\n    url: https://x.example\n    headers:\n      Authorization: {env: NOT_SET}\n      \
-             Bad Name: x\n      Host: y\n      Mcp-Method: z\n      X-A: \"a\\nb\"\n      x-a: b\n      X-B: {evn: Y}\n      \
+             Bad Name: x\n      Expect: y\n      Mcp-Method: z\n      X-A: \"a\\nb\"\n      x-a: b\n      X-B: {evn: Y}\n      \
              X-C: 5\n      X-D: {env: NEWLINE}\n",
             &[
                 "5:22 the environment variable `NOT_SET` is not set",
                 "6:7 `Bad Name` is not the name of a header",
-                "7:7 the gateway sets `Host` itself",
+                "7:7 the gateway sets `Expect` itself",
                 "8:7 the gateway sets `Mcp-Method` itself",
                 "9:12 the value holds characters",
                 "10:7 `x-a` is set twice",

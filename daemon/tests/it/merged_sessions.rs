@@ -276,7 +276,7 @@ fn a_server_of_both_eras_that_declines_one_session_keeps_the_others() {
     let call = |client: &Client| client.legacy_call("s_t", json!({}));
     assert_eq!(text(&call(&first).message()), "true");
     assert_eq!(text(&call(&old).message()), "true");
-    assert_eq!(call(&unlucky).status, 502);
+    assert_eq!(call(&unlucky).status, 503);
     assert_eq!(text(&call(&first).message()), "true");
 }
 

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_rfc_5424_message_on_a_unix_socket_and_waits_while_nobody_listens() {
+    fn a_line_is_one_traditional_message_on_a_unix_socket_and_waits_while_nobody_listens() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let mut sink = SyslogSink::new(SyslogTarget::Unix(path.clone()));
@@ -202,14 +202,11 @@ mod tests {
             sink.write(&mut batch, AT_MS).unwrap();
             assert!(batch.is_empty());
             let n = server.recv(&mut buffer).unwrap();
-            let (header, message) = received(&buffer[..n]);
-            assert!(
-                header.starts_with("<110>1 2026-07-28T09:20:00.125Z "),
-                "{header}"
-            );
-            let end = format!(" tollgate {}", std::process::id());
-            assert!(header.ends_with(&end), "{header}");
-            assert_eq!(message, "{\"a\":1}");
+            let message = str::from_utf8(&buffer[..n]).unwrap();
+            // The day and the hour are those of the machine's time zone.
+            assert!(message.starts_with("<110>Jul 2"), "{message}");
+            let end = format!(":00 tollgate[{}]: {{\"a\":1}}", std::process::id());
+            assert!(message.ends_with(&end), "{message}");
             batch = Batch::of(&["{\"a\":1}", "{\"b\":2}"]);
         }
     }

@@ -93,8 +93,7 @@ impl<'a> Checks<'a> {
         {
             return Ok(Verdict::Deny(denial));
         }
-        let none = Facts::default();
-        let facts = self.context.facts.as_deref().unwrap_or(&none);
+        let facts = self.context.facts.as_deref().unwrap_or(Facts::NONE);
         let policy = self.binding.policy.as_deref();
         let person = self.context.caller.person.as_ref();
         let claims = person
@@ -150,6 +149,10 @@ impl<'a> Checks<'a> {
         ) else {
             return Ok(verdict);
         };
+        let is_pinned = self.binding.server.rules.pin == PinMode::Enforce;
+        if self.prepared.is_none() && !is_pinned && policy.uses.deciders.is_empty() {
+            return Ok(verdict);
+        }
         let target = subject.target();
         if let Some(denial) = (self.prepared)
             .and_then(|prepared| prepared.refusal.clone())

@@ -65,6 +65,15 @@ pub struct Facts {
     pub answers: Vec<(String, Bytes, Option<Answer>)>,
 }
 
+impl Facts {
+    pub const NONE: &Self = &Self {
+        marks: None,
+        pins: None,
+        listed: None,
+        answers: Vec::new(),
+    };
+}
+
 /// What must be added to the [`Facts`] before a call can be decided.
 pub enum NeededFact {
     /// The call was prepared under rules that another view has replaced.

@@ -8,7 +8,13 @@
 use crate::{
     audit::DirectoryTrail,
     auth::credentials::SharedSignIn,
-    base::{clock, logs::tell_user, metrics::HTTP_ERROR, sys::desktop, tasks::spawn},
+    base::{
+        clock,
+        logs::tell_user,
+        metrics::{HTTP_ERROR, THROTTLED},
+        sys::desktop,
+        tasks::spawn,
+    },
     servers::{
         sessions::Access,
         upstream::{Connection, duplex::CANCEL_GRACE},
@@ -203,7 +209,7 @@ impl RequestReport {
     pub(in crate::gateway) fn note_failure(&self, code: &str, detail: &str) {
         let what = match code {
             // The client gets the server's own error.
-            HTTP_ERROR => return,
+            HTTP_ERROR | THROTTLED => return,
             "upstream_credentials" | "not_connected" => "cannot be used",
             "upstream_connect" | "overloaded" => "cannot be reached",
             _ => "failed",
