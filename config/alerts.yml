@@ -116,3 +116,29 @@ groups:
         annotations:
           summary: "Nodes define a limit differently"
           description: "The smallest `max` of a voter applies. `tollgate cluster status` names the limit; finish the rollout."
+
+      - alert: TollgateFilesDiffer
+        # The digest of a node without grants, policies and servers in its files is 0.
+        expr: min by (job) (tollgate_files_digest != 0) != max by (job) (tollgate_files_digest)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes of {{ $labels.job }} have different grants, policies or servers in their files"
+          description: "`tollgate cluster status` on a voter names the difference. Give all nodes the same files, and reload them."
+
+      - alert: TollgateResourcesInactive
+        expr: tollgate_control_unresolved > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot activate some of the cluster's grants, policies or servers"
+          description: "`tollgate cluster status` on a voter names them and says what this node lacks, such as a secret's file."
+
+      - alert: TollgateBackupFailed
+        # A voter tries again every minute.
+        expr: tollgate_backup_last_success == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot make its scheduled backup"
+          description: "Its log says why. Check that `cluster.backups.dir` has room, and that the gateway's user can write to it."

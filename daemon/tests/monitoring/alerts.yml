@@ -52,6 +52,31 @@ tests:
     promql_expr_test:
       - { expr: *firing, eval_time: 3m, exp_samples: [{ labels: '{alertname="TollgateClusterGone", job="gone"}', value: 1 }] }
 
+  - name: files that differ for ten minutes fire, but neither a rollout, nor nodes without files, nor another cluster do
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_files_digest{job="differs", instance="a"}', values: 4294967295x80 }
+      - { series: 'tollgate_files_digest{job="differs", instance="b"}', values: 4294967294x60 4294967295x19 }
+      - { series: 'tollgate_files_digest{job="differs", instance="no files"}', values: 0x80 }
+      - { series: 'tollgate_files_digest{job="rollout", instance="a"}', values: 8x80 }
+      - { series: 'tollgate_files_digest{job="rollout", instance="b"}', values: 7x36 8x43 }
+      - { series: 'tollgate_files_digest{job="agrees", instance="a"}', values: 9x80 }
+      - { series: 'tollgate_files_digest{job="agrees", instance="no files"}', values: 0x80 }
+      - { series: 'tollgate_files_digest{job="empty", instance="no files"}', values: 0x80 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - { expr: *firing, eval_time: 10m30s, exp_samples: [{ labels: '{alertname="TollgateFilesDiffer", job="differs"}', value: 1 }] }
+      - { expr: *firing, eval_time: 16m, exp_samples: [] }
+
+  - name: a backup that succeeds at the next try and a secret that arrives late stay silent
+    interval: 15s
+    input_series:
+      - { series: 'tollgate_backup_last_success{job="t"}', values: 1x3 0x4 1x20 }
+      - { series: 'tollgate_control_unresolved{job="t"}', values: 0x3 1x8 0x16 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - { expr: *firing, eval_time: 7m, exp_samples: [] }
+
   - name: every other alert is silent for ten healthy minutes, and fires when its condition lasts
     interval: 15s
     input_series:
@@ -68,6 +93,8 @@ tests:
       - { series: 'tollgate_raft_fsync_seconds_bucket{job="t", le="0.25"}', values: 0+15x121 }
       - { series: 'tollgate_raft_fsync_seconds_bucket{job="t", le="+Inf"}', values: 0+15x121 }
       - { series: 'tollgate_ledger_conflicts{job="t"}', values: 0x40 1x80 }
+      - { series: 'tollgate_control_unresolved{job="t"}', values: 0x40 2x80 }
+      - { series: 'tollgate_backup_last_success{job="t"}', values: 1x40 0x80 }
     promql_expr_test:
       - { expr: *firing, eval_time: 10m, exp_samples: [] }
       - expr: *firing
@@ -83,3 +110,5 @@ tests:
           - { labels: '{alertname="TollgateClockDrifts", job="t"}', value: 1 }
           - { labels: '{alertname="TollgateDiskSlow", job="t"}', value: 1 }
           - { labels: '{alertname="TollgateLimitsDiffer", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateResourcesInactive", job="t"}', value: 1 }
+          - { labels: '{alertname="TollgateBackupFailed", job="t"}', value: 1 }
