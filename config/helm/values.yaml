@@ -19,8 +19,11 @@ tls:
   # Plain HTTP, where a mesh encrypts the traffic or the network is trusted.
   insecure: false
 
+# Addresses and networks of HTTP proxies, such as an ingress controller's pods, whose `X-Forwarded-For` names the client.
+trustedProxies: []
+
 # Tollgate's configuration, the same for all pods; config/full.yaml has every key. The chart sets `listeners`, the drain
-# times, and the keys of `cluster` that form the cluster. It adds the Service's names to `hosts`.
+# times, `cluster.backups`, and the keys of `cluster` that form the cluster. It adds the Service's names to `hosts`.
 config:
   # Without a limit of CPU, 0 would start a thread for each core of the machine.
   runtimes: 2
@@ -70,6 +73,17 @@ clients:
   affinity: {}
   topologySpreadConstraints: []
 
+# Backups that each voter makes by itself. They are off without a volume.
+backups:
+  # The source of a volume that outlives the pods, as in a pod's `volumes` but without `name`. All voters mount it, and
+  # their user must be able to write to it. Typically it is a ReadWriteMany claim of yours:
+  #   volume: { persistentVolumeClaim: { claimName: tollgate-backups } }
+  volume: {}
+  # The time between two backups of a voter, in minutes, hours or days: `30m`, `6h`, `1d`. Default: `24h`.
+  every: ""
+  # How many backups each voter keeps, 1 to 10000. Default: 7.
+  keep: null
+
 # The pods' grace period is the sum of both and 20 seconds, in which a node returns its leases and hands over.
 drain:
   # How long a stopping pod still accepts connections, until every proxy knows that it stops.
@@ -103,3 +117,5 @@ monitoring:
 
 # The number of a voter: renders the Job that recovers the cluster from its volume. Only for `helm template`.
 recoverFrom: null
+# The name of a file in `backups.volume`: renders the Job that restores the cluster from it. Only for `helm template`.
+restoreFrom: ""

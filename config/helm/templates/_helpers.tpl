@@ -17,6 +17,17 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if or .Values.clients.autoscaling.enabled (gt (int .Values.clients.replicas) 0) }}true{{ end -}}
 {{- end -}}
 
+{{/* The specification of a voter's claim. An upgrade cannot change it in the StatefulSet. */}}
+{{- define "tollgate.dataClaim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.voters.storage.className }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .Values.voters.storage.size }}
+{{- end -}}
+
 {{/* The configuration of one role. Takes `root` and `role`, which is `voters` or `clients`. */}}
 {{- define "tollgate.config" -}}
 {{- $root := .root -}}
@@ -28,10 +39,13 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $bounds := $config.bounds | default dict -}}
 
 {{- if hasKey $config "listeners" -}}
-  {{- fail "config.listeners is set by the chart: use tls and bindAddress" -}}
+  {{- fail "config.listeners is set by the chart: use tls, bindAddress and trustedProxies" -}}
 {{- end -}}
 {{- if or (hasKey $bounds "drain_delay") (hasKey $bounds "drain_timeout") -}}
   {{- fail "the drain times decide the pods' grace period: use drain.delaySeconds and drain.timeoutSeconds" -}}
+{{- end -}}
+{{- if hasKey $cluster "backups" -}}
+  {{- fail "config.cluster.backups is set by the chart: use backups.volume, backups.every and backups.keep" -}}
 {{- end -}}
 {{- range list "data_dir" "name" "role" "listen" "advertise" "join" "admit" "remove_clients_after" -}}
   {{- if hasKey $cluster . -}}
@@ -46,6 +60,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   {{- $_ := set $mcp "insecure" true -}}
 {{- else -}}
   {{- fail "without TLS, tokens can be read on the way: set tls.secretName, or tls.insecure=true" -}}
+{{- end -}}
+{{- with $values.trustedProxies -}}
+  {{- $_ := set $mcp "trusted_proxies" . -}}
 {{- end -}}
 {{- $probes := dict "address" (printf "%s:7423" $values.bindAddress) "serve" (list "health" "metrics") "insecure" true -}}
 {{- $_ := set $config "listeners" (list $mcp $probes) -}}
@@ -73,6 +90,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   {{- $_ = set $cluster "advertise" (printf "${POD_NAME}.%s" $domain) -}}
   {{- $_ = set $cluster "admit" (dict "voters" (dict "file" "/etc/tollgate/join/voters") "clients" (dict "file" "/etc/tollgate/join/clients")) -}}
   {{- $_ = set $cluster "remove_clients_after" $values.clients.removeAfter -}}
+  {{- if include "tollgate.backupVolume" $root -}}
+    {{- $_ = set $cluster "backups" (include "tollgate.backupSchedule" $root | fromYaml) -}}
+  {{- end -}}
 {{- else -}}
   {{- $_ = set $cluster "role" "client" -}}
 {{- end -}}

@@ -67,7 +67,7 @@ spec:
     {{- end }}
 {{- end -}}
 
-{{/* What the recovery's pod has in common with the gateways'. Each takes `root` and `role`, and the recovery's `pod`. */}}
+{{/* What the pods of Jobs have in common with the gateways'. Each takes `root` and `role`, and for a Job the voter's `pod`. */}}
 {{- define "tollgate.podBasics" -}}
 {{- $values := .root.Values -}}
 {{- $own := get $values .role -}}
@@ -131,6 +131,9 @@ volumeMounts:
   - { name: tmp, mountPath: /tmp }
   - { name: config, mountPath: /etc/tollgate/config, readOnly: true }
   - { name: join, mountPath: /etc/tollgate/join, readOnly: true }
+  {{- if and (eq .role "voters") (include "tollgate.backupVolume" .root) }}
+  - { name: backups, mountPath: /var/backups/tollgate }
+  {{- end }}
   {{- if $values.tls.secretName }}
   - { name: tls, mountPath: /etc/tollgate/tls, readOnly: true }
   {{- end }}
@@ -154,6 +157,10 @@ volumeMounts:
       {{- if eq .role "voters" }}
       - { key: voters, path: voters }
       {{- end }}
+{{- with and (eq .role "voters") (include "tollgate.backupVolume" .root) }}
+- name: backups
+  {{- . | nindent 2 }}
+{{- end }}
 {{- with $values.tls.secretName }}
 - { name: tls, secret: { secretName: {{ quote . }}, defaultMode: 288 } }
 {{- end }}

@@ -24,13 +24,7 @@ spec:
       metadata:
         name: data
       spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.voters.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ .Values.voters.storage.size }}
+        {{- include "tollgate.dataClaim" . | nindent 8 }}
 ---
 apiVersion: v1
 kind: Service

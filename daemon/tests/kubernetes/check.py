@@ -30,6 +30,8 @@ VALUES = {
     "drain": {"delaySeconds": 1},
     "monitoring": {"serviceMonitor": True},
 }
+BACKUPS = {"backups": {"volume": {"persistentVolumeClaim": {"claimName": "tollgate-backups"}}, "every": "1m", "keep": 1}}
+FORWARDED_FOR = "198.51.100.7"
 
 
 class Check:
@@ -89,6 +91,7 @@ class Check:
             "MCP-Protocol-Version": "2026-07-28",
             "Mcp-Method": "tools/call",
             "Mcp-Name": "echo",
+            "X-Forwarded-For": FORWARDED_FOR,
         }
         request = urllib.request.Request(f"https://{pod.ip}:{pod.port('mcp')}/mcp/demo", json.dumps(body).encode(), headers)
         with urllib.request.urlopen(request, context=self.tls, timeout=20) as reply:
@@ -126,7 +129,15 @@ class Check:
         pod.send(signal.SIGKILL)
         eventually("the pod is gone", lambda: pod in self.kubelet.ended)
 
+    def claim_volume_for_backups(self) -> None:
+        spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
+        self.api.core("persistentvolumeclaims", "POST", {"metadata": {"name": "tollgate-backups"}, "spec": spec})
+
+    def backups(self, number: int) -> list[Path]:
+        return sorted(self.voter(number).volumes["backups"].glob(f"tollgate-{number}-*.snapshot"))
+
     def wrong_values_are_rejected_with_advice(self) -> None:
+        claim = "backups.volume.persistentVolumeClaim.claimName"
         run("helm", "lint", "--strict", *self.chart[1:])
         for value, advice in {
             "tls.secretName=": "tls.insecure",
@@ -135,6 +146,22 @@ class Check:
             "client.replicas=3": "client",
             "config.bounds.drain_delay=1s": "drain.delaySeconds",
             "config.cluster.role=client": "set by the chart",
+            "config.cluster.backups.dir=/tmp": "use backups.volume",
+            "backups.every=6h": "need backups.volume",
+            "backups.keep=3": "need backups.volume",
+            "backups.volume.claimName=a": "exactly one volume source",
+            f"{claim}=a,backups.volume.name=a": "exactly one volume source",
+            "backups.volume.emptyDir.medium=Memory": "does not outlive its pod",
+            "backups.volume.persistentVolumeClaim.name=a": f"set {claim}",
+            f"{claim}=data-tollgate-0": "a claim of its own",
+            f"{claim}=a,backups.volume.persistentVolumeClaim.readOnly=true": "remove backups.volume.persistentVolumeClaim.readOnly",
+            f"{claim}=a,backups.every=30s": "minutes, hours or days",
+            f"{claim}=a,backups.every=24": "minutes, hours or days",
+            f"{claim}=a,backups.keep=0": "keep",
+            "restoreFrom=a.snapshot": "set backups.volume",
+            f"{claim}=a,restoreFrom=/a.snapshot": "leave out its directory",
+            f"{claim}=a,restoreFrom=a.snapshot,recoverFrom=0": "only one of them",
+            "trustedProxies={ingress.example.com}": "trustedProxies",
             "config.serverz.a.url=x": "config.serverz is unknown",
             "config.log.formt=json": "config.log.formt is unknown: the keys here are format, level",
             "config.servers.a.urll=x": "config.servers.a.urll is unknown",
@@ -231,12 +258,35 @@ class Check:
 
     def an_upgrade_replaces_every_pod_and_loses_no_unit_of_a_limit(self) -> None:
         old, admitted = self.gateways(), self.admit("upgrade", 8)
+        self.claim_volume_for_backups()
+        self.values.write_text(json.dumps(VALUES | BACKUPS | {"trustedProxies": [f"{NETWORK}.0/24"]}))
         self.helm("upgrade", "--set-string=image.tag=2", "--wait", "--timeout=6m")
         eventually("every old pod has ended", lambda: all(pod in self.kubelet.ended for pod in old))
         assert [pod.exits for pod in old] == [[0]] * 5, [pod.exits for pod in old]
         assert self.settled(3, 2)["cluster"] == self.cluster
         admitted += self.admit("upgrade", 1) + self.exhaust("upgrade")
         assert admitted == MAX, admitted
+
+    def only_a_trusted_proxy_names_the_client(self) -> None:
+        for pod in self.gateways():
+            eventually("the client is recorded", lambda pod=pod: f'"source":"{FORWARDED_FOR}"' in (pod.folder / "audit").read_text())
+        # These pods ran before the upgrade, which set `trustedProxies`.
+        assert not any(FORWARDED_FOR in (pod.folder / "audit").read_text() for pod in self.kubelet.ended)
+
+    def a_snapshot_is_taken_out_of_a_pod(self) -> None:
+        file, config = self.folder / "taken.snapshot", self.folder / "alone.json"
+        taken = subprocess.run(self.voter(0).command("cluster", "snapshot", "-"), input=b"", capture_output=True, check=False)
+        assert taken.returncode == 0, taken.stderr
+        file.write_bytes(taken.stdout)
+        config.write_text(json.dumps({"cluster": {"data_dir": str(self.folder / "alone")}}))
+        done = subprocess.run([self.binary, "cluster", "restore", file, "--config", config], capture_output=True, text=True, check=False)
+        assert done.returncode == 0 and "steady" in done.stderr, done.stderr
+
+    def every_voter_makes_backups_and_deletes_its_oldest(self) -> None:
+        first = {number: eventually("there is a backup", lambda number=number: self.backups(number))[-1] for number in range(3)}
+        eventually("they are deleted", lambda: not any(file.exists() for file in first.values()))
+        assert all(self.backups(number) for number in range(3))
+        assert not any("backups" in pod.volumes for pod in self.kubelet.pods("clients"))
 
     def an_empty_first_voter_waits_while_the_others_are_away_and_is_then_replaced(self) -> None:
         before, admitted = self.status(), self.admit("loss", 4)
@@ -295,6 +345,27 @@ class Check:
         assert "steady" in self.exec(0, "grant", "list")
         assert self.exhaust("steady") == 0
 
+    def the_restore_job_begins_a_stopped_cluster_from_a_backup(self) -> None:
+        cluster, volume = self.status()["cluster"], self.voter(0).volumes["backups"]
+        run("kubectl", "scale", "statefulset/tollgate", "--replicas=0")
+        eventually("the voters have stopped", lambda: not self.kubelet.pods("voters"))
+        # This control plane has no garbage collector, so the pods of Jobs are deleted by hand.
+        run("kubectl", "delete", "pods", "--selector=job-name")
+        run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=tollgate,app.kubernetes.io/component=voters")
+        backup = max(volume.glob("tollgate-1-*.snapshot")).name
+        job = run("helm", "template", *self.chart, f"--set=restoreFrom={backup}", "--show-only=templates/restore.yaml")
+        run("kubectl", "create", "--filename=-", stdin=job)
+        run("kubectl", "wait", "job/tollgate-restore", "--for=condition=complete", "--timeout=2m")
+        run("kubectl", "delete", "job/tollgate-restore")
+        run("kubectl", "scale", "statefulset/tollgate", "--replicas=3")
+        run("kubectl", "rollout", "restart", "deployment/tollgate-clients")
+        assert self.settled(3, 2)["cluster"] != cluster
+        self.exec(0, "limits", "reset", "--all")
+        assert self.exhaust("steady") == 0
+        self.exec(0, "cluster", "forget", *{stray["name"] for stray in self.status()["led"]["strays"]})
+        self.exec(0, "resume", "all")
+        self.admit("steady", 1)
+
     def the_voters_grow_to_five_and_shrink_to_three(self) -> None:
         cluster = self.status()["cluster"]
         self.helm("upgrade", "--set=voters.replicas=5", "--force-conflicts", "--wait", "--timeout=6m")
@@ -317,15 +388,30 @@ class Check:
         run("kubectl", "delete", "job", "tollgate-recover")
         # This control plane has no garbage collector.
         run("kubectl", "delete", "replicasets,controllerrevisions,pods,pvc", "--all")
-        self.values.write_text(json.dumps(VALUES | {"assignedIds": True}))
+        self.claim_volume_for_backups()
+        self.values.write_text(json.dumps(VALUES | BACKUPS | {"assignedIds": True}))
         self.helm("install", "--wait", "--timeout=4m")
         self.cluster = self.settled(3, 2)["cluster"]
         assert {pod.uid() for pod in self.gateways()} == {ASSIGNED_ID}
+        eventually("there is a backup", lambda: self.backups(0))
         self.a_folder_is_applied_through_a_pod()
         self.five_pods_hold_one_limit_exactly()
         self.the_recovery_job_begins_a_cluster_from_the_last_voter()
         for pod in self.api.core("pods")["items"]:
             assert not {"runAsUser", "runAsGroup", "fsGroup"} & pod["spec"]["securityContext"].keys(), pod["metadata"]["name"]
+
+    def a_voter_starts_after_its_files_were_opened_to_the_group(self) -> None:
+        before, old = self.status(), self.voter(0)
+        self.kubelet.ignores_change_policy = True
+        self.api.core("pods/tollgate-0", "DELETE")
+        eventually("the pod has ended", lambda: old in self.kubelet.ended)
+        new = self.voter(0)
+        eventually("the new pod is ready or has exited", lambda: new.exits or new.reported == ("Running", True))
+        assert not new.exits, (new.folder / "log").read_text()
+        after = self.settled(3, 2)
+        assert after["led"]["members"][0]["node"] == before["led"]["members"][0]["node"]
+        data = old.volumes["data"] / "data"
+        assert not [file for file in (data, data / "identity", data / "ca.key") if file.stat().st_mode & 0o077]
 
 
 def main() -> None:
@@ -344,11 +430,16 @@ def main() -> None:
         check.a_folder_is_applied_through_a_pod,
         check.five_pods_hold_one_limit_exactly,
         check.an_upgrade_replaces_every_pod_and_loses_no_unit_of_a_limit,
+        check.only_a_trusted_proxy_names_the_client,
+        check.a_snapshot_is_taken_out_of_a_pod,
         check.an_empty_first_voter_waits_while_the_others_are_away_and_is_then_replaced,
         check.lease_clients_that_are_gone_are_removed_and_one_that_returns_joins_anew,
+        check.every_voter_makes_backups_and_deletes_its_oldest,
         check.the_recovery_job_begins_a_cluster_from_the_last_voter,
+        check.the_restore_job_begins_a_stopped_cluster_from_a_backup,
         check.the_voters_grow_to_five_and_shrink_to_three,
         check.the_chart_runs_with_ids_that_the_platform_assigns,
+        check.a_voter_starts_after_its_files_were_opened_to_the_group,
     ):
         step()
         print(f"ok after {time.monotonic() - began:3.0f} s: {step.__name__.replace('_', ' ')}")

@@ -5,6 +5,7 @@ loopback, and a read-only root with Tollgate and the system's libraries. It has 
 """
 
 import base64
+import contextlib
 import itertools
 import json
 import os
@@ -48,8 +49,18 @@ class Pod:
         path.mkdir(exist_ok=True)
         os.chown(path, 0, self.user["fsGroup"])
         path.chmod(0o2777 if "emptyDir" in volume else 0o2775)
+        if claim and self.kubelet.ignores_change_policy:
+            self.open_to_group(path)
         self.project(volume, path)
         return path
+
+    def open_to_group(self, path: Path) -> None:
+        """Gives the pod's group all files of a volume, as `fsGroupChangePolicy: Always` does."""
+        for file in path.rglob("*"):
+            # Another pod may delete a file of a shared volume meanwhile.
+            with contextlib.suppress(FileNotFoundError):
+                os.chown(file, -1, self.user["fsGroup"])
+                file.chmod(file.stat().st_mode | (0o2770 if file.is_dir() else 0o660))
 
     def project(self, volume: Any, path: Path) -> None:
         """Writes the keys of a ConfigMap or Secret that have changed."""
@@ -137,6 +148,7 @@ class Kubelet(threading.Thread):
         self.ended: list[Pod] = []
         # Names of pods that are not started, as if no machine had room for them.
         self.held: set[str] = set()
+        self.ignores_change_policy = False
         self.start()
 
     def pods(self, component: str) -> list[Pod]:
