@@ -164,6 +164,7 @@ pub fn random<const N: usize>() -> [u8; N] {
 
 /// Reads a directory's identity without locking the directory, to get its secret before the node is opened.
 pub fn peek(dir: &Path) -> Result<Option<Identity>, OpenError> {
+    undo_volume_group(dir);
     read(&dir.join("identity"))
 }
 

@@ -37,6 +37,7 @@ fn an_identity_survives_and_only_its_owner_reads_it() {
     fs::set_permissions(dir.path("identity"), fs::Permissions::from_mode(0o660)).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o2770)).unwrap();
     drop(dir);
+    assert!(peek(&path).unwrap().is_some());
     assert!(DataDir::open(&path).unwrap().identity().unwrap().is_some());
     assert_eq!(mode(&path), 0o700);
 }

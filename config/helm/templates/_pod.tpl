@@ -80,7 +80,7 @@ securityContext:
   runAsGroup: 10001
   fsGroup: 10001
   {{- end }}
-  # `Always` would open the keys to the group at each start, and Tollgate would refuse them.
+  # `Always` would open the keys to the group at each start, until Tollgate closes them again.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 {{- with $values.image.pullSecrets }}

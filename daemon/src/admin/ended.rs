@@ -1,4 +1,4 @@
-//! Nodes that have ended in order. They serve nobody, so a change does not wait for them.
+//! Nodes that have ended in order. A change does not wait for them.
 //!
 //! A node says in the ledger that it has ended, and takes that back when it starts again. If the
 //! note is lost or has expired, the node counts as not heard.
@@ -23,8 +23,8 @@ const LIFE_MS: u64 = 24 * 3_600_000;
 const WAIT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) const EXCUSE: &str =
-    "was shut down, and gets the change when it starts and reaches a leader";
+pub(super) const EXCUSE: &str = "was shut down, and has not reached a leader since. It gets the change when it does. \
+    If it has been started meanwhile, it may be serving the grants in its files without it";
 
 fn key(node: NodeId) -> LocationKey {
     LocationKey {

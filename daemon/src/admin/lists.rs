@@ -126,7 +126,7 @@ impl Listing {
                 by: row.stored.map(|stored| stored.by.clone()),
                 state: state.to_owned(),
                 summary,
-                label: row.label().map(str::to_owned),
+                label: (row.label().map(str::to_owned)).or_else(|| row.label_of_inactive()),
                 expires: row.grant().and_then(|grant| grant.expires_ms).map(rfc3339),
                 why: why.map_or_else(Vec::new, |why| why.to_vec()),
             }
@@ -145,6 +145,17 @@ impl Row<'_> {
 
     fn label(&self) -> Option<&str> {
         self.grant()?.label.as_deref()
+    }
+
+    /// A grant that is not active may become so again, so a revocation by label must find it.
+    fn label_of_inactive(&self) -> Option<String> {
+        let body = self
+            .stored
+            .filter(|_| self.active.is_none())?
+            .body
+            .as_deref()?;
+        let document: serde_json::Value = serde_json::from_slice(body).ok()?;
+        document["label"].as_str().map(str::to_owned)
     }
 }
 

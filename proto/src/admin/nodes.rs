@@ -103,6 +103,13 @@ impl Fleet {
                 .or_default()
                 .push(node.clone());
         }
+        for node in &self.ended {
+            let why = "it was shut down, and has not reached a leader since";
+            alike
+                .entry(("Not asked", why))
+                .or_default()
+                .push(node.clone());
+        }
         let of_nodes = (alike.into_iter())
             .map(|((title, why), nodes)| (title, format!("{}: {why}", named(&nodes))));
         let differences = self.differences.iter().map(Difference::sentence);

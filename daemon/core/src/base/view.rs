@@ -385,6 +385,19 @@ pub enum AccessDenied {
 }
 
 impl View {
+    /// A reload makes its servers anew, and must not forget where their sessions and replicas are.
+    fn inherit_addresses(&self, earlier: &Self) {
+        for (name, server) in &self.servers {
+            let before = earlier.servers.get(name).and_then(|server| server.http());
+            if let Some((now, before)) = server.http().zip(before)
+                && !Arc::ptr_eq(&now.observed, &before.observed)
+                && (&now.pool.host, now.pool.port) == (&before.pool.host, before.pool.port)
+            {
+                now.observed.addresses.inherit(&before.observed.addresses);
+            }
+        }
+    }
+
     /// The grant of a credential, at this time in milliseconds since 1970. The only look-up of grants: for the early refusal,
     /// for the decision, and for open streams after a change.
     #[inline]
@@ -562,6 +575,9 @@ impl ActiveView {
         let own = Arc::make_mut(&mut view);
         (own.revision, own.stops) = (revision, stops);
         own.rules = RulesInUse::of(own, self.current.load().as_deref());
+        if let Some(earlier) = &*self.current.load() {
+            view.inherit_addresses(earlier);
+        }
         self.current.store(Some(view));
         self.revision.store(revision, Ordering::Release);
         self.changed.send_replace(revision);

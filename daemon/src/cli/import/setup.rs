@@ -6,7 +6,7 @@ use super::{
     git::Ignored,
     names,
     server::Server,
-    stored::StoredResources,
+    stored::{StoredResources, accepts},
     yaml,
 };
 use crate::{
@@ -221,7 +221,20 @@ impl Setup {
                 self.attach(&name, label, None, file)?;
                 json!(self.policy(&name, file))
             }
-            (None, Some((_, policy))) => policy,
+            (None, Some((_, policy))) => {
+                let has_other = |copy: &&proto::admin::Grant| {
+                    (copy.servers.iter())
+                        .any(|own| own.server == name && json!(own.policy) != policy)
+                };
+                if let Some(copy) = self.copies_of(&self.grants_of(label, None)).find(has_other) {
+                    anyhow::bail!(
+                        "a command has given its earlier grant `{}` another policy, which a new grant would not have: \
+                         name one with --policy {written}=FILE",
+                        copy.id
+                    );
+                }
+                policy
+            }
             (None, None) => {
                 if self.known["policies"].get(POLICY).is_none()
                     && !self.policies.contains_key(POLICY)
@@ -355,7 +368,10 @@ impl Setup {
         if grants.is_empty() {
             return Ok(false);
         }
-        if let Some(copy) = self.copies_of(&grants).find(|copy| copy.state != "revoked") {
+        if let Some(copy) = self
+            .copies_of(&grants)
+            .find(|copy| token.is_some_and(|token| accepts(copy, token)))
+        {
             anyhow::bail!(
                 "--policy cannot change the grant `{0}`, because a command or the dashboard has changed it. Run \
                  `tollgate policy put NAME {file}` and `tollgate grant set {0} --server {server}=NAME`",
@@ -389,16 +405,10 @@ impl Setup {
 
     /// Warns if a command has withdrawn the token of an entry that is imported already.
     pub(super) fn check_token(&mut self, entry: &str, token: Option<&str>) {
-        let Some(hash) = token.map(|token| hash_token(token.as_bytes()).to_string()) else {
+        let Some(token) = token else {
             return;
         };
-        let is_accepted = |copy: &proto::admin::Grant| {
-            copy.state != "revoked"
-                && copy
-                    .tokens
-                    .iter()
-                    .any(|short| hash.starts_with(short.trim_end_matches('…')))
-        };
+        let hash = hash_token(token.as_bytes()).to_string();
         let grants: Vec<usize> = self
             .known_grants
             .get(&hash)
@@ -406,10 +416,10 @@ impl Setup {
             .flatten()
             .copied()
             .collect();
-        if self.copies_of(&grants).any(|copy| !is_accepted(copy)) {
+        if self.copies_of(&grants).any(|copy| !accepts(copy, token)) {
             self.remarks.push(format!(
-                "warning: the gateway no longer accepts the token of `{entry}`: put the new token into its entry, or run \
-                 this with --undo and then again"
+                "warning: the gateway no longer accepts the token of `{entry}`: put the token of `tollgate grant \
+                 rotate` into its entry, or run this with --undo and then again with --policy"
             ));
         }
     }

@@ -1,7 +1,7 @@
 //! What commands have stored in the gateway of the configuration that an import continues. Its
 //! file does not show that, and only a gateway that runs can tell.
 
-use crate::{admin::running::GatewayNote, cli::status::Gateway};
+use crate::{admin::running::GatewayNote, cli::status::Gateway, hash::hash_token};
 use proto::admin::{GetGrants, Grant, editor::GetPolicies};
 use std::path::Path;
 
@@ -29,4 +29,11 @@ impl StoredResources {
     pub(super) fn copy_of(&self, id: &str) -> Option<&Grant> {
         self.grants.iter().find(|grant| grant.id == id)
     }
+}
+
+/// Whether a client gets in with this token. The gateway shows only the beginning of each hash.
+pub(super) fn accepts(grant: &Grant, token: &str) -> bool {
+    let hash = hash_token(token.as_bytes()).to_string();
+    let mut beginnings = grant.tokens.iter().map(|short| short.trim_end_matches('…'));
+    grant.state != "revoked" && beginnings.any(|short| hash.starts_with(short))
 }

@@ -243,7 +243,7 @@ impl Work {
         };
         if let Some(posture) = posture {
             // A posture only restricts, so it would add nothing to a new policy that denies all.
-            if form.text() == crate::policy_form::EMPTY && !posture.is_open() {
+            if self.state.is_new && form.names().next().is_none() && !posture.is_open() {
                 *form = form.with_default(true)?;
             }
             *form = form.with_posture(posture)?;

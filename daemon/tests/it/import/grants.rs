@@ -173,6 +173,53 @@ fn a_change_that_the_file_or_a_stored_copy_would_defeat_is_refused() {
 }
 
 #[test]
+fn a_further_grant_does_not_escape_the_policy_that_a_command_has_set() {
+    let server = upstream();
+    let (gate, _) = start(imported(&server.url()));
+    let import = |arguments: &[&str]| {
+        let mut command = support::program(support::tollgate_binary());
+        command
+            .current_dir(gate.dir.path())
+            .env("HOME", gate.path("home"));
+        told(
+            &command
+                .args(["import", ".mcp.json"])
+                .args(arguments)
+                .output()
+                .unwrap(),
+        )
+    };
+    fs::write(gate.path("strict.yaml"), STRICT).unwrap();
+    done(&gate, "grant set mail --server mail");
+    assert_says(&import(&["--undo"]), "restored");
+    assert_says(&import(&[]), "--policy mail=FILE");
+    for _ in 0..2 {
+        assert_says(
+            &import(&["--write", "--policy", "mail=strict.yaml"]),
+            "mail: has the policy",
+        );
+    }
+}
+
+#[test]
+fn a_revocation_by_label_reaches_a_copy_that_is_not_active() {
+    let server = upstream();
+    let (gate, [mail, _]) = start(imported(&server.url()));
+    done(&gate, "grant set mail --label Mine");
+    let path = gate.path("tollgate.yaml");
+    let original = fs::read_to_string(&path).unwrap();
+    fs::write(&path, original.replace("- id: mail\n", "- id: renamed\n")).unwrap();
+    done(&gate, "reload");
+    done(&gate, "grant revoke --label Mine");
+    fs::write(&path, original).unwrap();
+    done(&gate, "reload");
+    assert_eq!(
+        gate.client("mail", &mail).call("echo", json!({})).status,
+        401
+    );
+}
+
+#[test]
 fn the_gateway_starts_without_the_masks_of_an_import() {
     let project = imported(&upstream().url());
     let config = project.read("tollgate.yaml");

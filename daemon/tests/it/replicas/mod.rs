@@ -3,6 +3,7 @@
 mod moving;
 mod server;
 
+use proto::admin::approvals::{AnswerApproval, GetApprovals};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use server::{Condition, Replicas};
@@ -96,6 +97,69 @@ fn credentials_do_not_travel_in_clear_to_an_address_that_the_node_has_never_seen
         nodes::RESTARTED,
     );
     assert_eq!(replica_of(&session.legacy_call("run", json!({}))), Some(1));
+}
+
+#[test]
+fn a_reload_forgets_no_address() {
+    let _simulation = Simulation::beside_processes();
+    let replicas = Replicas::start(2, false);
+    replicas.list([0]);
+    let token = new_token();
+    let gate = gate_with(
+        json!({ "url": replicas.url(), "headers": { "X-Team": "a" } }),
+        &token,
+    );
+    let client = gate.client("s", &token);
+    let session = in_session(&client);
+    for listed in [&[1][..], &[]] {
+        replicas.list(listed.iter().copied());
+        pause(Duration::from_secs(21));
+        assert_eq!(
+            replica_of(&in_session(&client).legacy_call("run", json!({}))),
+            Some(1)
+        );
+        done(&gate, "reload");
+        assert_eq!(replica_of(&session.legacy_call("run", json!({}))), Some(0));
+    }
+}
+
+#[test]
+fn an_approved_call_continues_at_its_replica() {
+    let _simulation = Simulation::beside_processes();
+    let replicas = Replicas::start(3, true);
+    let token = new_token();
+    let servers = json!({ "s": { "url": replicas.url() } });
+    let gate = Gate::start(&config(
+        &servers,
+        &json!({ "ask": { "approve": [{}] } }),
+        &[&token],
+    ));
+    let client = gate.client("s", &token);
+    for call in 1..=8 {
+        let arguments = json!({ "call": call });
+        let held = client.begin_call("ask", arguments.clone());
+        let open = || {
+            operator::admin(&gate, &GetApprovals::default())
+                .ok()?
+                .approvals
+                .pop()
+        };
+        let id = poll(PATIENCE, open).unwrap().id;
+        let note = String::new();
+        operator::admin(
+            &gate,
+            &AnswerApproval {
+                id,
+                yes: true,
+                note,
+            },
+        )
+        .unwrap();
+        let state = held.reply().message()["result"]["requestState"].take();
+        let again = json!({ "name": "ask", "arguments": arguments, "requestState": state });
+        let reply = client.modern("tools/call", again);
+        assert!(replica_of(&reply).is_some(), "{}", reply.text());
+    }
 }
 
 #[test]

@@ -41,6 +41,11 @@ impl Addresses {
         self.table.load()
     }
 
+    /// Goes on from what was known under an earlier configuration.
+    pub fn inherit(&self, earlier: &Self) {
+        self.table.store(earlier.table.load_full());
+    }
+
     /// `change` may be called again if another thread has changed the table meanwhile.
     #[cold]
     pub fn update<T>(&self, change: impl Fn(&mut AddressTable) -> T) -> T {

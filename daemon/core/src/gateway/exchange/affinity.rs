@@ -44,8 +44,13 @@ impl Exchange {
         };
         let name = match &reading.sequel {
             Some(Sequel::Task(task)) => Some(task_name(task)),
-            Some(Sequel::Question) => state_in(&reading.passed).map(|state| state_name(&state)),
-            None => None,
+            // Under an approval, the response is withheld until the gateway has sealed its state.
+            Some(Sequel::Question) | None => {
+                let is_asked = reading.sequel.is_some();
+                let response =
+                    (reading.question.as_deref()).or(is_asked.then_some(&reading.passed));
+                response.and_then(state_in).map(|state| state_name(&state))
+            }
         };
         if let Some(name) = name {
             self.decision.claims().note_address(tag, &name, address);

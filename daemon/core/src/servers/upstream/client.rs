@@ -487,10 +487,7 @@ impl Client {
         Declined {
             status,
             code: None,
-            kind: ErrorKind::Busy {
-                is_throttling: status == StatusCode::TOO_MANY_REQUESTS,
-                retry_after_s: pause.map(|pause| pause.as_secs().try_into().unwrap_or(u32::MAX)),
-            },
+            kind: ErrorKind::busy(status, pause),
             why: proto::printable::line(&format!("{status}{}", self.quoted(&reason))).into_owned(),
         }
     }

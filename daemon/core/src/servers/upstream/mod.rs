@@ -429,6 +429,13 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
+    fn busy(status: ::http::StatusCode, retry_after: Option<Duration>) -> Self {
+        Self::Busy {
+            is_throttling: status == ::http::StatusCode::TOO_MANY_REQUESTS,
+            retry_after_s: retry_after.map(|pause| pause.as_secs().try_into().unwrap_or(u32::MAX)),
+        }
+    }
+
     /// Whether the server lacks a good credential. It has executed nothing then.
     pub fn is_of_credentials(self) -> bool {
         matches!(self, Self::Credentials | Self::OAuth | Self::NotConnected)

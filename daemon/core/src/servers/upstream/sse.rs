@@ -2,7 +2,8 @@
 //! event names the URL that messages are sent to.
 
 use super::{
-    Context, Error, ErrorKind,
+    Context, Error, ErrorKind, Reply,
+    client::is_busy,
     duplex::{
         CANCEL_GRACE, Channel, Outgoing, Router,
         message::{self, RequestKey},
@@ -10,7 +11,10 @@ use super::{
     http::{self, Endpoint, SessionId, credentials, redirect},
     messages::{self, Messages},
 };
-use crate::base::{clock, tasks::spawn_local, view::HttpTarget};
+use crate::{
+    base::{clock, tasks::spawn_local, view::HttpTarget},
+    net::fetch::retry_after,
+};
 use ::http::StatusCode;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
@@ -106,6 +110,7 @@ async fn begin(target: &HttpTarget, context: &Context) -> Result<(Endpoint, Mess
         status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
             return Err(credentials::rejection(target, status));
         }
+        status if is_busy(status) => return Err(busy(&reply)),
         status if !status.is_success() => {
             return Err(Error::broken(format!(
                 "{NO_ENDPOINT} ({status}): check its `url` and its `transport`"
@@ -123,6 +128,16 @@ async fn begin(target: &HttpTarget, context: &Context) -> Result<(Endpoint, Mess
         Error::broken("its `endpoint` event names another origin: its `url` must have the same scheme, host and port")
     })?;
     Ok((Endpoint { path, cookies }, events))
+}
+
+fn busy(reply: &Reply) -> Error {
+    let kind = ErrorKind::busy(reply.status, retry_after(&reply.headers));
+    Error {
+        kind,
+        // Only a 429 says for certain that nothing has run.
+        unsent: reply.status == StatusCode::TOO_MANY_REQUESTS,
+        detail: reply.status.to_string(),
+    }
 }
 
 async fn read(mut events: Messages, router: &Router, context: &Context) -> Result<(), Error> {
@@ -234,6 +249,7 @@ impl Writer<'_> {
                 Ok(reply) if reply.status == StatusCode::UNAUTHORIZED => {
                     credentials::rejection(self.target, reply.status)
                 }
+                Ok(reply) if is_busy(reply.status) => busy(&reply),
                 Ok(reply) => Error::broken(format!("it answered the POST with {}", reply.status)),
                 Err(error)
                     if error.unsent
