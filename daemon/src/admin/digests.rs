@@ -120,7 +120,12 @@ fn server(server: &Server) -> Value {
     let way = match &server.transport {
         Transport::Http(target) => {
             let headers = target.headers.iter().map(|(name, _)| name.as_str());
-            json!([target.url.to_string(), BTreeSet::from_iter(headers)])
+            let forwarded = server.auth().into_iter().flat_map(|auth| &auth.forward);
+            json!([
+                target.url.to_string(),
+                BTreeSet::from_iter(headers),
+                BTreeSet::from_iter(forwarded.map(|name| name.as_str())),
+            ])
         }
         Transport::Stdio(target) => json!(target.command),
     };
@@ -137,6 +142,7 @@ fn server(server: &Server) -> Value {
         server.prefix,
         server.extra_methods,
         server.roots,
+        server.timeout,
         server.rules.pin.as_str(),
         BTreeMap::from_iter(overrides),
     ])

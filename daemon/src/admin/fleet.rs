@@ -10,7 +10,7 @@ use proto::{
     admin::{AdminCall, Failure, Unheard},
     command::Role,
 };
-use std::{net::Ipv4Addr, time::Duration};
+use std::time::Duration;
 use tokio::time::timeout_at;
 
 /// Most nodes that are asked at once.
@@ -110,10 +110,8 @@ async fn ask_one<C: AdminCall>(
         return Err("a lease client asks no other node: run the command on a voter".into());
     }
     let preface = Preface {
-        client: (Ipv4Addr::LOCALHOST, 0).into(),
-        hops: 1,
-        continues_call: false,
         is_admin: true,
+        ..Preface::of_node()
     };
     let stream = state.peers.try_connect(member.node, preface).await;
     let stream = stream.map_err(|_| "it cannot be reached")?;

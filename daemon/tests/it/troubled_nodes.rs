@@ -3,7 +3,14 @@
 
 use rustix::process::Signal;
 use serde_json::json;
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use support::{
     calls::{allow, config},
     nodes::{Node, four_patient},
@@ -58,6 +65,40 @@ fn every_voter_names_the_node_whose_files_differ_or_whose_reload_has_failed() {
     eventually("the metric differs", || {
         digest(nodes[0].gate()) != digest(nodes[3].gate())
     });
+}
+
+#[test]
+fn no_node_goes_back_to_a_session_that_another_has_renewed() {
+    // While this is set, the first session is as good as lost, like that of a replica that is cut off.
+    let is_cut_off = Arc::new(AtomicBool::new(false));
+    let is_lost = is_cut_off.clone();
+    let server = played::played(false, move |asked| match asked.session {
+        Some(0) if is_lost.load(Relaxed) => asked.raw("404 Not Found", ""),
+        session => asked.text(format!("in {session:?}")),
+    });
+    let token = new_token();
+    let nodes = four_patient(&config(
+        &json!({ "s": server.entry() }),
+        &json!({}),
+        &[&token],
+    ));
+    let mut session = nodes[0].gate().client("s", &token);
+    assert_eq!(session.initialize("2025-11-25").status, 200);
+    let call_at = |node: &Node| {
+        nodes::at(node, &session)
+            .legacy_call("run", json!({}))
+            .text()
+    };
+    assert_says(&call_at(&nodes[1]), "in Some(0)");
+
+    is_cut_off.store(true, Relaxed);
+    assert_says(&call_at(&nodes[0]), nodes::RESTARTED);
+    is_cut_off.store(false, Relaxed);
+    for node in &nodes {
+        eventually("it uses the new session", || {
+            call_at(node).contains("in Some(1)")
+        });
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use super::{
     Awaited, Buffering, Reading, RequestKind,
-    meaning::is_transport_error,
+    meaning::{busy_reason, is_busy, is_transport_error},
     message::{self, Treatment},
     screen::Relation,
 };
@@ -211,8 +211,15 @@ fn whole(
         }
     };
     let is_failure = awaited.status >= 300 || reading.is_attributed && is_error_to_nobody(&bytes);
-    if awaited.is_translated && awaited.id.is_some() && is_failure && !has_result(&bytes) {
-        let failure = Bytes::from(failure_for_legacy(&bytes, awaited));
+    // The rules would refuse a reason that is no message, and the agent needs it.
+    let is_bare_reason =
+        buffering == Buffering::Whole && is_busy(awaited.status) && loose::read(&bytes).is_none();
+    if (awaited.is_translated || is_bare_reason)
+        && awaited.id.is_some()
+        && is_failure
+        && !has_result(&bytes)
+    {
+        let failure = Bytes::from(failure_as_error(&bytes, awaited));
         let treatment = message::screened(
             &failure,
             Treatment::Pass,
@@ -282,12 +289,13 @@ fn has_result(bytes: &[u8]) -> bool {
     Object::read(bytes).is_some_and(|message| message.get("result").is_some())
 }
 
-/// A Modern server's failure as an error for the request of a Legacy client, which may not see the status.
-fn failure_for_legacy(bytes: &[u8], awaited: &Awaited<'_>) -> Vec<u8> {
+/// A server's failure as an error for the request. A Legacy client of a Modern server may not see the status.
+fn failure_as_error(bytes: &[u8], awaited: &Awaited<'_>) -> Vec<u8> {
     match awaited.id.and_then(|id| loose::with_id(bytes, id).ok()) {
         Some(error) => bridge::legacy_response(&error).unwrap_or(error),
         None => {
-            let why = format!("The server behind the gateway answered {}", awaited.status);
+            let (status, reason) = (awaited.status, busy_reason(awaited.status, bytes));
+            let why = format!("The server behind the gateway answered {status}{reason}");
             mcp::error(awaited.id, -32603, &why, None)
         }
     }

@@ -13,6 +13,24 @@ pub(super) fn is_transport_error(body: &[u8], id: &[u8]) -> bool {
     !has(br#""result""#) && (id == b"0" || !has(br#""jsonrpc""#))
 }
 
+/// Longest body that an error quotes, bytes.
+const REASON_BYTES_MAX: usize = 500;
+
+/// Whether the server says by this status that it has no capacity now.
+pub(super) fn is_busy(status: u16) -> bool {
+    matches!(status, 429 | 503)
+}
+
+/// What the body of a 429 or 503 says, as the end of the error that takes its place.
+pub fn busy_reason(status: u16, body: &[u8]) -> String {
+    let body = body.trim_ascii();
+    // A longer body is left out whole, because a mask would not know a secret that is cut in two.
+    match is_busy(status) && (1..=REASON_BYTES_MAX).contains(&body.len()) {
+        true => format!(": {}", String::from_utf8_lossy(body)),
+        false => String::new(),
+    }
+}
+
 /// The result in the place of a tool call that was not executed, because the server has lost its session.
 pub fn restarted(era: Era) -> String {
     let text = "[SESSION RESTARTED] The server lost this session: open files, pages and variables are gone. \

@@ -12,7 +12,12 @@ use proto::{
     location::{Locate, LocationKey, Locations},
 };
 use serde::{Deserialize, Serialize};
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::{Mutex, mpsc},
@@ -43,6 +48,22 @@ pub struct Preface {
     /// It is a call of the admin API.
     #[serde(default)]
     pub is_admin: bool,
+    /// No request follows: the session with this key was renewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_session: Option<u64>,
+}
+
+impl Preface {
+    /// For what a node sends in its own name.
+    pub fn of_node() -> Self {
+        Self {
+            client: (Ipv4Addr::LOCALHOST, 0).into(),
+            hops: 1,
+            continues_call: false,
+            is_admin: false,
+            moved_session: None,
+        }
+    }
 }
 
 /// Why a node received nothing.

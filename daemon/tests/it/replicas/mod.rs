@@ -262,6 +262,34 @@ fn a_busy_server_keeps_its_sessions_and_every_agent_gets_its_reason_and_its_time
 }
 
 #[test]
+fn a_reason_that_is_no_message_survives_a_translation_a_mask_and_http_with_sse() {
+    let _simulation = Simulation::start();
+    let replicas = Replicas::start(1, true);
+    let token = new_token();
+    let masked = json!({ "run": { "mask": [{ "find": ["secrets"] }] } });
+    let url = replicas.url();
+    let servers = json!({ "s": { "url": url }, "old": { "url": url, "transport": "sse" } });
+    let gate = Gate::start(&config(&servers, &masked, &[&token]));
+    let client = gate.client("s", &token);
+    let session = in_session(&client);
+    replicas.set(0, Condition::Busy(429));
+    for reply in [
+        client.call("run", json!({})),
+        session.legacy_call("run", json!({})),
+        gate.client("old", &token).initialize(LEGACY),
+    ] {
+        assert_eq!(
+            (reply.status, reply.header("retry-after")),
+            (429, Some("7"))
+        );
+        assert_says(
+            reply.message()["error"]["message"].as_str().unwrap(),
+            "We are full",
+        );
+    }
+}
+
+#[test]
 fn replicas_that_hide_behind_one_address_are_recognised() {
     let _simulation = Simulation::beside_processes();
     let replicas = Replicas::start(2, false);

@@ -35,6 +35,9 @@ pub async fn accept_peers(worker: Rc<Worker>, connections: Arc<Connections>) {
             let Some(preface) = peers::greet(&mut relayed.stream, is_ready).await else {
                 return;
             };
+            if let Some(key) = preface.moved_session {
+                return worker.shared.sessions.hear_move(key).await;
+            }
             if preface.is_admin {
                 return worker.shared.peers.pass_to_admin(relayed);
             }

@@ -18,7 +18,10 @@ use crate::{
     },
     net::http_io::Response,
     servers::upstream::{
-        self, Body, ErrorKind, client::may_be_mismatch, decode::Decoder, http::credentials,
+        self, Body, ErrorKind,
+        client::{is_busy, may_be_mismatch},
+        decode::Decoder,
+        http::credentials,
         messages::is_media,
     },
 };
@@ -112,6 +115,9 @@ pub async fn relay(reply: upstream::Reply, mut exchange: Exchange) -> Response<R
         // The bound on what is held also bounds what a small body may decode to.
         buffering = Buffering::Whole;
         head.remove(FieldName::ContentEncoding);
+    }
+    if buffering == Buffering::Whole && is_busy(status) && exchange.decision.id.is_some() {
+        head.insert(FieldName::ContentType, "application/json");
     }
     let mut status = status;
     if !status.is_success() {

@@ -71,6 +71,7 @@ impl Passed<'_> {
     fn preface(&self, context: &RequestContext) -> Preface {
         Preface {
             is_admin: false,
+            moved_session: None,
             client: context.connection.peer,
             hops: context
                 .connection

@@ -76,9 +76,11 @@ impl ServerRoute {
 impl Sessions {
     /// What is known without waiting. A session at an HTTP server needs nothing but its id.
     pub fn known(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> Option<Whereabouts> {
-        let slot = self.slots.get(&owner.key(access)).map(|slot| slot.clone());
+        let key = owner.key(access);
+        let slot = self.slots.get(&key).map(|slot| slot.clone());
         match slot {
             Some(slot) => self.usable(&slot, access),
+            None if self.moved.has(key) => None,
             None => self.reach(owner.location()?, access),
         }
     }
@@ -392,6 +394,9 @@ impl Sessions {
                 });
         }
 
+        if matches!(former, Some(Location::Server(_) | Location::Negotiated(..))) {
+            self.announce_move(slot.key.id).await;
+        }
         if former.is_some() && !is_same && (!slot.is_shared || usage == Usage::Restarted) {
             tracing::info!(target: LOG, server = %slot.server, session = %slot.name, "a lost session was opened again");
         }

@@ -10,6 +10,7 @@ mod find;
 mod forgotten;
 mod id;
 mod members;
+mod moved;
 mod renewal;
 mod requests;
 mod retired;
@@ -213,6 +214,7 @@ pub struct Sessions {
     pub cancellations: cancellations::Cancellations,
     pub detached: detached::DetachedCalls,
     following: forgotten::FollowingProcess,
+    moved: moved::MovedSessions,
     claim_turns: Arc<claims::Turns>,
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
@@ -229,6 +231,7 @@ impl Sessions {
             cancellations: cancellations::Cancellations::default(),
             detached: Default::default(),
             following: Default::default(),
+            moved: Default::default(),
             claim_turns: Arc::default(),
             peers,
             slots: DashMap::default(),
@@ -267,11 +270,13 @@ impl Sessions {
                 }
                 ConnectionOwner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
             };
+            let mut state = SlotState::new(owner.location().cloned());
+            state.is_lost = self.moved.take(id) && state.located.is_some();
             Slot {
                 grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
                 is_shared: owner.is_shared(access),
                 is_local: owner.is_shared(access) && access.is_stateless(),
-                state: SlotState::new(owner.location().cloned()).into(),
+                state: state.into(),
                 ..Slot::new(id, name, access.grant, &access.server.name)
             }
         })

@@ -32,8 +32,6 @@ const NOTICE_WAIT: Duration = Duration::from_secs(60);
 const DISCOVER_WAIT: Duration = Duration::from_secs(2);
 /// Longest result that describes a server, bytes.
 const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
-/// Longest body that an error quotes, bytes.
-const REASON_BYTES_MAX: usize = 500;
 
 /// The `clientInfo` of the one client that this process serves, if it is `wrap` or `connect`.
 static SOLE_CLIENT_INFO: std::sync::OnceLock<Value> = std::sync::OnceLock::new();
@@ -106,18 +104,20 @@ pub fn is_busy(status: StatusCode) -> bool {
 
 /// What a reply of 429 or 503 without a response says, as the end of the error that takes its place.
 pub fn throttling_advice(status: StatusCode, retry_after: Option<&str>, body: &[u8]) -> String {
-    let mut advice = String::new();
-    if !is_busy(status) {
-        return advice;
-    }
-    if let Some(pause) = retry_after {
-        advice += &format!(" (Retry-After: {pause:.40})");
-    }
-    // A longer body is left out whole, because a mask would not know a secret that is cut in two.
-    if (1..=REASON_BYTES_MAX).contains(&body.trim_ascii().len()) {
-        advice += &format!(": {}", String::from_utf8_lossy(body.trim_ascii()));
-    }
-    advice
+    let pause = retry_after.filter(|_| is_busy(status));
+    let pause = pause.map(|pause| format!(" (Retry-After: {pause:.40})"));
+    pause.unwrap_or_default() + &proto::replies::busy_reason(status.as_u16(), body)
+}
+
+/// The status and the reason of a busy server. `quoted` takes the credentials out of its words.
+pub(super) fn busy_detail(
+    status: StatusCode,
+    body: &[u8],
+    quoted: impl FnOnce(&str) -> String,
+) -> String {
+    let said = Object::read(body).and_then(|response| response.child("error").text("message"));
+    let reason = throttling_advice(status, None, said.as_ref().map_or(body, String::as_bytes));
+    proto::printable::line(&format!("{status}{}", quoted(&reason))).into_owned()
 }
 
 /// Whether the status says that a POST is out of place at this URL. Any other more likely tells of the server's own trouble.
@@ -482,13 +482,11 @@ impl Client {
     }
 
     fn busy(&self, status: StatusCode, pause: Option<Duration>, body: &[u8]) -> Declined {
-        let said = Object::read(body).and_then(|response| response.child("error").text("message"));
-        let reason = throttling_advice(status, None, said.as_ref().map_or(body, String::as_bytes));
         Declined {
             status,
             code: None,
             kind: ErrorKind::busy(status, pause),
-            why: proto::printable::line(&format!("{status}{}", self.quoted(&reason))).into_owned(),
+            why: busy_detail(status, body, |reason| self.quoted(reason)),
         }
     }
 

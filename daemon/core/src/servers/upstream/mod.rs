@@ -162,7 +162,7 @@ impl Connection {
     pub async fn open_sse(server: &Server, context: &Context) -> Result<Self, Error> {
         match &server.transport {
             Transport::Http(target) => {
-                let session = sse::SseSession::open(target, server.timeout, context).await?;
+                let session = sse::SseSession::open(target, server, context).await?;
                 Ok(Self::Sse(session.into()).counted_in(context))
             }
             Transport::Stdio(_) => Err(Error::unsent(ErrorKind::Connect, "a command has no URL")),

@@ -3,7 +3,7 @@
 
 use super::{
     Context, Error, ErrorKind, Reply,
-    client::is_busy,
+    client::{busy_detail, is_busy},
     duplex::{
         CANCEL_GRACE, Channel, Outgoing, Router,
         message::{self, RequestKey},
@@ -12,7 +12,11 @@ use super::{
     messages::{self, Messages},
 };
 use crate::{
-    base::{clock, tasks::spawn_local, view::HttpTarget},
+    base::{
+        clock,
+        tasks::spawn_local,
+        view::{HttpTarget, Server, without_credentials},
+    },
     net::fetch::retry_after,
 };
 use ::http::StatusCode;
@@ -50,17 +54,19 @@ impl std::fmt::Debug for SseSession {
 }
 
 impl SseSession {
-    /// `patience` is for a server that is known to speak HTTP+SSE. Any other may keep a stream open that never has an event.
+    /// The server's timeout holds only for one that is known to speak HTTP+SSE. Any other may keep
+    /// a stream open that never has an event.
     pub async fn open(
         target: &Arc<HttpTarget>,
-        patience: Duration,
+        server: &Server,
         context: &Context,
     ) -> Result<Self, Error> {
         let patience = match target.is_sse() {
-            true => patience,
+            true => server.timeout,
             false => context.bounds.connect_timeout,
         };
-        let opened = timeout(patience, begin(target, context)).await;
+        let secrets = server.rules.credentials.clone();
+        let opened = timeout(patience, begin(target, &secrets, context)).await;
         let opened = opened.unwrap_or_else(|_| Err(Error::broken(NO_ENDPOINT)));
         let (endpoint, events) = opened.map_err(|error| Error::unsent(error.kind, error.detail))?;
         let target = target.clone();
@@ -70,6 +76,7 @@ impl SseSession {
         let task = spawn_local(async move {
             let writer = Writer {
                 target: &target,
+                secrets: &secrets,
                 endpoint,
                 router: &router,
                 context: &context,
@@ -103,14 +110,18 @@ const UNKNOWN_SESSION: &str = "it does not know its session";
 const NO_ENDPOINT: &str = "it sent no `endpoint` event of HTTP+SSE";
 
 /// Opens the stream, and reads it up to the event that says where messages go.
-async fn begin(target: &HttpTarget, context: &Context) -> Result<(Endpoint, Messages), Error> {
+async fn begin(
+    target: &HttpTarget,
+    secrets: &[Box<str>],
+    context: &Context,
+) -> Result<(Endpoint, Messages), Error> {
     let (client, headers) = (&context.upstreams, messages::headers(None));
     let reply = http::stream(client, target, &SessionId::new(), headers, &context.bounds).await?;
     match reply.status {
         status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
             return Err(credentials::rejection(target, status));
         }
-        status if is_busy(status) => return Err(busy(&reply)),
+        status if is_busy(status) => return Err(busy(reply, target, secrets, context).await),
         status if !status.is_success() => {
             return Err(Error::broken(format!(
                 "{NO_ENDPOINT} ({status}): check its `url` and its `transport`"
@@ -130,13 +141,17 @@ async fn begin(target: &HttpTarget, context: &Context) -> Result<(Endpoint, Mess
     Ok((Endpoint { path, cookies }, events))
 }
 
-fn busy(reply: &Reply) -> Error {
-    let kind = ErrorKind::busy(reply.status, retry_after(&reply.headers));
+async fn busy(reply: Reply, target: &HttpTarget, secrets: &[Box<str>], context: &Context) -> Error {
+    let (status, pause) = (reply.status, retry_after(&reply.headers));
+    let mut messages = Messages::of(reply, context.bounds.reply_bytes, context.budget());
+    let body = timeout(context.bounds.connect_timeout, messages.response()).await;
+    let body = body.ok().and_then(Result::ok).flatten().unwrap_or_default();
+    let quoted = |reason: &str| without_credentials(reason, secrets, Some(target));
     Error {
-        kind,
+        kind: ErrorKind::busy(status, pause),
         // Only a 429 says for certain that nothing has run.
-        unsent: reply.status == StatusCode::TOO_MANY_REQUESTS,
-        detail: reply.status.to_string(),
+        unsent: status == StatusCode::TOO_MANY_REQUESTS,
+        detail: busy_detail(status, &body, quoted),
     }
 }
 
@@ -154,6 +169,7 @@ async fn read(mut events: Messages, router: &Router, context: &Context) -> Resul
 /// Sends messages side by side: some servers acknowledge a request only when they have answered it.
 struct Writer<'a> {
     target: &'a HttpTarget,
+    secrets: &'a [Box<str>],
     endpoint: Endpoint,
     router: &'a Router,
     context: &'a Context,
@@ -249,7 +265,9 @@ impl Writer<'_> {
                 Ok(reply) if reply.status == StatusCode::UNAUTHORIZED => {
                     credentials::rejection(self.target, reply.status)
                 }
-                Ok(reply) if is_busy(reply.status) => busy(&reply),
+                Ok(reply) if is_busy(reply.status) => {
+                    busy(reply, self.target, self.secrets, self.context).await
+                }
                 Ok(reply) => Error::broken(format!("it answered the POST with {}", reply.status)),
                 Err(error)
                     if error.unsent
