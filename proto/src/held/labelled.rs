@@ -22,6 +22,18 @@ const LABELS: [&str; 8] = [
 ];
 const CONTENTS: [&str; 2] = ["value", "text"];
 const CODES: [&str; 5] = ["pin", "otp", "totp", "cvv", "cvc"];
+/// Programs whose option for a password is one that most others use for something else.
+const PASSWORD_OPTIONS: [(&str, &str); 7] = [
+    ("sshpass", "-p"),
+    ("login", "-p"),
+    ("mongosh", "-p"),
+    ("redis-cli", "-a"),
+    ("sqlcmd", "-P"),
+    ("zip", "-P"),
+    ("unzip", "-P"),
+];
+/// How the names of arguments end whose text is for a shell.
+const COMMANDS: [&str; 4] = ["command", "cmd", "script", "commandline"];
 
 /// One word of a shell, with its quotes.
 static WORD: LazyLock<Regex> = LazyLock::new(|| {
@@ -66,6 +78,13 @@ fn hide_within(value: &mut Value) -> bool {
         for (key, member) in members {
             let is_secret = is_secret_label(key) || is_labelled && CONTENTS.contains(&&**key);
             has_hidden |= is_secret && hide(member) || hide_within(member);
+            let lower = key.to_ascii_lowercase().replace(['_', '-'], "");
+            if COMMANDS.iter().any(|end| lower.ends_with(end))
+                && let Some(line) = member.as_str().and_then(without_secret_variables)
+            {
+                *member = line.into();
+                has_hidden = true;
+            }
         }
     } else if let Some(elements) = value.as_array_mut() {
         let is_pair = elements.len() == 2;
@@ -89,12 +108,29 @@ fn is_secret_after(before: &str, word: &str) -> bool {
     is_login || before.starts_with('-') && !before.contains('=') && is_secret_label(before)
 }
 
+/// A command line without the variables that it sets to secrets. The masks would take such a line
+/// for one of a `.env` file, and hide the command with the value.
+fn without_secret_variables(line: &str) -> Option<String> {
+    let mut kept = String::new();
+    let mut copied = 0;
+    for word in WORD.find_iter(line) {
+        let is_variable = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        if let Some((name, value)) = line[word.range()].split_once('=')
+            && is_variable(name)
+            && is_secret_label(name)
+        {
+            kept.extend([&line[copied..word.start()], "(hidden ", name, ")"]);
+            copied = word.end() - usize::from(value.ends_with(';'));
+        }
+    }
+    (copied > 0).then(|| kept + &line[copied..])
+}
+
 /// A command line without the secrets among its options, if it has any.
 fn without_secret_options(line: &str) -> Option<String> {
     let mut kept = String::new();
     let mut copied = 0;
     let mut before = "";
-    // The programs of MySQL and `sshpass` take a password with `-p`, and most others a port.
     let mut program = "";
     for word in WORD.find_iter(line) {
         let own = &line[word.range()];
@@ -106,17 +142,25 @@ fn without_secret_options(line: &str) -> Option<String> {
                 _ => (is_database && own.len() > 2 && own.starts_with("-p")).then_some(2),
             }
         } else {
-            let is_secret = is_secret_after(before, own) || program == "sshpass" && before == "-p";
+            let is_secret = is_secret_after(before, own)
+                || PASSWORD_OPTIONS.contains(&(program, before))
+                || before.eq_ignore_ascii_case("password") && own.starts_with('\'');
             is_secret.then_some(0)
         };
         if let Some(shown) = shown {
             kept.extend([&line[copied..word.start() + shown], HIDDEN]);
             copied = word.end();
+        } else if let [b'"', .., b'"'] | [b'\'', .., b'\''] = own.as_bytes()
+            && let Some(inner) = without_secret_options(&own[1..own.len() - 1])
+        {
+            kept.extend([&line[copied..=word.start()], &inner]);
+            copied = word.end() - 1;
         }
         let name = own.rsplit('/').next().unwrap_or(own);
         if ["mysql", "mariadb", "ssh"]
             .iter()
             .any(|known| name.starts_with(known))
+            || PASSWORD_OPTIONS.iter().any(|(known, _)| *known == name)
         {
             program = name;
         }
@@ -145,12 +189,20 @@ mod tests {
             r#"{"command":"curl -u bob:sesame https://a.test"}"#,
             r#"{"command":"/usr/bin/mysql -uroot -psesame shop"}"#,
             r#"{"command":"sshpass -p sesame ssh -p 22 host"}"#,
+            r#"{"command":"bash -c \"mysql -psesame shop\" && ls"}"#,
+            r#"{"command":"docker login -u me -p sesame && redis-cli -a sesame ping"}"#,
         ] {
             assert_eq!(
                 without_labelled_secrets(json.into()),
                 json.replace("bob:sesame", HIDDEN).replace("sesame", HIDDEN)
             );
         }
+        assert_eq!(
+            without_labelled_secrets(
+                r#"{"cmd":"PGPASSWORD=sesame psql -c \"ALTER USER a PASSWORD 'b'\""}"#.into()
+            ),
+            r#"{"cmd":"(hidden PGPASSWORD) psql -c \"ALTER USER a PASSWORD (hidden)\""}"#
+        );
         for json in [
             r#"{"element":"Search field","text":"password","max_tokens":100000000000000000000001}"#,
             r#"{"command":"mkdir -p a && docker login --password-stdin --username bob"}"#,
