@@ -18,7 +18,7 @@ use proto::{
     id::ServerName,
 };
 use std::{
-    collections::{BTreeMap, HashMap, HashSet, hash_map},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, hash_map},
     sync::Arc,
 };
 
@@ -296,6 +296,7 @@ impl ViewBuilder {
         };
         view.warnings.extend(view.unknown_approvers());
         view.warnings.extend(view.idle_rules());
+        view.warnings.extend(self.ignored_edits(files));
         let revocations = view.grants_of_people().filter(|grant| grant.revoked);
         let futile = Vec::from_iter(revocations.filter_map(|grant| {
             let issuer = crate::config::unknown_issuer(grant.who.as_ref()?, &view.auth)?;
@@ -306,6 +307,14 @@ impl ViewBuilder {
         }));
         view.warnings.extend(futile);
         view
+    }
+
+    /// Sentences about the files' grants that were edited in a way that their stored copies ignore.
+    fn ignored_edits(&self, files: &Loaded) -> BTreeSet<String> {
+        let ignored = files.view.grants.iter().filter_map(|(token, grant)| {
+            imported::ignored_edit((token, grant), self.grants.get(&*grant.id)?.value.as_ref()?)
+        });
+        ignored.collect()
     }
 
     /// The ids of the files' grants that have the id or the token of a stored copy.

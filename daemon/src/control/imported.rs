@@ -5,7 +5,10 @@
 //! counters and its client's token stay, and an edit of the file can still end it. No edit brings
 //! the file's own grant back while the copy exists, since that may allow more.
 
-use crate::view::{DefinedIn, Grant, View};
+use crate::{
+    config::GrantDocument,
+    view::{DefinedIn, Grant, View},
+};
 use proto::{
     grant::{TokenHash, is_imported},
     time::{parse_rfc3339, rfc3339},
@@ -41,6 +44,33 @@ pub(super) fn outlasts(
     let is_extended = end_of(new).is_none_or(|own_ms| own_ms > end_ms)
         && (stored == Some(new) || stored.is_none_or(|stored| end_of(stored) != end_of(new)));
     (!is_revoked && (is_extended || end_ms <= now_ms)).then(|| rfc3339(end_ms))
+}
+
+/// Says so if a file's grant has got a token, or lost a policy, since its copy took its place.
+pub(super) fn ignored_edit(
+    (token, grant): (&TokenHash, &Grant),
+    copy: &GrantDocument,
+) -> Option<String> {
+    let replaced = copy.replaces.filter(|_| !grant.revoked && !copy.revoked)?;
+    let is_known = *token == replaced || copy.tokens.iter().any(|own| own.hash == *token);
+    let is_closed = |server: &str| {
+        grant
+            .servers
+            .get(server)
+            .is_some_and(|own| own.policy.is_none())
+    };
+    let mut opened = copy.servers.0.iter().filter(|(_, policy)| policy.is_some());
+    let (edit, command) = if !is_known && !grant.former {
+        ("its new token", "rotate")
+    } else if opened.any(|(server, _)| is_closed(server)) {
+        ("a server without a policy", "set")
+    } else {
+        return None;
+    };
+    Some(format!(
+        "a command has changed the grant `{0}`, so {edit} in the file does not count: use `tollgate grant {command} {0}`",
+        grant.id
+    ))
 }
 
 /// Whether a first copy of that grant may be stored.

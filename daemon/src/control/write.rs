@@ -88,9 +88,17 @@ impl Writer<'_> {
         self.must_exist(kind, name).await?;
         let control = self.control();
         let body = control.get(kind, name).and_then(|own| own.body.as_deref());
-        let checked = kind != Kind::Grant || body.and_then(imported::replaced_token).is_some();
-        self.write(kind, name, if_version, checked, |_| Ok(None))
-            .await
+        let is_copy = kind == Kind::Grant && body.and_then(imported::replaced_token).is_some();
+        let checked = kind != Kind::Grant || is_copy;
+        let deleting = self.write(kind, name, if_version, checked, |_| Ok(None));
+        let mut written = deleting.await?;
+        written.remarks.extend(is_copy.then(|| {
+            format!(
+                "warning: what commands have changed in `{name}` is forgotten, also a revocation or a rotation. \
+                 Its first token works again if a file brings it back"
+            )
+        }));
+        Ok(written)
     }
 
     /// Puts or deletes a policy. Also returns the version that it has replaced.

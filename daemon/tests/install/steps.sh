@@ -49,7 +49,7 @@ systemctl reload tollgate
 systemctl stop tollgate
 [[ $(unit Result) == success && $(grep -c '"tool":"echo"' /var/log/tollgate/audit.jsonl) == 3 ]]
 journalctl --unit tollgate --output cat >journal
-grep -q draining journal
+grep -q 'daemon::server: ended' journal
 lacks -E 'WARN|ERROR' journal
 
 # Audit lines on standard output all reach the journal.

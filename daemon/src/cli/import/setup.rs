@@ -208,6 +208,9 @@ impl Setup {
         let is_known = is_known(&name);
         let former = server.policy.as_deref().filter(|_| earlier.is_none());
         check_alone(&name, server, former.filter(|_| policy.is_none()))?;
+        if let (None, Some((_, earlier))) = (policy, &earlier) {
+            self.check_further_grant((written, &name), label, earlier)?;
+        }
         match is_known {
             true => self.compare(&name, server),
             false => self.add_server(&name, server),
@@ -221,20 +224,7 @@ impl Setup {
                 self.attach(&name, label, None, file)?;
                 json!(self.policy(&name, file))
             }
-            (None, Some((_, policy))) => {
-                let has_other = |copy: &&proto::admin::Grant| {
-                    (copy.servers.iter())
-                        .any(|own| own.server == name && json!(own.policy) != policy)
-                };
-                if let Some(copy) = self.copies_of(&self.grants_of(label, None)).find(has_other) {
-                    anyhow::bail!(
-                        "a command has given its earlier grant `{}` another policy, which a new grant would not have: \
-                         name one with --policy {written}=FILE",
-                        copy.id
-                    );
-                }
-                policy
-            }
+            (None, Some((_, policy))) => policy,
             (None, None) => {
                 if self.known["policies"].get(POLICY).is_none()
                     && !self.policies.contains_key(POLICY)
@@ -249,13 +239,43 @@ impl Setup {
                 json!(POLICY)
             }
         };
-        let id = names::unused(&name, |id| self.grant_ids.contains(id));
+        let is_stored = |id: &str| self.stored.iter().any(|all| all.copy_of(id).is_some());
+        let id = names::unused(&name, |id| self.grant_ids.contains(id) || is_stored(id));
         let (token, hash) = mint();
         self.grants.push(
             json!({ "id": id, "label": label, "client": self.client, "token_sha256": hash.to_string(), "servers": { &name: policy } }),
         );
         self.grant_ids.insert(id);
         Ok((name, token))
+    }
+
+    /// A further grant begins with the file's policy, so it must not escape one that a command has set.
+    fn check_further_grant(
+        &mut self,
+        (written, name): (&str, &str),
+        label: &str,
+        policy: &Value,
+    ) -> anyhow::Result<()> {
+        let Some(stored) = &self.stored else {
+            self.remarks.push(format!(
+                "warning: `{written}` gets the policy {policy} of {CONFIG}. If a command or the dashboard has given its \
+                 earlier grant another, this one escapes that: compare them with `tollgate grant list` once the gateway runs"
+            ));
+            return Ok(());
+        };
+        let earlier = self.grants_of(label, None);
+        let mut copies = self.copies_of(&earlier).chain(stored.labelled(label));
+        let has_other = |copy: &&proto::admin::Grant| {
+            (copy.servers.iter()).any(|own| own.server == name && json!(own.policy) != *policy)
+        };
+        if let Some(copy) = copies.find(has_other) {
+            anyhow::bail!(
+                "a command has given its earlier grant `{}` another policy, which a new grant would not have: \
+                 name one with --policy {written}=FILE",
+                copy.id
+            );
+        }
+        Ok(())
     }
 
     fn add_server(&mut self, name: &str, server: &Server) {

@@ -29,6 +29,12 @@ impl StoredResources {
     pub(super) fn copy_of(&self, id: &str) -> Option<&Grant> {
         self.grants.iter().find(|grant| grant.id == id)
     }
+
+    /// The copies of an entry's grants, whose ids in the file may have changed since.
+    pub(super) fn labelled<'s>(&'s self, label: &'s str) -> impl Iterator<Item = &'s Grant> {
+        let all = self.grants.iter();
+        all.filter(move |grant| grant.label.as_deref() == Some(label))
+    }
 }
 
 /// Whether a client gets in with this token. The gateway shows only the beginning of each hash.

@@ -122,7 +122,9 @@ fn an_edit_of_the_file_still_ends_a_grant_that_a_command_has_changed() {
     for (server, token) in [("mail", &mail), ("mail", &rotated), ("notes", &notes)] {
         assert_eq!(status(server, token), 401, "{server}");
     }
-    done(&gate, "grant delete mail");
+    let deleted = ask(&gate, &["grant", "delete", "mail"]);
+    assert!(deleted.status.success());
+    assert_says(&told(&deleted), "Its first token works again if");
     let refused = ask(&gate, &["grant", "delete", "notes"]);
     assert_says(&told(&refused), "`renamed` would be again what it is");
     assert_eq!(status("notes", &notes), 401);
@@ -193,11 +195,40 @@ fn a_further_grant_does_not_escape_the_policy_that_a_command_has_set() {
     done(&gate, "grant set mail --server mail");
     assert_says(&import(&["--undo"]), "restored");
     assert_says(&import(&[]), "--policy mail=FILE");
+    let path = gate.path("tollgate.yaml");
+    let config = fs::read_to_string(&path).unwrap();
+    fs::write(&path, config.replace("- id: mail\n", "- id: other\n")).unwrap();
+    let said = import(&[]);
+    assert_says(&said, "--policy mail=FILE");
+    assert!(!said.contains("mail: was imported before"), "{said}");
     for _ in 0..2 {
         assert_says(
             &import(&["--write", "--policy", "mail=strict.yaml"]),
             "mail: has the policy",
         );
+    }
+    assert_says(&fs::read_to_string(&path).unwrap(), "id: mail-2");
+}
+
+#[test]
+fn an_edit_that_a_stored_copy_ignores_is_named() {
+    let server = upstream();
+    let (gate, [mail, _]) = start(imported(&server.url()));
+    done(&gate, "grant set mail --label Mine");
+    let path = gate.path("tollgate.yaml");
+    let original = fs::read_to_string(&path).unwrap();
+    let hash = daemon::hash::hash_token(mail.text.as_bytes()).to_string();
+    let line = original.lines().find(|line| line.contains(&hash)).unwrap();
+    let both = format!("    token_sha256: [{hash:?}, {:?}]", new_token().sha256);
+    assert!(!told(&ask(&gate, &["status"])).contains("does not count"));
+    for (old, new, advice) in [
+        (line, &*both, "grant rotate mail"),
+        ("mail: allow-all", "mail: null", "grant set mail"),
+    ] {
+        assert_says(&original, old);
+        fs::write(&path, original.replace(old, new)).unwrap();
+        done(&gate, "reload");
+        assert_says(&told(&ask(&gate, &["status"])), advice);
     }
 }
 
