@@ -77,8 +77,12 @@ fn no_node_goes_back_to_a_session_that_another_has_renewed() {
         session => asked.text(format!("in {session:?}")),
     });
     let token = new_token();
-    let nodes = four_patient(&config(
-        &json!({ "s": server.entry() }),
+    let url = server.entry()["url"]
+        .as_str()
+        .unwrap()
+        .replace("127.0.0.1", "localhost");
+    let mut nodes = four_patient(&config(
+        &json!({ "s": { "url": url } }),
         &json!({}),
         &[&token],
     ));
@@ -99,6 +103,12 @@ fn no_node_goes_back_to_a_session_that_another_has_renewed() {
             call_at(node).contains("in Some(1)")
         });
     }
+    nodes[1].kill();
+    nodes[1].start();
+    eventually("it has the ledger again", || {
+        get(nodes[1].gate(), "/readyz/ledger").status == 200
+    });
+    assert_says(&call_at(&nodes[1]), "in Some(1)");
 }
 
 #[test]

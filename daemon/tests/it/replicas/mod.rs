@@ -266,7 +266,7 @@ fn a_reason_that_is_no_message_survives_a_translation_a_mask_and_http_with_sse()
     let _simulation = Simulation::start();
     let replicas = Replicas::start(1, true);
     let token = new_token();
-    let masked = json!({ "run": { "mask": [{ "find": ["secrets"] }] } });
+    let masked = json!({ "*": { "mask": [{ "find": ["email"] }] } });
     let url = replicas.url();
     let servers = json!({ "s": { "url": url }, "old": { "url": url, "transport": "sse" } });
     let gate = Gate::start(&config(&servers, &masked, &[&token]));
@@ -276,15 +276,16 @@ fn a_reason_that_is_no_message_survives_a_translation_a_mask_and_http_with_sse()
     for reply in [
         client.call("run", json!({})),
         session.legacy_call("run", json!({})),
-        gate.client("old", &token).initialize(LEGACY),
+        gate.client("old", &token).call("run", json!({})),
     ] {
         assert_eq!(
             (reply.status, reply.header("retry-after")),
             (429, Some("7"))
         );
-        assert_says(
-            reply.message()["error"]["message"].as_str().unwrap(),
-            "We are full",
+        let error = reply.message()["error"]["message"].to_string();
+        assert!(
+            error.contains("We are full") && !error.contains("ana@"),
+            "{error}"
         );
     }
 }

@@ -13,6 +13,7 @@ use std::{
 use support::{free_port, pause_task};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
+const REASON: &str = "We are full, says ana@shop.test";
 const NAME: &str = "replicas.test";
 /// A connection in memory has no kernel, so a silent replica ends it in the kernel's place. It does
 /// so before the tests' clients give up; `daemon/tests/fleet` has the real timeout.
@@ -148,7 +149,7 @@ impl Replicas {
                     pause_task(SILENCE).await;
                     return Ok(());
                 }
-                Condition::Busy(status) => http(status, "retry-after: 7\r\n", "We are full"),
+                Condition::Busy(status) => http(status, "retry-after: 7\r\n", REASON),
                 Condition::Healthy => self.answer(at, &head, &request),
             };
             self.state().heads.push(head);

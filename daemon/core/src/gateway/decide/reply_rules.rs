@@ -3,9 +3,15 @@
 use super::rules::pin_reader;
 use crate::{
     base::view::{PinMode, Server},
-    gateway::exchange::{Decision, Exchange, ReplyProgress},
+    gateway::{
+        exchange::{Decision, Exchange, ReplyProgress},
+        request::error::LocalReply,
+    },
 };
-use proto::replies::{Findings, ReplyRules, ResponseKind};
+use proto::{
+    mcp,
+    replies::{Awaited, Buffering, Findings, Reader, ReplyRules, ResponseKind},
+};
 use std::sync::Arc;
 
 /// Gives an exchange the rules for the reply to a request of this kind, under the policy that it
@@ -80,6 +86,27 @@ pub fn add_presented(exchange: &mut Exchange) {
             .chain(rules.credentials.iter())
             .cloned()
             .collect::<Arc<_>>();
+    }
+}
+
+/// Lets the masks search an error of the gateway that quotes a server.
+#[cold]
+pub fn screen_quotation(reply: &mut LocalReply, exchange: &mut Exchange) {
+    if !exchange.awaited().screens() {
+        return;
+    }
+    add_presented(exchange);
+    let awaited = Awaited {
+        status: reply.status.as_u16(),
+        ..exchange.awaited()
+    };
+    let mut reading = Reader::json(Buffering::Whole).push(reply.body.clone(), true, &awaited);
+    reply.body = match reading.refusal {
+        None => reading.passed,
+        Some(_) => mcp::error(awaited.id, -32603, &reply.status.to_string(), None).into(),
+    };
+    if let Some(findings) = reading.findings.take() {
+        note(*findings, exchange);
     }
 }
 

@@ -8,6 +8,7 @@ use crate::{
         tasks::spawn_local,
     },
     gateway::{
+        decide::reply_rules,
         decide::{Admitted, outgoing},
         exchange::{
             Decision, Exchange, ExchangeKind, Outgoing, affinity, detached::TaskRole,
@@ -125,13 +126,12 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
             );
             tracing::info!(target: LOG, %request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
             exchange.recorder.explain(error.kind.label(), &error.detail);
-            (
-                error.outcome(),
-                Forwarded::Local(unconnected::blame(
-                    &exchange.decision.caller,
-                    LocalReply::upstream(&error, id.as_deref()),
-                )),
-            )
+            let mut reply = LocalReply::upstream(&error, id.as_deref());
+            if matches!(error.kind, ErrorKind::Busy { .. }) {
+                reply_rules::screen_quotation(&mut reply, exchange);
+            }
+            let reply = unconnected::blame(&exchange.decision.caller, reply);
+            (error.outcome(), Forwarded::Local(reply))
         }
     };
     // The failure knows better than the connection whether anything has arrived.

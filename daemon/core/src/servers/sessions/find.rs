@@ -76,11 +76,10 @@ impl ServerRoute {
 impl Sessions {
     /// What is known without waiting. A session at an HTTP server needs nothing but its id.
     pub fn known(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> Option<Whereabouts> {
-        let key = owner.key(access);
-        let slot = self.slots.get(&key).map(|slot| slot.clone());
+        let slot = self.slots.get(&owner.key(access)).map(|slot| slot.clone());
         match slot {
             Some(slot) => self.usable(&slot, access),
-            None if self.moved.has(key) => None,
+            None if self.moved.may_have(owner, access) => None,
             None => self.reach(owner.location()?, access),
         }
     }
@@ -106,6 +105,9 @@ impl Sessions {
 
     fn usable(&self, slot: &Arc<Slot>, access: &Access<'_>) -> Option<Whereabouts> {
         let mut state = slot.state();
+        if state.is_doubtful {
+            return None;
+        }
         state.used = clock::instant();
         if matches!(state.presence, Presence::LeftAt(_)) {
             state.presence = Presence::Unknown;

@@ -150,6 +150,12 @@ impl Session {
             .saturating_sub(u64::from(ticks(latest_ms).wrapping_sub(self.name.0 as u32)) * TICK_MS)
     }
 
+    /// Whether it began before this time, as far as that can be told within a year either way.
+    #[inline]
+    pub(super) fn began_before(&self, unix_ms: u64) -> bool {
+        (ticks(unix_ms).wrapping_sub(self.name.0 as u32)).cast_signed() > 0
+    }
+
     /// Whether a server or a node has anything of it.
     pub fn can_end(&self) -> bool {
         !matches!(self.location, None | Some(Location::Server(None)))

@@ -271,7 +271,7 @@ impl Sessions {
                 ConnectionOwner::Grant(..) => SessionName(hash(&[&id.to_le_bytes()])),
             };
             let mut state = SlotState::new(owner.location().cloned());
-            state.is_lost = self.moved.take(id) && state.located.is_some();
+            state.is_doubtful = self.moved.may_have(owner, access);
             Slot {
                 grant: (id != hash(&[access.server.name.as_bytes()])).then(|| access.grant.clone()),
                 is_shared: owner.is_shared(access),

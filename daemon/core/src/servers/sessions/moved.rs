@@ -2,12 +2,16 @@
 //!
 //! A node usually finds that out from the server, which no longer knows the old session. But a
 //! replica that was only cut off comes back with it, and would go on serving whoever has not heard.
+//! A process has heard nothing from before its start, so it asks the ledger about older sessions.
 
-use super::Sessions;
-use crate::{base::tasks::spawn, state::peers::Preface};
+use super::{Access, ConnectionOwner, Sessions};
+use crate::{
+    base::{clock, tasks::spawn},
+    state::peers::Preface,
+};
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::timeout;
 
 /// How long the request that has renewed a session waits for the other nodes to hear of it.
@@ -15,24 +19,38 @@ const TELL_WAIT: Duration = Duration::from_millis(250);
 /// Most renewed sessions that a node remembers without having served them.
 const UNSERVED_MAX: usize = 4_096;
 
-/// The keys of renewed sessions for which this node has no slot. Their ids are out of date.
-#[derive(Default)]
-pub(super) struct MovedSessions(ArcSwap<BTreeSet<u64>>);
+pub(super) struct MovedSessions {
+    /// The keys of renewed sessions for which this node has no slot.
+    keys: ArcSwap<BTreeSet<u64>>,
+    /// When this process began to listen, milliseconds since 1970.
+    since_ms: u64,
+}
+
+impl Default for MovedSessions {
+    fn default() -> Self {
+        Self {
+            keys: ArcSwap::default(),
+            since_ms: clock::now().unix_ms,
+        }
+    }
+}
 
 impl MovedSessions {
+    /// Whether the id of a session that has no slot here may be out of date.
     #[inline]
-    pub(super) fn has(&self, key: u64) -> bool {
-        self.0.load().contains(&key)
-    }
-
-    /// Forgets a key, and returns whether it was there.
-    pub(super) fn take(&self, key: u64) -> bool {
-        let without = |keys: &Arc<BTreeSet<u64>>| &**keys - &BTreeSet::from([key]);
-        self.has(key) && self.0.rcu(without).contains(&key)
+    pub(super) fn may_have(&self, owner: ConnectionOwner<'_>, access: &Access<'_>) -> bool {
+        let ConnectionOwner::Session(session) = owner else {
+            return false;
+        };
+        // A session can be given up on a living replica only where a name has several addresses.
+        let has_name = (access.server.http()).is_some_and(|target| target.name_tag().is_some());
+        has_name
+            && session.can_end()
+            && (session.began_before(self.since_ms) || self.keys.load().contains(&session.key))
     }
 
     fn add(&self, key: u64) {
-        self.0.rcu(|keys| {
+        self.keys.rcu(|keys| {
             // Keys are random, so the one that makes room is any one.
             let kept = keys.iter().skip(keys.len() / UNSERVED_MAX);
             BTreeSet::from_iter(kept.copied().chain([key]))

@@ -107,6 +107,8 @@ pub(super) struct SlotState {
     pub(super) located: Option<Located>,
     /// Nothing is at that location any more.
     pub(super) is_lost: bool,
+    /// Another node may have renewed it, so the ledger is asked before it is used.
+    pub(super) is_doubtful: bool,
     pub(super) held: Option<HeldConnection>,
     /// Earlier connections whose calls are still running.
     pub(super) retired: Vec<HeldConnection>,
@@ -142,6 +144,7 @@ impl SlotState {
             confirm_at: location.as_ref().map(|_| clock::instant() + CONFIRM_EVERY),
             located: location.map(|location| Located::new(location, Usage::Used)),
             is_lost: false,
+            is_doubtful: false,
             held: None,
             retired: Vec::new(),
             recorded: None,
@@ -182,6 +185,7 @@ impl SlotState {
     }
 
     pub(super) fn set(&mut self, located: Located) {
+        self.is_doubtful = false;
         if self.location() != Some(&located.location) {
             (self.is_lost, self.held) = (false, None);
         }
@@ -244,6 +248,11 @@ impl Slot {
             && let Some(recorded) = peers.location(self.key).await
         {
             self.state().adopt(recorded);
+        }
+        let mut state = self.state();
+        if std::mem::take(&mut state.is_doubtful) && state.recorded.is_none() {
+            // The session is still where its id says, so the ledger need not hear of it.
+            state.confirm_at = None;
         }
     }
 
