@@ -37,7 +37,7 @@ const COMMANDS: [&str; 4] = ["command", "cmd", "script", "commandline"];
 
 /// One word of a shell, with its quotes.
 static WORD: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r#"(?:'[^'\n]*'|"[^"\n]*"|[^ \t\n])+"#).expect("the pattern is constant")
+    Regex::new(r#"(?:'[^'\n]*'|"[^"\n]*"|[^ \t\n;&|()])+"#).expect("the pattern is constant")
 });
 
 pub(super) fn without_labelled_secrets(json: String) -> String {
@@ -120,7 +120,9 @@ fn without_secret_variables(line: &str) -> Option<String> {
             && is_secret_label(name)
         {
             kept.extend([&line[copied..word.start()], "(hidden ", name, ")"]);
-            copied = word.end() - usize::from(value.ends_with(';'));
+            // A command that makes the value is no secret, and has run.
+            let is_command = value.contains("$(") || value.contains('`') || value == "$";
+            copied = word.end() - if is_command { value.len() } else { 0 };
         }
     }
     (copied > 0).then(|| kept + &line[copied..])
@@ -132,14 +134,24 @@ fn without_secret_options(line: &str) -> Option<String> {
     let mut copied = 0;
     let mut before = "";
     let mut program = "";
+    let mut end = 0;
     for word in WORD.find_iter(line) {
         let own = &line[word.range()];
+        if line[end..word.start()].contains([';', '&', '|']) {
+            (program, before) = ("", "");
+        }
+        end = word.end();
         let joined = own.split_once('=').map(|(option, _)| option);
         let is_database = program.starts_with("mysql") || program.starts_with("mariadb");
         let shown = if own.starts_with('-') {
             match joined {
                 Some(option) if is_secret_label(option) => Some(option.len() + 1),
-                _ => (is_database && own.len() > 2 && own.starts_with("-p")).then_some(2),
+                _ => (own.get(..2).filter(|_| own.len() > 2))
+                    .filter(|short| {
+                        is_database && *short == "-p"
+                            || PASSWORD_OPTIONS.contains(&(program, short))
+                    })
+                    .map(str::len),
             }
         } else {
             let is_secret = is_secret_after(before, own)
@@ -164,7 +176,7 @@ fn without_secret_options(line: &str) -> Option<String> {
         {
             program = name;
         }
-        before = own;
+        before = if shown.is_some() { "" } else { own };
     }
     (copied > 0).then(|| kept + &line[copied..])
 }
@@ -191,6 +203,7 @@ mod tests {
             r#"{"command":"sshpass -p sesame ssh -p 22 host"}"#,
             r#"{"command":"bash -c \"mysql -psesame shop\" && ls"}"#,
             r#"{"command":"docker login -u me -p sesame && redis-cli -a sesame ping"}"#,
+            r#"{"command":"x=$(mysql -psesame);docker login -psesame&&mkdir -p a"}"#,
         ] {
             assert_eq!(
                 without_labelled_secrets(json.into()),

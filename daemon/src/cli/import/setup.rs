@@ -206,6 +206,7 @@ impl Setup {
             }),
         };
         let is_known = is_known(&name);
+        let is_further = earlier.is_some();
         let former = server.policy.as_deref().filter(|_| earlier.is_none());
         check_alone(&name, server, former.filter(|_| policy.is_none()))?;
         if let (None, Some((_, earlier))) = (policy, &earlier) {
@@ -239,7 +240,11 @@ impl Setup {
                 json!(POLICY)
             }
         };
-        let is_stored = |id: &str| self.stored.iter().any(|all| all.copy_of(id).is_some());
+        // A stored copy keeps the id that the first grant had, whatever the file calls it now.
+        let is_stored = |id: &str| match &self.stored {
+            Some(stored) => stored.has_id(id),
+            None => is_further && id == name,
+        };
         let id = names::unused(&name, |id| self.grant_ids.contains(id) || is_stored(id));
         let (token, hash) = mint();
         self.grants.push(
@@ -263,6 +268,12 @@ impl Setup {
             ));
             return Ok(());
         };
+        if let Some(id) = stored.inactive_copy(label) {
+            anyhow::bail!(
+                "a command has changed its earlier grant `{id}`, which is not active, and may have given it another policy: \
+                 name one with --policy {written}=FILE"
+            );
+        }
         let earlier = self.grants_of(label, None);
         let mut copies = self.copies_of(&earlier).chain(stored.labelled(label));
         let has_other = |copy: &&proto::admin::Grant| {

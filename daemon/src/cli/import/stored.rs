@@ -2,11 +2,20 @@
 //! file does not show that, and only a gateway that runs can tell.
 
 use crate::{admin::running::GatewayNote, cli::status::Gateway, hash::hash_token};
-use proto::admin::{GetGrants, Grant, editor::GetPolicies};
+use proto::{
+    admin::{
+        GetGrants, Grant,
+        control::{List, Resource},
+        editor::GetPolicies,
+    },
+    control::Kind,
+};
 use std::path::Path;
 
 pub(super) struct StoredResources {
     grants: Vec<Grant>,
+    /// All stored grants, also those that are not active.
+    documents: Vec<Resource>,
     pub policies: Vec<String>,
 }
 
@@ -17,10 +26,13 @@ impl StoredResources {
         GatewayNote::read(&gateway.socket().ok()?).filter(|note| note.is_of(config))?;
         let mut grants = gateway.call(&GetGrants {}).ok()?.grants;
         grants.retain(|grant| grant.origin != "file");
+        let mut documents = gateway.call(&List { kind: Kind::Grant }).ok()?.resources;
+        documents.retain(|grant| grant.origin != "file");
         let policies = gateway.call(&GetPolicies {}).ok()?.policies.into_iter();
         let policies = policies.filter(|policy| policy.origin != "file");
         Some(Self {
             grants,
+            documents,
             policies: policies.map(|policy| policy.name).collect(),
         })
     }
@@ -28,6 +40,18 @@ impl StoredResources {
     /// The copy that has taken the place of an imported grant.
     pub(super) fn copy_of(&self, id: &str) -> Option<&Grant> {
         self.grants.iter().find(|grant| grant.id == id)
+    }
+
+    pub(super) fn has_id(&self, id: &str) -> bool {
+        self.documents.iter().any(|grant| grant.name == id)
+    }
+
+    /// The id of a copy of an entry's grant that is not active, so that its policies are not known.
+    pub(super) fn inactive_copy(&self, label: &str) -> Option<&str> {
+        let mut labelled =
+            (self.documents.iter()).filter(|own| own.label.as_deref() == Some(label));
+        let found = labelled.find(|own| self.copy_of(&own.name).is_none());
+        found.map(|own| &*own.name)
     }
 
     /// The copies of an entry's grants, whose ids in the file may have changed since.

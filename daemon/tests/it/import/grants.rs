@@ -198,6 +198,7 @@ fn a_further_grant_does_not_escape_the_policy_that_a_command_has_set() {
     let path = gate.path("tollgate.yaml");
     let config = fs::read_to_string(&path).unwrap();
     fs::write(&path, config.replace("- id: mail\n", "- id: other\n")).unwrap();
+    done(&gate, "reload");
     let said = import(&[]);
     assert_says(&said, "--policy mail=FILE");
     assert!(!said.contains("mail: was imported before"), "{said}");
@@ -208,6 +209,14 @@ fn a_further_grant_does_not_escape_the_policy_that_a_command_has_set() {
         );
     }
     assert_says(&fs::read_to_string(&path).unwrap(), "id: mail-2");
+    done(&gate, "reload");
+    let entries = fs::read_to_string(gate.path(".mcp.json")).unwrap();
+    let entries: serde_json::Value = serde_json::from_str(&entries).unwrap();
+    let header = entries["mcpServers"]["mail"]["headers"]["Authorization"].as_str();
+    let mut token = new_token();
+    token.text = header.unwrap().replace("Bearer ", "");
+    let reply = gate.client("mail", &token).call("echo", json!({}));
+    assert_eq!((reply.status, reply.denial()), (200, None));
 }
 
 #[test]
