@@ -132,10 +132,15 @@ impl Peers {
 
     /// `None`: there is none, or the ledger did not reply in time.
     pub async fn location(&self, key: LocationKey) -> Option<Arc<[u8]>> {
+        self.try_location(key).await?
+    }
+
+    /// `None`: the ledger did not reply in time.
+    pub async fn try_location(&self, key: LocationKey) -> Option<Option<Arc<[u8]>>> {
         if let Some(memory) = &self.memory {
-            return lock(memory).get(key, clock::now().unix_ms);
+            return Some(lock(memory).get(key, clock::now().unix_ms));
         }
-        timeout(WAIT, self.handle.location(key)).await.ok()?.ok()?
+        timeout(WAIT, self.handle.location(key)).await.ok()?.ok()
     }
 
     /// The location that holds afterwards; `None`: the ledger did not reply in time.

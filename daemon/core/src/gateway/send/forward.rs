@@ -124,10 +124,14 @@ fn settle(failure: Failure, exchange: &mut Exchange) -> Forwarded {
                 exchange.recorder.request(),
                 &exchange.decision.caller.server,
             );
-            tracing::info!(target: LOG, %request, %server, kind = error.kind.label(), detail = %error.detail, "upstream failed");
+            let is_quotation = matches!(error.kind, ErrorKind::Busy { .. });
+            // No mask has searched a busy server's own words, which follow its status.
+            let status = error.detail.split(':').next().filter(|_| is_quotation);
+            let detail = status.unwrap_or(&error.detail);
+            tracing::info!(target: LOG, %request, %server, kind = error.kind.label(), %detail, "upstream failed");
             exchange.recorder.explain(error.kind.label(), &error.detail);
             let mut reply = LocalReply::upstream(&error, id.as_deref());
-            if matches!(error.kind, ErrorKind::Busy { .. }) {
+            if is_quotation {
                 reply_rules::screen_quotation(&mut reply, exchange);
             }
             let reply = unconnected::blame(&exchange.decision.caller, reply);

@@ -26,6 +26,8 @@ use std::{
 /// A location in use is written again after this time. That keeps it in the ledger, and ends any disagreement that an
 /// outage has left.
 const CONFIRM_EVERY: Duration = Duration::from_secs(60);
+/// The same after the ledger has not replied.
+const CONFIRM_SOON: Duration = Duration::from_secs(2);
 
 /// The way to a server from this node.
 #[derive(Clone)]
@@ -244,15 +246,18 @@ impl Slot {
     }
 
     pub(super) async fn read(&self, peers: &Peers) {
-        if !self.is_local
-            && let Some(recorded) = peers.location(self.key).await
-        {
-            self.state().adopt(recorded);
+        if self.is_local {
+            return;
         }
+        let reply = peers.try_location(self.key).await;
         let mut state = self.state();
-        if std::mem::take(&mut state.is_doubtful) && state.recorded.is_none() {
+        let was_doubtful = std::mem::take(&mut state.is_doubtful);
+        match reply {
+            Some(Some(recorded)) => state.adopt(recorded),
             // The session is still where its id says, so the ledger need not hear of it.
-            state.confirm_at = None;
+            Some(None) if was_doubtful => state.confirm_at = None,
+            None if was_doubtful => state.confirm_at = Some(clock::instant() + CONFIRM_SOON),
+            Some(None) | None => {}
         }
     }
 
@@ -268,7 +273,7 @@ impl Slot {
         let recorded = peers.locate(locate).await;
         let is_first = recorded.is_none() || recorded == Some(new) || recorded == expected;
         let mut state = self.state();
-        state.confirm_at = Some(clock::instant() + CONFIRM_EVERY);
+        state.confirm_at = Some(clock::instant() + CONFIRM_SOON);
         if let Some(recorded) = recorded {
             state.adopt(recorded);
         }
