@@ -78,7 +78,8 @@ pub fn message(message: &Envelope<'_>, expected: &Expected<'_>) -> CheckedReply 
     }
 }
 
-fn by_status(status: u16, body: &[u8]) -> CheckedReply {
+/// Classifies a reply whose HTTP status is not the one that was due.
+pub fn by_status(status: u16, body: &[u8]) -> CheckedReply {
     let code = || Cow::Owned(format!("http {status}"));
     let class = match status {
         429 => Class::RateLimited,

@@ -286,6 +286,7 @@ fn warnings(a: &[Run], b: &[Run], fewest: usize, paired: bool) -> Vec<String> {
         "protocol",
         "mix",
         "churn",
+        "visit_calls",
     ] {
         if config_a.get(name) != config_b.get(name) {
             found.push(format!("Their settings differ: {}.", format::label(name)));

@@ -18,7 +18,7 @@ use strsim::levenshtein as distance;
 use test_server::{Rng, unix_ms};
 
 /// Most pages of a tool list that are read.
-const PAGES_MAX: usize = 100;
+pub const PAGES_MAX: usize = 100;
 /// Grants that are tried; beyond, one bad token shows in the results.
 const GRANTS_TRIED: usize = 64;
 /// Samples of a target's clock and the pause between them: a little more than a second together.
@@ -103,7 +103,9 @@ pub fn check_targets(
             }
             if target == 0 {
                 info.tools = tools;
-                for grant in 1..plan.grants.len().min(GRANTS_TRIED) {
+                // Visits list the tools with every token anyway, and report one that is rejected.
+                let tried = plan.visit_calls.map_or(GRANTS_TRIED, |_| 1);
+                for grant in 1..plan.grants.len().min(tried) {
                     Probe::new(plan.clone(), target).tools(grant).await?;
                 }
             }

@@ -173,6 +173,9 @@ pub struct Round {
     pub bytes_received: u64,
     pub connects: u64,
     pub sessions: u64,
+    /// The tools in the lists of all visits together.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub tools_listed: u64,
     /// Second by second; the last one may be a part of one.
     pub series: Vec<Second>,
     pub client: Client,

@@ -39,6 +39,7 @@ const WORKERS: usize = 16;
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --workers 32 --duration 10s
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --rate 2000 --call 'echo {"message":"hello"}'
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --slo 'p99<5ms,errors<0.1%'
+///   tollgate-loadtest run http://127.0.0.1:8080/mcp --visits --protocol 2025-11-25 --grants grants.txt
 ///
 /// Without --rate, --steps or --slo it is a closed loop: each of the --workers sends its next
 /// request after the reply to the last one. In an open loop latencies count from when a request
@@ -50,6 +51,13 @@ pub struct Args {
     /// is a JSON object with placeholders {{seq}}, {{text:10..200}}, {{int:1..9}}, {{pick:a|b}}, or @FILE with one object a line
     #[arg(short, long = "call", value_name = "CALL", help_heading = "Load")]
     pub calls: Vec<String>,
+    /// Measure whole visits: an agent opens a session at every URL, lists the tools, makes its calls and ends the
+    /// sessions. Each visit takes the next grant. Workers, rates, counts and latencies are then those of visits
+    #[arg(long, conflicts_with_all = ["sessions", "session_calls", "balance"], help_heading = "Load")]
+    pub visits: bool,
+    /// The calls of one visit, over all URLs together
+    #[arg(long, default_value_t = 20, value_name = "N", requires = "visits", value_parser = clap::value_parser!(u32).range(..=100_000), help_heading = "Load")]
+    pub visit_calls: u32,
     /// Closed loop: requests in flight [default: 16]
     #[arg(short, long, value_parser = clap::value_parser!(u32).range(1..=100_000), conflicts_with_all = ["rate", "steps", "slo"], help_heading = "Load")]
     pub workers: Option<u32>,
@@ -176,14 +184,18 @@ fn announcement(config: &Config, plan: &Plan) -> String {
         let name = call.tool.as_ref().unwrap_or(&call.method);
         format!("`{name} {}`", call.arguments)
     });
+    let unit = config.unit();
+    let visits = config.visit_calls.map_or(String::new(), |calls| {
+        format!("visits with {calls} calls of ")
+    });
     let pace = match &config.mode {
-        Mode::Open { rate } => format!("{rate} requests/s, "),
+        Mode::Open { rate } => format!("{rate} {unit}s/s, "),
         Mode::Steps { steps } => format!("{} rates, ", steps.len()),
         Mode::Ramp { slo } => format!("the highest rate with {slo}, "),
         Mode::Closed { .. } | Mode::Limits => String::new(),
     };
     format!(
-        "Measuring {} with protocol {}: {pace}at most {} requests in flight",
+        "Measuring {visits}{} with protocol {}: {pace}at most {} {unit}s in flight",
         calls.collect::<Vec<_>>().join(", "),
         config.protocol,
         plan.workers
@@ -226,8 +238,9 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
     plan.busy_poll = args.busy_poll;
     plan.listens = args.listens;
     plan.progress = args.progress;
+    plan.visit_calls = args.visits.then_some(args.visit_calls);
     let info = preflight::check_targets(&plan, args.target.protocol()?, args.target.unlisted)?;
-    if plan.calls.is_empty() {
+    if plan.calls.is_empty() && plan.visit_calls != Some(0) {
         if !info.tools.iter().any(|t| t == "echo") {
             return Err(format!(
                 "name a tool: --call 'NAME ARGUMENTS'. {} has: {}",

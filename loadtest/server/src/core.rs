@@ -3,6 +3,7 @@
 use crate::{
     Encoding, Eras, Fault, LEGACY, MODERN, Options, Recorder,
     behavior::DrawnOutcome,
+    generated,
     record::{CallGuard, CallStart, Outcome, lock},
     session::{Listener, Session},
     tools::{self, Effect},
@@ -41,6 +42,8 @@ pub(crate) struct Core {
     next: AtomicU64,
     /// `serverInfo` as JSON text.
     info: String,
+    /// The definitions of `--generated-tools`.
+    generated: Vec<Value>,
     /// The next request finds the whole server asleep for this long, µs.
     pub(crate) stall_us: AtomicU64,
 }
@@ -105,6 +108,7 @@ impl Core {
         let info = json!({"name": options.name, "version": env!("CARGO_PKG_VERSION")});
         Ok(Self {
             info: info.to_string(),
+            generated: generated::tools(&options.name, options.generated_tools),
             faults: Mutex::new(options.faults.iter().cloned().collect()),
             recorder,
             options,
@@ -310,7 +314,8 @@ impl Core {
             }
             listed
         };
-        let all: Vec<Value> = tools::offered(&self.options.tools).map(listed).collect();
+        let own: Vec<Value> = tools::offered(&self.options.tools).map(listed).collect();
+        let all: Vec<&Value> = own.iter().chain(&self.generated).collect();
         let size = match self.options.page_size {
             0 => all.len().max(1),
             size => size,
@@ -325,7 +330,7 @@ impl Core {
                 None => return Answer::error(200, id, -32602, "Invalid cursor"),
             },
         };
-        let page: Vec<Value> = all.iter().skip(from).take(size).cloned().collect();
+        let page: Vec<&Value> = all.iter().skip(from).take(size).copied().collect();
         let mut result = json!({"tools": page});
         if from.saturating_add(size) < all.len() {
             result["nextCursor"] = json!(format!("page-{}", from / size + 1));
@@ -345,7 +350,8 @@ impl Core {
             session: context.session.id.as_deref(),
             headers: &context.headers,
         });
-        if !tools::offered(&self.options.tools).any(|tool| tool.name == name) {
+        let is_own = tools::offered(&self.options.tools).any(|tool| tool.name == name);
+        if !is_own && !self.generated.iter().any(|tool| tool["name"] == name) {
             guard.end(Outcome::Rejected);
             return Answer::error(200, id, -32602, "Unknown tool");
         }
@@ -372,7 +378,8 @@ impl Core {
                 return Answer::error(200, id, -32603, "Rejected, by chance");
             }
         }
-        match tools::run(name, arguments, emit).await {
+        let acts_as = if is_own { name } else { "echo" };
+        match tools::run(acts_as, arguments, emit).await {
             Effect::Text(text) => self.text(id, context, guard, &text, Outcome::Done, drawn.bytes),
             Effect::ToolError(text) => self.text(id, context, guard, &text, Outcome::Failed, 0),
             Effect::Rejected(code, message) => {

@@ -19,6 +19,7 @@ mod duration;
 mod era;
 mod fast;
 mod fault;
+mod generated;
 pub mod histogram;
 mod http;
 mod options;

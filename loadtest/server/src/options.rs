@@ -38,6 +38,9 @@ pub struct Options {
     /// Tools to have, separated by commas (default: all but read_inbox and send_email)
     #[arg(long, value_delimiter = ',')]
     pub tools: Vec<String>,
+    /// Also list this many made-up tools with schemas of a real size (48 are about 69 KB); each returns its arguments
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub generated_tools: u16,
     /// How carelessly bodies are read
     #[arg(long, value_enum, default_value_t)]
     pub parser: Parser,

@@ -188,16 +188,15 @@ pub fn expected_text(name: &str, arguments: &Value) -> Option<String> {
         // No image is made; the reply has the form of one.
         "flux_generate_image" | "flux_edit_image" | "generate_image" | "img2img" | "inpaint" => {
             let prompt = text("prompt").unwrap_or("");
-            format!("{name}: https://images.example/{}.png", digest(prompt))
+            format!("{name}: https://images.example/{:016x}.png", fnv(prompt))
         }
         _ => return None,
     })
 }
 
-/// FNV-1a, so that equal prompts give equal addresses.
-fn digest(text: &str) -> String {
-    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+/// FNV-1a, so that equal texts give equal numbers in every run.
+pub(crate) fn fnv(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    format!("{hash:016x}")
+    })
 }

@@ -65,6 +65,8 @@ pub struct Exchange {
     pub bytes: (u64, u64),
     pub connects: u64,
     pub opened: u64,
+    /// The tools in the lists of a visit.
+    pub tools_listed: u64,
 }
 
 impl Exchange {
@@ -79,6 +81,7 @@ impl Exchange {
             bytes: (0, 0),
             connects: 0,
             opened: 0,
+            tools_listed: 0,
         }
     }
 }
@@ -121,25 +124,34 @@ impl McpClient {
         let mut out = Exchange::begin();
         let timeout = self.plan.args.timeout;
         let ended = tokio::time::timeout(timeout, self.attempt(spec, &mut out)).await;
-        let failed = !matches!(ended, Ok(Ok(_)));
-        match ended {
-            Ok(Ok(checked)) => out.reply = checked,
-            Ok(Err(failure)) => {
+        out.reply = self
+            .settle(spec.target, ended.ok())
+            .unwrap_or_else(|failed| {
                 out.done = Instant::now();
-                out.reply = CheckedReply::new(Class::Transport, failure.code, &failure.text);
-            }
-            Err(_) => {
-                out.done = Instant::now();
-                let text = format!("no complete reply within {timeout:?}");
-                out.reply = CheckedReply::new(Class::Timeout, "", &text);
-                out.reply.code = None;
-            }
-        }
-        // A half-read HTTP/1.1 connection is of no use; of HTTP/2 only the stream is gone.
-        if failed || self.plan.args.churn {
-            self.drop_connection(spec.target);
-        }
+                failed
+            });
         out
+    }
+
+    /// Classifies a request that failed or timed out (`None`), and closes a connection that must
+    /// not be used again.
+    pub(super) fn settle<T>(
+        &mut self,
+        target: usize,
+        ended: Option<Result<T, Failure>>,
+    ) -> Result<T, CheckedReply> {
+        // A half-read HTTP/1.1 connection is of no use; of HTTP/2 only the stream is gone.
+        if !matches!(ended, Some(Ok(_))) || self.plan.args.churn {
+            self.drop_connection(target);
+        }
+        let Some(ended) = ended else {
+            let text = format!("no complete reply within {:?}", self.plan.args.timeout);
+            return Err(CheckedReply {
+                code: None,
+                ..CheckedReply::new(Class::Timeout, "", &text)
+            });
+        };
+        ended.map_err(|failure| CheckedReply::new(Class::Transport, failure.code, &failure.text))
     }
 
     fn drop_connection(&mut self, target: usize) {
@@ -153,14 +165,24 @@ impl McpClient {
         spec: &RequestSpec<'_>,
         out: &mut Exchange,
     ) -> Result<CheckedReply, Failure> {
-        let plan = self.plan.clone();
-        let session = match &plan.protocol {
+        let session = match &self.plan.protocol {
             Protocol::Modern => None,
             Protocol::Legacy(_) => {
                 let sessions = self.sessions.clone();
                 sessions.for_call(self, spec, out).await?
             }
         };
+        self.call(spec, session.as_ref(), out).await
+    }
+
+    /// Sends a request in this session, and checks its reply.
+    pub(super) async fn call(
+        &mut self,
+        spec: &RequestSpec<'_>,
+        session: Option<&HeaderValue>,
+        out: &mut Exchange,
+    ) -> Result<CheckedReply, Failure> {
+        let plan = self.plan.clone();
         let made = {
             let mut rng = self.rng.borrow_mut();
             let call = spec.call;
@@ -179,12 +201,12 @@ impl McpClient {
             method: &spec.call.method,
             text: expected.as_deref(),
         };
-        let headers = self.headers(spec.grant, Some(spec.call), session.as_ref());
+        let headers = self.headers(spec.grant, Some(spec.call), session);
         let request = self.request(Method::POST, spec.target, headers, body.clone());
         let response = self.send(spec.target, request, out).await?;
         let status = response.status().as_u16();
         if status == 404 && session.is_some() {
-            self.sessions.gone(spec, session.as_ref()).await;
+            self.sessions.gone(spec, session).await;
         }
         if is_stream(&response) {
             return stream(response, &expected_reply, out).await;
@@ -195,7 +217,7 @@ impl McpClient {
         Ok(check::reply(status, &bytes, &expected_reply))
     }
 
-    /// Sends a request and reads its reply; of a stream, only the first event is returned.
+    /// Sends a request and reads its reply; of a stream, only the response is returned.
     pub async fn fetch(
         &mut self,
         method: Method,
@@ -210,7 +232,13 @@ impl McpClient {
         let (head, body) = response.into_parts();
         let mut first = None;
         let body = if streamed {
-            each_event(body, &mut 0, |event| first = first.take().or(Some(event))).await?;
+            let keep = |event: Vec<u8>| {
+                // Notifications and requests of the server may come before the response.
+                if first.is_none() && scan::Value::new(&event).get("method").is_none() {
+                    first = Some(event);
+                }
+            };
+            each_event(body, &mut 0, keep).await?;
             first.unwrap_or_default().into()
         } else {
             collect(body).await?

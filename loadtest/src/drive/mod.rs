@@ -3,6 +3,7 @@
 //! ```text
 //! Driver ──ThreadRound──► thread.rs ──► worker.rs ──► exchange.rs ──► session.rs, check
 //!    ▲                      ├──► pace.rs   (open loop)       one request, timed and checked
+//!    │                      ├──► visit.rs  (through worker.rs: many requests, counted as one)
 //!    │                      └──► listen.rs (streams held open)
 //!    └──ThreadResult (stats.rs), ThreadCounters (for the progress)
 //! ```
@@ -14,6 +15,7 @@ pub mod session;
 pub mod stats;
 mod thread;
 mod verdict;
+mod visit;
 mod watch;
 mod worker;
 

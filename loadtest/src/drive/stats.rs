@@ -94,6 +94,7 @@ impl Stats {
         round.bytes_received += exchange.bytes.1;
         round.connects += exchange.connects;
         round.sessions += exchange.opened;
+        round.tools_listed += exchange.tools_listed;
         self.last = self.last.max(Some(exchange.done));
         if let Some(text) = &reply.text {
             self.sample(reply.class, target, text);
@@ -168,6 +169,7 @@ impl Stats {
         round.bytes_received += more.bytes_received;
         round.connects += more.connects;
         round.sessions += more.sessions;
+        round.tools_listed += more.tools_listed;
         round.due += more.due;
         round.unsent += more.unsent;
         round.abandoned += more.abandoned;

@@ -5,6 +5,7 @@ use super::{
     exchange::{Exchange, McpClient, RequestSpec},
     stats::{SecondPart, Stats, nanos},
     thread::ThreadRound,
+    visit,
 };
 use crate::plan::{Balance, Plan};
 use std::{
@@ -69,12 +70,17 @@ impl RoundState {
             .is_none_or(|budget| budget.fetch_sub(1, Relaxed) > 0)
     }
 
+    /// The number of the next request or visit, which no other thread uses.
+    fn next_turn(&self) -> u64 {
+        let n = self.counter.get();
+        self.counter.set(n + 1);
+        n * self.plan.threads as u64 + self.thread as u64
+    }
+
     /// What the next request is: its id, its call, its grant, its target.
     fn draw(&self, client: &McpClient) -> (u64, usize, usize, usize) {
         let plan = &self.plan;
-        let n = self.counter.get();
-        self.counter.set(n + 1);
-        let turn = n * plan.threads as u64 + self.thread as u64;
+        let turn = self.next_turn();
         let (targets, grants) = (plan.endpoints.len() as u64, plan.grants.len().max(1) as u64);
         let (target, grant) = match plan.args.balance {
             Balance::RoundRobin => (turn % targets, turn / targets % grants),
@@ -185,6 +191,10 @@ pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Optio
         if !context.is_closed() && due.elapsed() > plan.args.timeout {
             // A caller would have given up long ago.
             context.count_unsent(due);
+        } else if let Some(calls) = plan.visit_calls {
+            context.count_sent(due);
+            let (target, visit) = visit::run(&mut client, context.next_turn(), calls).await;
+            context.count_reply(due, target, &visit);
         } else {
             let (id, call, grant, target) = context.draw(&client);
             let spec = RequestSpec {

@@ -67,6 +67,22 @@ impl Call {
         Self::new(name, false, 1, arguments)
     }
 
+    /// A request whose only parameter is a server's cursor, in which no placeholder is filled in.
+    pub fn page(method: &str, cursor: Option<&str>) -> Self {
+        let written = match cursor {
+            Some(cursor) => serde_json::json!({"cursor": cursor}).to_string(),
+            None => "{}".to_owned(),
+        };
+        Self {
+            method: method.to_owned(),
+            tool: None,
+            weight: 1,
+            arguments: Arguments::Fixed(written.clone().into_bytes()),
+            written,
+            fixed_text: None,
+        }
+    }
+
     fn new(name: &str, is_method: bool, weight: u32, written: &str) -> Result<Self, String> {
         let arguments = Arguments::parse(written)?;
         let fixed_text = match &arguments {

@@ -36,6 +36,8 @@ pub struct Plan {
     pub endpoints: Vec<Endpoint>,
     pub connector: Connector,
     pub calls: Vec<Call>,
+    /// The calls of each visit, if the load consists of visits.
+    pub visit_calls: Option<u32>,
     /// Empty = without authorization.
     pub grants: Vec<Grant>,
     /// Of every request.

@@ -202,7 +202,11 @@ pub fn throughput(run: &Run) -> Option<Chart> {
         .filter(|_| model::repeated(&run.document));
     let highest = values(&chart.lines).fold(intended.unwrap_or(0.0), f64::max);
     chart.y = Axis::new(
-        "Requests a second",
+        if run.document.config.visit_calls.is_some() {
+            "Visits a second"
+        } else {
+            "Requests a second"
+        },
         Scale::from_zero(highest * 1.05),
         Unit::Count,
     );

@@ -88,7 +88,8 @@ pub fn results(run: &Run) -> Vec<Part> {
     }
     if let Some(error) = document.rounds.iter().filter_map(|r| r.error_ns).max() {
         parts.push(Part::Note(format!(
-            "Latencies count from when a request was due. The client's own error in them is at most {} up to the 99th percentile.",
+            "Latencies count from when a {} was due. The client's own error in them is at most {} up to the 99th percentile.",
+            document.config.unit(),
             format::latency(error)
         )));
     }
@@ -133,6 +134,24 @@ fn load(run: &Run) -> Vec<(&'static str, String)> {
         Some(ns) => format::latency(ns),
         None => "–".into(),
     };
+    let client_cpu = format!("{} µs", format::number(all.client_cpu_us_request));
+    if run.document.config.visit_calls.is_some() {
+        let rounds = run.document.rounds.iter();
+        let tools: f64 = rounds.map(|round| round.tools_listed as f64).sum();
+        return vec![
+            ("Visits ended", format::count(all.ended)),
+            ("Visits a second", format::number(all.ended_second)),
+            ("Good visits", format::share(all.ok, all.ended)),
+            ("p50 of good visits", latency("p50")),
+            ("p99 of good visits", latency("p99")),
+            ("Longest good visit", latency("max")),
+            (
+                "Tools listed a visit",
+                format::number(tools / all.ended.max(1) as f64),
+            ),
+            ("Client CPU a visit", client_cpu),
+        ];
+    }
     vec![
         ("Requests ended", format::count(all.ended)),
         ("Requests a second", format::number(all.ended_second)),
@@ -141,10 +160,7 @@ fn load(run: &Run) -> Vec<(&'static str, String)> {
         ("p99 of good replies", latency("p99")),
         ("p99.9 of good replies", latency("p99.9")),
         ("Longest good reply", latency("max")),
-        (
-            "Client CPU a request",
-            format!("{} µs", format::number(all.client_cpu_us_request)),
-        ),
+        ("Client CPU a request", client_cpu),
     ]
 }
 
@@ -175,7 +191,8 @@ fn tables(run: &Run) -> Vec<Table> {
     let rounds = run.rounds.iter().filter(|_| run.rounds.len() > 1);
     let targets = model::together(&document.rounds).targets.into_iter();
     let targets = targets
-        .filter(|_| document.targets.len() > 1)
+        // A visit covers all targets.
+        .filter(|_| document.targets.len() > 1 && document.config.visit_calls.is_none())
         .map(|target| {
             let ok = target.classes.get(&Class::Ok).copied().unwrap_or(0);
             json!({
@@ -203,7 +220,7 @@ fn tables(run: &Run) -> Vec<Table> {
         Table::of(format!("Search: {}", ramp.slo), ramp.steps.iter().map(step))
     });
     let mut tables = vec![
-        Table::of("How requests ended", classes),
+        Table::of(format!("How {}s ended", document.config.unit()), classes),
         Table::of(
             "Rounds (latency of good replies)",
             rounds.map(|round| figures("round", &round.name, round)),

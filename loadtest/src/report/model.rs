@@ -174,6 +174,7 @@ impl Run {
 
 fn warnings(document: &Document, all: &Round) -> Vec<String> {
     let mut found = Vec::new();
+    let unit = document.config.unit();
     if document.interrupted {
         found.push("The run was interrupted: these are the figures until then.".to_owned());
     }
@@ -186,7 +187,7 @@ fn warnings(document: &Document, all: &Round) -> Vec<String> {
     }
     if all.unsent > 0 {
         found.push(format!(
-            "{} of {} requests that were due ({}) were never sent: the rate was not kept, and they are in no percentile.",
+            "{} of {} {unit}s that were due ({}) were never sent: the rate was not kept, and they are in no percentile.",
             format::count(all.unsent),
             format::count(all.due),
             format::share(all.unsent, all.due)
@@ -207,8 +208,8 @@ fn warnings(document: &Document, all: &Round) -> Vec<String> {
     if measured > 0 && measured < 10_000 && document.limits.is_none() {
         let few = format::count(measured);
         found.push(match measured / 1000 {
-            0 => format!("{few} requests are too few for p99.9."),
-            beyond => format!("{few} requests are few: p99.9 depends on {beyond} of them."),
+            0 => format!("{few} {unit}s are too few for p99.9."),
+            beyond => format!("{few} {unit}s are few: p99.9 depends on {beyond} of them."),
         });
     }
     if !document.config.checked && document.limits.is_none() && measured > 0 {

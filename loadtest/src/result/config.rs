@@ -23,6 +23,10 @@ pub struct Config {
     pub grants: usize,
     /// What is called, with weights.
     pub mix: Vec<MixEntry>,
+    /// The calls of each visit. With it, the counts, rates and latencies of rounds are those of
+    /// whole visits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub visit_calls: Option<u32>,
     /// Whether threads polled instead of sleeping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy_poll: bool,
@@ -41,6 +45,13 @@ pub struct Config {
     pub seed: u64,
     /// Whether replies were compared with the expected text.
     pub checked: bool,
+}
+
+impl Config {
+    /// What the rounds count: `request` or `visit`.
+    pub fn unit(&self) -> &'static str {
+        self.visit_calls.map_or("request", |_| "visit")
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]

@@ -11,3 +11,4 @@ mod report;
 mod stdio;
 mod streams;
 mod upstream;
+mod visits;
