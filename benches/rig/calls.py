@@ -12,6 +12,8 @@ from .process import Failed
 
 SERVER, TOOL = "images", "img2img"
 TOKEN = "tg_" + "b" * 43
+# The grants of a fleet, each of which calls.
+AGENTS = 1_000
 
 
 def tokens(count):

@@ -67,6 +67,8 @@ http {{
 class Upstream:
     """nginx that answers calls with fixed bytes and counts: /mcp JSON, /large 64 KiB of it, /stream server-sent events.
 
+    /event has the reply of /mcp as one event, as the official SDKs send it.
+
     It serves both eras, and repeats the id of each request. /idle is a stream that stays silent. /records, /page and /export have
     about 3 KB, 256 KiB and 4 MB of ordinary text.
     """
@@ -101,6 +103,12 @@ class Upstream:
         location /call/records {{ echo -n '{with_id(head)}'; echo_duplicate 16 '{RECORD}'; echo -n '{tail}'; }}
         location /call/page {{ echo -n '{with_id(head)}'; echo_duplicate {(256 << 10) // len(RECORD)} '{RECORD}'; echo -n '{tail}'; }}
         location /call/export {{ echo -n '{with_id(head)}'; echo_duplicate 1000 '{RECORD * (4_000 // len(RECORD))}'; echo -n '{tail}'; }}
+        location /call/event {{
+            default_type text/event-stream;
+            add_header Cache-Control no-cache;
+            add_header X-Accel-Buffering no;
+            echo 'event: message'; echo 'data: {with_id(calls.reply_of(calls.SMALL_BYTES))}'; echo '';
+        }}
         location /call/stream {{
             default_type text/event-stream;
             add_header Cache-Control no-store;
@@ -123,6 +131,7 @@ class Upstream:
 
 
 ROUTES = {"images": "/mcp", "large": "/large", "stream": "/stream"}
+EVENT_ROUTES = {**ROUTES, "event": "/event"}
 # The route on which nginx and haproxy limit as they can.
 LIMITED = "limited"
 
@@ -149,16 +158,23 @@ def _limit_req(route):
     return f"limit_req zone=exact burst={calls.EXACT_MAX - 1} nodelay; limit_req_status 429;" if route == LIMITED else ""
 
 
-def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limit_req, modules=""):
+def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limit_req, modules="", ports=None):
     """`proxy_pass` over kept connections; JSON is buffered (nginx's default, and cheaper), streams are not.
 
-    `access` gives the directives that decide who may pass on a route.
+    `access` gives the directives that decide who may pass on a route. `ports` names the routes that have a server of their own.
     """
     plain, tls = rig.port(), rig.port()
-    routes = routes or ROUTES
+    routes, ports = routes or ROUTES, ports or {}
+    upstreams = "".join(f"""
+    upstream {upstream} {{
+        server 127.0.0.1:{port};
+        keepalive 256;
+        keepalive_requests {MANY};
+        keepalive_time 1h;
+    }}""" for upstream, port in {"upstream": upstream_port, **ports}.items())
     locations = "\n".join(f"""
         location = /mcp{f"/{route}" if route else ""} {{
-            proxy_pass http://upstream{path};
+            proxy_pass http://{route if route in ports else "upstream"}{path};
             proxy_http_version 1.1;
             proxy_set_header Connection "";
             proxy_set_header Authorization "";
@@ -171,15 +187,10 @@ def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limi
     server = _nginx(rig, name, on, f"""
     # A bucket that holds a window's calls and is refilled evenly: nginx has no windows.
     limit_req_zone $http_authorization zone=exact:1m rate={calls.EXACT_MAX // calls.EXACT_SECONDS}r/s;
-    upstream upstream {{
-        server 127.0.0.1:{upstream_port};
-        keepalive 256;
-        keepalive_requests {MANY};
-        keepalive_time 1h;
-    }}
+    {upstreams}
     server {{
         listen 127.0.0.1:{plain} backlog=4096;
-        listen 127.0.0.1:{tls} ssl backlog=4096;
+        listen 127.0.0.1:{tls} ssl http2 backlog=4096;
         ssl_certificate {certs[0]};
         ssl_certificate_key {certs[1]};
         ssl_protocols TLSv1.2 TLSv1.3;
@@ -189,9 +200,13 @@ def nginx(rig, on, upstream_port, certs, routes=None, name="nginx", access=_limi
     return Target(name, [server], plain, tls)
 
 
-def haproxy(rig, on, upstream_port, certs, routes=None):
-    """One thread, connections to the upstream shared by all clients."""
+def haproxy(rig, on, upstream_port, certs, routes=None, ports=None):
+    """One thread, connections to the upstream shared by all clients. `ports` names the routes that have a server of their own."""
     plain, tls = rig.port(), rig.port()
+    ports = ports or {}
+    choices = "\n".join(f"    use_backend {route} if {{ path {routes[route]} }}" for route in ports)
+    backends = "\n".join(f"backend {name}\n    http-reuse always\n    server {name} 127.0.0.1:{port} pool-max-conn 256"
+                         for name, port in {"upstream": upstream_port, **ports}.items())
     rules = "\n".join(
         f"    http-request set-path {path} if {{ path /mcp/{name} }}" for name, path in (routes or ROUTES).items())
     limited = f"{{ path /mcp/{LIMITED} }}"
@@ -209,17 +224,16 @@ defaults
     timeout server 1h
 frontend calls
     bind 127.0.0.1:{plain} backlog 4096
-    bind 127.0.0.1:{tls} ssl crt {certs[2]} alpn http/1.1 backlog 4096
+    bind 127.0.0.1:{tls} ssl crt {certs[2]} alpn h2,http/1.1 backlog 4096
     # A rate over a sliding period, of what was let through: haproxy has no windows.
     http-request track-sc0 req.hdr(Authorization) table exact if {limited}
     http-request deny deny_status 429 if {limited} {{ sc_gpc0_rate(0) ge {calls.EXACT_MAX} }}
     http-request sc-inc-gpc0(0) if {limited}
 {rules}
     http-request del-header Authorization
+{choices}
     default_backend upstream
-backend upstream
-    http-reuse always
-    server upstream 127.0.0.1:{upstream_port} pool-max-conn 256
+{backends}
 backend exact
     stick-table type string len 128 size 10k expire 1m store gpc0,gpc0_rate({calls.EXACT_WINDOW})
 """)

@@ -7,6 +7,7 @@ import math
 import os
 import signal
 import subprocess
+from collections.abc import Callable
 
 from . import calls
 from .process import Failed
@@ -14,6 +15,8 @@ from .process import Failed
 CONNECTIONS_MAX = 64
 # What a started program may take beyond its configured time.
 GRACE_SECONDS = 60
+# What a load may take that ends with a count.
+COUNTED_SECONDS_MAX = 600
 # A reply that comes later than this counts as a failure.
 TIMEOUT = "10s"
 
@@ -29,10 +32,10 @@ def command(program):
 class Upstream:
     """The recording server: a real one, that knows what it executed. `record` keeps every call, for the exactness test."""
 
-    def __init__(self, rig, on, program, record=False):
+    def __init__(self, rig, on, program, record=False, name="upstream", options=()):
         self.port = rig.port()
-        words = [program, "upstream", "--listen", f"127.0.0.1:{self.port}"]
-        self.server = rig.start("upstream", words + ([] if record else ["--no-record"]), on, (self.port,))
+        words = [program, "upstream", "--listen", f"127.0.0.1:{self.port}", *options]
+        self.server = rig.start(name, words + ([] if record else ["--no-record"]), on, (self.port,))
         self.url, self.record = f"http://127.0.0.1:{self.port}/mcp", f"http://127.0.0.1:{self.port}/record"
 
     def executed(self):
@@ -57,6 +60,25 @@ def quantile(buckets, share):
     return 0
 
 
+def cost(cpu_seconds: Callable[[], float], load: Callable[[int], dict], count: int) -> tuple[float, dict]:
+    """The processor seconds for one visit, and the round that measured them. `load` makes so many of them.
+
+    A load of one is subtracted from a longer one, which removes the load tester's first checks and its new connections.
+    """
+    began = cpu_seconds()
+    load(1)
+    between = cpu_seconds()
+    found = load(1 + count)
+    return (cpu_seconds() - between - (between - began)) / count, found
+
+
+def check_all_good(found: dict, count: int) -> None:
+    """A round must have so many good calls or visits, because failures are cheap."""
+    good = sum(ended["count"] for ended in found["classes"] if ended["class"] == "ok")
+    if good != count:
+        raise Failed(f"only {good} of {count} ended well: {found.get('samples', [])}")
+
+
 class Client:
     """`tollgate-loadtest` on the cores of the load."""
 
@@ -73,6 +95,15 @@ class Client:
             "--call", f"{calls.TOOL} {json.dumps(calls.ARGUMENTS)}", "--rate", rate, "--duration", f"{seconds * 1000:.0f}ms",
             "--warm-up", f"{warm_up}s", "--connections", CONNECTIONS_MAX, "--threads", 1, "--check", "on"], (0, 1))
 
+    def counted(self, urls: list[str], tools: list[str], count: int, options: list[str], callers: int, first: int = 0,
+                version: str = calls.VERSION) -> dict:
+        """The round of exactly so many calls or visits, which must all be good. The callers take turns, from the `first` on."""
+        mix = [word for tool in tools for word in ("--call", f"{tool} {json.dumps(calls.ARGUMENTS)}")]
+        options = [*mix, "--count", str(count), "--warm-up", "0s", "--threads", "1", *options]
+        [found] = self._do("run", urls, callers, COUNTED_SECONDS_MAX, options, (0, 1), first, version)["rounds"]
+        check_all_good(found, count)
+        return found
+
     def limits(self, urls, windows, record, trails):
         """The exactness test; its document, whatever the verdict."""
         options = ["--tool", calls.TOOL, "--args", json.dumps(calls.ARGUMENTS), "--max", calls.EXACT_MAX,
@@ -81,12 +112,13 @@ class Client:
             options += ["--audit", path]
         return self._do("limits", urls, CALLERS, (windows + 2) * calls.EXACT_SECONDS, options, (0, 1, 3, 4))
 
-    def _do(self, what, urls, callers, seconds, options, statuses):
+    def _do(self, what, urls, callers, seconds, options, statuses, first=0, version=calls.VERSION):
         out, grants = self.folder / f"{what}.json", self.folder / "grants"
         out.unlink(missing_ok=True)
         # Tokens stand in a file: every process of the machine can read a command line.
-        grants.write_text("".join(f"{name} {token}\n" for name, token in calls.tokens(callers)))
-        words = [self.program, what, *urls, "--protocol", calls.VERSION, "--timeout", TIMEOUT, "--out", out, "--grants", grants, *options]
+        lines = [f"{name} {token}\n" for name, token in calls.tokens(callers)]
+        grants.write_text("".join(lines[first % callers:] + lines[:first % callers]))
+        words = [self.program, what, *urls, "--protocol", version, "--timeout", TIMEOUT, "--out", out, "--grants", grants, *options]
         status, text = ended([str(word) for word in words], self.on, seconds + GRACE_SECONDS)
         if status not in statuses or not out.is_file():
             raise Failed(f"tollgate-loadtest {what} ended with {status}:\n{_last(text)}")

@@ -49,10 +49,10 @@ class Bench:
         return [configs.tollgate(self.rig, self.core, upstream_port, self.certs, binary, name, **settings)
                 for name, binary in self.tollgates.items()]
 
-    def start_proxies(self, upstream_port: int, **settings: Any) -> list[configs.Target]:
+    def start_proxies(self, upstream_port: int, routes: dict[str, str] | None = None, **settings: Any) -> list[configs.Target]:
         """nginx, haproxy and every Tollgate, which the settings are for."""
-        others = [start(self.rig, self.core, upstream_port, self.certs) for start in (configs.nginx, configs.haproxy)]
-        return others + self.start_tollgates(upstream_port, **settings)
+        others = [start(self.rig, self.core, upstream_port, self.certs, routes) for start in (configs.nginx, configs.haproxy)]
+        return others + self.start_tollgates(upstream_port, routes=routes, **settings)
 
 
 @dataclass

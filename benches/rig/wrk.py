@@ -13,14 +13,17 @@ SCRIPT = """
 local file = assert(io.open("@BODY@", "rb"))
 local body, requests, last = file:read("*a"), {}, 0
 file:close()
+local agents = {
 @HEADERS@
+}
+local turns = math.max(@IDS@, #agents)
 function init()
-  for at = 0, @IDS@ - 1 do
-    requests[at] = wrk.format("POST", nil, nil, (body:gsub('"id":@ID@', '"id":' .. (@ID@ + at), 1)))
+  for at = 0, turns - 1 do
+    requests[at] = wrk.format("POST", nil, agents[at % #agents + 1], (body:gsub('"id":@ID@', '"id":' .. (@ID@ + at % @IDS@), 1)))
   end
 end
 function request()
-  last = (last + 1) % @IDS@
+  last = (last + 1) % turns
   return requests[last]
 end
 function done(summary, latency, requests)
@@ -43,11 +46,14 @@ end
 """
 
 
-def script(rig, name, body, headers=calls.HEADERS, rate=0, ids=calls.IDS):
-    """Writes the Lua script of a call; returns its path. Without a rate, each reply is followed by the next call."""
+def script(rig, name, body, headers=calls.HEADERS, rate=0, ids=calls.IDS, further=()):
+    """Writes the Lua script of a call; returns its path. Without a rate, each reply is followed by the next call.
+
+    `further` has the headers of more agents, which take turns with the first on every connection.
+    """
     data = rig.dir / f"{name}.body"
     data.write_text(body, encoding="utf-8")
-    headers = "\n".join(f'wrk.headers["{key}"] = "{value}"' for key, value in headers.items())
+    headers = "\n".join("{" + ", ".join(f'["{key}"] = "{value}"' for key, value in agent.items()) + "}," for agent in (headers, *further))
     path = rig.dir / f"{name}.lua"
     pace = PACE.replace("@RATE@", str(rate)) if rate else ""
     text = SCRIPT.replace("@BODY@", str(data)).replace("@ID@", str(calls.ID)).replace("@IDS@", str(ids))

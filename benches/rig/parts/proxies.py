@@ -1,9 +1,10 @@
-"""Processor time beside nginx and haproxy, in front of a server with fixed replies: of calls, handshakes and threads."""
+"""Processor time beside nginx and haproxy, in front of a server with fixed replies: of calls, many agents, handshakes and threads."""
 
 import functools
 import itertools
 import time
 from dataclasses import dataclass, replace
+from typing import Any
 
 from .. import calls, configs, kinds, proofs, stats, steady, wrk
 from ..kinds import Kind, Request
@@ -34,6 +35,9 @@ class Row:
     # Its share of --rate, at which all keep up; 0 in a closed loop.
     share: float = 1
 
+    def rate(self, whole: int) -> int:
+        return max(1, round(whole * self.share)) if self.share else 0
+
 
 AT_A_RATE = {
     "small": Row("500 B", Kind()),
@@ -48,6 +52,15 @@ AT_A_RATE = {
 }
 ROWS = AT_A_RATE | {f"{name}-closed": replace(row, share=0) for name, row in AT_A_RATE.items()}
 DEFAULT_ROWS = [*AT_A_RATE, "small-closed"]
+MANY = f"{calls.AGENTS:,} agents"
+AGENT_ROWS = {
+    "one": Row("one agent at `/mcp`", Kind(is_merged=True)),
+    "many": Row(f"{MANY} at `/mcp`", Kind(is_merged=True, agents=calls.AGENTS)),
+    "many-path": Row(f"{MANY} at a server's path", Kind(agents=calls.AGENTS)),
+    "many-session": Row(f"{MANY} at `/mcp` in sessions", Kind(is_merged=True, era="session", agents=calls.AGENTS), 1 / 3),
+    "event": Row("one event, one agent at a server's path", Kind(route="event"), 1 / 2),
+    "many-event": Row(f"one event, {MANY} at `/mcp`", Kind(route="event", is_merged=True, agents=calls.AGENTS), 1 / 2),
+}
 
 
 @dataclass
@@ -57,11 +70,20 @@ class Case:
     target: configs.Target
     request: Request
     expected: bytes
+    # The headers of the further agents.
+    further: list[dict[str, str]]
 
     @classmethod
     def of(cls, kind: Kind, target: configs.Target, upstream: configs.Upstream) -> "Case":
-        direct = Request(f"http://127.0.0.1:{upstream.port}{configs.ROUTES[kind.route]}", calls.call(kind.size), calls.HEADERS)
-        case = cls(target, kinds.request(kind, target), direct.send()[1])
+        direct = Request(f"http://127.0.0.1:{upstream.port}{configs.EVENT_ROUTES[kind.route]}", calls.call(kind.size), calls.HEADERS)
+        if not target.trail and kind.route != calls.SERVER:
+            # nginx and haproxy cannot choose a server by the name of a tool.
+            kind = replace(kind, is_merged=False)
+        case = cls(target, kinds.request(kind, target), direct.send()[1], kinds.further_agents(kind, target))
+        if kind.era == "session":
+            # A gateway may open the session at the server with an agent's first call, which is no part of the steady state.
+            for headers in case.further:
+                replace(case, request=replace(case.request, headers=headers)).call()
         case.prove()
         return case
 
@@ -78,7 +100,7 @@ class Case:
 
 
 def _under_load(bench: Bench, upstream: configs.Upstream, case: Case, name: str, rate: int) -> Measure:
-    script = wrk.script(bench.rig, name, case.request.body, case.request.headers, rate)
+    script = wrk.script(bench.rig, name, case.request.body, case.request.headers, rate, further=case.further)
     return functools.partial(steady.measure, case.target, upstream, case.request, script, len(case.expected),
                              bench.options.seconds, bench.load_cores)
 
@@ -91,9 +113,18 @@ def _pairs(bench: Bench) -> list[tuple[str, str]]:
 
 def proxies(bench: Bench) -> list[Table]:
     rows = {name: ROWS[name] for name in bench.options.rows}
-    rates = {name: max(1, round(bench.options.rate * row.share)) if row.share else 0 for name, row in rows.items()}
+    return _calls(bench, rows, has_people=any(row.kind.is_person for row in rows.values()))
+
+
+def agents(bench: Bench) -> list[Table]:
+    """Every connection carries another agent's call each time, as behind a load balancer."""
+    return _calls(bench, AGENT_ROWS, routes=configs.EVENT_ROUTES, grants=calls.AGENTS)
+
+
+def _calls(bench: Bench, rows: dict[str, Row], **settings: Any) -> list[Table]:
+    rates = {name: row.rate(bench.options.rate) for name, row in rows.items()}
     upstream = configs.Upstream(bench.rig, bench.load_cores)
-    targets = bench.start_proxies(upstream.port, has_people=any(row.kind.is_person for row in rows.values()))
+    targets = bench.start_proxies(upstream.port, **settings)
     cases = {(name, target.name): Case.of(row.kind, target, upstream) for name, row in rows.items() for target in targets}
     measures = {name: {target.name: _under_load(bench, upstream, cases[name, target.name], f"{name}-{target.name}", rates[name])
                        for target in targets} for name in rows}
@@ -104,16 +135,21 @@ def proxies(bench: Bench) -> list[Table]:
     for case in cases.values():
         case.prove()
 
-    pairs = _pairs(bench)
-    ratios = Table(
-        f"Processor time for a call, with one thread and {steady.CONNECTIONS} warm connections:",
-        ["Call", "Calls a second", f"{BASE}, µs", *(f"{name} ÷ {base}" for name, base in pairs)],
-        [[row.label, f"{rates[name]:,}" if rates[name] else "closed loop", median(found[name][BASE], "cpu_us", 1),
-          *(_compared(found[name], pair, rates[name]) for pair in pairs)] for name, row in rows.items()], found)
+    costs = ratios(bench, f"Processor time for a call, with one thread and {steady.CONNECTIONS} warm connections:", rows, found)
     closed = [[row.label, *(median(samples, "calls_second") for samples in found[name].values())]
               for name, row in rows.items() if not rates[name]]
     throughput = Table("Calls a second in a closed loop:", ["Call", *(target.name for target in targets)], closed)
-    return [ratios, throughput] if closed else [ratios]
+    return [costs, throughput] if closed else [costs]
+
+
+def ratios(bench: Bench, caption: str, rows: dict[str, Row], found: dict[str, Samples]) -> Table:
+    """The table of processor time for each row's call."""
+    pairs = _pairs(bench)
+    rates = {name: row.rate(bench.options.rate) for name, row in rows.items()}
+    return Table(
+        caption, ["Call", "Calls a second", f"{BASE}, µs", *(f"{name} ÷ {base}" for name, base in pairs)],
+        [[row.label, f"{rates[name]:,}" if rates[name] else "closed loop", median(found[name][BASE], "cpu_us", 1),
+          *(_compared(found[name], pair, rates[name]) for pair in pairs)] for name, row in rows.items()], found)
 
 
 def _compared(found: Samples, pair: tuple[str, str], rate: int) -> str:

@@ -65,6 +65,16 @@ with tempfile.TemporaryDirectory() as name:
     assert [parts["limits"][0][name]["verdict"] for name in ("Tollgate", "three nodes of Tollgate")] == ["exact", "exact"], parts["limits"]
     assert list(parts["threads"][0]["Tollgate"]) == ["1", "2", "4"], parts["threads"]
 
-    status, parts, failures = run(folder, "proxies", "command", "wrap", "--others", "", "--tollgate", folder / "lax")
+    status, parts, failures = run(folder, "visits", "agents", "http2", "--tollgate", f"a={TOLLGATE}")
+    assert (status, failures) == (0, []), failures
+    [visits] = parts["visits"]
+    assert list(visits) == ["nginx", "haproxy", "a at the servers' paths", "a at `/mcp`", "a at `/mcp` with `list_ttl: 5m`"], visits
+    assert all(sample["cpu_ms"] > 0.1 for [sample] in visits.values()), visits
+    assert [len(parts[part][0]) for part in ("agents", "http2")] == [6, 2], parts
+    for row, contenders in [*parts["agents"][0].items(), *parts["http2"][0].items()]:
+        assert list(contenders) == ["nginx", "haproxy", "a"], row
+        assert all(sample["cpu_us"] > 1 for [sample] in contenders.values()), contenders
+
+    status, parts, failures = run(folder, "proxies", "command", "wrap", "visits", "agents", "http2", "--others", "", "--tollgate", folder / "lax")
     assert status == 1 and not any(parts.values()), parts
-    assert len(failures) == 3 and all("did not deny" in failure for failure in failures), failures
+    assert len(failures) == 6 and all("did not deny" in failure for failure in failures), failures

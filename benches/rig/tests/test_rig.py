@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from rig import adapters, loadtest, rounds, stats, steady
+from rig import adapters, loadtest, rounds, stats, steady, visits
 from rig.process import Failed, Rig, Server
 
 
@@ -24,7 +24,7 @@ def run(*words):
 class Command(unittest.TestCase):
     def test_help_names_the_parts_and_has_examples(self):
         text = run("--help").stdout
-        for word in ("proxies", "handshakes", "command", "wrap", "idle", "mcp-session", "examples:"):
+        for word in ("proxies", "handshakes", "command", "wrap", "idle", "visits", "agents", "http2", "mcp-session", "examples:"):
             self.assertIn(word, text)
 
     def test_what_cannot_be_is_refused_with_advice(self):
@@ -87,6 +87,28 @@ class Replies(unittest.TestCase):
                                       (good, 2_000, "2000 reached"), (good | {"bytes": 300_000}, 1_000, "300000 bytes")):
             with self.assertRaisesRegex(steady.Invalid, told):
                 steady.check(result, reached, 500)
+
+
+class CountedLoads(unittest.TestCase):
+    def test_the_start_of_a_load_is_not_part_of_the_cost(self):
+        spent = []
+
+        def load(count):
+            spent.append(100 + 3 * count)
+            return {"count": count}
+
+        self.assertEqual(loadtest.cost(lambda: sum(spent), load, 10), (3, {"count": 11}))
+
+    def test_one_failure_invalidates_a_load(self):
+        found = {"classes": [{"class": "ok", "count": 9}, {"class": "denied", "count": 1}], "samples": [{"text": "too wide"}]}
+        with self.assertRaisesRegex(Failed, "9 of 10.*too wide"):
+            loadtest.check_all_good(found, 10)
+
+    def test_visits_that_miss_a_tool_or_a_call_are_invalid(self):
+        visits.check({"tools_listed": 768}, 2, 40)
+        for found, executed, told in (({"tools_listed": 767}, 40, "767 tools"), ({}, 40, "0 tools"), ({"tools_listed": 768}, 39, "executed 39")):
+            with self.assertRaisesRegex(Failed, told):
+                visits.check(found, 2, executed)
 
 
 class Adapters(unittest.TestCase):
