@@ -302,6 +302,7 @@ fn initiative(
         "notifications/tools/list_changed" | "notifications/prompts/list_changed" => {
             reading.findings().has_list_changed = true
         }
+        "notifications/resources/list_changed" => reading.findings().have_resources_changed = true,
         // The subscription is older than the rule that denies it.
         "notifications/resources/updated"
             if awaited

@@ -125,6 +125,8 @@ pub struct Findings {
     pub is_withheld: bool,
     /// The server has said that its tools or prompts have changed.
     pub has_list_changed: bool,
+    /// It has said the same of its list of resources.
+    pub have_resources_changed: bool,
     /// The `result_max` that a result has exceeded, and how many of its bytes are missing.
     pub cut: Option<(String, usize)>,
     /// Results that have definitions, as the server wrote them.

@@ -303,7 +303,10 @@ fn result<'a, K: Kernel>(
         // The result of a tool may contain any key at deeper levels, but not at the protocol's own level.
         r.object(|r, key| {
             check_proto(&key)?;
-            let value = r.value(from == Sender::Server)?;
+            let value = match (key.raw, from) {
+                (b"tools", Sender::Server) => r.tools()?,
+                _ => r.value(from == Sender::Server)?,
+            };
             match &*key.meaning() {
                 b"isError" => e.is_tool_error = value == b"true",
                 b"resultType" => e.may_go_on |= value != br#""complete""#,

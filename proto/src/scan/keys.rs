@@ -109,6 +109,21 @@ impl Keys {
         held >= self.stack_max || held - self.open.first >= self.object_max
     }
 
+    pub(super) fn object_max(&self) -> usize {
+        self.object_max
+    }
+
+    /// How many more keys the body may have.
+    pub(super) fn left(&self) -> usize {
+        self.stack_max.saturating_sub(self.stack.len())
+    }
+
+    /// Counts the keys of objects that are not read. At least so many must be left.
+    pub(super) fn pass(&mut self, count: usize) {
+        self.stack_max -= count;
+        self.unchecked_max = self.object_max.min(self.stack_max);
+    }
+
     /// The innermost object ends. It is refused if it has a key twice.
     #[inline(always)]
     pub(super) fn leave(&mut self, bytes: &[u8]) -> Result<(), Fault> {

@@ -12,6 +12,7 @@ mod grammar;
 mod id_search;
 pub mod jsonrpc;
 mod keys;
+mod known;
 pub mod lines;
 pub mod loose;
 mod object;
@@ -32,6 +33,7 @@ pub mod value;
 
 pub use id_search::IdSearch;
 pub use jsonrpc::{Body, Envelope, ID_BYTES_MAX, Kind, Reason, Refusal, Span, read};
+pub use known::KnownList;
 pub use object::Object;
 pub use simd::kernel;
 pub use value::Value;

@@ -1,6 +1,6 @@
 //! Adds, replaces and removes members of a JSON object. The other members keep their order and the bytes of their values.
 
-use super::value::Cursor;
+use super::{Bounds, Sender, known::LIST_BYTES_MIN, value::Cursor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
@@ -21,6 +21,12 @@ pub struct Object<'a> {
 impl<'a> Object<'a> {
     /// `None`: this is no object.
     pub fn read(json: &'a [u8]) -> Option<Self> {
+        // The scanner is several times as fast as the library, and accepts nearly every message.
+        if json.len() >= LIST_BYTES_MIN
+            && super::read(json, &Bounds::default(), Sender::Server).is_ok()
+        {
+            return Self::of_valid(json);
+        }
         Self::of_valid(
             serde_json::from_slice::<&RawValue>(json)
                 .ok()?

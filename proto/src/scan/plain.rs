@@ -55,6 +55,9 @@ pub(super) fn between(bytes: &[u8], start: usize, end: usize) -> &[u8] {
 
 /// The searches through most bytes of a message.
 pub(super) trait Kernel {
+    /// Whether it uses [`super::KnownList`]. The reference for the tests keeps nothing.
+    const KEEPS_LISTS: bool = false;
+
     /// The number of bytes before the first quote, backslash, control character or byte that is not ASCII.
     fn ascii_run(chunk: &Chunk) -> usize;
 

@@ -3,7 +3,7 @@
 //! It is not recursive but has a stack of its own, so that no configured depth can overflow the thread's stack.
 
 use super::{
-    Bounds,
+    Bounds, KnownList,
     duplicates::Key,
     keys::Keys,
     plain::{self, CHUNK, Kernel, StringEnd, between, window},
@@ -322,6 +322,35 @@ impl<'a, K: Kernel> Reader<'a, K> {
             _ => self.pass_scalar()?,
         };
         Ok(self.since(start))
+    }
+
+    /// Skips the `tools` of a server's result, by one comparison if they were accepted before.
+    #[inline(never)]
+    pub(super) fn tools(&mut self) -> Result<&'a [u8], Fault> {
+        if !K::KEEPS_LISTS || self.peek() != Some(b'[') {
+            return self.value(true);
+        }
+        let start = self.here.at;
+        let room = (self.depth_max - self.depth, self.keys.object_max());
+        let keys_left = self.keys.left();
+        let known = self
+            .here
+            .bytes
+            .get(start..)
+            .and_then(KnownList::at_start_of);
+        match known {
+            Some(list) if list.room == room && list.keys <= keys_left => {
+                self.keys.pass(list.keys);
+                self.here.at += list.bytes.len();
+                Ok(self.since(start))
+            }
+            Some(_) => self.value(true),
+            None => {
+                let array = self.value(true)?;
+                KnownList::remember(array, room, keys_left - self.keys.left());
+                Ok(array)
+            }
+        }
     }
 
     /// Returns the position behind the string, number or word at the cursor.

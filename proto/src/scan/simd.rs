@@ -32,6 +32,8 @@ pub fn kernel() -> &'static str {
 }
 
 impl Kernel for Simd {
+    const KEEPS_LISTS: bool = true;
+
     #[inline(always)]
     fn ascii_run(chunk: &Chunk) -> usize {
         processor::ascii_run(chunk)

@@ -2,7 +2,7 @@
 //!
 //! It never panics or loops endlessly, even on bytes that were not validated; the results are then meaningless.
 
-use super::{plain::Kernel, simd::Simd, text};
+use super::{KnownList, known::LIST_BYTES_MIN, plain::Kernel, simd::Simd, text};
 use std::borrow::Cow;
 
 /// One JSON value inside validated bytes.
@@ -174,6 +174,11 @@ fn end_of_any_value(bytes: &[u8], start: usize) -> usize {
     while let Some(&byte) = bytes.get(at) {
         match byte {
             b'"' => at = end_of_string(bytes, at),
+            b'[' if bytes.len() - at >= LIST_BYTES_MIN
+                && let Some(end) = end_of_known_list(bytes, at) =>
+            {
+                at = end
+            }
             b'{' | b'[' => {
                 depth += 1;
                 at += 1;
@@ -198,6 +203,12 @@ fn end_of_any_value(bytes: &[u8], start: usize) -> usize {
         }
     }
     at.min(bytes.len())
+}
+
+fn end_of_known_list(bytes: &[u8], start: usize) -> Option<usize> {
+    let (before, rest) = bytes.split_at_checked(start)?;
+    before.trim_ascii_end().strip_suffix(br#""tools":"#)?;
+    Some(start + KnownList::at_start_of(rest)?.bytes.len())
 }
 
 #[inline]
