@@ -494,19 +494,17 @@ async fn join<T>(
 /// One runtime: accepts on its own sockets, listening on its own connections, until the shutdown ends.
 async fn worker(shared: Arc<SharedState>, connections: Arc<Connections>, sockets: Sockets) {
     let mut phase = shared.drain.subscribe();
-    let worker = Rc::new(Worker {
-        upstreams: Upstreams {
-            http: Rc::new(http_client::HttpClient::balancing()),
-            stdio: shared.stdio.clone(),
-            credentials: shared.credentials.clone(),
-        },
-        shared,
-    });
+    let upstreams = Upstreams {
+        http: Rc::new(http_client::HttpClient::balancing()),
+        stdio: shared.stdio.clone(),
+        credentials: shared.credentials.clone(),
+    };
+    let worker = Worker::new(shared, upstreams);
     downstream::start(&worker, &connections, sockets);
     let sweeping = async {
         loop {
             tokio::time::sleep(http_client::SWEEP).await;
-            worker.upstreams.http.sweep();
+            worker.sweep();
             allocator::release_unused();
         }
     };

@@ -143,6 +143,7 @@ fn server(server: &Server) -> Value {
         server.extra_methods,
         server.roots,
         server.timeout,
+        server.rules.list_ttl,
         server.rules.pin.as_str(),
         BTreeMap::from_iter(overrides),
     ])

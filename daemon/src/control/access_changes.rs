@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 /// Keys that give nobody access, or that `apply` keeps or only ever tightens.
 const WITHOUT_EFFECT: [&str; 4] = ["label", "revoked", "token_sha256", "former_tokens"];
 /// The keys of a server whose values can be shown.
-const WITHOUT_SECRETS: [&str; 7] = [
+const WITHOUT_SECRETS: [&str; 8] = [
     "pin",
     "state",
     "roots",
     "timeout",
+    "list_ttl",
     "transport",
     "same_user",
     "pass_env",

@@ -68,6 +68,7 @@ mod remote;
 mod renewed_sessions;
 mod replicas;
 mod resource_pages;
+mod reused_lists;
 mod review;
 mod roles;
 mod room;

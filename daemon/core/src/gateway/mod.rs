@@ -31,7 +31,7 @@ pub use caller::{
 pub use entry::{lines::LineFront, once::call_once};
 pub use reply::body::{ResponseBody, respond};
 pub use request::{
-    access::CallerCache,
+    callers::CallerCache,
     context::{ConnectionInfo, Via},
     cut::wake_for_cuts,
     error::{BODY_CUT, BODY_TIMEOUT, BUFFERS, LocalReply, NO_PATH, PAGE_BYTES, Rejection},
@@ -93,7 +93,7 @@ where
         (name, is_sse) = sse::endpoint(shared, name, is_sse, head.uri.query());
     }
     let identified = identify::identify(
-        shared,
+        worker,
         connection,
         cache,
         name,
@@ -105,7 +105,7 @@ where
         Ok(context) => context,
         Err(reply) => {
             let (uri, headers) = (&head.uri, &mut head.headers);
-            match rarely(|| identify::again(shared, connection, cache, name, uri, headers, reply))
+            match rarely(|| identify::again(worker, connection, cache, name, uri, headers, reply))
                 .await
             {
                 Ok(context) => context,

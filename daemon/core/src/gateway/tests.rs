@@ -114,14 +114,12 @@ fn worker(bounds: Bounds) -> Rc<Worker> {
     );
     shared.views.activate(view(bounds).into());
     let credentials = shared.credentials.clone();
-    Rc::new(Worker {
-        shared: Arc::new(shared),
-        upstreams: Upstreams {
-            http: Rc::default(),
-            stdio,
-            credentials,
-        },
-    })
+    let upstreams = Upstreams {
+        http: Rc::default(),
+        stdio,
+        credentials,
+    };
+    Worker::new(Arc::new(shared), upstreams)
 }
 
 fn request<B>(token: &str, body: B) -> (RequestHead, B) {

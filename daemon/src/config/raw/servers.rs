@@ -110,6 +110,8 @@ pub struct Server {
     pub timeout: Option<Spanned<HumanDuration>>,
     /// Most calls in flight, at least 1. Default: `bounds.calls_server`.
     pub calls: Option<Spanned<u64>>,
+    /// For how long `/mcp` shows its lists again without asking it; `0s` for never. Default: as its `ttlMs` says, at most `1h`.
+    pub list_ttl: Option<Spanned<HumanDuration>>,
     /// What becomes of a tool, a prompt or instructions that differ from those that were seen first: `watch` reports them, `enforce`
     /// also withholds them until an operator accepts them, and `off` compares nothing. Default: `watch`.
     pub pin: Option<Spanned<PinMode>>,

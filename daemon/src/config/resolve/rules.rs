@@ -70,6 +70,7 @@ impl Resolver<'_> {
             .collect();
         ServerRules {
             pin: raw.pin.as_ref().map(|pin| pin.value).unwrap_or_default(),
+            list_ttl: self.duration("list_ttl", &raw.list_ttl, std::time::Duration::ZERO),
             overrides: raw
                 .tools
                 .as_ref()

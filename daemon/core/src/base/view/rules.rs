@@ -47,6 +47,8 @@ impl PinMode {
 #[derive(Clone, Default, PartialEq)]
 pub struct ServerRules {
     pub pin: PinMode,
+    /// For how long its lists are reused. `None`: as its own hints say.
+    pub list_ttl: Option<Duration>,
     pub overrides: Option<Arc<ToolOverrides>>,
     /// The secrets in its headers, its URL and its environment.
     pub credentials: Arc<[Box<str>]>,

@@ -178,14 +178,12 @@ impl Gateway {
         view.rules.is_of_sole_client = is_of_sole_client;
         shared.views.activate(view.into());
 
-        let worker = Rc::new(Worker {
-            upstreams: Upstreams {
-                http: Rc::default(),
-                stdio: shared.stdio.clone(),
-                credentials: shared.credentials.clone(),
-            },
-            shared: shared.into(),
-        });
+        let upstreams = Upstreams {
+            http: Rc::default(),
+            stdio: shared.stdio.clone(),
+            credentials: shared.credentials.clone(),
+        };
+        let worker = Worker::new(shared.into(), upstreams);
         spawn_local(keep_sweeping(worker.clone(), sweep));
         let follower = later_policies.map(|source| {
             let follower = Rc::new(PolicyFollower {
@@ -325,7 +323,7 @@ pub(super) fn with_policy(earlier: &View, policy: Policy) -> View {
 async fn keep_sweeping(worker: Rc<Worker>, pause: Duration) {
     loop {
         sleep(pause).await;
-        worker.upstreams.http.sweep();
+        worker.sweep();
         worker.shared.sweep(clock::now());
     }
 }

@@ -4,7 +4,7 @@
 //! the message was not executed and needs another route. A message that must wait goes on in `hold`.
 
 mod attempt;
-mod facts;
+pub mod facts;
 mod hold;
 pub mod own_stream;
 

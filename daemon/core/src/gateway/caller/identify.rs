@@ -14,12 +14,13 @@ use crate::{
     gateway::{
         reply::body::{ResponseBody, respond},
         request::{
-            access::{Caller, CallerCache, Recent, rejection},
+            access::{Caller, Recent, rejection},
             account,
+            callers::{CallerCache, PlainHead},
             context::{ConnectionInfo, RequestContext},
             error::{self, LocalReply, Rejection},
             headers, record,
-            state::SharedState,
+            state::{SharedState, Worker},
         },
     },
     net::http_io::Response,
@@ -33,12 +34,12 @@ use proto::{
 };
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 /// Identifies who sent this head, and takes its headers. `verified` is what its token says, if that was checked just now.
 pub fn identify(
-    shared: &SharedState,
+    worker: &Worker,
     connection: ConnectionInfo,
     cache: &CallerCache,
     endpoint: &str,
@@ -46,6 +47,7 @@ pub fn identify(
     headers: &mut Fields,
     verified: Option<&Arc<Identity>>,
 ) -> Result<Box<RequestContext>, LocalReply> {
+    let shared = &*worker.shared;
     let now = clock::now();
     let view = shared
         .views
@@ -53,7 +55,8 @@ pub fn identify(
         .ok_or_else(|| error::NO_VIEW.reply(None))?;
     headers::check_size(headers, &view.bounds)?;
     let at_ms = shared.freshness.expiry_ms(now);
-    let caller = cache.caller(&view, endpoint, uri, headers, at_ms, || {
+    let head = PlainHead::of(connection, endpoint, uri, headers);
+    let caller = worker.callers.caller(&view, head, at_ms, || {
         check_origin_by(&view, uri, headers, connection.local)?;
         let member = connection.via.and_then(|_| headers.named(headers::MEMBER));
         let hash = bearer(headers);
@@ -81,6 +84,7 @@ pub fn identify(
         });
         found.map_err(|row| reject(shared, row, source(connection.peer.ip()), &view, now))
     })?;
+    cache.is_identified.store(true, Relaxed);
     let permit = caller.calls.grant.try_take(view.bounds.calls_grant);
     let read_ns = clock::boot_ns();
     shared
@@ -133,7 +137,7 @@ pub fn without_request(
 
 /// After [`identify`] has failed: checks a token that is new to this node, or rejects the request.
 pub async fn again(
-    shared: &SharedState,
+    worker: &Worker,
     connection: ConnectionInfo,
     cache: &CallerCache,
     endpoint: &str,
@@ -141,6 +145,7 @@ pub async fn again(
     headers: &mut Fields,
     mut reply: LocalReply,
 ) -> Result<Box<RequestContext>, Box<Response<ResponseBody>>> {
+    let shared = &*worker.shared;
     let (view, mut identity) = (shared.views.load(), None);
     if let (Some(view), Some(token)) = (&view, person::token(headers))
         && (reply.label == error::TOKEN_UNSEEN.label || reply.label == error::SCOPE.label)
@@ -154,7 +159,7 @@ pub async fn again(
             Ok(verified) => {
                 identity = Some(verified);
                 match identify(
-                    shared,
+                    worker,
                     connection,
                     cache,
                     endpoint,

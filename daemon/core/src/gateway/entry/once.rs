@@ -57,7 +57,7 @@ async fn call_in_own_session(
         stdio: shared.stdio.clone(),
         credentials: shared.credentials.clone(),
     };
-    let worker = Rc::new(Worker { upstreams, shared });
+    let worker = Worker::new(shared, upstreams);
     let deadline = clock::tokio_instant() + RESPONSE_WAIT;
     let mut session = None;
     let exchange = async {

@@ -9,15 +9,17 @@ use crate::{
     },
     servers::catalog::{FetchedList, ListEntry, ListKind},
 };
+use foldhash::fast::RandomState;
 use futures_util::future::join_all;
 use http::Method;
 use proto::{
-    mcp::{Era, apps, bridge::legacy_tool},
+    mcp::{Era, apps},
     scan::{Envelope, Object},
 };
 use serde::Serialize;
 use serde_json::json;
 use std::{
+    borrow::Cow,
     collections::{HashMap, HashSet},
     sync::Arc,
 };
@@ -100,7 +102,7 @@ impl<'a> Lists<'a> {
                 .listing
                 .iter()
                 .flat_map(|listing| &listing.entries)
-                .map(|entry| (*binding, entry))
+                .map(|entry| (*binding, &**entry))
         })
     }
 
@@ -145,7 +147,7 @@ impl<'a> Lists<'a> {
         prefixes
             .settle(members, kind, self.all().collect(), &unheard)
             .await;
-        let (mut entries, mut seen) = (Vec::new(), HashSet::new());
+        let (mut entries, mut seen) = (Vec::new(), HashSet::<_, RandomState>::default());
         for (binding, entry) in self.all() {
             let owner = entry.shown.as_deref().map(|name| prefixes.owner(name));
             match owner.map(|owner| owner.map(|owner| &owner.server.name)) {
@@ -191,7 +193,13 @@ impl<'a> Lists<'a> {
             .0
             .iter()
             .filter_map(|(_, fetched)| match fetched.is_current {
-                true => fetched.listing.as_ref()?.ttl_ms,
+                true => Some(
+                    fetched
+                        .listing
+                        .as_ref()?
+                        .ttl_ms?
+                        .saturating_sub(fetched.age_ms),
+                ),
                 false => Some(0),
             });
         each.min().unwrap_or(0)
@@ -209,17 +217,22 @@ pub fn array<'e>(
     era: Era,
     page_owners: &HashMap<&str, &str>,
 ) -> Vec<u8> {
-    let json = |entry: &ListEntry| {
+    let mut parts = Vec::new();
+    for entry in entries {
+        let json = entry.json_in(era);
         let owned = page_owners
             .get(name(entry))
-            .and_then(|server| Some(apps::with_page_of(&entry.json, &entry.interface()?, server)));
-        match era {
-            Era::Legacy => legacy_tool(owned.as_ref().unwrap_or(&entry.json)),
-            Era::Modern => owned.unwrap_or_else(|| entry.json.clone()),
-        }
-    };
-    let entries: Vec<_> = entries.into_iter().map(json).collect();
-    [b"[", &entries.join(&b',')[..], b"]"].concat()
+            .and_then(|server| Some(apps::with_page_of(json, &entry.interface()?, server)));
+        parts.push(owned.map_or(Cow::Borrowed(json), Cow::Owned));
+    }
+    let mut array = Vec::with_capacity(parts.iter().map(|part| part.len() + 1).sum::<usize>() + 2);
+    array.push(b'[');
+    for (at, part) in parts.iter().enumerate() {
+        array.extend((at > 0).then_some(b','));
+        array.extend_from_slice(part);
+    }
+    array.push(b']');
+    array
 }
 
 pub fn result(kind: ListKind, array: Vec<u8>, ttl_ms: u64, era: Era) -> Object<'static> {
@@ -266,12 +279,11 @@ pub async fn page(
         return Err(error::NO_LIST.explain(request.id, &why));
     }
     let entries = &shown.entries;
-    let names: Vec<&str> = entries.iter().copied().map(name).collect();
-    let revision = fingerprint(&names.join("\n"));
+    let revision = || fingerprint(&Vec::from_iter(entries.iter().copied().map(name)).join("\n"));
     let offset = match cursor {
         None => Some(0),
         Some(cursor) => cursor
-            .strip_prefix(&format!("{revision}."))
+            .strip_prefix(&format!("{}.", revision()))
             .and_then(|offset| offset.parse().ok()),
     };
     let rest = offset
@@ -290,7 +302,11 @@ pub async fn page(
     if rest.len() > PAGE_ENTRIES {
         result.set_text(
             "nextCursor",
-            &format!("{revision}.{}", entries.len() - rest.len() + PAGE_ENTRIES),
+            &format!(
+                "{}.{}",
+                revision(),
+                entries.len() - rest.len() + PAGE_ENTRIES
+            ),
         );
     }
     if !shown.missing.is_empty() {

@@ -1,6 +1,6 @@
 //! The servers that a caller has at an endpoint, and requests to them in its name.
 
-use super::{instructions, session};
+use super::{instructions, reuse::Reuse, session};
 use crate::{
     base::{
         clock,
@@ -276,7 +276,17 @@ impl<'a> Members<'a> {
 
     /// Everything that a list on a shared connection depends on.
     pub fn shared_key(&self, binding: &Binding, kind: ListKind) -> ListKey {
-        let (grant, server) = (&self.context.caller.grant.id, &binding.server);
+        let grant = &self.context.caller.grant.id;
+        ListKey {
+            server: binding.server.name.clone(),
+            reader: format!("{grant} {}", self.list_form(binding, kind)),
+            is_of_session: false,
+        }
+    }
+
+    /// The same without the grant.
+    pub fn list_form(&self, binding: &Binding, kind: ListKind) -> String {
+        let server = &binding.server;
         let policy = binding.policy.as_ref().map(|policy| &policy.revision);
         let Capabilities { bits, extensions } = &self.client.capabilities;
         let extensions = extensions.as_deref().map(fingerprint);
@@ -288,13 +298,7 @@ impl<'a> Members<'a> {
             .as_ref()
             .map(|overrides| fingerprint(&format!("{overrides:?}")));
         let pin = server.rules.pin.as_str();
-        ListKey {
-            server: server.name.clone(),
-            reader: format!(
-                "{kind:?} {grant} {scope} {prefix} {policy:?} {bits} {extensions:?} {overrides:?} {pin}"
-            ),
-            is_of_session: false,
-        }
+        format!("{kind:?} {scope} {prefix} {policy:?} {bits} {extensions:?} {overrides:?} {pin}")
     }
 
     /// The key of the list that this client gets.
@@ -321,6 +325,13 @@ impl<'a> Members<'a> {
             return FetchedList::current(Arc::default());
         }
         let key = self.key(binding, kind);
+        let listings = &self.worker.shared.listings;
+        let reuse = Reuse::of(self, binding, kind, &key);
+        if let Some(reused) = reuse.as_ref().and_then(|reuse| reuse.take(&key)) {
+            return reused;
+        }
+        // A request that is under way may be from before a change.
+        let reuse = reuse.filter(|_| !listings.is_requested(&key));
         let last = self.last(binding, kind);
         let has_whole = last.as_ref().is_some_and(|last| last.flaws.is_empty());
         let is_own = key.is_of_session;
@@ -340,7 +351,10 @@ impl<'a> Members<'a> {
             match members.pages(&asked, is_own, kind, &mut listing).await {
                 // A whole list that is a little older is better than a part of the present one.
                 Err(why) if has_whole || listing.entries.is_empty() => return Err(why),
-                Err(why) => listing.note_flaw(format!("its list breaks off: {why}")),
+                Err(why) => {
+                    listing.note_flaw(format!("its list breaks off: {why}"));
+                    listing.is_broken_off = true;
+                }
                 Ok(()) => {}
             }
             Ok(listing.finished())
@@ -349,9 +363,13 @@ impl<'a> Members<'a> {
             Some(_) => LIST_WAIT,
             None => self.context.view.bounds.list_wait,
         };
-        let listings = &self.worker.shared.listings;
         let request = (&*binding.server, kind.method());
         let mut fetched = listings.fetch(&key, request, wait, fetch).await;
+        if let Some((reuse, listing)) = reuse.zip(fetched.listing.as_ref())
+            && fetched.is_current
+        {
+            reuse.keep(listing);
+        }
         fetched.listing = fetched.listing.or(last);
         fetched
     }

@@ -13,6 +13,7 @@ mod members;
 mod names;
 mod owners;
 mod resources;
+mod reuse;
 mod search;
 mod session;
 mod single;
@@ -219,7 +220,7 @@ async fn answer(
         }
     };
     if protocol.era == Era::Modern {
-        result = Object::edited(&result, |result| result.set_text("resultType", "complete"));
+        result = Object::edited_valid(&result, |result| result.set_text("resultType", "complete"));
     }
     let mut reply = LocalReply::own(message.request_id(), result);
     reply.body = context.caller.bytes.counted(reply.body);

@@ -90,7 +90,7 @@ impl<'m, 'a> Name<'m, 'a> {
 
 /// The owners of all names of a list.
 pub struct Prefixes<'a, 'l> {
-    servers: HashMap<&'a str, &'a Binding>,
+    servers: HashMap<&'a str, &'a Binding, foldhash::fast::RandomState>,
     /// Filled only if a server has no prefix.
     settled: HashMap<&'l str, Option<&'a Binding>>,
 }

@@ -75,7 +75,7 @@ impl<'a> Owners<'a> {
     }
 
     /// The only server that has a list of resources or templates with such entries. One whose list is missing may have them too.
-    fn only_one(&self, has: impl Fn(&[ListEntry]) -> bool) -> Option<String> {
+    fn only_one(&self, has: impl Fn(&[std::sync::Arc<ListEntry>]) -> bool) -> Option<String> {
         let lists = self.0[..2].iter().flat_map(|lists| &lists.0);
         let is_whole = self.0[0].0.iter().all(|(binding, fetched)| {
             fetched.is_current && Members::may(binding, ListKind::Resources.method())

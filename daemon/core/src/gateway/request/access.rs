@@ -1,6 +1,6 @@
 //! Who sends a request, and what is remembered of it.
 
-use super::error::{self, LocalReply, Rejection};
+use super::error::{self, Rejection};
 use crate::{
     auth::identity::Person,
     base::{
@@ -10,7 +10,7 @@ use crate::{
         metrics::ServerMetrics,
         permit::Permits,
         seal,
-        view::{AccessDenied, Credential, Grant, Server, View},
+        view::{AccessDenied, Credential, Grant, Server},
     },
     servers::{
         catalog::ListReader,
@@ -18,29 +18,15 @@ use crate::{
         upstream::Profile,
     },
 };
-use http::Uri;
 use proto::{
     held::Origin,
-    http1::{FieldName, Fields},
     id::{GrantId, ServerName},
-    identity::TOKEN_BYTES_MAX,
     policy::Policy,
 };
-use std::{
-    cell::RefCell,
-    rc::Rc,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
-use zeroize::Zeroizing;
+use std::{cell::RefCell, rc::Rc, sync::Arc};
 
-/// Longest `Authorization` that is remembered, bytes.
-const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
-
-/// Most servers of an endpoint at which a connection remembers its caller.
-const MEMBERS_KEPT: usize = 4;
+/// Most servers of an endpoint at which a caller is remembered.
+const MEMBERS_KEPT: usize = 32;
 
 /// A caller whose credential was right when it was checked.
 #[derive(Clone, Debug)]
@@ -67,7 +53,7 @@ pub struct Caller {
 }
 
 /// What a caller's last requests have shown, and its next ones need not find out again. It lasts as long as the caller, which is
-/// one connection and one view at most.
+/// one view at most.
 #[derive(Debug, Default)]
 pub struct Recent {
     session: RefCell<Option<Box<OpenedSession>>>,
@@ -182,7 +168,7 @@ impl Caller {
     }
 
     /// When the grant or the token has to be checked again, milliseconds since 1970.
-    fn until_ms(&self) -> u64 {
+    pub(super) fn until_ms(&self) -> u64 {
         (self.person.iter().map(|person| person.checked_until_ms))
             .chain(self.grant.expires_ms)
             .fold(u64::MAX, u64::min)
@@ -215,84 +201,8 @@ pub fn rejection(denied: AccessDenied) -> Rejection {
     }
 }
 
-/// Who sent the last request of a connection. The next one with the same head needs neither hash nor look-up, as long as
-/// the view is the same; expiry is checked for every request.
-#[derive(Default)]
-pub struct CallerCache {
-    last: RefCell<Option<CachedCaller>>,
-    /// Whether any request of the connection has shown a grant.
-    pub is_identified: Arc<AtomicBool>,
-}
-
-struct CachedCaller {
-    /// Only the view's revision: each idle connection could otherwise keep another whole view in memory.
-    view: u64,
-    /// As it was received; wiped when it is forgotten.
-    authorization: Zeroizing<Vec<u8>>,
-    host: String,
-    caller: Rc<Caller>,
-}
-
-/// What of a head decides who calls, where it is simple enough to be compared: `Host` and `Authorization` once, and no
-/// `Origin`.
-fn plain<'h>(uri: &'h Uri, headers: &'h Fields) -> Option<(&'h str, &'h str)> {
-    let once = |name| headers.get(name).filter(|_| !headers.is_repeated(name));
-    let simple = !headers.contains(FieldName::Origin);
-    let authorization = simple.then(|| once(FieldName::Authorization)).flatten()?;
-    let authority = uri.authority().map(|authority| authority.as_str());
-    Some((authority.or_else(|| once(FieldName::Host))?, authorization))
-}
-
-impl CallerCache {
-    /// The remembered caller, or the one that `identify` finds.
-    pub fn caller(
-        &self,
-        view: &View,
-        endpoint: &str,
-        uri: &Uri,
-        headers: &Fields,
-        at_ms: u64,
-        identify: impl FnOnce() -> Result<Caller, LocalReply>,
-    ) -> Result<Rc<Caller>, LocalReply> {
-        let plain = plain(uri, headers);
-        if let (Some((host, authorization)), Some(cached)) = (plain, &*self.last.borrow())
-            && cached.view == view.revision
-            && *cached.caller.endpoint == *endpoint
-            && cached.host == host
-            && is_same(&cached.authorization, authorization.as_bytes())
-            && at_ms < cached.caller.until_ms()
-        {
-            return Ok(cached.caller.clone());
-        }
-        self.identify_anew(view, plain, identify)
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn identify_anew(
-        &self,
-        view: &View,
-        plain: Option<(&str, &str)>,
-        identify: impl FnOnce() -> Result<Caller, LocalReply>,
-    ) -> Result<Rc<Caller>, LocalReply> {
-        let caller = Rc::new(identify()?);
-        self.is_identified.store(true, Relaxed);
-        if let Some((host, authorization)) = plain
-            && authorization.len() <= AUTHORIZATION_MAX
-        {
-            *self.last.borrow_mut() = Some(CachedCaller {
-                view: view.revision,
-                authorization: Zeroizing::new(authorization.as_bytes().to_vec()),
-                host: host.into(),
-                caller: caller.clone(),
-            });
-        }
-        Ok(caller)
-    }
-}
-
 /// In a time that depends on the lengths alone.
-fn is_same(ours: &[u8], theirs: &[u8]) -> bool {
+pub(super) fn is_same(ours: &[u8], theirs: &[u8]) -> bool {
     // The library compares byte by byte, and a provider's token has a thousand. This has no branch, and is done in vectors.
     let ((our_words, our_rest), (their_words, their_rest)) = (ours.as_chunks(), theirs.as_chunks());
     let words = (our_words.iter().zip(their_words))

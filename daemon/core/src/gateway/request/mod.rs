@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod account;
+pub mod callers;
 pub mod context;
 pub mod cut;
 pub mod error;
@@ -13,5 +14,6 @@ pub mod scan;
 pub mod sole_client;
 pub mod state;
 pub mod stopped;
+mod sweep;
 pub mod tenancy;
 pub mod unconnected;

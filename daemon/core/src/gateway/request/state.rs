@@ -2,6 +2,7 @@
 
 use super::{
     access::{Caller, InFlightCounters},
+    callers::Callers,
     context::RequestContext,
     life::Ending,
     sole_client::SoleClient,
@@ -17,13 +18,14 @@ use crate::{
         attempts::Attempts,
         bounds::Bounds,
         budget::ByteBudget,
+        clock,
         drain::Drain,
         freshness::Freshness,
         metrics::Metrics,
         permit::{Permit, Permits, PermitsBy},
         seal::Sealer,
         tasks::spawn,
-        view::{ActiveView, Grant, Person, View, split_grant_id},
+        view::{ActiveView, Grant, Person, View},
     },
     rules::{
         approvals::ApprovalStore,
@@ -44,11 +46,18 @@ use crate::{
 };
 use bytes::Bytes;
 use dashmap::DashMap;
+use foldhash::fast::RandomState;
 use proto::{
     id::{GrantId, ServerName},
     time::Now,
 };
-use std::{collections::HashSet, net::IpAddr, sync::Arc};
+use smallvec::SmallVec;
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    rc::Rc,
+    sync::{Arc, Mutex},
+};
 use tokio::sync::{mpsc::Sender, oneshot, watch};
 
 /// Shared by all threads: immutable, atomic, or behind a queue.
@@ -88,6 +97,19 @@ pub struct SharedState {
     pub rejections: Attempts<GrantId>,
     /// The client of `tollgate wrap` or `tollgate connect`; `None` in a daemon.
     pub sole_client: Option<Arc<SoleClient>>,
+    pub(super) swept: Mutex<SweepState>,
+}
+
+/// What one sweep leaves for the next.
+#[derive(Default)]
+pub(super) struct SweepState {
+    /// The revision of the view that `grants` are from.
+    pub view: u64,
+    /// By their ids. A grant has an entry for each of its tokens.
+    pub grants: HashMap<GrantId, SmallVec<[Arc<Grant>; 1]>, RandomState>,
+    /// When the lists are due, on the boot clock.
+    pub lists_due_ns: u64,
+    pub known_lists_due_ns: u64,
 }
 
 /// A reply was cut short: the connection is closed in the middle, so that the client notices.
@@ -136,7 +158,7 @@ pub struct InFlight {
     /// The ends of such calls that are being noted in the ledger.
     pub(crate) conclusions_of_grants: PermitsBy<GrantId>,
     /// With the server, for those that the stream of an endpoint for several servers consists of.
-    streams_of_grants: PermitsBy<(GrantId, Option<ServerName>)>,
+    pub(super) streams_of_grants: PermitsBy<(GrantId, Option<ServerName>)>,
 }
 
 impl std::fmt::Debug for SharedState {
@@ -205,6 +227,7 @@ impl SharedState {
             failed_tokens: Attempts::default(),
             rejections: Attempts::default(),
             sole_client: None,
+            swept: Mutex::default(),
         }
     }
 
@@ -253,52 +276,31 @@ impl SharedState {
             unix_ms: now.unix_ms,
         }
     }
-
-    /// Closes idle sessions and those whose grant or server is gone, and forgets empty counters. Called every few seconds.
-    pub fn sweep(&self, now: Now) {
-        let Some(view) = self.views.load() else {
-            return;
-        };
-        let at_ms = self.freshness.expiry_ms(now);
-        let good = |grant: &Grant| !grant.revoked && !grant.barred && grant.lives(at_ms);
-        let alive: HashSet<(&str, &str)> = view
-            .grants
-            .values()
-            .filter(|grant| good(grant))
-            .flat_map(|grant| grant.servers.keys().map(|server| (&*grant.id, &**server)))
-            .collect();
-        self.identities.sweep(&view, at_ms);
-        let has_access = |grant: &str, server: &ServerName| {
-            let (grant, person) = split_grant_id(grant);
-            alive.contains(&(grant, &**server))
-                && person.is_none_or(|key| self.identities.people.may_return(key, &view))
-        };
-        self.sessions
-            .sweep(&view, |grant, server| has_access(grant, server));
-        let has_server = |server: &ServerName| view.servers.contains_key(server);
-        self.listings.sweep(has_server);
-        self.pins.sweep(has_server);
-        self.marks.sweep(now);
-        self.answers.sweep();
-        self.catalog.sweep(has_server, has_access);
-        self.in_flight.calls_of_grants.sweep();
-        self.in_flight.calls_to_servers.sweep();
-        self.in_flight.held_of_grants.sweep();
-        self.in_flight.detached_of_grants.sweep();
-        self.in_flight.conclusions_of_grants.sweep();
-        self.in_flight.streams_of_grants.sweep();
-        self.bytes.sweep();
-        self.metrics.set_sessions(self.sessions.count_held());
-    }
 }
 
 /// What one thread has for itself.
 pub struct Worker {
     pub shared: Arc<SharedState>,
     pub upstreams: Upstreams,
+    pub(in crate::gateway) callers: Callers,
 }
 
 impl Worker {
+    pub fn new(shared: Arc<SharedState>, upstreams: Upstreams) -> Rc<Self> {
+        Rc::new(Self {
+            shared,
+            upstreams,
+            callers: Callers::default(),
+        })
+    }
+
+    /// Closes idle connections to servers, and forgets callers. Called every few seconds.
+    pub fn sweep(&self) {
+        self.upstreams.http.sweep();
+        let at_ms = self.shared.freshness.expiry_ms(clock::now());
+        self.callers.sweep(self.shared.views.revision(), at_ms);
+    }
+
     /// `None`: the caller has chosen no server.
     pub fn access<'a>(&'a self, caller: &'a Caller, bounds: &'a Arc<Bounds>) -> Option<Access<'a>> {
         let (server, profile) = caller.upstream.as_ref()?;

@@ -12,7 +12,7 @@ use proto::{
     id::ServerName,
     mcp::params::{self, ParamHeader},
     policy::{ArgumentTypes, ToolRisk},
-    scan::Value,
+    scan::{KnownList, Value},
 };
 use std::{
     borrow::Cow,
@@ -56,6 +56,7 @@ struct Declarations {
     types: Option<Arc<ArgumentTypes>>,
     /// As the server wrote it.
     definition: Arc<[u8]>,
+    digest: u64,
     /// Its page has the name twice, differently.
     is_ambiguous: bool,
     /// Computed for the first call that a posture judges.
@@ -101,10 +102,16 @@ impl Catalog {
 
     /// Notes the result of `tools/list`, which may be one page of several.
     pub fn note_for(&self, server: &ServerName, reader: ListReader<'_>, result: Value<'_>) {
-        let (page, mut fits) = Tools::read(result);
+        let array = result.get("tools").unwrap_or(Value::new(b"[]"));
+        let has_more = result
+            .get("nextCursor")
+            .is_some_and(|cursor| cursor.as_str().is_some());
+        let form = if has_more { "page" } else { "last page" };
+        let read = KnownList::derived(array.raw(), form, || Tools::read(array, has_more));
+        let (page, mut fits) = (&read.0, read.1);
         let key = reader.key();
         let tools = match self.declared::<Tools>(server, &[&key]) {
-            Some(known) if known.contains(&page) => known,
+            Some(known) if known.contains(page) => known,
             Some(known) => {
                 let mut tools = Arc::unwrap_or_clone(known);
                 tools.by_name.extend(page.by_name.clone());
@@ -117,12 +124,12 @@ impl Catalog {
                     > SCHEMAS_MAX
                 {
                     fits = false;
-                    tools = page;
+                    tools = page.clone();
                     tools.is_whole = false;
                 }
                 self.share(server, tools)
             }
-            None => self.share(server, page),
+            None => self.share(server, page.clone()),
         };
         let newest = reader.account.map_or(NEWEST, |_| NEWEST_OF_ACCOUNT);
         self.declare(server, &[&key, newest], tools);
@@ -208,11 +215,11 @@ impl Tools {
         page.is_whole <= self.is_whole && page.by_name.iter().all(is_known)
     }
 
-    /// Reads the result of `tools/list`, and says whether all of it fits the bound.
-    fn read(result: Value<'_>) -> (Self, bool) {
+    /// Reads the tools of one page, and says whether all of them fit the bound.
+    fn read(array: Value<'_>, has_more: bool) -> (Self, bool) {
         let mut tools = Self::default();
         let mut schemas_left = SCHEMAS_MAX;
-        for tool in result.get("tools").iter().flat_map(Value::elements) {
+        for tool in array.elements() {
             let Some(name) = tool.get("name").and_then(|name| name.as_str()) else {
                 continue;
             };
@@ -228,8 +235,7 @@ impl Tools {
             }
             tools.by_name.insert(name.into_owned(), declarations);
         }
-        let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
-        tools.is_whole = cursor.is_none();
+        tools.is_whole = !has_more;
         (tools, true)
     }
 }
@@ -246,6 +252,7 @@ impl Declarations {
         Some(Self {
             types: declared.map(|_| types.into()),
             definition: tool.raw().into(),
+            digest: digest(&tool.raw()),
             is_ambiguous: false,
             risk: OnceLock::new(),
             param_headers,
@@ -263,13 +270,8 @@ impl Declarations {
 /// All else follows from the definition.
 impl PartialEq for Declarations {
     fn eq(&self, other: &Self) -> bool {
-        self.definition == other.definition && self.is_ambiguous == other.is_ambiguous
-    }
-}
-
-impl Hash for Declarations {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.definition.hash(state);
+        let (ours, theirs) = (&self.definition, &other.definition);
+        (Arc::ptr_eq(ours, theirs) || ours == theirs) && self.is_ambiguous == other.is_ambiguous
     }
 }
 
@@ -286,7 +288,7 @@ impl List for Tools {
 impl Hash for Tools {
     /// Equal maps have their entries in different orders, so the digests of the definitions are added up.
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let digests = self.by_name.iter().map(|definition| digest(&definition));
+        let digests = self.by_name.values().map(|tool| tool.digest);
         (digests.fold(0, u64::wrapping_add), self.is_whole).hash(state);
     }
 }

@@ -6,6 +6,7 @@
 use super::{
     merged::{ListKind, Listing},
     names::NameOwners,
+    reusable::ReusableLists,
     store::{Catalog, List, ListFailure, ListKey},
 };
 use crate::base::{clock, hash::fingerprint, view::Server};
@@ -35,6 +36,8 @@ const WARNINGS_MAX: usize = 4_096;
 pub struct FetchedList<T = Listing> {
     pub listing: Option<Arc<T>>,
     pub is_current: bool,
+    /// For how long it has been reused, milliseconds.
+    pub age_ms: u64,
     /// Why the last request has failed.
     pub failure: Option<Arc<str>>,
 }
@@ -51,6 +54,7 @@ impl<T> FetchedList<T> {
         Self {
             listing,
             is_current: false,
+            age_ms: 0,
             failure,
         }
     }
@@ -63,6 +67,7 @@ pub struct Listings {
     turns: DashMap<Arc<str>, Arc<Semaphore>>,
     warned: DashMap<String, Instant>,
     pub names: NameOwners,
+    pub reusable: ReusableLists,
 }
 
 impl Listings {
@@ -73,12 +78,17 @@ impl Listings {
             turns: DashMap::new(),
             warned: DashMap::new(),
             names: NameOwners::default(),
+            reusable: ReusableLists::default(),
         }
     }
 
     /// When the server was last asked.
     pub fn asked(&self, key: &ListKey) -> Option<Instant> {
         self.catalog.requested_at(key)
+    }
+
+    pub fn is_requested(&self, key: &ListKey) -> bool {
+        self.catalog.pending(key).is_some()
     }
 
     /// Waits until another server may be asked for this reader.
@@ -192,5 +202,6 @@ impl Listings {
         self.warned
             .retain(|_, at| clock::since(*at) < WARNING_PAUSE);
         self.names.sweep();
+        self.reusable.sweep();
     }
 }

@@ -1,16 +1,20 @@
 //! The lists of single servers as an endpoint for several shows them: their entries, and their names there.
 
-use super::{rank::Terms, store::List};
-use crate::base::{bounds::Bounds, hash::fingerprint};
-use proto::{
-    mcp, printable,
-    scan::{self, Object, Sender, Value, value::Type},
+use super::{
+    rank::Terms,
+    store::{List, digest},
 };
-use serde_json::value::RawValue;
+use crate::base::{bounds::Bounds, hash::fingerprint};
+use foldhash::fast::RandomState;
+use proto::{
+    mcp::{self, Era, bridge::legacy_tool},
+    printable,
+    scan::{self, KnownList, Object, Sender, Value, value::Type},
+};
 use std::{
     collections::HashSet,
     hash::{Hash, Hasher},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
 };
 
 /// Longest name. Clients put up to 16 characters before it, and model APIs accept 64.
@@ -137,18 +141,16 @@ fn without_nulls(entry: &mut Object<'_>) {
         });
     }
     for key in ["arguments", "icons"] {
-        let mended = |one| Object::edited(one, |one| one.remove_nulls());
-        let all = entry.get(key).and_then(elements);
-        if let Some(joined) = all.map(|all| all.map(mended).collect::<Vec<_>>().join(&b',')) {
+        let mended = |one: Value<'_>| Object::edited_valid(one.raw(), |one| one.remove_nulls());
+        let all = entry
+            .get(key)
+            .map(Value::new)
+            .filter(|all| all.kind() == Type::Array);
+        if let Some(joined) = all.map(|all| Vec::from_iter(all.elements().map(mended)).join(&b','))
+        {
             entry.set(key, [b"[", &joined[..], b"]"].concat());
         }
     }
-}
-
-/// The elements of an array that was not scanned, so that one of them cannot spoil the others.
-fn elements(array: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
-    let all: Vec<&RawValue> = serde_json::from_slice(array).ok()?;
-    Some(all.into_iter().map(|one| one.get().as_bytes()))
 }
 
 #[derive(Debug)]
@@ -158,6 +160,11 @@ pub struct ListEntry {
     /// Its name at the endpoint; `None`: it has a URI, which stays.
     pub shown: Option<String>,
     pub json: Vec<u8>,
+    /// Of its own name and its text.
+    digest: u64,
+    interface: Option<String>,
+    /// What a Legacy client gets, if that differs. Set by the first of them.
+    legacy_json: OnceLock<Option<Vec<u8>>>,
     /// Set by the first search.
     pub(super) terms: OnceLock<Terms>,
 }
@@ -165,14 +172,88 @@ pub struct ListEntry {
 impl ListEntry {
     /// The URI of a tool's interface (MCP Apps).
     pub fn interface(&self) -> Option<String> {
-        memchr::memmem::find(&self.json, b"resourceUri")?;
-        let meta = Value::new(&self.json).get("_meta")?;
-        let uri = meta.get("ui").and_then(|ui| ui.get("resourceUri"));
-        Some(uri.or(meta.get("ui/resourceUri"))?.as_str()?.into_owned())
+        self.interface.clone()
+    }
+
+    pub fn json_in(&self, era: Era) -> &[u8] {
+        let differing = || Some(legacy_tool(&self.json)).filter(|json| *json != self.json);
+        match era {
+            Era::Legacy => self
+                .legacy_json
+                .get_or_init(differing)
+                .as_ref()
+                .unwrap_or(&self.json),
+            Era::Modern => &self.json,
+        }
     }
 
     pub fn is_for_page_alone(&self) -> bool {
         mcp::apps::is_for_page_alone(Value::new(&self.json))
+    }
+}
+
+impl PartialEq for ListEntry {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other) || (&self.own, &self.json) == (&other.own, &other.json)
+    }
+}
+
+fn interface_of(tool: &[u8]) -> Option<String> {
+    let meta = Value::new(tool).get("_meta")?;
+    let uri = meta.get("ui").and_then(|ui| ui.get("resourceUri"));
+    Some(uri.or(meta.get("ui/resourceUri"))?.as_str()?.into_owned())
+}
+
+/// An entry of one page, before the other pages have their say.
+struct PageEntry {
+    /// The digest of its own name, if it has one.
+    name: Option<u64>,
+    bytes: usize,
+    /// An error is a sentence for [`Listing::flaws`].
+    entry: Result<Arc<ListEntry>, String>,
+}
+
+impl PageEntry {
+    fn read(
+        json: &[u8],
+        (kind, prefix, has_tasks): (ListKind, &str, bool),
+        bounds: &scan::Bounds,
+    ) -> Self {
+        let (_, _, identity) = kind.words();
+        let mut entry = Object::of_valid(json).unwrap_or_default();
+        let Some(own) = entry.text(identity) else {
+            return Self {
+                name: None,
+                bytes: 0,
+                entry: Err(format!("an entry has no `{identity}`")),
+            };
+        };
+        let shown = (identity == "name").then(|| shown_name(prefix, &own));
+        without_nulls(&mut entry);
+        entry.retain(|key| has_tasks || key != "execution");
+        shown.iter().for_each(|name| entry.set_text("name", name));
+        let json = entry.to_json();
+        let scanned = mcp::result(b"0", [br#"{"entry":"#, &json[..], b"}"].concat());
+        let is_sound = scan::read(&scanned, bounds, Sender::Server).is_ok()
+            && is_well_formed(kind, Value::new(&json));
+        Self {
+            name: Some(digest(&own)),
+            bytes: json.len() + own.len() + OVERHEAD_BYTES,
+            entry: match is_sound {
+                true => Ok(Arc::new(ListEntry {
+                    digest: digest(&(&own, &json)),
+                    interface: interface_of(&json),
+                    own,
+                    shown,
+                    json,
+                    legacy_json: OnceLock::new(),
+                    terms: OnceLock::new(),
+                })),
+                false => Err(format!(
+                    "`{own:.80}` is malformed, and clients would reject the whole list for it"
+                )),
+            },
+        }
     }
 }
 
@@ -189,14 +270,16 @@ impl List for Instructions {
 /// All pages of one list of one server.
 #[derive(Debug, Default)]
 pub struct Listing {
-    pub entries: Vec<ListEntry>,
+    pub entries: Vec<Arc<ListEntry>>,
     /// The shortest time for which a page may be cached; `None`: the server has no such list.
     pub ttl_ms: Option<u64>,
     bytes: usize,
     /// What is left out and why, a sentence each.
     pub flaws: Vec<String>,
+    /// The request for a further page has failed.
+    pub is_broken_off: bool,
     /// The hashes of the entries' own names, while pages are added.
-    seen: HashSet<String>,
+    seen: HashSet<u64, RandomState>,
 }
 
 impl Listing {
@@ -213,40 +296,24 @@ impl Listing {
         let ttl_ms = page.get("ttlMs").map(serde_json::from_slice);
         let ttl_ms = ttl_ms.and_then(Result::ok).unwrap_or(0);
         self.ttl_ms = Some(self.ttl_ms.map_or(ttl_ms, |before| before.min(ttl_ms)));
-        let (_, key, identity) = kind.words();
-        for entry in page.get(key).and_then(elements).into_iter().flatten() {
-            let mut entry = Object::read(entry).unwrap_or_default();
-            let Some(own) = entry.text(identity) else {
-                self.note_flaw(format!("an entry has no `{identity}`"));
-                continue;
-            };
-            if !self.seen.insert(fingerprint(&own)) {
+        let array = page.get(kind.key()).unwrap_or_default();
+        let (form, scan) = ((kind, prefix, has_tasks), bounds.scan());
+        let entries = KnownList::derived(array, &format!("{form:?} {scan:?}"), || {
+            let entries = Value::new(array).elements();
+            Vec::from_iter(entries.map(|entry| PageEntry::read(entry.raw(), form, &scan)))
+        });
+        for PageEntry { name, bytes, entry } in &*entries {
+            if name.is_some_and(|name| !self.seen.insert(name)) {
                 continue;
             }
-            let shown = (identity == "name").then(|| shown_name(prefix, &own));
-            without_nulls(&mut entry);
-            entry.retain(|key| has_tasks || key != "execution");
-            shown.iter().for_each(|name| entry.set_text("name", name));
-            let json = entry.to_json();
-            self.bytes += json.len() + own.len() + OVERHEAD_BYTES;
+            self.bytes += bytes;
             if self.bytes > bounds.reply_bytes {
                 return false;
             }
-            let scanned = mcp::result(b"0", [br#"{"entry":"#, &json[..], b"}"].concat());
-            if scan::read(&scanned, &bounds.scan(), Sender::Server).is_err()
-                || !is_well_formed(kind, Value::new(&json))
-            {
-                self.note_flaw(format!(
-                    "`{own:.80}` is malformed, and clients would reject the whole list for it"
-                ));
-                continue;
+            match entry {
+                Ok(entry) => self.entries.push(entry.clone()),
+                Err(flaw) => self.note_flaw(flaw.clone()),
             }
-            self.entries.push(ListEntry {
-                own,
-                shown,
-                json,
-                terms: OnceLock::new(),
-            });
         }
         true
     }
@@ -268,15 +335,9 @@ impl Listing {
     /// Frees what only further pages would need.
     pub fn finished(self) -> Self {
         Self {
-            seen: HashSet::new(),
+            seen: HashSet::default(),
             ..self
         }
-    }
-
-    /// What equal lists have in common. The rest is derived from it.
-    fn content(&self) -> impl Hash + PartialEq {
-        let entries = self.entries.iter().map(|entry| (&entry.own, &entry.json));
-        (Vec::from_iter(entries), self.ttl_ms, &self.flaws)
     }
 }
 
@@ -288,13 +349,16 @@ impl List for Listing {
 
 impl Hash for Listing {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.content().hash(state);
+        self.entries
+            .iter()
+            .for_each(|entry| entry.digest.hash(state));
+        (self.ttl_ms, &self.flaws).hash(state);
     }
 }
 
 impl PartialEq for Listing {
     fn eq(&self, other: &Self) -> bool {
-        self.content() == other.content()
+        (&self.entries, self.ttl_ms, &self.flaws) == (&other.entries, other.ttl_ms, &other.flaws)
     }
 }
 

@@ -17,6 +17,7 @@ mod merged;
 mod names;
 mod rank;
 mod result;
+mod reusable;
 mod store;
 
 pub use class::{Assessment, ToolClass, risk_of, risk_of_definition};
@@ -27,4 +28,5 @@ pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};
 pub use rank::ranked;
 pub use result::ToolResult;
+pub use reusable::ListVersion;
 pub use store::{Catalog, List, ListKey};

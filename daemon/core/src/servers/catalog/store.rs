@@ -158,6 +158,17 @@ impl Catalog {
         PendingList { began, outcome }
     }
 
+    /// Makes a list that was requested for another reader the last one with this key.
+    pub fn adopt(&self, key: &ListKey, list: Arc<dyn List>) {
+        self.trim_if_full();
+        let mut lists = self.servers.entry(key.server.clone()).or_default();
+        let slot = self.slot(&mut lists.requested, &key.reader);
+        slot.list = Some(list);
+        if slot.request.is_none() {
+            slot.used = clock::tokio_instant();
+        }
+    }
+
     /// Forgets the list with this key if its server was configured differently when this was last called.
     pub(super) fn forget_if_changed(&self, key: &ListKey, server: &Arc<Server>) {
         let mut lists = self.servers.entry(key.server.clone()).or_default();

@@ -283,6 +283,8 @@ impl Sessions {
             false => ConnectionCost::Nothing,
         };
         let discovers = access.begins_with_discovery();
+        let skips_discovery = version.is_none() && access.profile.has_just_declined_discovery();
+        let wanted = version.or(skips_discovery.then_some(LEGACY[0]));
         let opening = async || {
             if discovers {
                 return Box::pin(open_command(
@@ -294,7 +296,7 @@ impl Sessions {
                 .await;
             }
             let greeted =
-                Client::open(access.server, version, capabilities.clone(), &context).await?;
+                Client::open(access.server, wanted, capabilities.clone(), &context).await?;
             // What one client has declared must not make all others lose their sessions at a server of both eras.
             let plain = Capabilities {
                 extensions: None,
@@ -323,7 +325,8 @@ impl Sessions {
             .await?;
         let is_modern = greeted.client.era() == Era::Modern;
         // A command that was only asked in the Modern era may speak the other too, and must not be taken for stateless.
-        let is_unasked = discovers && is_modern && !greeted.rejects_legacy;
+        let is_unasked = discovers && is_modern && !greeted.rejects_legacy
+            || skips_discovery && !is_modern && !greeted.client.connection.is_held();
         if !is_unasked && (version.is_none() || is_modern || greeted.client.connection.is_held()) {
             access.profile.learn(&greeted);
         }
@@ -378,7 +381,10 @@ impl Sessions {
         }
         let link = match version {
             Some(_) => ServerLink::Direct(client.connection),
-            None => ServerLink::Bridge(Bridge::start(greeted, slot.is_local, &context).await),
+            None => {
+                let changes = access.profile.list_changes.clone();
+                ServerLink::Bridge(Bridge::start(greeted, slot.is_local, changes, &context).await)
+            }
         };
 
         {

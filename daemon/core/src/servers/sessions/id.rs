@@ -152,7 +152,7 @@ impl Session {
 
     /// Whether it began before this time, as far as that can be told within a year either way.
     #[inline]
-    pub(super) fn began_before(&self, unix_ms: u64) -> bool {
+    pub fn began_before(&self, unix_ms: u64) -> bool {
         (ticks(unix_ms).wrapping_sub(self.name.0 as u32)).cast_signed() > 0
     }
 

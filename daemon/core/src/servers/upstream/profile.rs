@@ -13,7 +13,7 @@ use proto::mcp::{Capabilities, Description, Era};
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -22,7 +22,8 @@ const LOG: &str = "daemon::upstream::profile";
 
 /// A server is asked again after this time at the earliest: clients can cause doubt as often as they like.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
-/// For how long an HTTP server that has declined `initialize` is not sent another by the gateway.
+/// For how long an HTTP server that has declined `initialize` or `server/discover` is not sent
+/// another by the gateway.
 const DECLINED_LIFE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -34,8 +35,25 @@ pub struct Learned {
     pub rejects_modern: Option<StatusCode>,
 }
 
+/// Counts a server's notifications that one of its lists has changed. Clones count together.
+#[derive(Clone, Debug, Default)]
+pub struct ListChanges(Arc<AtomicU64>);
+
+impl ListChanges {
+    pub fn note(&self) {
+        self.0.fetch_add(1, Relaxed);
+    }
+
+    pub fn count(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Profile {
+    pub list_changes: ListChanges,
+    /// When it has last declined `server/discover` and accepted `initialize`.
+    declined_discovery: Mutex<Option<Instant>>,
     is_legacy: AtomicBool,
     is_modern: AtomicBool,
     is_modern_only: AtomicBool,
@@ -88,6 +106,12 @@ impl Profile {
             .is_none_or(|answers| answers && self.is_legacy())
     }
 
+    /// Whether a new shared connection over HTTP need not ask for the Modern era first.
+    pub fn has_just_declined_discovery(&self) -> bool {
+        let declined = *lock(&self.declined_discovery);
+        declined.is_some_and(|at| clock::since(at) < DECLINED_LIFE) && self.is_legacy()
+    }
+
     pub fn is_sse(&self) -> bool {
         self.learned().is_some_and(|learned| learned.is_sse)
     }
@@ -105,6 +129,9 @@ impl Profile {
             let may_recover = greeted.rejects_legacy && !greeted.client.connection.is_held();
             *lock(&self.declined) = may_recover.then(clock::instant);
         }
+        let is_direct = era == Era::Legacy && !greeted.client.connection.is_held();
+        *lock(&self.declined_discovery) =
+            (is_direct && greeted.rejects_modern.is_some()).then(clock::instant);
         let mut description = greeted.description.clone();
         // All callers read the profile, and a server may write its instructions for one account.
         description

@@ -21,7 +21,11 @@ use crate::{
 };
 use dashmap::DashMap;
 use document::Sighting;
-use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
+use proto::{
+    id::ServerName,
+    mcp::DefinitionKind,
+    scan::{KnownList, Value},
+};
 use std::{
     hash::{BuildHasher, RandomState},
     sync::{Arc, OnceLock},
@@ -93,7 +97,11 @@ impl Pins {
         is_judged: bool,
     ) {
         let pins = self.of(server);
-        let hash = self.hasher.hash_one((kind, result));
+        let member = |key| Value::new(result).get(key).map(|member| member.raw());
+        let hash = match member(kind.key()).and_then(KnownList::of) {
+            Some(list) => self.hasher.hash_one((kind, list.id, member("nextCursor"))),
+            None => self.hasher.hash_one((kind, result)),
+        };
         let read = || Sighting::of(kind, Value::new(result), clock::now().unix_ms);
         let is_needed = is_judged || !lock(&pins.0).has_result(hash);
         let sighting = is_needed.then(read);

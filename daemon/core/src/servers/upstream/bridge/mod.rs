@@ -23,6 +23,7 @@ use super::{
     Call, Connection, Context, Error, Reply,
     client::{Client, Greeted, may_be_mismatch},
     messages::{self, Messages},
+    profile::ListChanges,
 };
 use crate::{
     base::{clock, tasks::spawn_local},
@@ -92,6 +93,7 @@ pub struct Bridge {
     /// The calls under way during which the server may ask something, by the id that it knows.
     calls: Mutex<HashMap<String, mpsc::Sender<Bytes>>>,
     changes: broadcast::Sender<Bytes>,
+    list_changes: ListChanges,
     /// How many listen for each resource. Locked while the server is told.
     subscriptions: tokio::sync::Mutex<HashMap<String, usize>>,
 
@@ -103,7 +105,12 @@ pub struct Bridge {
 }
 
 impl Bridge {
-    pub async fn start(greeted: Greeted, is_common: bool, context: &Context) -> Arc<Self> {
+    pub async fn start(
+        greeted: Greeted,
+        is_common: bool,
+        list_changes: ListChanges,
+        context: &Context,
+    ) -> Arc<Self> {
         let (ended, mut end) = watch::channel(false);
         let bridge = Arc::new(Self {
             client: greeted.client,
@@ -114,6 +121,7 @@ impl Bridge {
             health: health::Health::default(),
             calls: Mutex::default(),
             changes: broadcast::Sender::new(CHANGES_MAX),
+            list_changes,
             subscriptions: tokio::sync::Mutex::default(),
 
             logs: OnceCell::new(),
@@ -210,8 +218,11 @@ impl Bridge {
 
     /// Tells those who listen, if this notification is about a change. Returns whether it is.
     fn announce(&self, method: &str, notification: &[u8]) -> bool {
-        let is_change =
-            method == RESOURCE_UPDATED || LIST_CHANGES.iter().any(|change| change.2 == method);
+        let is_of_list = LIST_CHANGES.iter().any(|change| change.2 == method);
+        if is_of_list {
+            self.list_changes.note();
+        }
+        let is_change = is_of_list || method == RESOURCE_UPDATED;
         if is_change && notification.len() <= CHANGE_BYTES_MAX {
             let _ = self.changes.send(Bytes::copy_from_slice(notification));
         }
@@ -272,8 +283,10 @@ async fn read_stream(
             .connection
             .stream(&context.upstreams, headers, &context.bounds)
             .await;
-        drop(opening.take());
+        let is_first = opening.take().is_some();
         match opened {
+            // A session that has just begun is not lost: the server has no such stream.
+            Ok(reply) if is_first && reply.status == http::StatusCode::METHOD_NOT_ALLOWED => return,
             Ok(reply) if reply.status.is_success() => {
                 // A process waits for memory by itself, and must not end for lack of it.
                 let budget = context.budget().filter(|_| !client.connection.is_held());

@@ -1,0 +1,103 @@
+//! Decides when a server's list is shown again without asking (docs/src/endpoints.md#reused-lists).
+
+use super::members::Members;
+use crate::{
+    base::{
+        clock,
+        view::{Binding, OAuthMode},
+    },
+    servers::catalog::{FetchedList, ListKey, ListKind, ListVersion, Listing},
+};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The longest life that a server's hint gives a list.
+const HINT_MAX: Duration = Duration::from_secs(3_600);
+/// A session lists again when it has heard of a change, perhaps from another node than this one.
+/// So only the lists with which it begins are reused.
+const SESSION_START_MS: u64 = 10_000;
+
+/// The place of one list among those that may be reused.
+pub struct Reuse<'a> {
+    members: &'a Members<'a>,
+    binding: &'a Binding,
+    reader: String,
+    version: ListVersion,
+    began: Instant,
+}
+
+impl<'a> Reuse<'a> {
+    /// `None`: the list with this key is for its reader alone.
+    pub fn of(
+        members: &'a Members<'a>,
+        binding: &'a Binding,
+        kind: ListKind,
+        key: &ListKey,
+    ) -> Option<Self> {
+        let (shared, server) = (&members.worker.shared, &binding.server);
+        let profile = shared.sessions.profile(server);
+        // Only a Modern server gives hints.
+        let may_live = (server.rules.list_ttl).map_or(profile.is_modern(), |life| !life.is_zero());
+        // Such a list changes unannounced when somebody connects an account.
+        let is_connectable = server.auth().is_some_and(|auth| {
+            !auth.personal.is_empty() || auth.mode().is_some_and(|mode| mode != OAuthMode::Client)
+        });
+        if !may_live || is_connectable || key.is_of_session {
+            return None;
+        }
+        let is_for_account = server.auth().is_some_and(|auth| auth.differs_by_caller());
+        Some(Self {
+            members,
+            binding,
+            reader: match is_for_account {
+                true => key.reader.clone(),
+                false => members.list_form(binding, kind),
+            },
+            version: ListVersion {
+                view: members.context.view.revision,
+                pins: shared.pins.of(&server.name).revision(),
+                changes: profile.list_changes.count(),
+            },
+            began: clock::instant(),
+        })
+    }
+
+    /// The list that may be shown. It becomes the last one with this key, for further pages.
+    pub fn take(&self, key: &ListKey) -> Option<FetchedList> {
+        let Members {
+            worker,
+            context,
+            client,
+        } = self.members;
+        let start_ms = context.now.unix_ms.saturating_sub(SESSION_START_MS);
+        if (client.session.iter()).any(|session| session.began_before(start_ms)) {
+            return None;
+        }
+        let reusable = &worker.shared.listings.reusable;
+        let (listing, age) = reusable.get((&key.server, &self.reader), self.version)?;
+        worker.shared.catalog.adopt(key, listing.clone());
+        Some(FetchedList {
+            age_ms: age.as_millis() as u64,
+            ..FetchedList::current(listing)
+        })
+    }
+
+    /// Keeps the list of a request that began after this was made.
+    pub fn keep(self, listing: &Arc<Listing>) {
+        let server = &self.binding.server;
+        let hint = Duration::from_millis(listing.ttl_ms.unwrap_or(0)).min(HINT_MAX);
+        let life = match listing.is_broken_off {
+            true => Duration::ZERO,
+            false => server.rules.list_ttl.unwrap_or(hint),
+        };
+        let reusable = &self.members.worker.shared.listings.reusable;
+        reusable.keep(
+            (&server.name, self.reader),
+            listing,
+            (self.version, self.began),
+            life,
+        );
+    }
+}
