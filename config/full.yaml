@@ -99,6 +99,8 @@ servers:
     # What becomes of a tool, a prompt or instructions that differ from those that were seen first: `watch` reports them,
     # `enforce` also withholds them until an operator accepts them, and `off` compares nothing. Default: `watch`.
     pin: watch
+    # For how long `/mcp` shows its lists again without asking it; `0s` for never. Default: as its own hints say.
+    list_ttl: 5m
     # Overrides by a tool's own name, which policies and the audit trail keep; at most 1,000. Default: none.
     #tools:
       #search_tickets:
