@@ -14,6 +14,6 @@ pub mod scan;
 pub mod sole_client;
 pub mod state;
 pub mod stopped;
-mod sweep;
+pub mod sweep;
 pub mod tenancy;
 pub mod unconnected;
