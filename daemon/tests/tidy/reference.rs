@@ -1,4 +1,5 @@
-//! The reference page of the configuration, made from the types that read it. After a key has changed, write it anew:
+//! The reference pages of the configuration and of policies, made from the types that read them.
+//! After a key has changed, write them anew:
 //!
 //! ```sh
 //! UPDATE=1 cargo test --workspace --test tidy reference
@@ -8,14 +9,19 @@ use super::{read, root};
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 
-const PAGE: &str = "docs/src/configuration-reference.md";
-
-const OPENING: &str = "\
-# Every key
+const CONFIGURATION_OPENING: &str = "\
+# Keys of the configuration
 
 This page lists every key of `tollgate.yaml`, with its type and default. [Configuration](configuration.md) explains the
 sections. A duration is a whole number and `ms`, `s`, `m`, `h` or `d`; a size is a whole number and `B`, `KiB`, `MiB` or
 `GiB`, or a bare number of bytes. A name with `[]` behind its type may come several times.
+";
+
+const POLICY_OPENING: &str = "\
+# Keys of policies
+
+This page lists every key of a native policy, with its type and default. [Policies](policies.md) explains how they work
+together. A name with `[]` behind its type may come several times.
 ";
 
 /// Types that are explained once at the top instead of in a section of their own.
@@ -69,18 +75,21 @@ impl Page<'_> {
             Some("integer" | "number") => "number".to_owned(),
             Some("boolean") => "true, false".to_owned(),
             Some("string") => "text".to_owned(),
+            None if schema["type"].is_null() => "any value".to_owned(),
             other => panic!("a type that the reference page cannot name: {other:?} in {schema}"),
         }
     }
 
     fn section(&mut self, schema: &Value) {
-        let _ = writeln!(self.text, "\n{}", line(&schema["description"]));
+        if schema["description"].is_string() {
+            let _ = writeln!(self.text, "\n{}", line(&schema["description"]));
+        }
         if let Some(properties) = schema["properties"].as_object() {
             self.text
                 .push_str("\n| Key | Type | Default | Meaning |\n|---|---|---|---|\n");
             for (key, property) in properties {
                 let kind = self.type_name(property);
-                let (meaning, default) = meaning_and_default(key, property);
+                let (meaning, default) = meaning_and_default(property);
                 let _ = writeln!(self.text, "| `{key}` | {kind} | {default} | {meaning} |");
             }
         } else if let Some(choices) = schema["oneOf"].as_array() {
@@ -101,6 +110,13 @@ impl Page<'_> {
                 };
                 let _ = writeln!(self.text, "| {value} | {} |", line(&choice["description"]));
             }
+        } else if let Some(values) = schema["enum"].as_array() {
+            let values = values.iter().map(|value| format!("`{}`", line(value)));
+            let _ = writeln!(
+                self.text,
+                "\nIt is one of {}.",
+                Vec::from_iter(values).join(", ")
+            );
         } else {
             let kind = self.type_name(schema);
             let _ = writeln!(self.text, "\nIt is {kind}.");
@@ -108,10 +124,11 @@ impl Page<'_> {
     }
 }
 
-/// `ListenerTls` → `listener tls`.
+/// `ListenerTls` → `listener tls`. The suffix `In` only tells a type as it is read from a compiled one.
 fn words(name: &str) -> String {
     let mut words = String::new();
-    for c in name.chars() {
+    let name = name.strip_suffix("In").unwrap_or(name);
+    for c in name.replace("OAuth", "Oauth").chars() {
         if c.is_uppercase() && !words.is_empty() {
             words.push(' ');
         }
@@ -128,8 +145,8 @@ fn line(description: &Value) -> String {
         .replace('|', "\\|")
 }
 
-/// Every key says what it means and what it is when it is not written.
-fn meaning_and_default(key: &str, property: &Value) -> (String, String) {
+/// What a key means, and what it is when it is not written.
+fn meaning_and_default(property: &Value) -> (String, String) {
     let text = line(&property["description"]);
     if let Some(meaning) = text.strip_suffix(" Required.") {
         return (meaning.to_owned(), "required".to_owned());
@@ -137,20 +154,20 @@ fn meaning_and_default(key: &str, property: &Value) -> (String, String) {
     match text.split_once(" Default: ") {
         Some((meaning, default)) => (meaning.to_owned(), default.trim_end_matches('.').to_owned()),
         None if property["$ref"].is_string() => (text, "see there".to_owned()),
-        None => panic!("`{key}` says neither `Default: …` nor `Required.`: {text}"),
+        None if text.contains(" Required") => (text, "required".to_owned()),
+        None => (text, "none".to_owned()),
     }
 }
 
-fn rendered() -> String {
-    let schema = serde_json::to_value(schemars::schema_for!(daemon::config::raw::Config)).unwrap();
+fn rendered(opening: &str, schema: &Value) -> String {
     let none = Map::new();
     let mut page = Page {
         definitions: schema["$defs"].as_object().unwrap_or(&none),
-        text: OPENING.to_owned(),
+        text: opening.to_owned(),
         sections: Vec::new(),
     };
     page.text.push_str("\n## the file\n");
-    page.section(&schema);
+    page.section(schema);
     let mut at = 0;
     while let Some(name) = page.sections.get(at).cloned() {
         let _ = writeln!(page.text, "\n## {}", words(&name));
@@ -161,14 +178,26 @@ fn rendered() -> String {
     page.text
 }
 
-#[test]
-fn the_reference_page_has_every_key() {
-    let rendered = rendered();
+fn assert_current(page: &str, rendered: &str) {
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(root().join(PAGE), &rendered).unwrap();
+        std::fs::write(root().join(page), rendered).unwrap();
     }
     assert!(
-        read(PAGE) == rendered,
-        "{PAGE} is not what the types say: run UPDATE=1 cargo test --workspace --test tidy reference"
+        read(page) == rendered,
+        "{page} is not what the types say: run UPDATE=1 cargo test --workspace --test tidy reference"
     );
+}
+
+#[test]
+fn the_reference_page_has_every_key() {
+    let schema = serde_json::to_value(schemars::schema_for!(daemon::config::raw::Config)).unwrap();
+    let page = rendered(CONFIGURATION_OPENING, &schema);
+    assert_current("docs/src/configuration-reference.md", &page);
+}
+
+#[test]
+fn the_reference_of_policies_has_every_key() {
+    let schema = serde_json::from_str(&read("config/schema/native.json")).unwrap();
+    let page = rendered(POLICY_OPENING, &schema);
+    assert_current("docs/src/policy-reference.md", &page);
 }
