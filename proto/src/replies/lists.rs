@@ -18,6 +18,7 @@ const LISTS: [(&str, &str, TargetKind); 4] = [
 
 /// Keeps a result's definitions for the pins, before anything is changed in them.
 pub(super) fn note(result: &[u8], reading: &mut Reading) {
+    let keys = Vec::from_iter(Value::new(result).members().map(|(key, _)| key));
     for kind in [
         DefinitionKind::Tool,
         DefinitionKind::Prompt,
@@ -29,7 +30,7 @@ pub(super) fn note(result: &[u8], reading: &mut Reading) {
         } else {
             kind.key()
         };
-        if Value::new(result).get(key).is_some() {
+        if keys.iter().any(|own| own == key) {
             reading.findings().definitions.push((kind, result.to_vec()));
         }
     }

@@ -1,12 +1,13 @@
 //! Filters the tools of a `tools/list` reply by cutting them out of the original bytes.
 
 use super::{
-    Body, Bounds, Kind, Reason, Refusal, Sender, Value,
+    Body, Bounds, Kind, KnownList, Reason, Refusal, Sender, Value,
     jsonrpc::read,
     splice::{Edit, apply, first_inside, offset},
     text,
     value::Type,
 };
+use std::ops::Range;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Filtered {
@@ -68,6 +69,24 @@ pub fn filter(
     Ok(Filtered::Spliced { bytes, removed })
 }
 
+/// What filtering needs of a tool. It is kept with a known list, and serves every policy.
+struct ListedTool {
+    /// Its place in the array.
+    span: Range<usize>,
+    name: Result<Option<Box<str>>, Refusal>,
+}
+
+fn listed_tools(tools: Value<'_>) -> Vec<ListedTool> {
+    let listed = |tool: Value<'_>| {
+        let start = tool.raw().as_ptr().addr() - tools.raw().as_ptr().addr();
+        ListedTool {
+            span: start..start + tool.raw().len(),
+            name: member(tool, "name").map(|name| Some(name?.as_str()?.into())),
+        }
+    };
+    tools.elements().map(listed).collect()
+}
+
 /// Cuts out the removed tools, each with the comma before it. No comma remains before the first tool that stays.
 fn removals(
     reply: &[u8],
@@ -79,11 +98,11 @@ fn removals(
     let mut kept_any = false;
     // The end of the previous tool; `None` for the first.
     let mut previous_end = None;
-    for tool in tools.elements() {
-        let start = offset(reply, tool.raw()).ok_or(Refusal::new(Reason::NotAToolList, 0))?;
-        let end = start + tool.raw().len();
+    let base = offset(reply, tools.raw()).ok_or(Refusal::new(Reason::NotAToolList, 0))?;
+    for tool in &*KnownList::derived(tools.raw(), "", || listed_tools(tools)) {
+        let (start, end) = (base + tool.span.start, base + tool.span.end);
         let with_comma = previous_end.unwrap_or(start);
-        let name = member(tool, "name")?.and_then(|name| name.as_str());
+        let name = tool.name.as_ref().map_err(|refusal| *refusal)?.as_deref();
         let name = name.ok_or(Refusal::new(Reason::NotAToolList, start))?;
         let mut cut = |start, end| {
             edits.push(Edit {
@@ -92,7 +111,7 @@ fn removals(
                 new: b"",
             });
         };
-        match (keep(&name), kept_any) {
+        match (keep(name), kept_any) {
             (false, _) => {
                 removed += 1;
                 cut(with_comma, end);

@@ -83,7 +83,7 @@ impl<'a> Lists<'a> {
             if members.lacks_session(binding) == Some(true) {
                 return (binding, refused());
             }
-            let fetched = match members.last(binding, kind).filter(|_| recent) {
+            let fetched = match recent.then(|| members.last(binding, kind)).flatten() {
                 Some(listing) => FetchedList::earlier(Some(listing), None),
                 None => Box::pin(members.fetch(binding, kind)).await,
             };
@@ -147,7 +147,9 @@ impl<'a> Lists<'a> {
         prefixes
             .settle(members, kind, self.all().collect(), &unheard)
             .await;
-        let (mut entries, mut seen) = (Vec::new(), HashSet::<_, RandomState>::default());
+        let mut entries = Vec::with_capacity(self.all().count());
+        let mut seen =
+            HashSet::with_capacity_and_hasher(entries.capacity(), RandomState::default());
         for (binding, entry) in self.all() {
             let owner = entry.shown.as_deref().map(|name| prefixes.owner(name));
             match owner.map(|owner| owner.map(|owner| &owner.server.name)) {

@@ -94,8 +94,17 @@ impl<'a> Members<'a> {
     }
 
     pub fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
+        self.bindings_where(|_| true)
+    }
+
+    /// Those that pass a test which is cheaper than finding out whether the endpoint has them.
+    pub fn bindings_where<F: FnMut(&&'a Binding) -> bool>(
+        &self,
+        test: F,
+    ) -> impl Iterator<Item = &'a Binding> + use<'a, F> {
         let (endpoint, all) = (self.endpoint(), self.context.caller.grant.servers.values());
-        all.filter(move |binding| endpoint.is_some_and(|endpoint| endpoint.has(&binding.server)))
+        all.filter(test)
+            .filter(move |binding| endpoint.is_some_and(|endpoint| endpoint.has(&binding.server)))
     }
 
     /// In the order of their prefixes.
@@ -314,9 +323,14 @@ impl<'a> Members<'a> {
     }
 
     pub fn last(&self, binding: &Binding, kind: ListKind) -> Option<Arc<Listing>> {
+        self.last_with(&self.key(binding, kind), binding, kind)
+    }
+
+    /// A session that has no list of its own connection yet gets that of the shared one.
+    fn last_with(&self, key: &ListKey, binding: &Binding, kind: ListKind) -> Option<Arc<Listing>> {
         let catalog = &self.worker.shared.catalog;
-        let last = catalog.last(&self.key(binding, kind));
-        last.or_else(|| catalog.last(&self.shared_key(binding, kind)))
+        let shared_key = || key.is_of_session.then(|| self.shared_key(binding, kind));
+        catalog.last(key).or_else(|| catalog.last(&shared_key()?))
     }
 
     /// Asks a server for its list. A list that the policy denies is empty.
@@ -332,7 +346,7 @@ impl<'a> Members<'a> {
         }
         // A request that is under way may be from before a change.
         let reuse = reuse.filter(|_| !listings.is_requested(&key));
-        let last = self.last(binding, kind);
+        let last = self.last_with(&key, binding, kind);
         let has_whole = last.as_ref().is_some_and(|last| last.flaws.is_empty());
         let is_own = key.is_of_session;
         let asked = binding.clone();

@@ -20,7 +20,8 @@ pub async fn resolve<'a, 'n>(
     shown: &'n str,
 ) -> Result<(&'a Binding, Cow<'n, str>), Rejection> {
     let mut has_bare = false;
-    let fitting = members.bindings().filter_map(|binding| {
+    let may_fit = |binding: &&Binding| shown.starts_with(&binding.server.prefix);
+    let fitting = members.bindings_where(may_fit).filter_map(|binding| {
         has_bare |= is_bare(binding);
         Some((binding, rest(binding, shown).filter(|_| !is_bare(binding))?))
     });
