@@ -17,10 +17,15 @@ use tollgate_benches::{
     policies::{self, Unused, of_conditions, of_tools},
 };
 
-use crate::inside::{CALL_BYTES, Decider, Ends, Gateway, SMALL, TOKEN};
+use crate::inside::{
+    CALL_BYTES, Decider, Ends, Gateway, SMALL, TOKEN,
+    fleet::{self, Fleet},
+};
 
 /// Calls before the counted ones.
 const WARM_CALLS: usize = 300;
+/// Lists and visits before the counted ones.
+const WARM_LISTS: usize = 3;
 /// Tools of one policy that are called in turn.
 const NAMES_MAX: usize = 400;
 /// Before a decision without quota is made again.
@@ -137,6 +142,18 @@ pub fn all() -> Vec<Case> {
             within: Some(TASKS),
         });
     }
+    for (name, make) in [
+        ("list of 384 tools again", list as fn() -> Work),
+        ("visit to eight servers", visit),
+        ("request of a fleet's only agent", || among(1)),
+        ("request among 100 agents", || among(fleet::AGENTS)),
+    ] {
+        cases.push(Case {
+            name: name.into(),
+            make: Box::new(make),
+            within: Some(TASKS),
+        });
+    }
     cases.push(case("tool definition, simd-json", || {
         definition(|json| ToolDefinition::read(json).ok())
     }));
@@ -191,6 +208,45 @@ fn request(gateway: Gateway, connect: fn(SocketAddr) -> Ends) -> Work {
             let _running = &gateway;
             ends.borrow_mut().call();
         }),
+    }
+}
+
+fn list() -> Work {
+    let mut fleet = Fleet::start();
+    let agent = fleet.open(0);
+    (0..WARM_LISTS).for_each(|_| fleet.list(&agent));
+    let fleet = RefCell::new(fleet);
+    Work {
+        bytes: fleet::SERVERS * fleet::LIST.len(),
+        call: Box::new(move || fleet.borrow_mut().list(&agent)),
+    }
+}
+
+/// Each visit is that of an agent whom the gateway has not seen.
+fn visit() -> Work {
+    let mut fleet = Fleet::start();
+    (0..WARM_LISTS).for_each(|agent| fleet.visit(agent));
+    let (fleet, next) = (RefCell::new(fleet), Cell::new(WARM_LISTS));
+    Work {
+        bytes: fleet::SERVERS * fleet::LIST.len(),
+        call: Box::new(move || fleet.borrow_mut().visit(next.replace(next.get() + 1))),
+    }
+}
+
+/// So many agents take turns on one connection.
+fn among(count: usize) -> Work {
+    let mut fleet = Fleet::start();
+    let agents = Vec::from_iter((0..count).map(|agent| fleet.open(agent)));
+    let turns = RefCell::new((fleet, 0));
+    let call = move || {
+        let (fleet, turn) = &mut *turns.borrow_mut();
+        fleet.call(&agents[*turn % count]);
+        *turn += 1;
+    };
+    (0..WARM_CALLS + 20 * count).for_each(|_| call());
+    Work {
+        bytes: CALL_BYTES,
+        call: Box::new(call),
     }
 }
 

@@ -14,7 +14,12 @@ use baseline::{Baseline, Compared};
 use std::process::ExitCode;
 
 /// Cases that may cost only so many percent more than another of the same run.
-const ALMOST_FREE: [(&str, &str, f64); 8] = [
+const ALMOST_FREE: [(&str, &str, f64); 9] = [
+    (
+        "request among 100 agents",
+        "request of a fleet's only agent",
+        8.0,
+    ),
     (
         "request under a posture",
         "request through the gateway",

@@ -14,6 +14,8 @@ from ..rounds import Bench, Sample, Table
 
 # Memory grows with this many clients before it is counted.
 FEW = 200
+# The size of a large node, each of whose grants has every server.
+GRANTS, SERVERS = 10_000, 40
 # The gateway gives memory back every two seconds.
 RELEASE_SECONDS = 5
 # Label: (is a stream, has TLS).
@@ -41,7 +43,11 @@ def idle(bench: Bench) -> list[Table]:
         gateways[label] = {name: configs.tollgate(bench.rig, bench.core, upstream.port, bench.certs, binary, f"{name}-{number}",
                                                   routes={calls.SERVER: "/mcp", "idle": "/idle"}, bounds=bounds)
                            for name, binary in bench.tollgates.items()}
-    return [_without_clients(gateways["connection"], 8 * bench.options.seconds), _with_clients(gateways, count)]
+    routes = {f"s{number}": "/mcp" for number in range(SERVERS)}
+    large = {f"{name}, {GRANTS:,} grants on {SERVERS} servers":
+             configs.tollgate(bench.rig, bench.core, upstream.port, bench.certs, binary, f"{name}-large", routes=routes, grants=GRANTS)
+             for name, binary in bench.tollgates.items()}
+    return [_without_clients(gateways["connection"] | large, 8 * bench.options.seconds), _with_clients(gateways, count)]
 
 
 def _without_clients(gateways: dict[str, configs.Target], seconds: float) -> Table:

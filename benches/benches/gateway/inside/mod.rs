@@ -1,6 +1,8 @@
 //! A gateway in this process: what decides in it alone, and the whole of it before an upstream of fixed bytes.
 
 mod decider;
+#[allow(dead_code, reason = "only the count of instructions uses it")]
+pub mod fleet;
 mod through;
 mod world;
 
@@ -17,6 +19,7 @@ pub const SMALL: Size = Size {
     tools: 10,
     grants: 1,
     servers: 1,
+    agents: 0,
     masks: false,
     asks: false,
     host: "127.0.0.1",
@@ -41,7 +44,9 @@ fn written(hash: &TokenHash) -> String {
 fn load(folder: &std::path::Path, upstream: &str, size: Size) -> config::Loaded {
     let hash = written(&sha256(world::TOKEN.as_bytes()));
     std::fs::write(folder.join("keys.json"), world::KEYS).expect("the keys are written");
-    let text = world::configuration(folder, upstream, &hash, size);
+    let hash_of = |agent| written(&sha256(world::token_of(agent).as_bytes()));
+    let agents = Vec::from_iter((0..size.agents).map(hash_of));
+    let text = world::configuration(folder, upstream, (&hash, &agents), size);
     config::load_text(&text, folder, 1).unwrap_or_else(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
         panic!("{}", problems.join("\n"))

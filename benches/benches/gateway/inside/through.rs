@@ -1,6 +1,6 @@
 //! One call after the other over loopback: client, gateway and upstream in one process, each with its own thread.
 
-use super::{CALL_BYTES, REPLY_BYTES, SMALL, Size, load, world};
+use super::{CALL_BYTES, REPLY_BYTES, SMALL, Size, fleet, load, world};
 use daemon::{config, server, spawner::Spawner};
 use proto::mcp::Era;
 use std::{
@@ -123,12 +123,13 @@ impl Gateway {
         );
     }
 
-    fn start_with(size: Size, has_spans: bool, only: Option<Era>) -> Self {
+    pub(super) fn start_with(size: Size, has_spans: bool, only: Option<Era>) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let upstream = upstream(only);
+        let path = if size.agents > 0 { fleet::PATH } else { "/mcp" };
         let mut loaded = load(
             folder.path(),
-            &format!("http://{}:{}/mcp", size.host, upstream.port()),
+            &format!("http://{}:{}{path}", size.host, upstream.port()),
             size,
         );
         if has_spans {
@@ -290,6 +291,17 @@ impl Ends {
             .fold(request, |request, (old, new)| request.replace(old, new))
     }
 
+    /// Sends any request, and returns the whole reply.
+    pub(super) fn send(&mut self, request: &str) -> String {
+        self.stream
+            .write_all(request.as_bytes())
+            .expect("it is written");
+        read_message(&mut self.stream, &mut self.buffer).expect("an answer");
+        let reply = String::from_utf8_lossy(&self.buffer).into_owned();
+        assert!(reply.starts_with("HTTP/1.1 20"), "{reply}");
+        reply
+    }
+
     /// One call and its reply.
     pub fn call(&mut self) {
         self.stream.write_all(&self.request).expect("it is written");
@@ -367,6 +379,8 @@ fn reply_to(request: &str, only: Option<Era>) -> String {
         let tail = r#""}],"isError":false}}"#;
         let text = "A".repeat(REPLY_BYTES - head.len() - tail.len());
         (String::new(), head + &text + tail)
+    } else if request.contains("tools/list") && request.contains(fleet::PATH) {
+        (String::new(), head + &fleet::LIST + "}")
     } else if request.contains("tools/list") {
         let list = format!(
             r#"{{"tools":[{{"name":"{}","inputSchema":{{}}}}]}}}}"#,

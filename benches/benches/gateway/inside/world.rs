@@ -45,6 +45,11 @@ pub fn request(body: &[u8]) -> Vec<u8> {
     [head.as_bytes(), body].concat()
 }
 
+/// The token of one of [`Size::agents`].
+pub fn token_of(agent: usize) -> String {
+    format!("tg_{agent:043}")
+}
+
 /// How much there is beside what is called.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
@@ -53,6 +58,8 @@ pub struct Size {
     /// Grants: more than a file holds, so that they are put into the view.
     pub grants: usize,
     pub servers: usize,
+    /// Further grants in the file, each of which has every server and sees all tools.
+    pub agents: usize,
     /// Whether the policy masks secrets and all personal data in results.
     pub masks: bool,
     /// Whether the baseline has the posture `ask`, which lets the call pass.
@@ -62,7 +69,12 @@ pub struct Size {
 }
 
 /// A configuration of this size; its ledger and its audit stand in `folder`.
-pub fn configuration(folder: &Path, upstream: &str, token_sha256: &str, size: Size) -> String {
+pub fn configuration(
+    folder: &Path,
+    upstream: &str,
+    (token_sha256, agent_hashes): (&str, &[String]),
+    size: Size,
+) -> String {
     let folder = folder.display();
     let (mut others, mut servers) = (String::new(), String::new());
     for n in 1..size.tools {
@@ -71,6 +83,18 @@ pub fn configuration(folder: &Path, upstream: &str, token_sha256: &str, size: Si
     for n in 1..size.servers {
         let _ = writeln!(servers, "  other-{n}: {{ url: \"{upstream}\" }}");
     }
+    let mut bindings = format!("{SERVER}: calls");
+    for n in 1..size.servers {
+        let _ = write!(bindings, ", other-{n}: calls");
+    }
+    let mut agents = String::new();
+    for (n, hash) in agent_hashes.iter().enumerate() {
+        let _ = writeln!(
+            agents,
+            "  - {{ id: agent-{n}, token_sha256: \"{hash}\", servers: {{ {bindings} }} }}"
+        );
+    }
+    let default = if size.agents > 0 { "allow" } else { "deny" };
     let masks = match size.masks {
         true => ", mask: [{ find: [secrets, card, iban, ssn, email, ip, phone] }]",
         false => "",
@@ -88,12 +112,13 @@ grants:
     token_sha256: "{token_sha256}"
     servers: {{ {SERVER}: calls }}
   - {{ id: staff, who: {{ groups: staff }}, servers: {{ {SERVER}: calls }} }}
+{agents}
 auth: {{ issuer: "https://login.example.com", jwks: "{folder}/keys.json", scopes: mcp }}
 policies:
   calls:
     inline:
       version: "1"
-      default: deny
+      default: {default}
       all_tools: {{ limits: [{{ counter: calls, window: hour, max: 1000000000000, scope: server }}]{masks} }}
       tools:
         {TOOL}:
