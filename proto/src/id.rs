@@ -1,13 +1,15 @@
-//! What servers, policies, grants, requests and nodes are called. Every name is cheap to clone.
+//! What servers, policies, grants, requests and nodes are called. A name of up to 23 bytes
+//! is cloned by a copy, so threads that use the same name share no count.
 
 use serde::{Deserialize, Serialize};
-use std::{fmt, ops::Deref, sync::Arc};
+use smol_str::SmolStr;
+use std::{fmt, ops::Deref};
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        pub struct $name(Arc<str>);
+        pub struct $name(SmolStr);
 
         impl $name {
             /// Wraps a name as it is written.

@@ -63,6 +63,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("base/metrics", &[]),
     ("base/logs", &[]),
     ("base/view", &[]),
+    ("base/broadcast", &[]),
     ("base/hash", &[]),
     ("base/clock", &[]),
     ("base/settings", &[]),

@@ -82,6 +82,20 @@ pub struct RefundOn {
     pub tool_error: bool,
 }
 
+impl RefundOn {
+    #[inline]
+    pub fn covers(self, outcome: Outcome) -> bool {
+        match outcome {
+            Outcome::Acted => false,
+            Outcome::Unsent | Outcome::Rejected => true,
+            Outcome::InvalidParams => self.invalid_params || self.rpc_error,
+            Outcome::RpcError => self.rpc_error,
+            Outcome::Http5xx => self.http_5xx,
+            Outcome::ToolError => self.tool_error,
+        }
+    }
+}
+
 /// One limit of a compiled policy on one server.
 #[derive(Clone, Debug)]
 pub struct Limit {
@@ -113,14 +127,7 @@ impl Limit {
     /// Whether the limit refunds a call with this outcome.
     #[inline]
     pub fn refunds(&self, outcome: Outcome) -> bool {
-        match outcome {
-            Outcome::Acted => false,
-            Outcome::Unsent | Outcome::Rejected => true,
-            Outcome::InvalidParams => self.refund_on.invalid_params || self.refund_on.rpc_error,
-            Outcome::RpcError => self.refund_on.rpc_error,
-            Outcome::Http5xx => self.refund_on.http_5xx,
-            Outcome::ToolError => self.refund_on.tool_error,
-        }
+        self.refund_on.covers(outcome)
     }
 }
 

@@ -37,6 +37,12 @@ impl Batch {
         self.len() == 0
     }
 
+    /// All lines, each with its LF.
+    pub(super) fn lines(&self) -> impl Iterator<Item = &[u8]> {
+        let starts = [0].into_iter().chain(self.ends.iter().copied());
+        (starts.zip(&self.ends)).map(|(start, end)| &self.bytes[start..*end])
+    }
+
     /// The first unwritten line without its LF.
     pub(super) fn line(&self) -> Option<&[u8]> {
         let end = *self.ends.get(self.done)?;

@@ -215,6 +215,12 @@ impl Journal {
         room.free.pop()
     }
 
+    /// Up to so many slots, without growing the file.
+    pub(super) fn take_free(&self, count: usize) -> Vec<JournalSlot> {
+        let free = &mut lock(&self.room).free;
+        free.split_off(free.len().saturating_sub(count))
+    }
+
     pub(super) fn give_back(&self, slots: impl IntoIterator<Item = JournalSlot>) {
         let mut room = lock(&self.room);
         for slot in slots {

@@ -34,6 +34,7 @@ use std::path::Path;
 
 use crate::base::{
     clock,
+    local_arc::SpreadArc,
     settings::{AuditSettings, AuditSink},
     tasks::spawn,
 };
@@ -75,7 +76,7 @@ pub struct Audit {
     rejections: mpsc::Sender<Rejection>,
     operations: mpsc::Sender<(Operation, Option<JournalSlot>)>,
     commands: mpsc::Sender<Command>,
-    shared: Arc<Shared>,
+    shared: Arc<SpreadArc<Shared>>,
     earlier_sink: Option<Arc<moved::EarlierSink>>,
 }
 
@@ -108,6 +109,10 @@ impl Shared {
             suppressor: Mutex::default(),
             source,
         }
+    }
+
+    fn collect_stock(&self) {
+        self.queue.collect_stock(self.journal.as_ref());
     }
 
     /// Whether that is a change.
@@ -151,7 +156,7 @@ impl Audit {
             rejections: mpsc::channel(1).0,
             operations: mpsc::channel(1).0,
             commands: mpsc::channel(1).0,
-            shared: shared.into(),
+            shared: SpreadArc::new(shared.into()).into(),
             earlier_sink: None,
         }
     }
@@ -192,7 +197,7 @@ impl Audit {
             rejections,
             operations,
             commands,
-            shared,
+            shared: SpreadArc::new(shared).into(),
             earlier_sink: None,
         })
     }
@@ -216,15 +221,19 @@ impl Audit {
 
     /// Acquires a permit if there is one now.
     pub fn try_slot(&self) -> Option<AuditPermit> {
-        self.shared
-            .ready
-            .load(Relaxed)
-            .then(|| self.try_acquire())??
-            .with_slot()
+        let shared = &*self.shared;
+        if !shared.ready.load(Relaxed) {
+            return None;
+        }
+        match shared.queue.take_stocked(shared.journal.as_ref()) {
+            Some(slot) => Some(AuditPermit::new(shared.handle(), slot)),
+            None => self.try_acquire()?.with_slot(),
+        }
     }
 
     /// Acquires a permit; waits at most `wait` (the bound `audit_wait`).
     pub async fn slot(&self, wait: Duration) -> Result<AuditPermit, AuditFull> {
+        self.shared.collect_stock();
         if self.shared.ready.load(Relaxed)
             && let Ok(Some(permit)) = timeout(wait, self.acquire()).await
             && let Some(permit) = permit.with_slot()
@@ -238,19 +247,20 @@ impl Audit {
     fn try_acquire(&self) -> Option<AuditPermit> {
         self.hurry_if_short();
         self.shared.queue.room.try_acquire().ok()?.forget();
-        Some(AuditPermit::new(self.shared.clone()))
+        Some(AuditPermit::new(self.shared.handle(), None))
     }
 
     async fn acquire(&self) -> Option<AuditPermit> {
         self.hurry_if_short();
         self.shared.queue.room.acquire().await.ok()?.forget();
-        Some(AuditPermit::new(self.shared.clone()))
+        Some(AuditPermit::new(self.shared.handle(), None))
     }
 
     /// The writer waits a little, so that it is woken for many lines at once; not when the queue is nearly full.
     fn hurry_if_short(&self) {
         let queue = &self.shared.queue;
         if queue.room.available_permits() <= queue.capacity / 4 {
+            self.shared.collect_stock();
             self.shared.hurry.notify_one();
         }
     }
@@ -262,7 +272,7 @@ impl Audit {
         }
         let reserved = timeout(wait, self.operations.clone().reserve_owned()).await;
         Ok(OperationPermit::new(
-            self.shared.clone(),
+            self.shared.arc().clone(),
             reserved.map_err(|_| AuditFull)?.map_err(|_| AuditFull)?,
         ))
     }
@@ -329,7 +339,7 @@ impl Audit {
     /// journal have room.
     pub fn ready(&self) -> bool {
         self.shared.ready.load(Relaxed)
-            && self.shared.queue.room.available_permits() > 0
+            && self.queued() < self.shared.queue.capacity
             && self.journal_problem().is_none()
     }
 

@@ -1,6 +1,7 @@
 //! Room for one line, acquired before a call is forwarded or a change is tried, so that the line cannot be lost.
 
 use super::{AuditFull, Shared, journal::JournalSlot};
+use crate::base::local_arc::ThreadArc;
 use proto::audit::{Operation, Record, journal};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::{sync::mpsc::OwnedPermit, task::spawn_blocking};
@@ -11,7 +12,7 @@ const LOG: &str = "daemon::audit::permit";
 #[derive(Debug)]
 pub struct AuditPermit {
     /// `None`: the line has taken the room over.
-    shared: Option<Arc<Shared>>,
+    shared: Option<ThreadArc<Shared>>,
     slot: Option<JournalSlot>,
     is_unnoted: bool,
 }
@@ -25,11 +26,11 @@ pub struct OperationPermit {
 }
 
 impl AuditPermit {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: ThreadArc<Shared>, slot: Option<JournalSlot>) -> Self {
         Self {
             shared: Some(shared),
             is_unnoted: false,
-            slot: None,
+            slot,
         }
     }
 
@@ -61,7 +62,7 @@ impl AuditPermit {
 
     /// Waits until that entry is on the disk.
     pub async fn sync(&self) -> Result<(), AuditFull> {
-        let shared = self.shared.clone().ok_or(AuditFull)?;
+        let shared = self.shared.as_ref().ok_or(AuditFull)?.arc().clone();
         if self.is_unnoted {
             shared.refused.fetch_add(1, Relaxed);
             return Err(AuditFull);

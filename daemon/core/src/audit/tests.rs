@@ -162,6 +162,44 @@ async fn a_full_queue_refuses_after_the_wait_and_no_line_is_lost() {
     assert_eq!(sink.requests(), written);
 }
 
+/// Runs the steps in order, each on the thread with its number. The threads live until the end.
+fn in_turns(threads: usize, steps: usize, step: impl Fn(usize) + Sync) {
+    let barrier = std::sync::Barrier::new(threads);
+    let run = |own| {
+        for turn in 0..steps {
+            if turn % threads == own {
+                step(turn);
+            }
+            barrier.wait();
+        }
+    };
+    std::thread::scope(|scope| (0..threads).for_each(|own| drop(scope.spawn(move || run(own)))));
+}
+
+#[tokio::test]
+async fn lines_of_several_threads_keep_their_order() {
+    let sink = TestSink::new(Behaviour::Hangs);
+    let audit = sink.start(1_000);
+    in_turns(3, 300, |turn| {
+        audit.try_slot().unwrap().write(&record(turn as u128));
+    });
+    sink.set(Behaviour::Works);
+    audit.close().await;
+    assert_eq!(sink.requests(), Vec::from_iter(0..300));
+}
+
+#[test]
+fn room_that_other_threads_have_taken_ahead_is_not_lost() {
+    let audit = TestSink::new(Behaviour::Works).start(200);
+    let held = Mutex::new(Vec::new());
+    in_turns(4, 4, |turn| {
+        let wanted = if turn == 3 { usize::MAX } else { 1 };
+        crate::lock(&held).extend(std::iter::from_fn(|| audit.try_slot()).take(wanted));
+        assert_eq!(audit.queued(), crate::lock(&held).len());
+    });
+    assert_eq!(crate::lock(&held).len(), 200);
+}
+
 #[tokio::test]
 async fn a_dropped_permit_is_available_again() {
     let audit = TestSink::new(Behaviour::Works).start(1);

@@ -131,6 +131,7 @@ impl Writer {
     /// Takes what is still queued and what calls that hold a permit will write, until the deadline.
     async fn drain(&mut self, batch: &mut Batch, deadline: Instant) {
         self.shared.queue.room.close();
+        self.shared.collect_stock();
         self.rejections.close();
         self.operations.close();
         self.write(batch, Some(deadline)).await;

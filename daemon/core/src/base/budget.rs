@@ -35,7 +35,11 @@ pub struct ByteBudget {
 
 /// What one grant holds, and its place in the budget of the process.
 #[derive(Clone, Debug)]
-pub struct ByteShare {
+pub struct ByteShare(Arc<Counts>);
+
+/// Behind a count of its own, so that a call does not write the one that all grants share.
+#[derive(Debug)]
+struct Counts {
     process: Arc<ByteCounts>,
     grant: Arc<ByteCounts>,
 }
@@ -74,10 +78,10 @@ impl BudgetExceeded {
 
 impl ByteBudget {
     pub fn share(&self, grant: &GrantId) -> ByteShare {
-        ByteShare {
+        ByteShare(Arc::new(Counts {
             process: self.process.clone(),
             grant: self.grants.entry(grant.clone()).or_default().clone(),
-        }
+        }))
     }
     pub fn held(&self) -> usize {
         self.process.held.load(Relaxed)
@@ -104,8 +108,9 @@ impl ByteShare {
     }
     /// Whether the grant holds too much, alone or together with all others. One that holds nothing never does.
     pub fn is_exceeded(&self, bounds: &Bounds) -> bool {
-        let held = self.grant.held.load(Relaxed);
-        held > bounds.buffers_grant || held > 0 && self.process.held.load(Relaxed) > bounds.buffers
+        let held = self.0.grant.held.load(Relaxed);
+        held > bounds.buffers_grant
+            || held > 0 && self.0.process.held.load(Relaxed) > bounds.buffers
     }
 }
 
@@ -117,9 +122,10 @@ impl HeldBytes {
     /// Counts `bytes` that are there already, even beyond the bounds: nothing more should be read until there is room.
     pub fn count(&mut self, bytes: usize) {
         let bytes = if bytes > UNCOUNTED_BYTES { bytes } else { 0 };
-        if let Some(more) = bytes.checked_sub(self.held) {
-            self.share.grant.held.fetch_add(more, Relaxed);
-            self.share.process.held.fetch_add(more, Relaxed);
+        if bytes > self.held {
+            let more = bytes - self.held;
+            self.share.0.grant.held.fetch_add(more, Relaxed);
+            self.share.0.process.held.fetch_add(more, Relaxed);
         } else {
             self.give_back(self.held - bytes);
         }
@@ -140,11 +146,11 @@ impl HeldBytes {
         let bytes = if bytes > UNCOUNTED_BYTES { bytes } else { 0 };
         if bytes > self.held {
             let more = bytes - self.held;
-            if !take(&self.share.grant.held, more, grant_max) {
+            if !take(&self.share.0.grant.held, more, grant_max) {
                 return Err(BudgetExceeded::Grant);
             }
-            if !take(&self.share.process.held, more, process_max) {
-                self.share.grant.held.fetch_sub(more, Relaxed);
+            if !take(&self.share.0.process.held, more, process_max) {
+                self.share.0.grant.held.fetch_sub(more, Relaxed);
                 return Err(BudgetExceeded::Process);
             }
         } else {
@@ -175,8 +181,8 @@ impl HeldBytes {
     fn give_back(&mut self, bytes: usize) {
         if bytes > 0 {
             self.stop_growing();
-            self.share.grant.held.fetch_sub(bytes, Relaxed);
-            self.share.process.held.fetch_sub(bytes, Relaxed);
+            self.share.0.grant.held.fetch_sub(bytes, Relaxed);
+            self.share.0.process.held.fetch_sub(bytes, Relaxed);
         }
     }
 }

@@ -1,9 +1,13 @@
 //! The phases of a shutdown: announce it, keep accepting for a while, stop accepting, close, end.
 
+use super::broadcast::Broadcast;
 use std::{
     future::Future,
     pin::Pin,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    sync::atomic::{
+        AtomicBool, AtomicU8, AtomicU64,
+        Ordering::{AcqRel, Acquire, Relaxed},
+    },
     task::{Context, Poll},
 };
 use tokio::{sync::watch, task::coop::unconstrained};
@@ -24,7 +28,8 @@ pub enum Phase {
 
 #[derive(Debug)]
 pub struct Drain {
-    phase: watch::Sender<Phase>,
+    phase: AtomicU8,
+    phases: Broadcast<Phase>,
     replies: AtomicU64,
     is_watched: AtomicBool,
 }
@@ -32,7 +37,8 @@ pub struct Drain {
 impl Default for Drain {
     fn default() -> Self {
         Self {
-            phase: watch::channel(Phase::Running).0,
+            phase: AtomicU8::new(Phase::Running as u8),
+            phases: Broadcast::new(Phase::Running),
             replies: AtomicU64::new(0),
             is_watched: AtomicBool::new(false),
         }
@@ -41,17 +47,13 @@ impl Default for Drain {
 
 impl Drain {
     pub fn phase(&self) -> Phase {
-        *self.phase.borrow()
+        use Phase::{Closing, Draining, Ended, Running, Stopping};
+        [Running, Draining, Stopping, Closing, Ended][usize::from(self.phase.load(Acquire))]
     }
     /// Advances; a phase never goes back.
     pub fn advance(&self, to: Phase) {
-        self.phase.send_if_modified(|phase| {
-            let moved = to > *phase;
-            if moved {
-                *phase = to;
-            }
-            moved
-        });
+        self.phase.fetch_max(to as u8, AcqRel);
+        self.phases.raise(to);
     }
     /// Counts a reply that was sent since the shutdown began.
     pub fn count_reply(&self) {
@@ -71,7 +73,7 @@ impl Drain {
     }
     /// A receiver of phases.
     pub fn subscribe(&self) -> watch::Receiver<Phase> {
-        self.phase.subscribe()
+        self.phases.subscribe()
     }
     /// Waits until this phase or a later one is reached.
     pub async fn reached(receiver: &mut watch::Receiver<Phase>, phase: Phase) {

@@ -2,8 +2,10 @@
 //!
 //! Every clone of an `Arc` writes a cache line that all threads share. A [`LocalArc`] holds one
 //! such clone behind a count of its own thread, and a [`LastArc`] keeps it for the next call.
+//! Where the handle must be `Send`, a [`SpreadArc`] gives out a [`ThreadArc`] instead.
 
 use std::{cell::Cell, ops::Deref, rc::Rc, sync::Arc};
+use thread_local::ThreadLocal;
 
 #[derive(Debug)]
 #[allow(
@@ -15,6 +17,18 @@ pub struct LocalArc<T>(Rc<Arc<T>>);
 impl<T> LocalArc<T> {
     pub fn arc(&self) -> &Arc<T> {
         &self.0
+    }
+}
+
+impl<T> From<Arc<T>> for LocalArc<T> {
+    fn from(shared: Arc<T>) -> Self {
+        Self(Rc::new(shared))
+    }
+}
+
+impl<T> Clone for LocalArc<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
     }
 }
 
@@ -33,8 +47,8 @@ impl<T> LastArc<T> {
     #[inline]
     pub fn of(&self, shared: &Arc<T>) -> LocalArc<T> {
         let last = self.0.take().filter(|last| Arc::ptr_eq(&last.0, shared));
-        let local = last.unwrap_or_else(|| LocalArc(Rc::new(shared.clone())));
-        self.0.set(Some(LocalArc(local.0.clone())));
+        let local = last.unwrap_or_else(|| shared.clone().into());
+        self.0.set(Some(local.clone()));
         local
     }
 }
@@ -48,6 +62,71 @@ impl<T> Default for LastArc<T> {
 impl<T> std::fmt::Debug for LastArc<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("LastArc")
+    }
+}
+
+/// A shared value, with a count of its handles for each thread.
+#[derive(Debug)]
+pub struct SpreadArc<T: Send + Sync> {
+    shared: Arc<T>,
+    #[allow(
+        clippy::redundant_allocation,
+        reason = "the outer count is the one that a single thread writes"
+    )]
+    of_threads: ThreadLocal<Arc<Arc<T>>>,
+}
+
+#[derive(Debug)]
+#[allow(
+    clippy::redundant_allocation,
+    reason = "the outer count is the one that a single thread writes"
+)]
+pub struct ThreadArc<T>(Arc<Arc<T>>);
+
+impl<T: Send + Sync> SpreadArc<T> {
+    pub fn new(shared: Arc<T>) -> Self {
+        Self {
+            shared,
+            of_threads: ThreadLocal::new(),
+        }
+    }
+
+    #[inline]
+    pub fn handle(&self) -> ThreadArc<T> {
+        let own = self.of_threads.get_or(|| Arc::new(self.shared.clone()));
+        ThreadArc(own.clone())
+    }
+
+    pub fn arc(&self) -> &Arc<T> {
+        &self.shared
+    }
+}
+
+impl<T: Default + Send + Sync> Default for SpreadArc<T> {
+    fn default() -> Self {
+        Self::new(Arc::default())
+    }
+}
+
+impl<T: Send + Sync> Deref for SpreadArc<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.shared
+    }
+}
+
+impl<T> ThreadArc<T> {
+    pub fn arc(&self) -> &Arc<T> {
+        &self.0
+    }
+}
+
+impl<T> Deref for ThreadArc<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
     }
 }
 

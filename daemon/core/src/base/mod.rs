@@ -3,6 +3,7 @@
 
 pub mod attempts;
 pub mod bounds;
+pub mod broadcast;
 pub mod budget;
 pub mod clock;
 pub mod drain;

@@ -1,5 +1,9 @@
 //! One of at most n: a connection, a call, a stream, a process.
 
+mod spread;
+
+pub use spread::{SpreadPermits, SpreadPermitsBy};
+
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use std::{

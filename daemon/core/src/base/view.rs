@@ -37,6 +37,7 @@ pub use stops::{Stop, StopSubject, StopTarget, Stops};
 pub use withdrawn_proofs::{DASHBOARD_SESSION_S, RESTORED};
 pub use zone::Zone;
 
+use crate::base::broadcast::Broadcast;
 use crate::{
     base::{bounds::Bounds, clock},
     lock,
@@ -479,7 +480,7 @@ impl View {
 pub struct ActiveView {
     current: ArcSwapOption<View>,
     revision: AtomicU64,
-    changed: watch::Sender<u64>,
+    changed: Broadcast<u64>,
     /// Locked while the view is replaced.
     stops: Mutex<Option<Arc<Stops>>>,
     /// The version of the control plane whose stops are in force.
@@ -495,7 +496,7 @@ impl Default for ActiveView {
         Self {
             current: ArcSwapOption::empty(),
             revision: AtomicU64::new(0),
-            changed: watch::channel(0).0,
+            changed: Broadcast::new(0),
             stops: Mutex::default(),
             stops_version: watch::channel(0).0,
             stored_stops: watch::channel(Ok(0)).0,
@@ -580,7 +581,7 @@ impl ActiveView {
         }
         self.current.store(Some(view));
         self.revision.store(revision, Ordering::Release);
-        self.changed.send_replace(revision);
+        self.changed.raise(revision);
         revision
     }
     /// Wakes when a view takes effect; the value is its revision.

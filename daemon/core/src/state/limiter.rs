@@ -44,7 +44,7 @@ use proto::{
     policy::{Code, Policy, Usage},
     time::Now,
 };
-use reservation::{HeldCharge, PartialReservation};
+use reservation::{HeldCharge, PartialReservation, Terms};
 use state::LimiterState;
 use std::{
     path::PathBuf,
@@ -254,22 +254,23 @@ impl Limiter {
             // Two limits have the same hash. A charge must never be skipped, so the call is refused.
             _ => return Err(ChargeError::UNREACHABLE),
         };
-        let units = |ticket| HeldCharge::Units {
-            counter: counter.clone(),
-            limit: limit.clone(),
+        let units = |counter, ticket| HeldCharge::Units {
+            counter,
+            limit: Terms::from(&**limit),
             ticket,
         };
         if let Some(ticket) = rate.bucket.try_take(charge.amount, now) {
             if rate.bucket.take_low() {
                 counter.timers.set_sooner(&counter, now.boot_ns);
             }
-            return Ok(Some(units(ticket)));
+            return Ok(Some(units(counter, ticket)));
         }
         let since = *since.get_or_insert_with(clock::tokio_instant);
         // Boxed, so that it does not enlarge the future of a call that finds quota.
         let wait = rarely(|| waiting::wait_for_quota(shared, &counter, rate, charge, since));
-        let short = match wait.await {
-            Ok(ticket) => return Ok(Some(units(ticket))),
+        let waited = wait.await;
+        let short = match waited {
+            Ok(ticket) => return Ok(Some(units(counter, ticket))),
             Err(short) => short,
         };
         if matches!(short.code, Code::Rule | Code::Overloaded) {
@@ -290,7 +291,7 @@ impl Limiter {
             let outage = outage?;
             return Ok(Some(HeldCharge::Outage {
                 counter: counter.clone(),
-                limit: limit.clone(),
+                limit: Terms::from(&**limit),
                 outage,
             }));
         }

@@ -78,8 +78,8 @@ impl HeldBytes {
                 bound.saturating_sub(unused).max(bound / 4)
             }
         };
-        let grant_max = max(bounds.buffers_grant, &self.share.grant, &own.in_grant);
-        let process_max = max(bounds.buffers, &self.share.process, &own.in_process);
+        let grant_max = max(bounds.buffers_grant, &self.share.0.grant, &own.in_grant);
+        let process_max = max(bounds.buffers, &self.share.0.process, &own.in_process);
         self.set_within(bytes, grant_max, process_max)?;
         if let Some(own) = &self.priorities {
             for priority in own.in_grant.iter().chain(&own.in_process) {
@@ -129,12 +129,12 @@ impl HeldBytes {
             }
             let own = self.priorities.get_or_insert_default();
             if taking.is_none() && own.in_grant.is_none() {
-                taking.set(Some(Priority::take(self.share.grant.clone())));
+                taking.set(Some(Priority::take(self.share.0.grant.clone())));
             } else if taking.is_none()
                 && own.in_process.is_none()
                 && exceeded == BudgetExceeded::Process
             {
-                taking.set(Some(Priority::take(self.share.process.clone())));
+                taking.set(Some(Priority::take(self.share.0.process.clone())));
             }
             if taking.is_some() || self.share.contention(exceeded).unread_replies.load(Relaxed) > 0
             {
@@ -180,7 +180,7 @@ impl ByteShare {
     /// Waits for as long as the grant [holds too much](Self::is_exceeded).
     pub(crate) async fn room(&self, bounds: &Bounds) {
         while self.is_exceeded(bounds) {
-            let is_own = self.grant.held.load(Relaxed) > bounds.buffers_grant;
+            let is_own = self.0.grant.held.load(Relaxed) > bounds.buffers_grant;
             self.pause(if is_own {
                 BudgetExceeded::Grant
             } else {
@@ -192,12 +192,12 @@ impl ByteShare {
 
     /// When a message of this grant has last waited for memory.
     pub(crate) fn waited_at(&self) -> Option<Instant> {
-        *lock(&self.grant.contention.wanted_at)
+        *lock(&self.0.grant.contention.wanted_at)
     }
 
     /// Notes that memory is wanted, and waits until it is time to look again.
     async fn pause(&self, exceeded: BudgetExceeded) {
-        for contention in [&self.grant.contention, self.contention(exceeded)] {
+        for contention in [&self.0.grant.contention, self.contention(exceeded)] {
             *lock(&contention.wanted_at) = Some(clock::instant());
         }
         sleep(BUDGET_POLL).await;
@@ -205,8 +205,8 @@ impl ByteShare {
 
     fn contention(&self, which: BudgetExceeded) -> &Contention {
         match which {
-            BudgetExceeded::Grant => &self.grant.contention,
-            BudgetExceeded::Process => &self.process.contention,
+            BudgetExceeded::Grant => &self.0.grant.contention,
+            BudgetExceeded::Process => &self.0.process.contention,
         }
     }
 }
@@ -216,7 +216,7 @@ pub(crate) struct UnreadReply(ByteShare);
 
 impl UnreadReply {
     pub(crate) fn new(share: &ByteShare) -> Self {
-        for counts in [&share.grant, &share.process] {
+        for counts in [&share.0.grant, &share.0.process] {
             counts.contention.unread_replies.fetch_add(1, Relaxed);
         }
         Self(share.clone())
@@ -225,7 +225,7 @@ impl UnreadReply {
     /// The budget in which another message waits for memory that this reply's grant holds.
     pub(crate) fn blocks(&self, bounds: &Bounds) -> Option<BudgetExceeded> {
         // A process that several grants share waits for none of them, so nobody may be waiting.
-        if self.0.grant.held.load(Relaxed) > bounds.buffers_grant {
+        if self.0.0.grant.held.load(Relaxed) > bounds.buffers_grant {
             return Some(BudgetExceeded::Grant);
         }
         let is_wanted = |which: &BudgetExceeded| {
@@ -234,13 +234,13 @@ impl UnreadReply {
         let wanted = [BudgetExceeded::Process, BudgetExceeded::Grant]
             .into_iter()
             .find(is_wanted);
-        wanted.filter(|_| self.0.grant.held.load(Relaxed) > 0)
+        wanted.filter(|_| self.0.0.grant.held.load(Relaxed) > 0)
     }
 }
 
 impl Drop for UnreadReply {
     fn drop(&mut self) {
-        for counts in [&self.0.grant, &self.0.process] {
+        for counts in [&self.0.0.grant, &self.0.0.process] {
             counts.contention.unread_replies.fetch_sub(1, Relaxed);
         }
     }

@@ -1,17 +1,13 @@
-//! A histogram of fixed size: recording is two atomic additions and reads no clock, however seldom it is scraped.
+//! A histogram of fixed size: recording is two additions in the thread's own memory and reads no clock, however seldom it is scraped.
 //! (The exporter's own keeps every sample until the next scrape.)
 
+use super::tally::Tally;
 use metrics_exporter_prometheus::formatting::sanitize_label_value;
-use std::{
-    cell::Cell,
-    fmt::Write as _,
-    sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
-};
+use std::fmt::Write as _;
+use thread_local::ThreadLocal;
 
 /// Most bounds of one histogram.
 const BOUNDS_MAX: usize = 25;
-/// Copies that threads spread over, so that runtimes on different cores seldom meet on a cache line.
-const SHARDS: usize = 8;
 
 /// Upper bounds for a stage, nanoseconds: 1 µs to 300 s.
 pub(super) const STAGE_BOUNDS_NS: &[u64] = &[
@@ -47,19 +43,13 @@ pub(super) const REQUEST_BOUNDS_NS: &[u64] = STAGE_BOUNDS_NS.split_at(8).1;
 #[derive(Debug)]
 pub(super) struct Histogram {
     bounds_ns: &'static [u64],
-    shards: Box<[Shard; SHARDS]>,
+    shards: ThreadLocal<Box<Shard>>,
 }
 
 #[derive(Debug, Default)]
-#[repr(align(128))]
 struct Shard {
-    counts: [AtomicU64; BOUNDS_MAX + 1],
-    sum_ns: AtomicU64,
-}
-
-static NEXT_SHARD: AtomicUsize = AtomicUsize::new(0);
-thread_local! {
-    static SHARD: Cell<usize> = Cell::new(NEXT_SHARD.fetch_add(1, Relaxed) % SHARDS);
+    counts: [Tally; BOUNDS_MAX + 1],
+    sum_ns: Tally,
 }
 
 impl Histogram {
@@ -68,15 +58,15 @@ impl Histogram {
         assert!(bounds_ns.len() <= BOUNDS_MAX && bounds_ns.is_sorted());
         Self {
             bounds_ns,
-            shards: Box::default(),
+            shards: ThreadLocal::new(),
         }
     }
 
     pub(super) fn record(&self, nanos: u64) {
         let bucket = self.bounds_ns.partition_point(|bound| *bound < nanos);
-        let shard = &self.shards[SHARD.try_with(Cell::get).unwrap_or(0)];
-        shard.counts[bucket].fetch_add(1, Relaxed);
-        shard.sum_ns.fetch_add(nanos, Relaxed);
+        let shard = self.shards.get_or_default();
+        shard.counts[bucket].add(1);
+        shard.sum_ns.add(nanos);
     }
 
     /// The count of each bucket, the one without a bound last.
@@ -123,10 +113,10 @@ impl Histogram {
         let _ = writeln!(out, "{name}_count{label} {total}");
     }
 
-    fn sum_of(&self, part: impl Fn(&Shard) -> &AtomicU64) -> u64 {
+    fn sum_of(&self, part: impl Fn(&Shard) -> &Tally) -> u64 {
         self.shards
             .iter()
-            .fold(0, |sum, s| sum.wrapping_add(part(s).load(Relaxed)))
+            .fold(0, |sum, s| sum.wrapping_add(part(s).get()))
     }
 }
 

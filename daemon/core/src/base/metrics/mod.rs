@@ -6,22 +6,24 @@ mod histogram;
 mod ledger;
 mod operations;
 mod refusals;
+mod server;
 mod table;
+mod tally;
 
 pub use counts::{Counts, LATENCY_BUCKETS, latency_quantile_us};
 pub use health::{HTTP_ERROR, Health, LastError, SILENT, THROTTLED, reason};
 pub use ledger::{LedFigures, Ledger, LedgerFigures, MemberFigures, VoterFigures};
 pub use refusals::BoundRefusals;
+pub use server::ServerMetrics;
 pub use table::{Kind, Row, TABLE};
 
 use foldhash::fast::RandomState;
-use histogram::{Histogram, REQUEST_BOUNDS_NS, STAGE_BOUNDS_NS};
+use histogram::{Histogram, STAGE_BOUNDS_NS};
 use metrics::{Counter, Gauge, Key, Label, Level, Metadata, Recorder as _};
 use metrics_exporter_prometheus::{
     PrometheusBuilder, PrometheusHandle, PrometheusRecorder, formatting,
 };
 use operations::Operations;
-use proto::mask::{DataKind, FindCounts};
 use proto::{admin::AuditStatus, id::ServerName};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -53,27 +55,6 @@ pub struct Metrics {
     spans_dropped: Words<1>,
     ledger: Arc<Ledger>,
     audit: OnceLock<Box<dyn Fn() -> AuditStatus + Send + Sync>>,
-}
-
-/// The handles of one server, made once.
-#[derive(Debug)]
-pub struct ServerMetrics {
-    /// Separate because it is counted most often.
-    allowed: Counter,
-    requests: Words<2>,
-    upstream_errors: Words<1>,
-    finds: Words<2>,
-    rules_applied: Words<1>,
-    /// The latency of forwarded calls of tools, and of all other requests, some of which last for hours.
-    latency: [Histogram; 2],
-    /// Of those others: calls of tools, and requests that were denied or failed.
-    stopped: AtomicU64,
-    errors: AtomicU64,
-    pub health: Health,
-    in_flight: Gauge,
-    processes: Gauge,
-    stdio_skipped: Counter,
-    refunds: Counter,
 }
 
 /// A request's stages that are timed.
@@ -255,6 +236,9 @@ impl Metrics {
             registry.total(AUDIT_REFUSED, audit.refused);
             registry.total(AUDIT_SUPPRESSED, audit.suppressed);
         }
+        for (_, server) in self.servers() {
+            server.add_up_threads();
+        }
         let mut out = self.registry.handle.render();
         for Row { name, help, .. } in TABLE.iter().filter(|row| row.kind == Kind::Histogram) {
             formatting::write_help_line(&mut out, name, None, None, help);
@@ -277,110 +261,6 @@ impl Metrics {
             }
         }
         out
-    }
-}
-
-impl ServerMetrics {
-    fn new(registry: &Arc<Registry>, name: &ServerName) -> Self {
-        let server = || vec![Label::new("server", name.to_string())];
-        let requests = Words::new(registry, REQUESTS, server(), ["decision", "code"]);
-        Self {
-            allowed: requests.counter(["allow", "none"]),
-            requests,
-            upstream_errors: Words::new(registry, UPSTREAM_ERRORS, server(), ["code"]),
-            finds: Words::new(registry, FINDS, server(), ["side", "kind"]),
-            rules_applied: Words::new(registry, RULES_APPLIED, server(), ["rule"]),
-            latency: [(); 2].map(|()| Histogram::new(REQUEST_BOUNDS_NS)),
-            stopped: AtomicU64::new(0),
-            errors: AtomicU64::new(0),
-            health: Health::default(),
-            in_flight: registry.gauge(IN_FLIGHT, server()),
-            processes: registry.gauge(PROCESSES, server()),
-            stdio_skipped: registry.counter(STDIO_SKIPPED, server()),
-            refunds: registry.counter(REFUNDS, server()),
-        }
-    }
-
-    /// Counts a request that ended; both words are the code's own (`none` where there is no code).
-    pub fn finished(
-        &self,
-        decision: &'static str,
-        code: &'static str,
-        latency_us: u64,
-        is_call: bool,
-    ) {
-        let nanos = latency_us.saturating_mul(1_000);
-        if (decision, code) == ("allow", "none") {
-            self.latency[usize::from(!is_call)].record(nanos);
-            return self.allowed.increment(1);
-        }
-        let was_forwarded = is_call && !matches!(decision, "deny" | "refuse");
-        self.latency[usize::from(!was_forwarded)].record(nanos);
-        // A call that an operator or its client has ended says nothing about the server.
-        if decision == "error" && !matches!(code, "stopped" | "session_ended") {
-            self.count_error(is_call);
-        } else if !was_forwarded && (is_call || decision == "deny") {
-            self.stopped.fetch_add(1, Relaxed);
-        }
-        self.requests.count([decision, code]);
-    }
-    /// Counts a failure for [`ServerMetrics::counts`] alone.
-    pub fn count_error(&self, is_call: bool) {
-        self.stopped.fetch_add(u64::from(!is_call), Relaxed);
-        self.errors.fetch_add(1, Relaxed);
-    }
-    /// What was counted since the process started.
-    pub fn counts(&self) -> Counts {
-        let mut counts = Counts {
-            errors: self.errors.load(Relaxed),
-            ..Counts::default()
-        };
-        let words = self.requests.counters.read();
-        for (&[decision, code], (_, count)) in &*words.unwrap_or_else(PoisonError::into_inner) {
-            if decision == "deny" {
-                counts.denials.insert(code, count.load(Relaxed));
-            }
-        }
-        for (bucket, count) in counts.latency.iter_mut().zip(self.latency[0].counts()) {
-            *bucket = count;
-        }
-        counts.calls = counts.latency.iter().sum::<u64>() + self.stopped.load(Relaxed);
-        counts
-    }
-    /// Counts what masks have found.
-    /// The names of patterns are the operator's, and are counted together.
-    pub fn found(&self, side: &'static str, counts: &FindCounts) {
-        for (label, count) in counts.iter() {
-            let mut known = DataKind::ALL
-                .into_iter()
-                .map(DataKind::label)
-                .chain(["field"]);
-            self.finds.add(
-                [
-                    side,
-                    known.find(|known| *known == label).unwrap_or("pattern"),
-                ],
-                count,
-            );
-        }
-    }
-    pub fn rule_applied(&self, rule: &'static str) {
-        self.rules_applied.count([rule]);
-    }
-    /// Counts a call that was forwarded and has not ended.
-    pub fn call_started(&self) {
-        self.in_flight.increment(1.0);
-    }
-    pub fn call_ended(&self) {
-        self.in_flight.decrement(1.0);
-    }
-    /// Counts an upstream's failure by the label of its kind.
-    pub fn upstream_error(&self, code: &'static str) {
-        self.upstream_errors.count([code]);
-    }
-    /// Counts a charge that was refunded.
-    pub fn refunded(&self) {
-        self.refunds.increment(1);
     }
 }
 

@@ -420,7 +420,7 @@ async fn forgetting(
 }
 
 async fn pass_on(
-    worker: &Worker,
+    worker: &Rc<Worker>,
     context: &mut RequestContext,
     request: &Request,
     to: ForOtherNode,
@@ -452,7 +452,7 @@ async fn pass_on(
         };
         !matches!(shared.sessions.current(*owner, access).await, Some(Whereabouts::Node(node)) if node == to.node)
     };
-    let passing = pass::to_node(shared, context, permit, to.node, passed, has_moved);
+    let passing = pass::to_node(worker, context, permit, to.node, passed, has_moved);
     let (failure, recorder) = match recorder.passing(passing).await {
         Ok(response) => return Ok(response),
         Err(failed) => failed,

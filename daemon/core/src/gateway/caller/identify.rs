@@ -49,10 +49,8 @@ pub fn identify(
 ) -> Result<Box<RequestContext>, LocalReply> {
     let shared = &*worker.shared;
     let now = clock::now();
-    let view = shared
-        .views
-        .load()
-        .ok_or_else(|| error::NO_VIEW.reply(None))?;
+    let view = worker.callers.view(&shared.views);
+    let view = view.ok_or_else(|| error::NO_VIEW.reply(None))?;
     headers::check_size(headers, &view.bounds)?;
     let at_ms = shared.freshness.expiry_ms(now);
     let head = PlainHead::of(connection, endpoint, uri, headers);
@@ -130,7 +128,7 @@ pub fn without_request(
         caller.into(),
         Fields::default(),
         connection,
-        view,
+        view.into(),
         now,
     ))
 }
@@ -295,7 +293,12 @@ fn caller(
         },
         endpoint: merged.map_or(name, |(name, _)| name).clone(),
         server: name.clone(),
-        upstream: server.map(|server| (server.clone(), shared.sessions.profile(server))),
+        upstream: server.map(|server| {
+            (
+                shared.own_copies.of(server),
+                shared.sessions.profile(server),
+            )
+        }),
         is_member: member.is_some(),
         grant: grant.clone(),
         calls: shared.counters(&grant.id, name),
@@ -371,7 +374,10 @@ fn identify_again(
     };
     let found = (credential.map_err(rejection))
         .and_then(|credential| caller(shared, &view, credential, &before.endpoint, member, at_ms));
-    (context.caller, context.view) = (found.map_err(|row| row.reply(None))?.into(), view);
+    context.caller = found.map_err(|row| row.reply(None))?.into();
+    if view.revision != context.view.revision {
+        context.view = view.into();
+    }
     Ok(())
 }
 

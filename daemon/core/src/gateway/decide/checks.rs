@@ -107,11 +107,7 @@ impl<'a> Checks<'a> {
         let policy = binding.policy.as_deref();
         let tools = policy
             .filter(|policy| policy.reads_arguments())
-            .and_then(|_| {
-                self.shared
-                    .catalog
-                    .tools_for(&binding.server.name, self.context.caller.list_reader())
-            });
+            .and_then(|_| self.context.caller.tools(&self.shared.catalog));
         let limited = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session_name = limited.map(|session| session.name.text());
         let caller = Caller {

@@ -80,7 +80,7 @@ pub async fn decide(
     let id = envelope.request_id();
     let later_view;
     let view = if shared.views.is_active(context.view.revision) {
-        &context.view
+        context.view.arc()
     } else {
         later_view = active_view(shared)?;
         &later_view

@@ -248,9 +248,7 @@ fn with_declared<T>(
     call: &Envelope<'_>,
     each: impl FnOnce(&[ParamHeader]) -> T,
 ) -> Option<T> {
-    let tools = shared
-        .catalog
-        .tools_for(&caller.server, caller.list_reader())?;
+    let tools = caller.tools(&shared.catalog)?;
     tools.param_headers(call.name.as_deref()?).map(each)
 }
 

@@ -170,7 +170,7 @@ pub async fn post(
             continues_call: true,
         };
         let permit = context.permit.take();
-        let passing = pass::to_node(shared, &context, permit, ticket.node, passed, async {
+        let passing = pass::to_node(worker, &context, permit, ticket.node, passed, async {
             false
         });
         let (row, recorder) = match recorder.passing(passing).await {

@@ -13,7 +13,7 @@ use crate::{
     gateway::request::{
         error::LocalReply,
         life::Ending,
-        state::{Cut, EventSender, QueuedEvent},
+        state::{Cut, EventSender, QueuedEvent, Worker},
     },
     net::http_io::Response,
 };
@@ -22,12 +22,13 @@ use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
 use proto::http1::FieldName;
 use std::{
+    rc::Rc,
     task::{Context, Poll},
     time::Instant,
 };
 use tokio::sync::{
     mpsc::{self, Receiver},
-    oneshot, watch,
+    oneshot,
 };
 
 const CHALLENGE: &str = "Bearer realm=\"tollgate\"";
@@ -55,7 +56,7 @@ pub struct EventsBody {
     length: Option<u64>,
     /// What fills the queue, unless other tasks do. The task that writes to the client runs it, so that no other has to be
     /// woken for an event.
-    relay: Option<(LocalBoxFuture<'static, ()>, watch::Receiver<Phase>)>,
+    relay: Option<(LocalBoxFuture<'static, ()>, Rc<Worker>)>,
 }
 
 impl EventsBody {
@@ -84,8 +85,8 @@ impl EventsBody {
 
     /// Gives the relay a task of its own, unless the worker is ending.
     fn detach(&mut self) {
-        if let Some((relay, phases)) = self.relay.take()
-            && *phases.borrow() < Phase::Ended
+        if let Some((relay, worker)) = self.relay.take()
+            && worker.shared.drain.phase() < Phase::Ended
         {
             spawn_local(relay);
         }
@@ -118,7 +119,7 @@ impl ResponseBody {
     }
     /// A body that this future fills, and nobody else.
     pub fn relayed<F: Future<Output = ()> + 'static>(
-        phases: watch::Receiver<Phase>,
+        worker: Rc<Worker>,
         length: Option<u64>,
         relay: impl FnOnce(EventSender) -> F,
     ) -> Self {
@@ -127,7 +128,7 @@ impl ResponseBody {
             queue,
             report: None,
             length,
-            relay: Some((Box::pin(relay(sender)), phases)),
+            relay: Some((Box::pin(relay(sender)), worker)),
         })
     }
     /// Its length, if that is known before it is read.

@@ -234,8 +234,8 @@ fn may_be_too_long(passing: &Passing) -> bool {
 
 fn events(body: Body, framing: Framing, mut exchange: Exchange) -> ResponseBody {
     exchange.begin_reply();
-    let phases = exchange.decision.shared().drain.subscribe();
-    Recipient::of(&mut exchange).deliver(ResponseBody::relayed(phases, None, |out| {
+    let worker = exchange.decision.worker.clone();
+    Recipient::of(&mut exchange).deliver(ResponseBody::relayed(worker, None, |out| {
         stream::run(body, framing, exchange, out)
     }))
 }

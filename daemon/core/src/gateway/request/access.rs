@@ -6,14 +6,14 @@ use crate::{
     base::{
         bounds::Bounds,
         budget::ByteShare,
-        local_arc::LastArc,
+        local_arc::{LastArc, LocalArc},
         metrics::ServerMetrics,
-        permit::Permits,
+        permit::{Permits, SpreadPermits},
         seal,
         view::{AccessDenied, Credential, Grant, Server},
     },
     servers::{
-        catalog::ListReader,
+        catalog::{Catalog, ListReader, Tools},
         sessions::{LastKey, Session},
         upstream::Profile,
     },
@@ -59,6 +59,10 @@ pub struct Recent {
     session: RefCell<Option<Box<OpenedSession>>>,
     /// At an endpoint for several servers: the same caller at those that were chosen last.
     members: RefCell<Vec<Rc<Caller>>>,
+    /// The list that judges its calls, as of this count of [`Catalog::declarations`].
+    tools: RefCell<Option<(u64, Option<LocalArc<Tools>>)>>,
+    /// Copies of the name and the revision of its policy, whose counts no other caller writes.
+    policy_label: RefCell<Option<(Arc<str>, Arc<str>)>>,
     pub slot_key: LastKey,
     pub policy: LastArc<Policy>,
     pub bounds: LastArc<Bounds>,
@@ -101,6 +105,14 @@ impl Recent {
             session: session.clone(),
         }));
         Some(session)
+    }
+
+    /// The name and the revision of a policy, for an audit record.
+    pub fn policy_label(&self, policy: &Policy) -> (Arc<str>, Arc<str>) {
+        let mut label = self.policy_label.borrow_mut();
+        label.take_if(|(name, revision)| *name != policy.name || *revision != policy.revision);
+        let copy = || (Arc::from(&*policy.name), Arc::from(&*policy.revision));
+        label.get_or_insert_with(copy).clone()
     }
 
     pub fn member(&self, server: &str, at_ms: u64) -> Option<Rc<Caller>> {
@@ -147,6 +159,18 @@ impl Caller {
         }
     }
 
+    /// The list by which its calls are judged.
+    #[inline]
+    pub fn tools(&self, catalog: &Catalog) -> Option<LocalArc<Tools>> {
+        let (mut last, declarations) = (self.recent.tools.borrow_mut(), catalog.declarations());
+        last.take_if(|(known, _)| *known != declarations);
+        let (_, tools) = last.get_or_insert_with(|| {
+            let tools = catalog.tools_for(&self.server, self.list_reader());
+            (declarations, tools.map(LocalArc::from))
+        });
+        tools.clone()
+    }
+
     /// Whose counters, sessions and links these are. A person stays the owner with a new token, and whichever grant a server comes from.
     #[inline]
     pub fn owner(&self) -> &GrantId {
@@ -183,7 +207,7 @@ impl Caller {
 #[derive(Clone, Debug)]
 pub struct InFlightCounters {
     pub grant: Permits,
-    pub server: Permits,
+    pub server: Arc<SpreadPermits>,
 }
 
 /// The row for a credential that opens nothing.

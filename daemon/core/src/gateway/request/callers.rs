@@ -8,7 +8,10 @@ use super::{
     context::ConnectionInfo,
     error::LocalReply,
 };
-use crate::base::view::View;
+use crate::base::{
+    local_arc::LocalArc,
+    view::{ActiveView, View},
+};
 use foldhash::fast::RandomState;
 use http::Uri;
 use proto::{
@@ -44,6 +47,8 @@ pub struct CallerCache {
 pub struct Callers {
     /// The revision of the view that has identified them.
     view: Cell<u64>,
+    /// This thread's handle of the view that was active last.
+    active: Cell<Option<LocalArc<View>>>,
     hasher: RandomState,
     by_hash: RefCell<HashMap<u64, KnownCaller, RandomState>>,
 }
@@ -104,6 +109,15 @@ impl<'h> PlainHead<'h> {
 }
 
 impl Callers {
+    /// The active view; `None` until there is one.
+    #[inline]
+    pub fn view(&self, views: &ActiveView) -> Option<LocalArc<View>> {
+        let last = (self.active.take()).filter(|last| views.is_active(last.revision));
+        let view = last.or_else(|| views.load().map(LocalArc::from));
+        self.active.set(view.clone());
+        view
+    }
+
     /// The remembered caller, or the one that `identify` finds. Expiry is checked for every request.
     #[inline]
     pub fn caller(
@@ -170,6 +184,7 @@ impl Callers {
     fn follow(&self, view: u64) {
         if self.view.replace(view) != view {
             self.by_hash.take();
+            self.active.take();
         }
     }
 

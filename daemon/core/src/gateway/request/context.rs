@@ -2,12 +2,12 @@
 
 use super::access::Caller;
 use crate::{
-    base::{clock, permit::Permit, view::View},
+    base::{clock, local_arc::LocalArc, permit::Permit, view::View},
     rules::deciders::Answer,
 };
 use bytes::Bytes;
 use proto::{held::Clearance, http1::Fields, id::NodeId, marks, mcp::DefinitionKind, time::Now};
-use std::{net::SocketAddr, rc::Rc, sync::Arc};
+use std::{net::SocketAddr, rc::Rc};
 
 /// The two addresses of a client's connection.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ pub struct RequestContext {
     pub headers: Fields,
     pub connection: ConnectionInfo,
     /// The view that identified the caller.
-    pub view: Arc<View>,
+    pub view: LocalArc<View>,
     /// When its head was received.
     pub arrived: Now,
     /// When the client's own request arrived, which this one may be a part of; nanoseconds of the boot clock.
@@ -104,7 +104,7 @@ impl RequestContext {
         caller: Rc<Caller>,
         headers: Fields,
         connection: ConnectionInfo,
-        view: Arc<View>,
+        view: LocalArc<View>,
         now: Now,
     ) -> Box<Self> {
         Box::new(Self {

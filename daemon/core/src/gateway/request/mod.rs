@@ -9,6 +9,7 @@ pub mod cut;
 pub mod error;
 pub mod headers;
 pub mod life;
+pub mod own_copies;
 pub mod record;
 pub mod scan;
 pub mod sole_client;

@@ -5,6 +5,7 @@ use super::{
     callers::Callers,
     context::RequestContext,
     life::Ending,
+    own_copies::OwnCopies,
     sole_client::SoleClient,
     tenancy::Tenancy,
 };
@@ -22,7 +23,7 @@ use crate::{
         drain::Drain,
         freshness::Freshness,
         metrics::Metrics,
-        permit::{Permit, Permits, PermitsBy},
+        permit::{Permit, Permits, PermitsBy, SpreadPermits, SpreadPermitsBy},
         seal::Sealer,
         tasks::spawn,
         view::{ActiveView, Grant, Person, View},
@@ -97,6 +98,7 @@ pub struct SharedState {
     pub rejections: Attempts<GrantId>,
     /// The client of `tollgate wrap` or `tollgate connect`; `None` in a daemon.
     pub sole_client: Option<Arc<SoleClient>>,
+    pub(in crate::gateway) own_copies: OwnCopies,
     pub(super) swept: Mutex<SweepState>,
 }
 
@@ -146,9 +148,9 @@ pub struct SseClient {
 /// Calls and streams in flight.
 #[derive(Debug, Default)]
 pub struct InFlight {
-    pub calls: Permits,
+    pub calls: SpreadPermits,
     pub calls_of_grants: PermitsBy<GrantId>,
-    pub calls_to_servers: PermitsBy<ServerName>,
+    pub calls_to_servers: SpreadPermitsBy<ServerName>,
     /// Calls that wait for a person, and have none of the permits above.
     pub held: Permits,
     pub held_of_grants: PermitsBy<GrantId>,
@@ -227,6 +229,7 @@ impl SharedState {
             failed_tokens: Attempts::default(),
             rejections: Attempts::default(),
             sole_client: None,
+            own_copies: OwnCopies::default(),
             swept: Mutex::default(),
         }
     }
@@ -298,7 +301,9 @@ impl Worker {
     pub fn sweep(&self) {
         self.upstreams.http.sweep();
         let at_ms = self.shared.freshness.expiry_ms(clock::now());
-        self.callers.sweep(self.shared.views.revision(), at_ms);
+        let revision = self.shared.views.revision();
+        self.callers.sweep(revision, at_ms);
+        self.shared.own_copies.sweep(revision);
     }
 
     /// `None`: the caller has chosen no server.

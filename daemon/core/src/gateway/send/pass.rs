@@ -13,7 +13,7 @@ use crate::{
             context::RequestContext,
             error::{self, Rejection},
             headers,
-            state::{Cut, SharedState},
+            state::{Cut, SharedState, Worker},
         },
     },
     net::{
@@ -31,7 +31,8 @@ use proto::{
     id::NodeId,
     mcp,
 };
-use std::{future::poll_fn, time::Duration};
+
+use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// How often a request is passed on at most. The second time is for a first node whose knowledge was old.
@@ -105,13 +106,14 @@ impl Passed<'_> {
 
 /// `permit` is that of the grant. `has_moved` tells whether what the node had is elsewhere now.
 pub async fn to_node(
-    shared: &SharedState,
+    worker: &Rc<Worker>,
     context: &RequestContext,
     permit: Option<Permit>,
     node: NodeId,
     passed: Passed<'_>,
     has_moved: impl Future<Output = bool>,
 ) -> Result<Response<ResponseBody>, PassError> {
+    let shared = &worker.shared;
     let (preface, bounds) = (passed.preface(context), context.view.bounds.clone());
     if preface.hops > HOPS_MAX {
         return Err(PassError::Failed(error::NODE_UNREACHABLE));
@@ -172,7 +174,7 @@ pub async fn to_node(
         );
         Ok([b"\n\n", &event(&error)[..]].concat().into())
     };
-    let body = ResponseBody::relayed(shared.drain.subscribe(), length, |out| async move {
+    let body = ResponseBody::relayed(worker.clone(), length, |out| async move {
         let copying = async {
             while let Some(chunk) = next(&mut body).await {
                 let (is_cut, chunk) = (

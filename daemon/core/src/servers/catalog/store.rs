@@ -15,7 +15,10 @@ use std::{
     hash::{BuildHasher, Hash},
     sync::{
         Arc, LazyLock, Weak,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{
+            AtomicU64, AtomicUsize,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
     time::Duration,
 };
@@ -42,6 +45,8 @@ pub struct Catalog {
     servers: DashMap<ServerName, ServerLists, RandomState>,
     /// What the last trim has left, and all that was added since.
     bytes: AtomicUsize,
+    /// Counts the changes of which declared list a reader has.
+    declarations: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -177,6 +182,12 @@ impl Catalog {
         }
     }
 
+    /// A declared list that was read after this is current for as long as this stays the same.
+    #[inline]
+    pub(crate) fn declarations(&self) -> u64 {
+        self.declarations.load(Acquire)
+    }
+
     /// The declarations of the first of these readers that has some.
     #[inline]
     pub(super) fn declared<T: List>(
@@ -233,7 +244,10 @@ impl Catalog {
         let mut lists = self.servers.entry(server.clone()).or_default();
         for reader in readers {
             let slot = self.slot(&mut lists.declared, reader);
-            slot.list = Some(list.clone());
+            let before = slot.list.replace(list.clone());
+            if before.is_none_or(|before| !Arc::ptr_eq(&before, &list)) {
+                self.declarations.fetch_add(1, Release);
+            }
             slot.used = clock::tokio_instant();
             slot.is_outdated = false;
         }
@@ -294,6 +308,7 @@ impl Catalog {
             lists.different.retain(|_, list| list.strong_count() > 0);
             has_server(server)
         });
+        self.declarations.fetch_add(1, Release);
     }
 
     /// Keeps the bound on memory. Requested lists go first, because they can be requested again. Of either sort, the server
@@ -334,6 +349,7 @@ impl Catalog {
                 }
             }
         }
+        self.declarations.fetch_add(1, Release);
     }
 }
 

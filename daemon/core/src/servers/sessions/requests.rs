@@ -2,7 +2,10 @@
 //! of `DETACHED_MAX`, which bounds the table.
 
 use super::Session;
-use crate::base::clock;
+use crate::base::{
+    clock,
+    local_arc::{SpreadArc, ThreadArc},
+};
 use dashmap::{DashMap, Entry};
 use foldhash::fast::RandomState;
 use proto::{
@@ -26,7 +29,7 @@ const DETACHED_MAX: usize = 65_536;
 type Tags = SmallVec<[(Option<u32>, Option<ServerName>); 1]>;
 
 #[derive(Clone, Default)]
-pub struct RequestIds(Arc<Table>);
+pub struct RequestIds(Arc<SpreadArc<Table>>);
 
 #[derive(Default)]
 struct Table {
@@ -37,7 +40,7 @@ struct Table {
 
 /// A request's place in the table. It must be kept for as long as the server may answer.
 pub struct RequestInFlight {
-    table: RequestIds,
+    table: ThreadArc<Table>,
     key: u64,
     /// The server must receive the id with this tag.
     pub tag: Option<u32>,
@@ -86,7 +89,7 @@ impl RequestIds {
         let tag = needs_tag(tags.is_empty()).then(|| clock::request_id().0 as u32);
         tags.push((tag, server));
         RequestInFlight {
-            table: self.clone(),
+            table: self.0.handle(),
             key,
             tag,
         }
@@ -106,15 +109,15 @@ impl RequestIds {
 impl RequestInFlight {
     /// The place for a request whose stream has ended without its reply; `None`: the table has no room for it.
     pub fn detached(self) -> Option<Self> {
-        let has_room = self.table.0.ids.len() < DETACHED_MAX;
-        self.table.0.has_forgotten.fetch_or(!has_room, Relaxed);
+        let has_room = self.table.ids.len() < DETACHED_MAX;
+        self.table.has_forgotten.fetch_or(!has_room, Relaxed);
         has_room.then_some(self)
     }
 }
 
 impl Drop for RequestInFlight {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut tags) = self.table.0.ids.entry(self.key) {
+        if let Entry::Occupied(mut tags) = self.table.ids.entry(self.key) {
             match tags.get().len() {
                 1 => drop(tags.remove()),
                 _ => {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::base::permit::Permit;
 use proto::{
-    limit::{Limit, Outcome, Settled, bucket::Ticket},
+    limit::{Limit, Outcome, RefundOn, Settled, bucket::Ticket},
     time::Now,
 };
 use smallvec::SmallVec;
@@ -26,13 +26,13 @@ pub struct Reservation {
 pub(super) enum HeldCharge {
     Units {
         counter: Arc<Counter>,
-        limit: Arc<Limit>,
+        limit: Terms,
         ticket: Ticket,
     },
     /// Units admitted while the ledger was unreachable.
     Outage {
         counter: Arc<Counter>,
-        limit: Arc<Limit>,
+        limit: Terms,
         outage: Outage,
     },
     Permit(CounterPermit),
@@ -40,6 +40,24 @@ pub(super) enum HeldCharge {
     Stored(Box<StoredCharge>),
     /// A call in flight, where there is no cluster.
     ProcessPermit(Permit),
+}
+
+/// What of a limit settles a charge. It is copied, because all grants of a policy share the limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Terms {
+    identity: u128,
+    refund_on: RefundOn,
+    refund_max: u64,
+}
+
+impl From<&Limit> for Terms {
+    fn from(limit: &Limit) -> Self {
+        Self {
+            identity: limit.identity.0,
+            refund_on: limit.refund_on,
+            refund_max: limit.refund_max,
+        }
+    }
 }
 
 /// One line of the limits in an audit record.
@@ -123,7 +141,7 @@ impl HeldCharge {
             } => {
                 let (window, amount) = (ticket.window(), ticket.amount());
                 let settled = match &counter.state {
-                    State::Rate(rate) if limit.refunds(outcome) => {
+                    State::Rate(rate) if limit.refund_on.covers(outcome) => {
                         let mut inner = rate.lock();
                         let (holder, bucket) = (&mut inner.holder, &rate.bucket);
                         let settled = match outcome {
@@ -144,7 +162,7 @@ impl HeldCharge {
             } => {
                 let (window, amount) = (outage.window, outage.amount);
                 let settled = match &counter.state {
-                    State::Rate(rate) if limit.refunds(outcome) => {
+                    State::Rate(rate) if limit.refund_on.covers(outcome) => {
                         rate.refund_outage(outage, now())
                     }
                     _ => Settled::Charged,
@@ -153,7 +171,7 @@ impl HeldCharge {
             }
         };
         Some(Charged {
-            identity: limit.identity.0,
+            identity: limit.identity,
             window,
             amount,
             settled,

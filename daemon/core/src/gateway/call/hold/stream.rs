@@ -42,11 +42,11 @@ impl HeldRequest {
         mut context: Box<RequestContext>,
         first: FirstStep,
     ) -> Response<ResponseBody> {
-        let phases = self.worker.shared.drain.subscribe();
+        let worker = self.worker.clone();
         let (token, is_waiting) = (self.progress_token.clone(), self.is_waiting.clone());
         let cut = CutWatch::new(context.view.revision, self.tool());
         let recipient = Recipient::new(&self.worker, context.caller.clone(), cut);
-        let events = ResponseBody::relayed(phases, None, |out| async move {
+        let events = ResponseBody::relayed(worker, None, |out| async move {
             let replying = async {
                 let mut step = match first {
                     FirstStep::Wait(held) => self.advance(&mut context, held).await,

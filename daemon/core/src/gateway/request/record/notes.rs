@@ -66,7 +66,7 @@ impl Recorder {
     }
     /// Notes the policy that is evaluated.
     pub fn policy(&mut self, policy: &Policy) {
-        self.record.policy = Some((policy.name.clone(), policy.revision.clone()));
+        self.record.policy = Some(self.caller.recent.policy_label(policy));
     }
     /// Notes the approval that the call waits for, or spends.
     pub fn approval(&mut self, id: ApprovalId) {
