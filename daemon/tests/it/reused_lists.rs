@@ -197,6 +197,23 @@ fn a_session_begins_at_the_first_call_and_is_listed_first_under_a_posture() {
 }
 
 #[test]
+fn under_a_posture_a_client_without_a_session_gets_the_list_of_its_own_connection() {
+    let (server, seen) = with_sessions();
+    let mut entry = server.entry();
+    entry["list_ttl"] = json!("5m");
+    let tokens = [new_token(), new_token()];
+    let files = config(&json!({ "s": entry }), &json!({}), &tokens.each_ref());
+    let gate = Gate::start(&(files + "baseline: { posture: ask }\n"));
+    for token in &tokens {
+        assert_eq!(
+            list_of(&gate.client("", token), "a")[0]["name"],
+            "s_get_page"
+        );
+    }
+    assert_eq!(*seen.lock().unwrap(), ["tools/list 0", "tools/list 1"]);
+}
+
+#[test]
 fn a_list_is_reused_for_its_lifetime_and_only_at_the_start_of_a_session() {
     let _simulation = Simulation::beside_processes();
     let (server, seen) = with_sessions();

@@ -44,7 +44,12 @@ impl<'a> Reuse<'a> {
         let is_connectable = server.auth().is_some_and(|auth| {
             !auth.personal.is_empty() || auth.mode().is_some_and(|mode| mode != OAuthMode::Client)
         });
-        if !may_live || is_connectable || key.is_of_session {
+        // A posture must judge by the list of the server's session that gets the call. A client
+        // without a session has no first call at which that could be listed.
+        let needs_own_list = members.client.session.is_none()
+            && !profile.is_modern()
+            && binding.policy.iter().any(|policy| policy.has_posture());
+        if !may_live || is_connectable || needs_own_list || key.is_of_session {
             return None;
         }
         let is_for_account = server.auth().is_some_and(|auth| auth.differs_by_caller());
