@@ -224,6 +224,19 @@ impl Server {
         self.http()?.account.as_deref()
     }
 
+    /// A copy whose parts have counts of references of their own. What the server's replies have
+    /// shown stays shared with the original.
+    pub(crate) fn unshared(&self) -> Self {
+        let mut copy = self.clone();
+        copy.rules.credentials = self.rules.credentials.iter().cloned().collect();
+        if let Transport::Http(target) = &mut copy.transport {
+            let mut own = HttpTarget::clone(target);
+            own.path = own.path.to_string().parse().unwrap_or(own.path);
+            *target = Arc::new(own);
+        }
+        copy
+    }
+
     /// The same server, reached through another target.
     pub fn with_target(&self, target: HttpTarget) -> Arc<Self> {
         Arc::new(Self {

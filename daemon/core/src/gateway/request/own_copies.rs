@@ -3,7 +3,7 @@
 //! A call keeps parts of its server's configuration, each behind a count of references. With a copy
 //! for each thread, no other thread writes those counts.
 
-use crate::base::view::{HttpTarget, Server, Transport};
+use crate::base::view::Server;
 use foldhash::fast::RandomState;
 use proto::id::ServerName;
 use std::{cell::RefCell, collections::HashMap, sync::Arc};
@@ -26,7 +26,7 @@ impl OwnCopies {
         match servers.get(&server.name) {
             Some((original, copy)) if Arc::ptr_eq(original, server) => copy.clone(),
             Some(_) | None => {
-                let copy = Arc::new(unshared(server));
+                let copy = Arc::new(server.unshared());
                 servers.insert(server.name.clone(), (server.clone(), copy.clone()));
                 copy
             }
@@ -40,16 +40,4 @@ impl OwnCopies {
             copies.servers.clear();
         }
     }
-}
-
-/// What the server's replies have shown stays shared with the original.
-fn unshared(server: &Server) -> Server {
-    let mut copy = server.clone();
-    copy.rules.credentials = server.rules.credentials.iter().cloned().collect();
-    if let Transport::Http(target) = &mut copy.transport {
-        let mut own = HttpTarget::clone(target);
-        own.path = own.path.to_string().parse().unwrap_or(own.path);
-        *target = Arc::new(own);
-    }
-    copy
 }

@@ -45,7 +45,6 @@ pub(super) enum HeldCharge {
 /// What of a limit settles a charge. It is copied, because all grants of a policy share the limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terms {
-    identity: u128,
     refund_on: RefundOn,
     refund_max: u64,
 }
@@ -53,7 +52,6 @@ pub(super) struct Terms {
 impl From<&Limit> for Terms {
     fn from(limit: &Limit) -> Self {
         Self {
-            identity: limit.identity.0,
             refund_on: limit.refund_on,
             refund_max: limit.refund_max,
         }
@@ -131,7 +129,7 @@ impl Reservation {
 
 impl HeldCharge {
     fn settle(self, outcome: Outcome, now: &impl Fn() -> Now) -> Option<Charged> {
-        let (limit, window, amount, settled) = match self {
+        let (counter, window, amount, settled) = match self {
             HeldCharge::Permit(_) | HeldCharge::ProcessPermit(_) => return None,
             HeldCharge::Stored(stored) => return Some(stored.settle(outcome)),
             HeldCharge::Units {
@@ -153,7 +151,7 @@ impl HeldCharge {
                     }
                     _ => Settled::Charged,
                 };
-                (limit, window, amount, settled)
+                (counter, window, amount, settled)
             }
             HeldCharge::Outage {
                 counter,
@@ -167,11 +165,11 @@ impl HeldCharge {
                     }
                     _ => Settled::Charged,
                 };
-                (limit, window, amount, settled)
+                (counter, window, amount, settled)
             }
         };
         Some(Charged {
-            identity: limit.identity,
+            identity: counter.limit.identity.0,
             window,
             amount,
             settled,
