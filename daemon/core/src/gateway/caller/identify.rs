@@ -29,7 +29,7 @@ use http::Uri;
 use proto::{
     grant::TokenHash,
     http1::{FieldName, Fields},
-    id::GrantId,
+    id::{GrantId, ServerName},
     time::Now,
 };
 use std::{
@@ -333,17 +333,18 @@ pub fn choose_member(
 }
 
 /// The same for a client's own request, which is likely to be followed by others to that server.
+/// It takes the name, so that the future of the call need not keep it.
 pub fn choose_and_keep_member(
     shared: &SharedState,
     context: &mut RequestContext,
-    server: &str,
+    server: ServerName,
 ) -> Result<(), LocalReply> {
     let at_ms = shared.freshness.expiry_ms(context.now);
     let (before, revision) = (context.caller.clone(), context.view.revision);
-    match before.recent.member(server, at_ms) {
+    match before.recent.member(&server, at_ms) {
         Some(member) if shared.views.is_active(revision) => context.caller = member,
         Some(_) | None => {
-            identify_again(shared, context, Some(server))?;
+            identify_again(shared, context, Some(&server))?;
             if context.view.revision == revision {
                 before.recent.keep_member(context.caller.clone());
             }

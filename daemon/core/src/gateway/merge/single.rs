@@ -49,21 +49,16 @@ pub enum Change {
 pub async fn send(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
-    choice: Choice,
+    (server, change): Choice,
     (body, mut held): (Bytes, HeldBytes),
     protocol: ClientProtocol,
     mut recorder: Box<Recorder>,
 ) -> Response<ResponseBody> {
     let shared = &worker.shared;
     let at_endpoint = context.caller.clone();
-    // The block keeps the server's name out of the future.
-    let change = {
-        let (server, change) = choice;
-        if let Err(reply) = identify::choose_and_keep_member(shared, context, &server) {
-            return reject(shared, context, recorder, reply);
-        }
-        change
-    };
+    if let Err(reply) = identify::choose_and_keep_member(shared, context, server) {
+        return reject(shared, context, recorder, reply);
+    }
     recorder.server(&context.caller);
     let is_unwrapped = matches!(change, Change::Unwrapped(_));
     let (body, edit) = match change {
