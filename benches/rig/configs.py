@@ -242,7 +242,7 @@ backend exact
 
 
 def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=None, cluster=None, grants=1, runtimes=1,
-                    bounds=None, has_people=False):
+                    bounds=None, has_people=False, has_access_set=False):
     """A configuration file of a gateway; `policies` maps a server's name to a policy document.
 
     The first grant is the one that calls; the others only make the table longer. A route leads to a path of the
@@ -266,6 +266,10 @@ def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=
         "bounds": {"drain_delay": "0s", "drain_timeout": "1s", "calls_grant": 4096, "body_bytes": "16MiB", **(bounds or {})},
         "log": {"level": "warn"},
     }
+    if has_access_set:
+        # Written out for each grant, the servers of a large node would exceed the size of a configuration.
+        document["access"] = {"all": {"servers": {server: server for server in servers}}}
+        document["grants"] = [{"id": grant, "token_sha256": digest, "access": "all"} for grant, digest in calls.grants(grants)]
     if has_people:
         document["auth"] = person.auth(folder)
         document["grants"].append({"id": "people", "who": {"groups": person.GROUP}, "servers": {server: server for server in servers}})

@@ -45,7 +45,8 @@ def idle(bench: Bench) -> list[Table]:
                            for name, binary in bench.tollgates.items()}
     routes = {f"s{number}": "/mcp" for number in range(SERVERS)}
     large = {f"{name}, {GRANTS:,} grants on {SERVERS} servers":
-             configs.tollgate(bench.rig, bench.core, upstream.port, bench.certs, binary, f"{name}-large", routes=routes, grants=GRANTS)
+             configs.tollgate(bench.rig, bench.core, upstream.port, bench.certs, binary, f"{name}-large", routes=routes, grants=GRANTS,
+                              has_access_set=True)
              for name, binary in bench.tollgates.items()}
     return [_without_clients(gateways["connection"] | large, 8 * bench.options.seconds), _with_clients(gateways, count)]
 
