@@ -1,5 +1,6 @@
-//! The lines of requests on their way to the writer. A line is made on the thread where its call ends, while the record is in
-//! that processor's cache. The writer takes all lines at once, in the order in which they were made.
+//! The lines of requests on their way to the writer. A line is made on the thread where its call
+//! ends, while the record is in that processor's cache. The writer takes all lines at once, in the
+//! order in which they were made.
 //!
 //! Each thread has a lane of its own, and takes room for several lines at a time while there is
 //! plenty. When room gets short, the unused room of all lanes is collected, so the bound is exact.
@@ -20,7 +21,8 @@ const STOCK: usize = 16;
 #[derive(Debug)]
 pub(super) struct LineQueue {
     lanes: ThreadLocal<Box<Lane>>,
-    /// Each permit that is missing belongs to a call in flight, a line in the queue or a lane's stock.
+    /// Each permit that is missing belongs to a call in flight, a line in the queue or a lane's
+    /// stock.
     pub(super) room: Semaphore,
     pub(super) capacity: usize,
     /// Notified of a lane's first line of a batch.

@@ -1,4 +1,5 @@
-//! A histogram of fixed size: recording is two additions in the thread's own memory and reads no clock, however seldom it is scraped.
+//! A histogram of fixed size: recording is two additions in the thread's own memory and reads no
+//! clock, however seldom it is scraped.
 //! (The exporter's own keeps every sample until the next scrape.)
 
 use super::tally::Tally;

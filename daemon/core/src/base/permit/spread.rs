@@ -31,7 +31,8 @@ impl SpreadPermits {
     pub fn try_take(&self, max: usize) -> Option<Permit> {
         let balance = self.balances.get_or_default();
         let spend = |own: usize| (own.cast_signed() < 0).then(|| own.wrapping_add(1));
-        // At the bound all threads queue for the lock, so none takes a permit while they are counted.
+        // At the bound all threads queue for the lock, so none takes a permit while they are
+        // counted.
         let has_spare = self.granted.load(Relaxed) < max
             && balance.fetch_update(Relaxed, Relaxed, spend).is_ok();
         (has_spare || self.grant(max)).then(|| Permit(balance.clone()))
@@ -102,7 +103,8 @@ mod tests {
     #[test]
     fn threads_get_every_permit_and_never_more() {
         const THREADS: usize = 4;
-        let (permits, held) = (SpreadPermits::default(), AtomicUsize::new(0));
+        let permits = SpreadPermits::default();
+        let held = AtomicUsize::new(0);
         let barrier = Barrier::new(THREADS);
         let run = || {
             let mut all_held = Vec::new();

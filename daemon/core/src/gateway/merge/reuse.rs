@@ -36,7 +36,8 @@ impl<'a> Reuse<'a> {
         kind: ListKind,
         key: &ListKey,
     ) -> Option<Self> {
-        let (shared, server) = (&members.worker.shared, &binding.server);
+        let shared = &members.worker.shared;
+        let server = &binding.server;
         let profile = shared.sessions.profile(server);
         // Only a Modern server gives hints.
         let may_live = (server.rules.list_ttl).map_or(profile.is_modern(), |life| !life.is_zero());
@@ -56,9 +57,10 @@ impl<'a> Reuse<'a> {
         Some(Self {
             members,
             binding,
-            reader: match is_for_account {
-                true => key.reader.clone(),
-                false => members.list_form(binding, kind),
+            reader: if is_for_account {
+                key.reader.clone()
+            } else {
+                members.list_form(binding, kind)
             },
             version: ListVersion {
                 view: members.context.view.revision,
@@ -93,9 +95,10 @@ impl<'a> Reuse<'a> {
     pub fn keep(self, listing: &Arc<Listing>) {
         let server = &self.binding.server;
         let hint = Duration::from_millis(listing.ttl_ms.unwrap_or(0)).min(HINT_MAX);
-        let life = match listing.is_broken_off {
-            true => Duration::ZERO,
-            false => server.rules.list_ttl.unwrap_or(hint),
+        let life = if listing.is_broken_off {
+            Duration::ZERO
+        } else {
+            server.rules.list_ttl.unwrap_or(hint)
         };
         let reusable = &self.members.worker.shared.listings.reusable;
         reusable.keep(

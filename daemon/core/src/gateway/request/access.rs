@@ -162,7 +162,8 @@ impl Caller {
     /// The list by which its calls are judged.
     #[inline]
     pub fn tools(&self, catalog: &Catalog) -> Option<LocalArc<Tools>> {
-        let (mut last, declarations) = (self.recent.tools.borrow_mut(), catalog.declarations());
+        let mut last = self.recent.tools.borrow_mut();
+        let declarations = catalog.declarations();
         last.take_if(|(known, _)| *known != declarations);
         let (_, tools) = last.get_or_insert_with(|| {
             let tools = catalog.tools_for(&self.server, self.list_reader());

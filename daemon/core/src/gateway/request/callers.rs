@@ -118,7 +118,8 @@ impl Callers {
         view
     }
 
-    /// The remembered caller, or the one that `identify` finds. Expiry is checked for every request.
+    /// The remembered caller, or the one that `identify` finds. Expiry is checked for every
+    /// request.
     #[inline]
     pub fn caller(
         &self,

@@ -108,7 +108,8 @@ impl Catalog {
             .is_some_and(|cursor| cursor.as_str().is_some());
         let form = if has_more { "page" } else { "last page" };
         let read = KnownList::derived(array.raw(), form, || Tools::read(array, has_more));
-        let (page, mut fits) = (&read.0, read.1);
+        let page = &read.0;
+        let mut fits = read.1;
         let key = reader.key();
         let tools = match self.declared::<Tools>(server, &[&key]) {
             Some(known) if known.contains(page) => known,
@@ -270,7 +271,8 @@ impl Declarations {
 /// All else follows from the definition.
 impl PartialEq for Declarations {
     fn eq(&self, other: &Self) -> bool {
-        let (ours, theirs) = (&self.definition, &other.definition);
+        let ours = &self.definition;
+        let theirs = &other.definition;
         (Arc::ptr_eq(ours, theirs) || ours == theirs) && self.is_ambiguous == other.is_ambiguous
     }
 }

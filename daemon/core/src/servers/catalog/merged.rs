@@ -297,7 +297,8 @@ impl Listing {
         let ttl_ms = ttl_ms.and_then(Result::ok).unwrap_or(0);
         self.ttl_ms = Some(self.ttl_ms.map_or(ttl_ms, |before| before.min(ttl_ms)));
         let array = page.get(kind.key()).unwrap_or_default();
-        let (form, scan) = ((kind, prefix, has_tasks), bounds.scan());
+        let form = (kind, prefix, has_tasks);
+        let scan = bounds.scan();
         let entries = KnownList::derived(array, &format!("{form:?} {scan:?}"), || {
             let entries = Value::new(array).elements();
             Vec::from_iter(entries.map(|entry| PageEntry::read(entry.raw(), form, &scan)))

@@ -1,4 +1,5 @@
-//! The lists that may be shown again without asking their server (docs/src/endpoints.md#reused-lists).
+//! The lists that may be shown again without asking their server
+//! (docs/src/endpoints.md#reused-lists).
 
 use super::merged::Listing;
 use crate::base::clock;
@@ -11,7 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Most lists of one server, for its policies, accounts and kinds of client. Further ones are requested each time.
+/// Most lists of one server, for its policies, accounts and kinds of client. Further ones are
+/// requested each time.
 const SERVER_LISTS_MAX: usize = 4_096;
 
 /// What must be as it was when a list was requested.

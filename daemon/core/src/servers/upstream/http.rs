@@ -245,7 +245,8 @@ impl<'a> Sending<'a> {
             .path
             .get()
             .filter(|_| path.is_none() && !observed.has_moved.load(Relaxed));
-        // The target's path is this thread's own, while all threads share the count of the observed one.
+        // The target's path is this thread's own, while all threads share the count of the observed
+        // one.
         let moved = known.filter(|known| known.path_and_query() != target.path.path_and_query());
         self.request.uri = path.or(moved).unwrap_or(&target.path).clone();
         // A server may work for long, and a large body is not held meanwhile for a redirect that nothing announces.
