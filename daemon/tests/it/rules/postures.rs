@@ -237,6 +237,10 @@ fn a_list_that_is_announced_as_changed_or_has_grown_old_is_asked_for_again() {
     for is_announced in [true, false] {
         *description.lock().unwrap() = "Lists old records.";
         let (_gate, client) = asking(&server);
+        // The risk is remembered from the second call on.
+        for _ in 0..2 {
+            assert_eq!(code(&client.call("tidy", json!({})).message()), None);
+        }
         let arguments = json!({ "announce": is_announced });
         assert!(!client.call("tidy", arguments).text().contains("approval"));
         *description.lock().unwrap() = "Deletes old records.";

@@ -2,13 +2,17 @@
 
 use super::checks::Checks;
 use crate::{
-    gateway::request::context::{Facts, NeededFact},
+    gateway::request::{
+        context::{Facts, NeededFact},
+        recent_risks::RiskVersion,
+    },
     servers::catalog::risk_of_definition,
 };
 use proto::{
     mcp::DefinitionKind,
     policy::{Rating, ToolRisk},
 };
+use std::time::Duration;
 
 const LIST_FAILED: Rating =
     Rating::unknown("its risk is not known, because its server's list of tools has failed");
@@ -25,27 +29,56 @@ impl Checks<'_> {
         arguments: Option<&[u8]>,
         facts: &Facts,
     ) -> Result<Rating, NeededFact> {
+        let version = RiskVersion {
+            declarations: self.shared.catalog.declarations(),
+            pins: self.shared.pins.changes(),
+        };
+        let recent = &self.context.caller.recent.risks;
+        match recent.rating(tool, arguments, version, self.context.now.boot_ns) {
+            Some(rating) => Ok(rating),
+            None => self.rating_by_list(tool, arguments, facts, version),
+        }
+    }
+
+    /// Also leaves the risk with the caller, if the list alone has decided it.
+    #[inline(never)]
+    fn rating_by_list(
+        &self,
+        tool: &str,
+        arguments: Option<&[u8]>,
+        facts: &Facts,
+        version: RiskVersion,
+    ) -> Result<Rating, NeededFact> {
         let server = &self.binding.server;
         let reader = self.context.caller.list_reader();
         let catalog = &self.shared.catalog;
         let tools = match facts.listed {
-            Some(Ok(())) => catalog.tools_for(&server.name, reader),
+            // The list that was requested for this call rates it, whatever was announced since.
+            Some(Ok(())) => catalog
+                .tools_for(&server.name, reader)
+                .map(|tools| (tools, Duration::ZERO)),
             Some(Err(_)) | None => catalog.recent_tools_for(&server.name, reader),
         };
-        let listed = match (tools.as_ref().and_then(|all| all.risk(tool)), &facts.listed) {
-            (Some(risk), _) => risk.of_call(arguments),
-            (None, None) => return Err(NeededFact::List(DefinitionKind::Tool)),
-            (None, Some(Ok(()))) => return Ok(ToolRisk::unlisted().least),
-            (None, Some(Err(_))) => return Ok(LIST_FAILED),
+        let found = tools.as_ref();
+        let found = found.and_then(|(tools, life)| Some((tools.risk(tool)?, life)));
+        let Some((risk, life)) = found else {
+            return match facts.listed {
+                None => Err(NeededFact::List(DefinitionKind::Tool)),
+                Some(Ok(())) => Ok(ToolRisk::unlisted().least),
+                Some(Err(_)) => Ok(LIST_FAILED),
+            };
         };
-        if !server.rules.is_pinned() {
-            return Ok(listed);
-        }
+        let listed = risk.of_call(arguments);
         let pins = &self.shared.pins;
-        match pins
-            .of(&server.name)
-            .worst_rating(tool, arguments, listed, risk_of_definition)
-        {
+        let of_server = server.rules.is_pinned().then(|| pins.of(&server.name));
+        let Some(of_server) = of_server.filter(|pins| !pins.is_unchanged(tool)) else {
+            let now_ns = self.context.now.boot_ns;
+            let valid = now_ns..now_ns + life.as_nanos() as u64;
+            let recent = &self.context.caller.recent.risks;
+            recent.keep(tool, risk, version, valid);
+            return Ok(listed);
+        };
+        match of_server.worst_rating(tool, arguments, listed, risk_of_definition) {
             Some(worst) if worst == listed => Ok(worst),
             // The change may have been accepted since this node has last asked.
             _ if facts.pins.is_none() && !pins.is_confirmed(&server.name) => Err(NeededFact::Pins),

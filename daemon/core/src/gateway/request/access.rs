@@ -1,6 +1,9 @@
 //! Who sends a request, and what is remembered of it.
 
-use super::error::{self, Rejection};
+use super::{
+    error::{self, Rejection},
+    recent_risks::RecentRisks,
+};
 use crate::{
     auth::identity::Person,
     base::{
@@ -63,6 +66,7 @@ pub struct Recent {
     tools: RefCell<Option<(u64, Option<LocalArc<Tools>>)>>,
     /// Copies of the name and the revision of its policy, whose counts no other caller writes.
     policy_label: RefCell<Option<(Arc<str>, Arc<str>)>>,
+    pub risks: RecentRisks,
     pub slot_key: LastKey,
     pub policy: LastArc<Policy>,
     pub bounds: LastArc<Bounds>,

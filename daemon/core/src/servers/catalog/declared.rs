@@ -82,13 +82,12 @@ impl Catalog {
         }
     }
 
-    /// The same, unless it is too old for the risks of its tools.
-    #[inline]
+    /// The same, unless it is too old for the risks of its tools, with the time until it is.
     pub fn recent_tools_for(
         &self,
         server: &ServerName,
         reader: ListReader<'_>,
-    ) -> Option<Arc<Tools>> {
+    ) -> Option<(Arc<Tools>, Duration)> {
         match reader.account {
             None => self.recently_declared(server, &[reader.grant, NEWEST], RISK_LIFE),
             Some(_) => self.recently_declared(server, &[&reader.key()], RISK_LIFE),
@@ -191,8 +190,7 @@ impl Tools {
         Some(schema.map_or(b"{}", |schema| schema.raw()))
     }
 
-    #[inline]
-    pub fn risk(&self, tool: &str) -> Option<&ToolRisk> {
+    pub fn risk(&self, tool: &str) -> Option<&Arc<ToolRisk>> {
         let tool = self.by_name.get(tool)?;
         let readable = if tool.is_ambiguous {
             &[][..]

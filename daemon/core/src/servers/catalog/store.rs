@@ -45,7 +45,7 @@ pub struct Catalog {
     servers: DashMap<ServerName, ServerLists, RandomState>,
     /// What the last trim has left, and all that was added since.
     bytes: AtomicUsize,
-    /// Counts the changes of which declared list a reader has.
+    /// Counts the changes of which declared list a reader has, and the announcements of others.
     declarations: AtomicU64,
 }
 
@@ -202,14 +202,14 @@ impl Catalog {
         downcast(slot?.list.clone()?)
     }
 
-    /// The same, unless it should be listed again first. An old list is withheld from one caller
-    /// only, so that a busy server is asked once.
+    /// The same with the rest of its life, unless it should be listed again first. An old list is
+    /// withheld from one caller only, so that a busy server is asked once.
     pub(super) fn recently_declared<T: List>(
         &self,
         server: &ServerName,
         readers: &[&str],
         life: Duration,
-    ) -> Option<Arc<T>> {
+    ) -> Option<(Arc<T>, Duration)> {
         let lists = self.servers.get(server)?;
         let (reader, slot) = readers
             .iter()
@@ -217,8 +217,9 @@ impl Catalog {
         if slot.is_outdated {
             return None;
         }
-        if clock::tokio_instant().duration_since(slot.used) < life {
-            return downcast(slot.list.clone()?);
+        let age = clock::tokio_instant().duration_since(slot.used);
+        if age < life {
+            return Some((downcast(slot.list.clone()?)?, life - age));
         }
         drop(lists);
         self.servers
@@ -236,6 +237,7 @@ impl Catalog {
                 .declared
                 .values_mut()
                 .for_each(|slot| slot.is_outdated = true);
+            self.declarations.fetch_add(1, Release);
         }
     }
 

@@ -26,9 +26,16 @@ use proto::{
     mcp::DefinitionKind,
     scan::{KnownList, Value},
 };
+use server::KnownPins;
 use std::{
     hash::{BuildHasher, RandomState},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{
+            AtomicU64,
+            Ordering::{Acquire, Release},
+        },
+    },
     time::Duration,
 };
 use tokio::time::{sleep, timeout};
@@ -51,6 +58,8 @@ pub struct Pins {
     pub reporter: OnceLock<Reporter>,
     servers: DashMap<ServerName, Arc<ServerPins>>,
     hasher: RandomState,
+    /// Counts the changes of the node's copies.
+    changes: AtomicU64,
 }
 
 impl std::fmt::Debug for Pins {
@@ -66,12 +75,24 @@ impl Pins {
             reporter: OnceLock::new(),
             servers: DashMap::new(),
             hasher: RandomState::new(),
+            changes: AtomicU64::new(0),
         }
     }
 
     pub fn of(&self, server: &ServerName) -> Arc<ServerPins> {
         let known = self.servers.get(server).map(|pins| pins.clone());
         known.unwrap_or_else(|| self.servers.entry(server.clone()).or_default().clone())
+    }
+
+    /// Pins that were read after this are current for as long as this stays the same.
+    #[inline]
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Acquire)
+    }
+
+    fn adopt(&self, known: &mut KnownPins, document: PinDocument, version: u64) {
+        known.adopt(document, version);
+        self.changes.fetch_add(1, Release);
     }
 
     /// Notes the definitions in a result that has passed the scanner. `reader` is given if its calls are judged by them.
@@ -108,8 +129,10 @@ impl Pins {
         let mut known = lock(&pins.0);
         let gone = known.serve(self.hasher.hash_one(&reader), hash, sighting.as_ref());
         let has_effect = gone.as_ref().is_some_and(|gone| !gone.is_empty());
-        if let Some(sighting) = sighting.or_else(|| has_effect.then(read)) {
-            known.observe(Sighting { gone, ..sighting }, is_judged.then_some(reader));
+        if let Some(sighting) = sighting.or_else(|| has_effect.then(read))
+            && known.observe(Sighting { gone, ..sighting }, is_judged.then_some(reader))
+        {
+            self.changes.fetch_add(1, Release);
         }
         if !known.unsaved.is_empty() && !std::mem::replace(&mut known.is_saving, true) {
             spawn(self.clone().save(server.clone(), pins.clone()));
@@ -141,7 +164,7 @@ impl Pins {
                 Ok(((document, version), changed)) => {
                     let mut known = lock(&pins.0);
                     known.unsaved.drain(..count);
-                    known.adopt(document, version);
+                    self.adopt(&mut known, document, version);
                     let is_reported = !changed.is_empty() && known.may_report();
                     drop(known);
                     self.reporter
@@ -175,7 +198,7 @@ impl Pins {
             let version = self.store.version(server).await?;
             if !pins.is_read() || lock(&pins.0).version != version {
                 let (document, version) = self.store.read(server).await?;
-                lock(&pins.0).adopt(document, version);
+                self.adopt(&mut lock(&pins.0), document, version);
             }
             Ok(())
         };
@@ -206,7 +229,7 @@ impl Pins {
             unknown
         };
         let ((document, version), unknown) = self.store.update(server, accept).await?;
-        lock(&self.of(server).0).adopt(document, version);
+        self.adopt(&mut lock(&self.of(server).0), document, version);
         Ok(unknown)
     }
 

@@ -101,7 +101,8 @@ impl KnownPins {
     }
 
     /// Takes a sighting into the node's document, and keeps it for the store if it may change that one.
-    pub(super) fn observe(&mut self, sighting: Sighting, reader: Option<String>) {
+    /// Returns whether it may.
+    pub(super) fn observe(&mut self, sighting: Sighting, reader: Option<String>) -> bool {
         let is_news = self.document.as_mut().is_none_or(|document| {
             let before = document.clone();
             document.observe(&sighting);
@@ -121,6 +122,7 @@ impl KnownPins {
         if is_news && has_room && !self.unsaved.last().is_some_and(is_kept) {
             self.unsaved.push(sighting);
         }
+        is_news
     }
 
     fn note_list(&mut self, reader: String, sighting: &Sighting) {
@@ -249,6 +251,13 @@ impl ServerPins {
                 .map(|risk| risk.of_call(arguments))
                 .fold(listed, Rating::worse),
         )
+    }
+
+    /// Whether the pins have been read, and know only one form of this tool, or none.
+    pub fn is_unchanged(&self, tool: &str) -> bool {
+        let known = lock(&self.0);
+        let document = known.document.as_ref();
+        document.is_some_and(|document| document.forms_of_changed_tool(tool).next().is_none())
     }
 
     /// Makes the next call of each reader list first.
