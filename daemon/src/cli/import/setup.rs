@@ -1,25 +1,25 @@
 //! The gateway's side of an import: servers, policies and grants in its configuration, and secrets in files beside it.
 
+mod earlier;
+mod write;
+
 use super::{
-    changes::{Access, Changes, not_a_link},
     document::{members, unreadable},
-    git::Ignored,
     names,
     server::Server,
-    stored::{StoredResources, accepts},
-    yaml,
+    stored::StoredResources,
 };
 use crate::{
-    cli::{grant::mint, unusable},
+    cli::grant::mint,
     clock,
     config::{self, FileProblem, Sources, inline_secrets},
-    hash::{fingerprint, hash_token},
+    hash::fingerprint,
 };
 use anyhow::{Context as _, anyhow, ensure};
 use platform::sys::{group_of, mode_of};
 use proto::{
     doc::{self, Node},
-    grant::{IMPORTED_FROM, encode_token, is_imported},
+    grant::{IMPORTED_FROM, encode_token},
 };
 use serde_json::{Map, Value, json};
 use std::{
@@ -254,41 +254,6 @@ impl Setup {
         Ok((name, token))
     }
 
-    /// A further grant begins with the file's policy, so it must not escape one that a command has set.
-    fn check_further_grant(
-        &mut self,
-        (written, name): (&str, &str),
-        label: &str,
-        policy: &Value,
-    ) -> anyhow::Result<()> {
-        let Some(stored) = &self.stored else {
-            self.remarks.push(format!(
-                "warning: `{written}` gets the policy {policy} of {CONFIG}. If a command or the dashboard has given its \
-                 earlier grant another, this one escapes that: compare them with `tollgate grant list` once the gateway runs"
-            ));
-            return Ok(());
-        };
-        if let Some(id) = stored.inactive_copy(label) {
-            anyhow::bail!(
-                "a command has changed its earlier grant `{id}`, which is not active, and may have given it another policy: \
-                 name one with --policy {written}=FILE"
-            );
-        }
-        let earlier = self.grants_of(label, None);
-        let mut copies = self.copies_of(&earlier).chain(stored.labelled(label));
-        let has_other = |copy: &&proto::admin::Grant| {
-            (copy.servers.iter()).any(|own| own.server == name && json!(own.policy) != *policy)
-        };
-        if let Some(copy) = copies.find(has_other) {
-            anyhow::bail!(
-                "a command has given its earlier grant `{}` another policy, which a new grant would not have: \
-                 name one with --policy {written}=FILE",
-                copy.id
-            );
-        }
-        Ok(())
-    }
-
     fn add_server(&mut self, name: &str, server: &Server) {
         let mut keys = self.keys(server);
         if self.service_group.is_some() && keys.get("command").is_some() {
@@ -318,143 +283,6 @@ impl Setup {
         path
     }
 
-    /// A part of a server's document, with the contents of the files of secrets that it refers to.
-    fn with_contents(&self, value: &Value) -> Value {
-        let content = |file: &str| {
-            let text = crate::file::document(&self.out.join(file)).ok()?;
-            let is_imported = file.starts_with(SECRETS);
-            is_imported.then(|| text.strip_suffix('\n').unwrap_or(&text).to_owned())
-        };
-        match value {
-            Value::Array(all) => all.iter().map(|one| self.with_contents(one)).collect(),
-            Value::Object(all) => match value["file"].as_str().and_then(content) {
-                Some(text) => text.into(),
-                None => (all.iter().map(|(key, one)| (key, self.with_contents(one)))).collect(),
-            },
-            Value::String(text) => {
-                let files = text.split("${file:").skip(1);
-                let files = files.filter_map(|rest| Some(rest.split_once('}')?.0));
-                let fill = |text: String, file: &str| {
-                    text.replace(
-                        &format!("${{file:{file}}}"),
-                        &content(file).unwrap_or_default(),
-                    )
-                };
-                files.fold(text.clone(), fill).into()
-            }
-            other => other.clone(),
-        }
-    }
-
-    /// Says in what a server that was imported before differs from its entry. Either may be the one that was edited.
-    fn compare(&mut self, name: &str, server: &Server) {
-        let there = self.with_contents(&self.known["servers"][name]);
-        let mut here = self.keys(server);
-        for secret in &server.secrets {
-            here[secret.key][&secret.name] = secret.value.as_str().into();
-        }
-        let keys = ["url", "headers", "command", "args", "env", "dir"].into_iter();
-        let differing: Vec<_> = keys.filter(|key| here[key] != there[key]).collect();
-        let mut remark = format!(
-            "{name}: was imported before and gets a further grant, without what commands or the dashboard have changed in the first"
-        );
-        if !differing.is_empty() {
-            remark += &format!(
-                ". Its entry differs in `{}` from {CONFIG}, which counts: delete the server there and import again to \
-                 take the entry",
-                differing.join("`, `")
-            );
-        }
-        self.remarks.push(remark);
-    }
-
-    /// The positions of the grants that earlier imports made for an entry.
-    fn grants_of(&self, label: &str, token: Option<&str>) -> Vec<usize> {
-        let hash = token.map(|token| hash_token(token.as_bytes()).to_string());
-        let marks = [Some(label), hash.as_deref()].into_iter().flatten();
-        let grants = marks.filter_map(|mark| self.known_grants.get(mark));
-        grants.flatten().copied().collect()
-    }
-
-    /// Makes the grants that earlier imports made for an entry one caller with the client's others.
-    pub(super) fn name_client(&mut self, label: &str, token: Option<&str>) {
-        let mut grants = self.grants_of(label, token);
-        grants.retain(|at| {
-            let grant = &self.known["grants"][at];
-            grant["client"].is_null() && is_imported(grant["label"].as_str())
-        });
-        self.without_client.extend(grants);
-    }
-
-    /// Gives a policy to the grants that earlier imports made for an entry. Returns whether there are any.
-    pub(super) fn attach(
-        &mut self,
-        server: &str,
-        label: &str,
-        token: Option<&str>,
-        file: &str,
-    ) -> anyhow::Result<bool> {
-        let mut grants = self.grants_of(label, token);
-        grants.retain(|at| self.known["grants"][at]["servers"].get(server).is_some());
-        if grants.is_empty() {
-            return Ok(false);
-        }
-        if let Some(copy) = self
-            .copies_of(&grants)
-            .find(|copy| token.is_some_and(|token| accepts(copy, token)))
-        {
-            anyhow::bail!(
-                "--policy cannot change the grant `{0}`, because a command or the dashboard has changed it. Run \
-                 `tollgate policy put NAME {file}` and `tollgate grant set {0} --server {server}=NAME`",
-                copy.id
-            );
-        }
-        let policy = self.policy(server, file);
-        for at in grants {
-            if self.known["grants"][at]["servers"][server] != *policy {
-                self.attached
-                    .insert((at, server.to_owned()), policy.clone());
-            }
-        }
-        let doubt = if self.stored.is_none() {
-            ", unless a command or the dashboard has changed its grant. Only a running gateway can tell: see `tollgate grant list`"
-        } else {
-            ""
-        };
-        self.remarks
-            .push(format!("{server}: has the policy {file}{doubt}"));
-        Ok(true)
-    }
-
-    /// The stored copies of the grants at these positions.
-    fn copies_of(&self, grants: &[usize]) -> impl Iterator<Item = &proto::admin::Grant> {
-        let ids = grants
-            .iter()
-            .filter_map(|at| self.known["grants"][at]["id"].as_str());
-        ids.filter_map(|id| self.stored.as_ref()?.copy_of(id))
-    }
-
-    /// Warns if a command has withdrawn the token of an entry that is imported already.
-    pub(super) fn check_token(&mut self, entry: &str, token: Option<&str>) {
-        let Some(token) = token else {
-            return;
-        };
-        let hash = hash_token(token.as_bytes()).to_string();
-        let grants: Vec<usize> = self
-            .known_grants
-            .get(&hash)
-            .into_iter()
-            .flatten()
-            .copied()
-            .collect();
-        if self.copies_of(&grants).any(|copy| !accepts(copy, token)) {
-            self.remarks.push(format!(
-                "warning: the gateway no longer accepts the token of `{entry}`: put the token of `tollgate grant \
-                 rotate` into its entry, or run this with --undo and then again with --policy"
-            ));
-        }
-    }
-
     /// The name of a server's policy in this file, which is added if it is new.
     fn policy(&mut self, server: &str, file: &str) -> String {
         self.loses_mask |= !masks(file);
@@ -471,129 +299,6 @@ impl Setup {
             self.policies.insert(name.clone(), json!({ "file": file }));
         }
         name
-    }
-
-    pub(super) fn is_changed(&self) -> bool {
-        let gains_client =
-            !self.without_client.is_empty() && self.edited().is_ok_and(|text| text != self.text);
-        !self.grants.is_empty() || !self.attached.is_empty() || gains_client
-    }
-
-    /// Whether a baseline keeps the mask for a policy that has none. Nobody else's servers get one,
-    /// and none whose user has deleted it.
-    fn adds_baseline(&self) -> bool {
-        let of_import = &self.known["policies"][POLICY]["inline"];
-        (self.loses_mask || self.is_new)
-            && self.known.get("baseline").is_none()
-            && self.service_group.is_none()
-            && (self.is_new || *of_import == allow_all())
-            && elements(&self.known["grants"]).all(|grant| is_imported(grant["label"].as_str()))
-    }
-
-    /// Plans the files, if the gateway can start with them.
-    pub(super) fn write(&self, changes: &mut Changes, ignored: &mut Ignored) -> anyhow::Result<()> {
-        let path = not_a_link(self.out.join(CONFIG))?;
-        let shown = path.display().to_string();
-        let text = self.edited().with_context(|| shown.clone())?;
-        let secrets = self.secrets.values();
-        let secrets: Vec<_> = secrets.map(|(path, text)| (&**path, &**text)).collect();
-        load(&text, &self.out, &secrets).map_err(|problems| {
-            // Positions in a text that is not written would mislead, so the file's own problems come first.
-            let own = config::load(&path, 1).err().filter(|_| !self.is_new);
-            unusable(own.unwrap_or(problems)).context("nothing was changed")
-        })?;
-        changes.folder(self.out.clone(), 0o777);
-        if !self.secrets.is_empty() {
-            let folder = not_a_link(self.out.join(SECRETS))?;
-            ignored.add(&folder, "/");
-            changes.shared_folder = self.service_group.map(|group| (folder.clone(), group));
-            changes.folder(folder, 0o700);
-        }
-        for name in self.data.iter().flat_map(|data| [AUDIT, data]) {
-            let folder = not_a_link(self.out.join(name))?;
-            ignored.add(&folder, "/");
-            changes.folder(folder, 0o700);
-        }
-        for (path, content) in secrets {
-            changes.file(
-                self.out.join(path),
-                content,
-                self.service_group.map_or(Access::Private, Access::Group),
-            );
-        }
-        // Arguments and URLs may hold secrets. Whoever wrote a configuration has decided where it is kept.
-        if self.is_new {
-            ignored.add(&path, "");
-        }
-        changes.file(path, text, Access::AsBefore(0o600));
-        changes.said.push(format!("written: {shown}"));
-        if self.adds_baseline() && self.loses_mask {
-            changes.said.push(format!(
-                "remark: the `baseline` in {shown} masks secrets in results under every policy"
-            ));
-        } else if self.loses_mask && self.known["baseline"]["mask"].is_null() {
-            let warning = "warning: that policy has no `mask` under `all_tools`, so agents can read the secrets in results";
-            changes.said.push(warning.into());
-        }
-        if self.force {
-            let remark =
-                "remark: a gateway that runs keeps its stored grants until it is restarted";
-            changes.said.push(remark.into());
-        }
-        if !self.grants.is_empty() && self.known.get("listeners").is_some() {
-            let remark = "remark: the client's entries have the default address; compare it with `listeners`";
-            changes.said.push(remark.into());
-        }
-        if self.known.get("audit").is_none() {
-            changes.said.push(format!(
-                "remark: {shown} has no `audit`, so calls are recorded on standard output only"
-            ));
-        }
-        Ok(())
-    }
-
-    fn edited(&self) -> anyhow::Result<String> {
-        let grants = match self.root.child("grants").map(|grants| &grants.value) {
-            Some(doc::Value::List(grants)) => &grants[..],
-            _ => &[],
-        };
-        let (mut names, mut expected) = (Vec::new(), self.known.clone());
-        for ((at, server), policy) in &self.attached {
-            let node = grants.get(*at).and_then(|grant| grant.child("servers"));
-            names.extend(node.and_then(|all| Some((all.child(server)?, policy.as_str()))));
-            expected["grants"][at]["servers"][server] = json!(policy);
-        }
-        let mut text = yaml::rename(&self.text, &names)?;
-        if let Some((node, _)) = names.first() {
-            // With an anchor, other grants would change too.
-            let found = doc::parse(&text).and_then(|root| doc::from_node::<Value>(&root));
-            ensure!(
-                found.is_ok_and(|found| found == expected),
-                "{}: write the name of the policy there yourself",
-                node.at
-            );
-        }
-        let ids = self.without_client.iter();
-        let ids = Vec::from_iter(ids.filter_map(|at| grants.get(*at)?.child("id")));
-        text = yaml::add_below_ids(&text, &ids, "client", &self.client);
-        if self.adds_baseline() {
-            let mut baseline = allow_all()["all_tools"].take();
-            if self.is_new {
-                baseline["audit_args"] = true.into();
-            }
-            yaml::add_to_section(&mut text, "baseline", false, &baseline)?;
-        }
-        for (section, new) in [
-            ("servers", json!(self.servers)),
-            ("policies", json!(self.policies)),
-            ("grants", json!(self.grants)),
-        ] {
-            if new != json!({}) && new != json!([]) {
-                let exists = self.known.get(section).is_some();
-                yaml::add_to_section(&mut text, section, exists, &new)?;
-            }
-        }
-        Ok(text)
     }
 }
 

@@ -1,0 +1,146 @@
+//! Turns what an import has added into the edited configuration and the files beside it.
+
+use super::{AUDIT, CONFIG, POLICY, SECRETS, Setup, allow_all, elements, load};
+use crate::{
+    cli::{
+        import::{
+            changes::{Access, Changes, not_a_link},
+            git::Ignored,
+            yaml,
+        },
+        unusable,
+    },
+    config,
+};
+use anyhow::{Context as _, ensure};
+use proto::{doc, grant::is_imported};
+use serde_json::{Value, json};
+
+impl Setup {
+    pub(in crate::cli::import) fn is_changed(&self) -> bool {
+        let gains_client =
+            !self.without_client.is_empty() && self.edited().is_ok_and(|text| text != self.text);
+        !self.grants.is_empty() || !self.attached.is_empty() || gains_client
+    }
+
+    /// Whether a baseline keeps the mask for a policy that has none. Nobody else's servers get one,
+    /// and none whose user has deleted it.
+    fn adds_baseline(&self) -> bool {
+        let of_import = &self.known["policies"][POLICY]["inline"];
+        (self.loses_mask || self.is_new)
+            && self.known.get("baseline").is_none()
+            && self.service_group.is_none()
+            && (self.is_new || *of_import == allow_all())
+            && elements(&self.known["grants"]).all(|grant| is_imported(grant["label"].as_str()))
+    }
+
+    /// Plans the files, if the gateway can start with them.
+    pub(in crate::cli::import) fn write(
+        &self,
+        changes: &mut Changes,
+        ignored: &mut Ignored,
+    ) -> anyhow::Result<()> {
+        let path = not_a_link(self.out.join(CONFIG))?;
+        let shown = path.display().to_string();
+        let text = self.edited().with_context(|| shown.clone())?;
+        let secrets = self.secrets.values();
+        let secrets: Vec<_> = secrets.map(|(path, text)| (&**path, &**text)).collect();
+        load(&text, &self.out, &secrets).map_err(|problems| {
+            // Positions in a text that is not written would mislead, so the file's own problems come first.
+            let own = config::load(&path, 1).err().filter(|_| !self.is_new);
+            unusable(own.unwrap_or(problems)).context("nothing was changed")
+        })?;
+        changes.folder(self.out.clone(), 0o777);
+        if !self.secrets.is_empty() {
+            let folder = not_a_link(self.out.join(SECRETS))?;
+            ignored.add(&folder, "/");
+            changes.shared_folder = self.service_group.map(|group| (folder.clone(), group));
+            changes.folder(folder, 0o700);
+        }
+        for name in self.data.iter().flat_map(|data| [AUDIT, data]) {
+            let folder = not_a_link(self.out.join(name))?;
+            ignored.add(&folder, "/");
+            changes.folder(folder, 0o700);
+        }
+        for (path, content) in secrets {
+            changes.file(
+                self.out.join(path),
+                content,
+                self.service_group.map_or(Access::Private, Access::Group),
+            );
+        }
+        // Arguments and URLs may hold secrets. Whoever wrote a configuration has decided where it is kept.
+        if self.is_new {
+            ignored.add(&path, "");
+        }
+        changes.file(path, text, Access::AsBefore(0o600));
+        changes.said.push(format!("written: {shown}"));
+        if self.adds_baseline() && self.loses_mask {
+            changes.said.push(format!(
+                "remark: the `baseline` in {shown} masks secrets in results under every policy"
+            ));
+        } else if self.loses_mask && self.known["baseline"]["mask"].is_null() {
+            let warning = "warning: that policy has no `mask` under `all_tools`, so agents can read the secrets in results";
+            changes.said.push(warning.into());
+        }
+        if self.force {
+            let remark =
+                "remark: a gateway that runs keeps its stored grants until it is restarted";
+            changes.said.push(remark.into());
+        }
+        if !self.grants.is_empty() && self.known.get("listeners").is_some() {
+            let remark = "remark: the client's entries have the default address; compare it with `listeners`";
+            changes.said.push(remark.into());
+        }
+        if self.known.get("audit").is_none() {
+            changes.said.push(format!(
+                "remark: {shown} has no `audit`, so calls are recorded on standard output only"
+            ));
+        }
+        Ok(())
+    }
+
+    fn edited(&self) -> anyhow::Result<String> {
+        let grants = match self.root.child("grants").map(|grants| &grants.value) {
+            Some(doc::Value::List(grants)) => &grants[..],
+            _ => &[],
+        };
+        let (mut names, mut expected) = (Vec::new(), self.known.clone());
+        for ((at, server), policy) in &self.attached {
+            let node = grants.get(*at).and_then(|grant| grant.child("servers"));
+            names.extend(node.and_then(|all| Some((all.child(server)?, policy.as_str()))));
+            expected["grants"][at]["servers"][server] = json!(policy);
+        }
+        let mut text = yaml::rename(&self.text, &names)?;
+        if let Some((node, _)) = names.first() {
+            // With an anchor, other grants would change too.
+            let found = doc::parse(&text).and_then(|root| doc::from_node::<Value>(&root));
+            ensure!(
+                found.is_ok_and(|found| found == expected),
+                "{}: write the name of the policy there yourself",
+                node.at
+            );
+        }
+        let ids = self.without_client.iter();
+        let ids = Vec::from_iter(ids.filter_map(|at| grants.get(*at)?.child("id")));
+        text = yaml::add_below_ids(&text, &ids, "client", &self.client);
+        if self.adds_baseline() {
+            let mut baseline = allow_all()["all_tools"].take();
+            if self.is_new {
+                baseline["audit_args"] = true.into();
+            }
+            yaml::add_to_section(&mut text, "baseline", false, &baseline)?;
+        }
+        for (section, new) in [
+            ("servers", json!(self.servers)),
+            ("policies", json!(self.policies)),
+            ("grants", json!(self.grants)),
+        ] {
+            if new != json!({}) && new != json!([]) {
+                let exists = self.known.get(section).is_some();
+                yaml::add_to_section(&mut text, section, exists, &new)?;
+            }
+        }
+        Ok(text)
+    }
+}
