@@ -1,7 +1,10 @@
 //! URIs as rules read them. Servers resolve a URI before they use it, each in its own way, so a rule judges only a URI that all
 //! of them read alike.
 
+mod drives;
+
 use crate::names::{Glob, Names};
+use drives::DrivePatterns;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 
@@ -188,6 +191,7 @@ pub(super) struct UriPatterns {
     /// Each with its reduced form.
     written: Names<String>,
     reduced: Names<String>,
+    drives: Option<DrivePatterns>,
 }
 
 impl UriPatterns {
@@ -202,6 +206,7 @@ impl UriPatterns {
                     .iter()
                     .map(|(_, reduced)| (&**reduced, reduced.clone())),
             ),
+            drives: DrivePatterns::new(patterns.iter().map(|(_, reduced)| &**reduced)),
         }
     }
 
@@ -219,6 +224,9 @@ impl UriPatterns {
         as_reduced.extend(self.reduced.exact(short.trim_end_matches('/')).cloned());
         if as_written != as_reduced {
             return Err(SPELLING);
+        }
+        if let Some(drives) = &self.drives {
+            drives.check(&uri, &short)?;
         }
         match as_written
             .iter()
