@@ -7,7 +7,7 @@ use support::setups::{
 };
 
 /// Each file with the key of its servers.
-const FILES: [(&str, &str); 13] = [
+const FILES: [(&str, &str); 14] = [
     (SHOP, "mcpServers"),
     ("home/shop/.cursor/mcp.json", "mcpServers"),
     ("home/shop/.vscode/mcp.json", "servers"),
@@ -20,6 +20,10 @@ const FILES: [(&str, &str); 13] = [
     ("home/.cursor/mcp.json", "mcpServers"),
     ("home/.codeium/windsurf/mcp_config.json", "mcpServers"),
     ("home/.copilot/mcp-config.json", "mcpServers"),
+    (
+        "home/.cline/data/settings/cline_mcp_settings.json",
+        "mcpServers",
+    ),
     ("home/.codex/config.toml", "mcp_servers"),
 ];
 /// A client, a shell or `wrap` could give each of these a meaning.
