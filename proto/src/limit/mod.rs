@@ -72,7 +72,7 @@ pub enum Kind {
 /// Outcomes, beside `unsent` and `rejected`, after which a charge is refunded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RefundOn {
-    /// JSON-RPC -32602, HTTP 400 or 422.
+    /// JSON-RPC -32600 or -32602, HTTP 400 or 422.
     pub invalid_params: bool,
     /// Any JSON-RPC error reply, and whatever `invalid_params` includes.
     pub rpc_error: bool,
@@ -159,7 +159,7 @@ pub enum Outcome {
     /// The server rejected the request before any tool ran: HTTP 401, 403, 404, 405, 413, 415 or 429, or JSON-RPC
     /// -32700, -32600, -32601 or -32020 to -32022.
     Rejected,
-    /// JSON-RPC -32602, HTTP 400 or 422. Some servers send them after the tool ran, because its result does not match
+    /// JSON-RPC -32600 or -32602, HTTP 400 or 422. Some servers send them after the tool ran, because its result does not match
     /// its schema.
     InvalidParams,
     RpcError,

@@ -71,7 +71,7 @@ pub(in crate::policy) enum ScopeIn {
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema, PartialEq)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::policy) enum RefundOnIn {
-    /// JSON-RPC error -32602, HTTP status 400 or 422.
+    /// JSON-RPC error -32600 or -32602, HTTP status 400 or 422.
     InvalidParams,
     /// Any JSON-RPC error, and all of `invalid_params`.
     RpcError,
