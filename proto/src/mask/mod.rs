@@ -20,7 +20,7 @@
 //! - `secret_names`, `randomness`: what is a secret?
 //! - `rule`, `pattern`: what does a policy ask for?
 //! - `placeholder`: what does the agent read instead?
-//! - `markup`, `colours`, `escapes`: what does this text say once its escapes are decoded?
+//! - `markup`, `colours`, `wide`, `escapes`: what does this text say once its escapes are decoded?
 
 mod assignments;
 mod authorization;
@@ -45,6 +45,7 @@ mod search;
 mod secret_names;
 mod secrets;
 mod tables;
+mod wide;
 
 pub use formats::{TokenFormat, token_formats};
 pub use masker::{FindCounts, Masked, Masker, secrets_in};

@@ -24,6 +24,7 @@ use super::{
     secret_names::SecretName,
     secrets::{self, Sighting},
     tables,
+    wide::Narrowed,
 };
 use repeated::RepeatedValues;
 use serde::de::IgnoredAny;
@@ -315,6 +316,16 @@ impl<'m> Search<'m> {
             self.fields_in_prose(text, level);
         }
         self.settle(first)?;
+        if rounds > 0
+            && let Some(plain) = Narrowed::of(text)
+        {
+            let first_plain = self.finds.len();
+            self.prose(&plain.text, level, rounds - 1)?;
+            for find in &mut self.finds[first_plain..] {
+                find.range = plain.in_wide(&find.range);
+            }
+            return self.settle(first);
+        }
         if let Some(plain) = Uncoloured::of(text) {
             let first_plain = self.finds.len();
             self.prose(&plain.text, level, rounds)?;

@@ -147,6 +147,27 @@ fn fields_reach_the_lines_and_tables_of_a_result_and_no_prose() {
 }
 
 #[test]
+fn a_file_in_utf_16_that_was_read_as_utf_8_is_masked_like_its_text() {
+    let policy = policy(MASKS_WITH_FIELDS);
+    for seed in 0..100 {
+        let mut chance = Chance::new(seed);
+        let (before, secret, after) = values::in_context(&mut chance);
+        let token = values::token(&token_formats()[seed as usize], &mut chance);
+        let card = values::card(&mut chance);
+        let file = format!("{before}{secret}{after}\r\nsee {token} \r\nown_pin: 4711\r\n{card}");
+        let order = chance.pick(&[u16::to_le_bytes, u16::to_be_bytes]);
+        let units = [0xfeff].into_iter().chain(file.encode_utf16());
+        let bytes = Vec::from_iter(units.flat_map(order));
+        let [wide, plain] = [String::from_utf8_lossy(&bytes), file.into()].map(|text| {
+            let sent = text_result(&json!(text).to_string());
+            text_of(&result(&policy, &sent, &mut chance)).replace(['\0', '\u{fffd}'], "")
+        });
+        assert!(!plain.contains(&secret), "seed={seed}: {plain}");
+        assert_eq!(wide, plain, "seed={seed}");
+    }
+}
+
+#[test]
 fn a_header_that_is_a_pair_is_masked() {
     let sent = json!({ "content": [], "structuredContent": { "headers": [["Authorization", "Bearer abc123def"]] } });
     let received = result(&policy(MASKS), &sent.to_string(), &mut Chance::new(1)).to_string();
