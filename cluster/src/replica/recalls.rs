@@ -1,5 +1,5 @@
 //! Moves quota to nodes that wait for it: recalls it from other holders, and announces when a counter has quota again.
-//! This only speeds things up, so every message may be lost, and everything is forgotten when leadership ends.
+//! No guarantee depends on this, so every message may be lost, and everything is forgotten when leadership ends.
 
 use super::proposals::QueuedRequest;
 use crate::wire::{Push, Request};
@@ -161,8 +161,12 @@ impl LeaseRecalls {
             (Command::Return { lease_return, .. }, Reply::Done) => {
                 self.notify_renewed(lease_return.key, ledger, pushes)
             }
-            (Command::Credit { key }, Reply::Credited(_))
-            | (Command::Reset { key }, Reply::Done) => {
+            (Command::Credit { key }, Reply::Credited(_)) => {
+                self.notify_renewed(*key, ledger, pushes);
+            }
+            (Command::Reset { key }, Reply::Done) => {
+                // The counter has forgotten what nodes hold, so they would spend that uncounted.
+                pushes.extend(recalls_of(*key, ledger).into_iter().flatten());
                 self.notify_renewed(*key, ledger, pushes);
             }
             (Command::Define { last: true, .. } | Command::OpenWindows { .. }, Reply::Done) => {
@@ -210,18 +214,10 @@ impl LeaseRecalls {
         if self.recalled.get(&key).is_some_and(is_recent) || self.recalled.len() >= COUNTERS_MAX {
             return;
         }
-        let Some((window, holders)) = ledger.holders(key) else {
+        let Some(recalls) = recalls_of(key, ledger) else {
             return;
         };
-        for holder in holders.iter().filter(|holder| holder.node != requester) {
-            let recall = Push::Recall {
-                session: holder.session,
-                key,
-                window,
-                granted_total: holder.granted_total,
-            };
-            pushes.push((holder.node, recall));
-        }
+        pushes.extend(recalls.filter(|(node, _)| *node != requester));
         self.recalled.insert(key, now_ns);
         self.recalls.push_back((now_ns, key));
     }
@@ -283,4 +279,18 @@ impl LeaseRecalls {
             pause.until_ns = 0;
         }
     }
+}
+
+/// A recall for each node that holds quota of a counter. `None`: the counter is unknown.
+fn recalls_of(key: CounterKey, ledger: &Ledger) -> Option<impl Iterator<Item = (NodeId, Push)>> {
+    let (window, holders) = ledger.holders(key)?;
+    Some(holders.into_iter().map(move |holder| {
+        let recall = Push::Recall {
+            session: holder.session,
+            key,
+            window,
+            granted_total: holder.granted_total,
+        };
+        (holder.node, recall)
+    }))
 }

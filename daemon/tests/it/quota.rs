@@ -42,6 +42,21 @@ fn windows_that_a_recovery_used_up_are_shown_and_opened_before_the_first_call() 
 }
 
 #[test]
+fn a_counter_that_was_reset_counts_the_quota_that_had_been_leased() {
+    let _simulation = Simulation::start();
+    let upstream = upstream();
+    let token = new_token();
+    let gate = Gate::before(&upstream, &policy(), &[("agent", &token, "p")], "");
+    let client = gate.client("s", &token);
+    let is_admitted = || client.call("echo", json!({})).denial().is_none();
+    assert!(is_admitted());
+    let reset = ask(&gate, &["limits", "reset", "agent"]);
+    assert!(reset.status.success(), "{}", told(&reset));
+    let admitted = (0..2 * MAX).take_while(|_| is_admitted()).count();
+    assert_eq!(admitted as u64, MAX);
+}
+
+#[test]
 fn a_grants_counters_are_found_on_a_node_that_did_not_serve_it() {
     let (upstream, token) = (upstream(), new_token());
     let limit = |counter: &str, scope: &str| json!({ "counter": counter, "window": "month", "max": MAX, "scope": scope });
