@@ -4,7 +4,7 @@ use super::members::Members;
 use crate::{
     base::{
         clock,
-        view::{Binding, OAuthMode},
+        view::{Binding, OAuthMode, State},
     },
     servers::catalog::{FetchedList, ListKey, ListKind, ListVersion, Listing},
 };
@@ -45,11 +45,12 @@ impl<'a> Reuse<'a> {
         let is_connectable = server.auth().is_some_and(|auth| {
             !auth.personal.is_empty() || auth.mode().is_some_and(|mode| mode != OAuthMode::Client)
         });
-        // A posture must judge by the list of the server's session that gets the call. A client
-        // without a session has no first call at which that could be listed.
-        let needs_own_list = members.client.session.is_none()
-            && !profile.is_modern()
-            && binding.policy.iter().any(|policy| policy.has_posture());
+        // A posture must judge by the list of the server's session that gets the call. On a
+        // connection that clients share, there is no first call at which that could be listed.
+        let is_shared = members.client.session.is_none()
+            || server.state == State::None
+            || profile.is_modern_only();
+        let needs_own_list = is_shared && binding.policy.iter().any(|policy| policy.has_posture());
         if !may_live || is_connectable || needs_own_list || key.is_of_session {
             return None;
         }
