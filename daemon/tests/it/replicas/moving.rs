@@ -40,6 +40,12 @@ fn no_call_runs_twice_no_living_session_is_lost_and_calls_succeed_soon_after_a_c
     }
 }
 
+/// With this seed the only healthy replica has failed earlier, and no request has gone there since.
+#[test]
+fn sessions_at_a_failing_replica_find_one_that_has_recovered() {
+    play(6);
+}
+
 fn play(seed: u64) {
     let _simulation = Simulation::start();
     let mut state = seed;

@@ -9,7 +9,7 @@ use crate::{
     base::{
         clock,
         tasks::{spawn, spawn_local},
-        view::{AddressFault, AddressPin, Addresses, HttpTarget},
+        view::{Address, AddressFault, AddressPin, Addresses, HttpTarget},
     },
     net::{
         fetch::retry_after,
@@ -170,7 +170,16 @@ impl<'a> Sending<'a> {
             (self.addresses()).update(|table| table.note_departed(pin.address, now_ms));
         }
         let table = self.addresses().table();
-        let is_lost = table.get(pin.address)?.is_given_up(clock::boot_ms());
+        let own = table.get(pin.address)?;
+        let now_ms = clock::boot_ms();
+        // While all requests belong to sessions, nothing else finds a replica that has recovered.
+        let may_have_recovered = |other: &Address| {
+            other.is_listed && other.socket != own.socket && other.is_due_for_test(now_ms)
+        };
+        if own.outage.is_some() && self.turn.is_some() && table.in_use().any(may_have_recovered) {
+            self.probe_beside(true);
+        }
+        let is_lost = own.is_given_up(now_ms);
         (pin.is_strict || !is_lost || !table.has_other_than(pin.address)).then_some(pin)
     }
 
