@@ -331,7 +331,8 @@ fn unreachable(url: &str, failure: &Failure) -> String {
         }
         "not-http" | "closed" => "does it speak HTTP here, and is it http:// or https://?",
         "unreachable" | "timeout" => "is the address right, and does a firewall stand between?",
-        _ => "see above",
+        "http" => "does it speak this version of HTTP here? (--http2 mostly needs https://)",
+        _ => return format!("{url} cannot be reached: {failure}"),
     };
     format!("{url} cannot be reached ({failure}): {advice}")
 }
