@@ -30,7 +30,7 @@ use crate::{
         limiter::Limiter,
         marks::{CallerMarks, MarkStore},
         peers::Peers,
-        pins::{Pins, Reporter},
+        pins::Reporter,
     },
 };
 use anyhow::Context as _;
@@ -164,7 +164,7 @@ impl Gateway {
                 .as_ref()
                 .unwrap_or(&setup.state_directory);
             shared.marks = CallerMarks::new(MarkStore::in_directory(directory)).into();
-            shared.pins = Pins::new(rules.pins).into();
+            shared.keep_pins_in(rules.pins);
             let _ = shared.pins.reporter.set(reporter(&setup.state_directory));
         }
         shared.approvals = ApprovalStore::in_directory(setup.state_directory).into();

@@ -115,14 +115,13 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
     let shared = exchange.decision.shared();
     let caller = &exchange.decision.caller;
     let ReplyProgress { policy, rules, .. } = &*exchange.progress;
-    if let Some((_, profile)) = &caller.upstream
-        && (findings.has_list_changed || findings.have_resources_changed)
-    {
-        profile.list_changes.note();
-    }
-    if findings.has_list_changed {
-        shared.pins.of(&caller.server).outdate_lists();
-        shared.catalog.outdate_declared(&caller.server);
+    if let Some((_, profile)) = &caller.upstream {
+        if findings.has_list_changed {
+            profile.list_changes.note_definitions();
+        }
+        if findings.have_resources_changed {
+            profile.list_changes.note_resources();
+        }
     }
     for (kind, result) in std::mem::take(&mut findings.definitions) {
         let is_judged = rules.as_ref().is_some_and(|rules| rules.pins.is_some());

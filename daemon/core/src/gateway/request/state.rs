@@ -35,7 +35,7 @@ use crate::{
     servers::{
         catalog::{Catalog, Listings},
         sessions::{Access, Holder, Sessions},
-        upstream::{Upstreams, bridge::WaitingCalls, stdio},
+        upstream::{DefinitionKeeper, Upstreams, bridge::WaitingCalls, stdio},
     },
     spans::Spans,
     state::{
@@ -200,6 +200,8 @@ impl SharedState {
     ) -> Self {
         let (peers, views) = (Arc::new(peers), Arc::<ActiveView>::default());
         let catalog = Arc::<Catalog>::default();
+        let pins = Arc::new(Pins::new(PinStore::in_cluster(peers.handle().clone())));
+        let sessions = new_sessions(&peers, &pins, &catalog);
         Self {
             credentials: Credentials::of_node(peers.clone(), views.clone()),
             views,
@@ -209,13 +211,13 @@ impl SharedState {
             audit,
             approvals: ApprovalStore::in_cluster(peers.handle().clone()).into(),
             marks: CallerMarks::new(MarkStore::in_cluster(peers.handle().clone())).into(),
-            pins: Pins::new(PinStore::in_cluster(peers.handle().clone())).into(),
+            pins,
             answers: AnswerCache::default(),
             decider_failures: Attempts::default(),
             failing_deciders: Arc::default(),
             metrics,
             spans: None,
-            sessions: Sessions::new(peers.clone()).into(),
+            sessions,
             peers,
             sealer,
             waiting: Arc::default(),
@@ -232,6 +234,12 @@ impl SharedState {
             own_copies: OwnCopies::default(),
             swept: Mutex::default(),
         }
+    }
+
+    /// Keeps pins elsewhere than in the cluster. It must be called before the first request.
+    pub fn keep_pins_in(&mut self, store: PinStore) {
+        self.pins = Pins::new(store).into();
+        self.sessions = new_sessions(&self.peers, &self.pins, &self.catalog);
     }
 
     #[inline]
@@ -278,6 +286,27 @@ impl SharedState {
             },
             unix_ms: now.unix_ms,
         }
+    }
+}
+
+fn new_sessions(peers: &Arc<Peers>, pins: &Arc<Pins>, catalog: &Arc<Catalog>) -> Arc<Sessions> {
+    let keeper = Arc::new(KeptDefinitions {
+        pins: pins.clone(),
+        catalog: catalog.clone(),
+    });
+    Sessions::new(peers.clone()).with_keeper(keeper).into()
+}
+
+#[derive(Debug)]
+struct KeptDefinitions {
+    pins: Arc<Pins>,
+    catalog: Arc<Catalog>,
+}
+
+impl DefinitionKeeper for KeptDefinitions {
+    fn outdate(&self, server: &ServerName) {
+        self.pins.of(server).outdate_lists();
+        self.catalog.outdate_declared(server);
     }
 }
 

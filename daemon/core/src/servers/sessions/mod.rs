@@ -34,7 +34,7 @@ use crate::{
         hash::sha256,
         view::{Server, State, Transport, View},
     },
-    servers::upstream::{Connection, Context, Error, Profile, Upstreams},
+    servers::upstream::{Connection, Context, DefinitionKeeper, Error, Profile, Upstreams},
     state::peers::Peers,
 };
 use dashmap::DashMap;
@@ -219,6 +219,7 @@ pub struct Sessions {
     peers: Arc<Peers>,
     slots: DashMap<u64, Arc<Slot>, RandomState>,
     profiles: DashMap<ServerName, (Arc<Server>, Arc<Profile>)>,
+    keeper: Option<Arc<dyn DefinitionKeeper>>,
     occupancy: Occupancy,
     /// By its key, the streams of each session at an endpoint for several servers: see [`Sessions::connections`].
     listeners: DashMap<u64, watch::Sender<()>>,
@@ -236,9 +237,16 @@ impl Sessions {
             peers,
             slots: DashMap::default(),
             profiles: DashMap::new(),
+            keeper: None,
             occupancy: Occupancy::default(),
             listeners: DashMap::new(),
         }
+    }
+
+    /// Has the keeper told of each change that a server announces, on whichever connection.
+    pub fn with_keeper(mut self, keeper: Arc<dyn DefinitionKeeper>) -> Self {
+        self.keeper = Some(keeper);
+        self
     }
 
     pub fn claims(&self, grant: &GrantId, server: &ServerName) -> Claims {
@@ -252,7 +260,10 @@ impl Sessions {
 
     /// Nothing is known of a server that has another URL or command now.
     pub fn profile(&self, server: &Arc<Server>) -> Arc<Profile> {
-        let new = || (server.clone(), Arc::default());
+        let new = || {
+            let profile = Profile::new(&server.name, self.keeper.clone());
+            (server.clone(), Arc::new(profile))
+        };
         let mut known = self.profiles.entry(server.name.clone()).or_insert_with(new);
         if !Arc::ptr_eq(&known.0, server) && !known.0.transport.same_peer(&server.transport) {
             *known = new();

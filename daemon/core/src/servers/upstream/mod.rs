@@ -13,7 +13,7 @@ mod profile;
 mod sse;
 pub mod stdio;
 
-pub use profile::Profile;
+pub use profile::{DefinitionKeeper, Profile};
 
 use crate::{
     auth::credentials::Credentials,

@@ -9,7 +9,10 @@ use crate::{
     lock,
 };
 use http::StatusCode;
-use proto::mcp::{Capabilities, Description, Era};
+use proto::{
+    id::ServerName,
+    mcp::{Capabilities, Description, Era},
+};
 use std::{
     sync::{
         Arc, Mutex,
@@ -37,15 +40,32 @@ pub struct Learned {
 
 /// Counts a server's notifications that one of its lists has changed. Clones count together.
 #[derive(Clone, Debug, Default)]
-pub struct ListChanges(Arc<AtomicU64>);
+pub struct ListChanges {
+    count: Arc<AtomicU64>,
+    keeper: Option<(ServerName, Arc<dyn DefinitionKeeper>)>,
+}
+
+/// Keeps the definitions by which calls are judged.
+pub trait DefinitionKeeper: std::fmt::Debug + Send + Sync {
+    /// Makes the next call that depends on this server's definitions list them first.
+    fn outdate(&self, server: &ServerName);
+}
 
 impl ListChanges {
-    pub fn note(&self) {
-        self.0.fetch_add(1, Relaxed);
+    pub fn note_resources(&self) {
+        self.count.fetch_add(1, Relaxed);
+    }
+
+    /// Notes a change of the server's tools or prompts.
+    pub fn note_definitions(&self) {
+        self.count.fetch_add(1, Relaxed);
+        if let Some((server, keeper)) = &self.keeper {
+            keeper.outdate(server);
+        }
     }
 
     pub fn count(&self) -> u64 {
-        self.0.load(Relaxed)
+        self.count.load(Relaxed)
     }
 }
 
@@ -66,6 +86,12 @@ pub struct Profile {
 }
 
 impl Profile {
+    pub fn new(server: &ServerName, keeper: Option<Arc<dyn DefinitionKeeper>>) -> Self {
+        let mut profile = Self::default();
+        profile.list_changes.keeper = keeper.map(|keeper| (server.clone(), keeper));
+        profile
+    }
+
     /// Whether Modern requests must be translated for it.
     pub fn is_legacy(&self) -> bool {
         self.is_legacy.load(Relaxed)

@@ -218,11 +218,13 @@ impl Bridge {
 
     /// Tells those who listen, if this notification is about a change. Returns whether it is.
     fn announce(&self, method: &str, notification: &[u8]) -> bool {
-        let is_of_list = LIST_CHANGES.iter().any(|change| change.2 == method);
-        if is_of_list {
-            self.list_changes.note();
+        let list = LIST_CHANGES.iter().find(|change| change.2 == method);
+        match list {
+            Some(("resources", ..)) => self.list_changes.note_resources(),
+            Some(_) => self.list_changes.note_definitions(),
+            None => {}
         }
-        let is_change = is_of_list || method == RESOURCE_UPDATED;
+        let is_change = list.is_some() || method == RESOURCE_UPDATED;
         if is_change && notification.len() <= CHANGE_BYTES_MAX {
             let _ = self.changes.send(Bytes::copy_from_slice(notification));
         }
