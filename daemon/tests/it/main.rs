@@ -9,6 +9,7 @@
 mod abandoned;
 mod access_sets;
 mod amounts;
+mod announced_changes;
 mod apply;
 mod approvals_as_shown;
 mod attacks;

@@ -2,7 +2,7 @@
 
 use super::{Request, run};
 use crate::{
-    base::permit::Permits,
+    base::{clock, permit::Permits},
     gateway::{
         reply::body::messages,
         request::{
@@ -30,6 +30,9 @@ use std::rc::Rc;
 
 const LOG: &str = "daemon::gateway::call::facts";
 
+/// A list is requested again if a change was announced meanwhile, but a server may do so each time.
+const LISTS_MAX: usize = 2;
+
 pub async fn learn(
     worker: &Rc<Worker>,
     context: &mut RequestContext,
@@ -53,7 +56,15 @@ pub async fn learn(
         }
         NeededFact::Pins => facts.pins = Some(shared.pins.confirm(&caller.server).await),
         NeededFact::List(kind) => {
-            facts.listed = Some(Box::pin(list(worker, context, kind, body)).await)
+            for _ in 0..LISTS_MAX {
+                let requested_ns = clock::boot_ns();
+                facts.listed = Some(Box::pin(list(worker, context, kind, body)).await);
+                let is_overtaken = (caller.upstream.iter())
+                    .any(|(_, profile)| profile.list_changes.has_overtaken(requested_ns));
+                if facts.listed != Some(Ok(())) || !is_overtaken {
+                    break;
+                }
+            }
         }
         NeededFact::Answers(names, question) => {
             let ask = async |name: String| {

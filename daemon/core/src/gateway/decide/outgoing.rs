@@ -299,9 +299,10 @@ pub async fn learn_tools(
     connection: &Connection,
     context: &Context,
 ) {
-    let Some((server, _)) = &caller.upstream else {
+    let Some((server, profile)) = &caller.upstream else {
         return;
     };
+    let requested_ns = clock::boot_ns();
     let note = |page: Vec<u8>| {
         let response = mcp::result(b"0", &page);
         if scan::read(&response, &context.bounds.scan(), Sender::Server).is_ok() {
@@ -309,6 +310,7 @@ pub async fn learn_tools(
                 .shared
                 .catalog
                 .note_for(&caller.server, caller.list_reader(), Value::new(&page));
+            profile.list_changes.outdate_if_overtaken(requested_ns);
         }
     };
     let _ = Client::new(connection.clone(), MODERN[0], server)

@@ -128,6 +128,11 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
         let decision = &exchange.decision;
         let reader = pin_reader(caller, decision.session_key(), decision.path.generation);
         (shared.pins).observe_for(&caller.server, kind, &result, reader, is_judged);
+        if let Some((_, profile)) = &caller.upstream {
+            profile
+                .list_changes
+                .outdate_if_overtaken(exchange.recorder.arrived_ns());
+        }
     }
     if !findings.found.is_empty() || findings.cut.is_some() {
         exchange.recorder.screened(

@@ -176,6 +176,11 @@ fn note(reader: &Reader, reading: &mut Reading, exchange: &mut Exchange) {
         shared
             .catalog
             .note_for(&caller.server, caller.list_reader(), Value::new(result));
+        if let Some((_, profile)) = &caller.upstream {
+            profile
+                .list_changes
+                .outdate_if_overtaken(exchange.recorder.arrived_ns());
+        }
     }
     if !reading.links.is_empty() {
         // A resource that a result links to need not be in any list, so the endpoint must remember whose it is.

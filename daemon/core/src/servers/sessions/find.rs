@@ -379,6 +379,9 @@ impl Sessions {
             }
             return Ok(());
         }
+        client
+            .connection
+            .report_changes_to(&access.profile.list_changes);
         let link = match version {
             Some(_) => ServerLink::Direct(client.connection),
             None => {

@@ -34,7 +34,9 @@ use crate::{
         hash::sha256,
         view::{Server, State, Transport, View},
     },
-    servers::upstream::{Connection, Context, DefinitionKeeper, Error, Profile, Upstreams},
+    servers::upstream::{
+        Connection, Context, DefinitionKeeper, Error, ListChanges, Profile, Upstreams,
+    },
     state::peers::Peers,
 };
 use dashmap::DashMap;
@@ -261,7 +263,7 @@ impl Sessions {
     /// Nothing is known of a server that has another URL or command now.
     pub fn profile(&self, server: &Arc<Server>) -> Arc<Profile> {
         let new = || {
-            let profile = Profile::new(&server.name, self.keeper.clone());
+            let profile = Profile::new(ListChanges::new(&server.name, self.keeper.clone()));
             (server.clone(), Arc::new(profile))
         };
         let mut known = self.profiles.entry(server.name.clone()).or_insert_with(new);
@@ -326,6 +328,7 @@ impl Sessions {
         let (connection, room) = self
             .with_room(cost, Some(access.grant), access, opening)
             .await?;
+        connection.report_changes_to(&access.profile.list_changes);
         Ok(Opening { connection, room })
     }
 

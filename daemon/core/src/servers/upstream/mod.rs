@@ -7,13 +7,15 @@ pub mod client;
 pub mod decode;
 pub mod duplex;
 pub mod http;
+mod list_changes;
 pub mod messages;
 pub mod pages;
 mod profile;
 mod sse;
 pub mod stdio;
 
-pub use profile::{DefinitionKeeper, Profile};
+pub use list_changes::{DefinitionKeeper, ListChanges};
+pub use profile::Profile;
 
 use crate::{
     auth::credentials::Credentials,
@@ -235,6 +237,13 @@ impl Connection {
             channel.router.memory.count_in(share, &context.bounds);
         }
         self
+    }
+
+    /// Has announced changes noted as they arrive. They may wait long for a stream of the client.
+    pub fn report_changes_to(&self, changes: &ListChanges) {
+        if let Some(channel) = self.channel() {
+            channel.router.list_changes.get_or_init(|| changes.clone());
+        }
     }
 
     fn channel(&self) -> Option<&duplex::Channel> {

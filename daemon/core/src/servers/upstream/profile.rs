@@ -1,7 +1,7 @@
 //! What a server has turned out to speak. Until a reply gives reason for doubt, it gets what its clients send.
 
 use super::{
-    Connection, Context,
+    Connection, Context, ListChanges,
     client::{Client, Greeted},
 };
 use crate::{
@@ -9,14 +9,11 @@ use crate::{
     lock,
 };
 use http::StatusCode;
-use proto::{
-    id::ServerName,
-    mcp::{Capabilities, Description, Era},
-};
+use proto::mcp::{Capabilities, Description, Era};
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -38,37 +35,6 @@ pub struct Learned {
     pub rejects_modern: Option<StatusCode>,
 }
 
-/// Counts a server's notifications that one of its lists has changed. Clones count together.
-#[derive(Clone, Debug, Default)]
-pub struct ListChanges {
-    count: Arc<AtomicU64>,
-    keeper: Option<(ServerName, Arc<dyn DefinitionKeeper>)>,
-}
-
-/// Keeps the definitions by which calls are judged.
-pub trait DefinitionKeeper: std::fmt::Debug + Send + Sync {
-    /// Makes the next call that depends on this server's definitions list them first.
-    fn outdate(&self, server: &ServerName);
-}
-
-impl ListChanges {
-    pub fn note_resources(&self) {
-        self.count.fetch_add(1, Relaxed);
-    }
-
-    /// Notes a change of the server's tools or prompts.
-    pub fn note_definitions(&self) {
-        self.count.fetch_add(1, Relaxed);
-        if let Some((server, keeper)) = &self.keeper {
-            keeper.outdate(server);
-        }
-    }
-
-    pub fn count(&self) -> u64 {
-        self.count.load(Relaxed)
-    }
-}
-
 #[derive(Debug, Default)]
 pub struct Profile {
     pub list_changes: ListChanges,
@@ -86,10 +52,11 @@ pub struct Profile {
 }
 
 impl Profile {
-    pub fn new(server: &ServerName, keeper: Option<Arc<dyn DefinitionKeeper>>) -> Self {
-        let mut profile = Self::default();
-        profile.list_changes.keeper = keeper.map(|keeper| (server.clone(), keeper));
-        profile
+    pub fn new(list_changes: ListChanges) -> Self {
+        Self {
+            list_changes,
+            ..Self::default()
+        }
     }
 
     /// Whether Modern requests must be translated for it.

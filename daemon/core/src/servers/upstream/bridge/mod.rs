@@ -22,8 +22,8 @@ pub use waiting::{Answer, WaitingCalls};
 use super::{
     Call, Connection, Context, Error, Reply,
     client::{Client, Greeted, may_be_mismatch},
+    list_changes::ListChanges,
     messages::{self, Messages},
-    profile::ListChanges,
 };
 use crate::{
     base::{clock, tasks::spawn_local},
@@ -31,10 +31,7 @@ use crate::{
 };
 use bytes::Bytes;
 use proto::{
-    mcp::{
-        self, Capabilities, Description, Era,
-        bridge::{LIST_CHANGES, LogLevel},
-    },
+    mcp::{self, Capabilities, Description, Era, bridge::LogLevel},
     scan::Object,
 };
 use responder::Responder;
@@ -218,13 +215,7 @@ impl Bridge {
 
     /// Tells those who listen, if this notification is about a change. Returns whether it is.
     fn announce(&self, method: &str, notification: &[u8]) -> bool {
-        let list = LIST_CHANGES.iter().find(|change| change.2 == method);
-        match list {
-            Some(("resources", ..)) => self.list_changes.note_resources(),
-            Some(_) => self.list_changes.note_definitions(),
-            None => {}
-        }
-        let is_change = list.is_some() || method == RESOURCE_UPDATED;
+        let is_change = self.list_changes.note(method) || method == RESOURCE_UPDATED;
         if is_change && notification.len() <= CHANGE_BYTES_MAX {
             let _ = self.changes.send(Bytes::copy_from_slice(notification));
         }

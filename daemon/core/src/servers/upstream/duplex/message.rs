@@ -94,10 +94,17 @@ pub fn classify(
     line: Bytes,
     bounds: &scan::Bounds,
 ) -> Result<(Message, Bytes), String> {
-    match read(&line, bounds) {
-        Ok(kind) => Ok((kind, line)),
-        Err(reason) => read_odd(router, line, reason, bounds),
+    let (kind, line) = match read(&line, bounds) {
+        Ok(kind) => (kind, line),
+        Err(reason) => read_odd(router, line, reason, bounds)?,
+    };
+    if kind == Message::Notification
+        && let Some(changes) = router.list_changes.get()
+        && let Some(method) = scan::Object::read(&line).unwrap_or_default().text("method")
+    {
+        changes.note(&method);
     }
+    Ok((kind, line))
 }
 
 /// Reads a line as the SDKs do, after the scanner has refused it. A request whose reply cannot be read ends at once.

@@ -12,13 +12,13 @@ use super::{
 };
 use crate::{
     base::clock,
-    servers::upstream::{Error, ErrorKind, ExpectedReply, Reply},
+    servers::upstream::{Error, ErrorKind, ExpectedReply, ListChanges, Reply},
 };
 use bytes::Bytes;
 use proto::scan;
 use std::{
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Instant,
@@ -39,6 +39,7 @@ pub struct Router {
     undelivered: Arc<Undelivered>,
     bounds: scan::Bounds,
     pub memory: SessionMemory,
+    pub list_changes: OnceLock<ListChanges>,
     this: Weak<Router>,
 }
 
@@ -67,6 +68,7 @@ impl Router {
             undelivered,
             bounds,
             memory: SessionMemory::default(),
+            list_changes: OnceLock::new(),
             this: this.clone(),
         })
     }

@@ -1,0 +1,82 @@
+//! A server's notifications that one of its lists has changed.
+//!
+//! Whoever reads such a notification notes it in the server's [`ListChanges`], whether or not a
+//! client gets it. Reused lists compare the count, and a [`DefinitionKeeper`] is told at once.
+//! Noting one twice does no harm.
+
+use crate::base::clock;
+use proto::{id::ServerName, mcp::bridge::LIST_CHANGES};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::SeqCst},
+};
+
+/// Keeps the definitions by which calls are judged.
+pub trait DefinitionKeeper: std::fmt::Debug + Send + Sync {
+    /// Makes the next call that depends on this server's definitions list them first.
+    fn outdate(&self, server: &ServerName);
+}
+
+/// Clones count together.
+#[derive(Clone, Debug, Default)]
+pub struct ListChanges(Arc<Announcements>);
+
+#[derive(Debug, Default)]
+struct Announcements {
+    count: AtomicU64,
+    /// When other tools or prompts were last announced, by the boot clock.
+    definitions_ns: AtomicU64,
+    keeper: Option<(ServerName, Arc<dyn DefinitionKeeper>)>,
+}
+
+impl ListChanges {
+    pub fn new(server: &ServerName, keeper: Option<Arc<dyn DefinitionKeeper>>) -> Self {
+        Self(Arc::new(Announcements {
+            keeper: keeper.map(|keeper| (server.clone(), keeper)),
+            ..Announcements::default()
+        }))
+    }
+
+    /// Notes a notification with this method if it is about a list, and returns whether it is.
+    pub fn note(&self, method: &str) -> bool {
+        match LIST_CHANGES.iter().find(|change| change.2 == method) {
+            Some(("resources", ..)) => self.note_resources(),
+            Some(_) => self.note_definitions(),
+            None => return false,
+        }
+        true
+    }
+
+    pub fn note_resources(&self) {
+        self.0.count.fetch_add(1, SeqCst);
+    }
+
+    /// Notes a change of the server's tools or prompts.
+    pub fn note_definitions(&self) {
+        self.0.count.fetch_add(1, SeqCst);
+        self.0.definitions_ns.fetch_max(clock::boot_ns(), SeqCst);
+        self.outdate();
+    }
+
+    /// Whether a list that was requested at this time may be from before an announced change.
+    pub fn has_overtaken(&self, requested_ns: u64) -> bool {
+        self.0.definitions_ns.load(SeqCst) > requested_ns
+    }
+
+    /// Must follow each list that the keeper has taken, because it regards that as current.
+    pub fn outdate_if_overtaken(&self, requested_ns: u64) {
+        if self.has_overtaken(requested_ns) {
+            self.outdate();
+        }
+    }
+
+    pub fn count(&self) -> u64 {
+        self.0.count.load(SeqCst)
+    }
+
+    fn outdate(&self) {
+        if let Some((server, keeper)) = &self.0.keeper {
+            keeper.outdate(server);
+        }
+    }
+}
