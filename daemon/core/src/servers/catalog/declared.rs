@@ -59,6 +59,9 @@ struct Declarations {
     digest: u64,
     /// Its page has the name twice, differently.
     is_ambiguous: bool,
+    /// The server has announced a change, and no page has shown this tool since. Its types are
+    /// still checked, but its risk is unknown.
+    is_outdated: bool,
     /// Computed for the first call that a posture judges.
     risk: OnceLock<Arc<ToolRisk>>,
     param_headers: Vec<ParamHeader>,
@@ -110,10 +113,14 @@ impl Catalog {
         let page = &read.0;
         let mut fits = read.1;
         let key = reader.key();
+        let is_outdated = self.is_outdated(server, &key);
         let tools = match self.declared::<Tools>(server, &[&key]) {
-            Some(known) if known.contains(page) => known,
+            Some(known) if !is_outdated && known.contains(page) => known,
             Some(known) => {
                 let mut tools = Arc::unwrap_or_clone(known);
+                for tool in tools.by_name.values_mut() {
+                    tool.is_outdated |= is_outdated;
+                }
                 tools.by_name.extend(page.by_name.clone());
                 tools.is_whole |= page.is_whole;
                 if tools
@@ -191,7 +198,7 @@ impl Tools {
     }
 
     pub fn risk(&self, tool: &str) -> Option<&Arc<ToolRisk>> {
-        let tool = self.by_name.get(tool)?;
+        let tool = self.by_name.get(tool).filter(|tool| !tool.is_outdated)?;
         let readable = if tool.is_ambiguous {
             &[][..]
         } else {
@@ -253,6 +260,7 @@ impl Declarations {
             definition: tool.raw().into(),
             digest: digest(&tool.raw()),
             is_ambiguous: false,
+            is_outdated: false,
             risk: OnceLock::new(),
             param_headers,
             schemas,
@@ -271,7 +279,9 @@ impl PartialEq for Declarations {
     fn eq(&self, other: &Self) -> bool {
         let ours = &self.definition;
         let theirs = &other.definition;
-        (Arc::ptr_eq(ours, theirs) || ours == theirs) && self.is_ambiguous == other.is_ambiguous
+        (Arc::ptr_eq(ours, theirs) || ours == theirs)
+            && self.is_ambiguous == other.is_ambiguous
+            && self.is_outdated == other.is_outdated
     }
 }
 
@@ -331,6 +341,35 @@ mod tests {
         assert!(tools(&catalog, reader("bob", None)).unwrap().has("of_all"));
         assert!(tools(&catalog, reader("ann", Some("b"))).is_none());
         assert!(tools(&catalog, reader("bob", Some("b"))).is_none());
+    }
+
+    #[test]
+    fn after_an_announced_change_a_page_rates_only_its_own_tools() {
+        let catalog = Catalog::default();
+        let ann = reader("ann", None);
+        let first = r#"{"tools":[{"name":"a"}],"nextCursor":"1"}"#;
+        let rated = || {
+            let tools = tools(&catalog, ann).unwrap();
+            ["a", "b", "removed"].map(|name| tools.risk(name).is_some())
+        };
+        note(&catalog, ann, first);
+        note(
+            &catalog,
+            ann,
+            r#"{"tools":[{"name":"b","inputSchema":{}},{"name":"removed"}]}"#,
+        );
+        assert_eq!(rated(), [true; 3]);
+
+        catalog.outdate_declared(&ServerName::new("s"));
+        note(&catalog, ann, first);
+        assert_eq!(rated(), [true, false, false]);
+        assert!(tools(&catalog, ann).unwrap().types("b").is_some());
+        note(
+            &catalog,
+            ann,
+            r#"{"tools":[{"name":"b","inputSchema":{}}]}"#,
+        );
+        assert_eq!(rated(), [true, true, false]);
     }
 
     #[test]

@@ -241,6 +241,17 @@ impl Catalog {
         }
     }
 
+    /// Whether the server has announced other tools since it has last listed some to this reader.
+    pub(super) fn is_outdated(&self, server: &ServerName, reader: &str) -> bool {
+        let lists = self.servers.get(server);
+        lists.is_some_and(|lists| {
+            lists
+                .declared
+                .get(reader)
+                .is_some_and(|slot| slot.is_outdated)
+        })
+    }
+
     /// Gives these readers a list that [`Self::share`] has returned.
     pub(super) fn declare(&self, server: &ServerName, readers: &[&str], list: Arc<dyn List>) {
         let mut lists = self.servers.entry(server.clone()).or_default();
