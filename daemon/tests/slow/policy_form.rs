@@ -53,7 +53,12 @@ fn any_edit_of_a_row_changes_the_meaning_of_that_tool_alone() {
                     let has_cause = form.text().contains('&')
                         || before.action == Action::Hide && !form.standing(tool).named
                         || row.action == Action::Limit
-                            && row.rules.iter().any(|rule| rule.effect == Effect::Approve);
+                            && row.rules.iter().any(|rule| rule.effect == Effect::Approve)
+                        || wider_patterns(&form, tool).any(|pattern| {
+                            refusal
+                                .message
+                                .contains(&format!("instead_of: \"{pattern}\""))
+                        });
                     assert!(
                         has_cause && refusal.field == Field::Row,
                         "{refusal:?}, {story}"
@@ -93,6 +98,14 @@ fn any_edit_of_a_row_changes_the_meaning_of_that_tool_alone() {
             form = changed;
         }
     }
+}
+
+/// The patterns that cover another entry, whose edit is refused if it would drop their rules.
+fn wider_patterns<'f>(form: &'f PolicyForm, name: &'f str) -> impl Iterator<Item = &'f str> {
+    form.names().filter(move |other| {
+        let prefix = other.strip_suffix('*');
+        *other != name && prefix.is_some_and(|prefix| name.starts_with(prefix))
+    })
 }
 
 /// The rows of every section, with a tool in the place of each pattern, and two tools without a rule.
