@@ -419,8 +419,14 @@ impl<'a, K: Kernel> Reader<'a, K> {
                 }
                 first => self.scalar(first, &mut here)?,
             }
-            // A value has ended, and perhaps also those around it.
-            while !here.finds::<K>(b',') {
+            // The compiler may load all that the next loop needs before its first test. Most values
+            // end no object, so they are spared that.
+            if here.finds::<K>(b',') {
+                here.at += 1;
+                continue;
+            }
+            // The array or object around the value has ended, and perhaps also those around that.
+            loop {
                 match here.peek() {
                     Some(b'}') if in_object => self.keys.leave(bytes)?,
                     Some(b']') if !in_object => {}
@@ -432,6 +438,9 @@ impl<'a, K: Kernel> Reader<'a, K> {
                     return Ok(here.at);
                 }
                 in_object = self.keys.depth() == depth;
+                if here.finds::<K>(b',') {
+                    break;
+                }
             }
             here.at += 1;
         }
