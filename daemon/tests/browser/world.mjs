@@ -1,6 +1,6 @@
 // What the browser test runs against: the gateway, the protocol's reference server, and the official client.
 import { execFileSync, spawn } from "node:child_process";
-import { generateKeyPairSync, randomBytes, randomUUID, sign } from "node:crypto";
+import { generateKeyPair, randomBytes, randomUUID, sign } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -9,6 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
 
 export const require = createRequire(join(process.env.PACKAGES, "package.json"));
 
@@ -59,7 +60,8 @@ export async function serve(handler) {
 
 /** An identity provider: the gateway's `auth` for it, and a function that issues a token. */
 export async function identityProvider() {
-  const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  // Node can deadlock when it exports a key of generateKeyPairSync as a JWK.
+  const { publicKey, privateKey } = await promisify(generateKeyPair)("ec", { namedCurve: "P-256" });
   const keys = JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] });
   const issuer = await serve((_, response) => response.setHeader("Content-Type", "application/json").end(keys));
   const token = (sub) => {

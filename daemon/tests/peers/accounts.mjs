@@ -7,10 +7,11 @@
 // GET /seen answers what has happened. GET /expire ends all access tokens, GET /end all refresh tokens and exchanges
 // too. After GET /down the token endpoint answers 503.
 // GET /person?sub=…&aud=… issues a JWT as a company's provider would, which /token exchanges.
-import { generateKeyPairSync, randomUUID, sign } from "node:crypto";
+import { generateKeyPair, randomUUID, sign } from "node:crypto";
 import { once } from "node:events";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { promisify } from "node:util";
 
 const require = createRequire(join(process.env.PEERS_NODE ?? "", "package.json"));
 const express = require("express");
@@ -73,7 +74,8 @@ const clientsStore = {
 };
 let isDown = false;
 const provider = { ...methods, clientsStore };
-const { privateKey, publicKey } = generateKeyPairSync("ed25519");
+// Node can deadlock when it exports a key of generateKeyPairSync as a JWK.
+const { privateKey, publicKey } = await promisify(generateKeyPair)("ed25519");
 
 const routes = {
   "/seen": (_, response) => response.json(seen),

@@ -5,14 +5,14 @@
 use serde_json::Value;
 use std::{
     fs::{self, File},
-    io::Write as _,
+    io::{BufRead as _, BufReader, Write as _},
     net::TcpStream,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::mpsc,
     time::Duration,
 };
-use support::{clock, free_port};
+use support::{REAL_PATIENCE, clock, free_port};
 
 /// Longest time for one installation, a registry's slowest day included.
 const INSTALL_MAX: Duration = Duration::from_secs(600);
@@ -221,13 +221,31 @@ impl Client {
     }
 }
 
-/// The command that runs a script of `tests/peers` with the packages from npm.
-pub fn node_script(name: &str) -> Command {
-    let mut command = Command::new("node");
-    command
-        .arg(sources().join(name))
-        .env("PEERS_NODE", installed(Set::Node));
-    command
+/// Starts a script of `tests/peers` with the packages from npm, and waits for the origin it prints.
+pub fn node_site(script: &str, options: &Value) -> (Child, String) {
+    let mut child = Command::new("node")
+        .arg(sources().join(script))
+        .arg(options.to_string())
+        .env("PEERS_NODE", installed(Set::Node))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let (sender, origins) = mpsc::channel();
+    std::thread::spawn(move || {
+        for line in lines.map_while(Result::ok) {
+            if line.starts_with("http://") {
+                let _ = sender.send(line);
+            }
+        }
+    });
+    let Ok(origin) = origins.recv_timeout(REAL_PATIENCE) else {
+        let _ = child.kill();
+        panic!("{script} printed no origin: {:?}", child.wait());
+    };
+    (child, origin)
 }
 
 /// npm's `oidc-provider`, until dropped.
@@ -239,19 +257,7 @@ pub struct OidcProvider {
 impl OidcProvider {
     /// With the options of `tests/peers/provider.mjs`.
     pub fn start(options: &Value) -> Self {
-        let mut child = Command::new("node")
-            .arg(sources().join("provider.mjs"))
-            .arg(options.to_string())
-            .env("PEERS_NODE", installed(Set::Node))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let stdout = std::io::BufReader::new(child.stdout.as_mut().unwrap());
-        let mut lines = std::io::BufRead::lines(stdout).map_while(Result::ok);
-        let issuer = lines.find(|line| line.starts_with("http://"));
-        let issuer = issuer.expect("oidc-provider starts");
+        let (child, issuer) = node_site("provider.mjs", options);
         Self { child, issuer }
     }
 }

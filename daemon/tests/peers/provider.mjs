@@ -4,12 +4,13 @@
 // JWT, "audience": a fixed one, which makes it like Entra: no registration, no `resource`, no `iss` in answers}
 // Nobody types anything: whoever the cookie `person` or `login_hint` names is signed in, else alice, and consents to all.
 // GET /counts answers how often each grant type was used with success.
-import { generateKeyPairSync } from "node:crypto";
+import { generateKeyPair } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
 
 const require = createRequire(join(process.env.PEERS_NODE, "package.json"));
 const { default: Provider } = await import(pathToFileURL(require.resolve("oidc-provider")).href);
@@ -19,7 +20,9 @@ const groups = { alice: ["support"], bob: ["sales"] };
 const server = createServer().listen(0, "127.0.0.1");
 await once(server, "listening");
 const issuer = `http://127.0.0.1:${server.address().port}`;
-const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
+// Node can deadlock when it exports a key of generateKeyPairSync as a JWK.
+const { privateKey } = await promisify(generateKeyPair)("rsa", { modulusLength: 2048 });
+const key = privateKey.export({ format: "jwk" });
 const always = () => true;
 const provider = new Provider(issuer, {
   clients,

@@ -7,10 +7,7 @@ mod user;
 
 use crate::installed;
 use serde_json::{Value, json};
-use std::{
-    io::{BufRead, BufReader},
-    process::{Child, Stdio},
-};
+use std::process::Child;
 use support::{
     Client, Token,
     setups::credentials::{Browser, VAULT_KEY, text},
@@ -24,16 +21,7 @@ struct Site {
 
 impl Site {
     fn start(script: &str, options: &Value) -> Self {
-        let mut command = installed::node_script(script);
-        command.arg(options.to_string());
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let line = BufReader::new(child.stdout.take().unwrap()).lines().next();
-        let origin = line.expect("it starts").unwrap();
+        let (child, origin) = installed::node_site(script, options);
         Self { origin, child }
     }
 
