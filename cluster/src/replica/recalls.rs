@@ -1,5 +1,6 @@
 //! Moves quota to nodes that wait for it: recalls it from other holders, and announces when a counter has quota again.
-//! No guarantee depends on this, so every message may be lost, and everything is forgotten when leadership ends.
+//! No guarantee depends on this, so every message may be lost, and everything is forgotten when
+//! leadership ends.
 
 use super::proposals::QueuedRequest;
 use crate::wire::{Push, Request};

@@ -159,8 +159,8 @@ pub enum Outcome {
     /// The server rejected the request before any tool ran: HTTP 401, 403, 404, 405, 413, 415 or 429, or JSON-RPC
     /// -32700, -32600, -32601 or -32020 to -32022.
     Rejected,
-    /// JSON-RPC -32600 or -32602, HTTP 400 or 422. Some servers send them after the tool ran, because its result does not match
-    /// its schema.
+    /// JSON-RPC -32600 or -32602, HTTP 400 or 422. Some servers send them after the tool ran,
+    /// because its result does not match its schema.
     InvalidParams,
     RpcError,
     /// An HTTP 5xx.

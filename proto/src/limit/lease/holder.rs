@@ -464,7 +464,8 @@ impl Holder {
             return Some(0);
         }
         let holds = self.totals.reserved > 0 || bucket.remaining() > 0;
-        let idle_ns = self.waiting.is_empty().then(|| self.idle_at_ns());
+        let is_kept = self.demand.is_idle() && self.may_keep(bucket);
+        let idle_ns = (self.waiting.is_empty() && !is_kept).then(|| self.idle_at_ns());
         let held = holds.then(|| {
             idle_ns.map_or(self.totals.deadline_ns, |idle| {
                 idle.min(self.totals.deadline_ns)
@@ -488,7 +489,9 @@ impl Holder {
         if holds && self.is_over(now) {
             self.return_unused(bucket, now);
         } else if holds && self.waiting.is_empty() && now.boot_ns >= self.idle_at_ns() {
-            self.return_unused(bucket, now);
+            if !self.may_keep(bucket) {
+                self.return_unused(bucket, now);
+            }
             self.demand.reset();
         }
         if !self.waiting.is_empty() || self.totals.reserved > 0 {
@@ -497,6 +500,12 @@ impl Holder {
             }
             self.expire(now);
         }
+    }
+
+    /// Whether an idle lease stays until it expires. Agents pause between calls, a new lease costs
+    /// two commits, and other nodes can recall the units.
+    fn may_keep(&self, bucket: &Bucket) -> bool {
+        self.totals.reserved == 0 && bucket.remaining() <= self.demand.spare_max()
     }
 
     /// When unused quota is returned: a tenth of a window has passed since the last call, or less.
@@ -644,6 +653,11 @@ impl Holder {
         if why == RequestReason::Prefetch && self.is_over(now) {
             // The next call causes a request; an empty bucket alone no longer does.
             bucket.set_low(0);
+            return None;
+        }
+        if why == RequestReason::Prefetch && self.demand.is_idle() {
+            // A lease that was kept through a pause is not renewed while the pause lasts.
+            self.prefetch_after_ns = self.totals.deadline_ns;
             return None;
         }
         let session = self.session?;

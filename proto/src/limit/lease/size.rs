@@ -32,6 +32,8 @@ pub(super) struct Demand {
     /// The last number of spent units, and when it was first seen.
     spent: u128,
     changed_ns: u64,
+    /// No use was seen since the last [`Demand::reset`].
+    is_idle: bool,
     /// The limit's `max`, or 0 if it is not known.
     pub(super) max: u64,
 }
@@ -40,12 +42,22 @@ impl Demand {
     /// Records the units spent so far: a change shows that the key is in use.
     pub(super) fn observe(&mut self, spent: u128, now_ns: u64) {
         if spent != self.spent {
-            (self.spent, self.changed_ns) = (spent, now_ns);
+            self.spent = spent;
+            self.touch(now_ns);
         }
     }
 
     pub(super) fn touch(&mut self, now_ns: u64) {
-        self.changed_ns = now_ns;
+        (self.changed_ns, self.is_idle) = (now_ns, false);
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_idle
+    }
+
+    /// How many units a node may hold without a present need for them.
+    pub(super) fn spare_max(&self) -> u64 {
+        self.max / GENEROUS_PART
     }
 
     pub(super) fn changed_ns(&self) -> u64 {
@@ -69,6 +81,7 @@ impl Demand {
     pub(super) fn reset(&mut self) {
         self.size = 0;
         self.rate = 0;
+        self.is_idle = true;
     }
 
     /// Other nodes need the quota: leases grow again from half their size.
@@ -99,7 +112,7 @@ impl Demand {
         self.size = self.size.clamp(amount.max(1), UNITS_MAX.max(amount));
         (self.sized_ns, self.sized_spent) = (now_ns, self.spent);
         let generous = amount.saturating_mul(GENEROUS_CALLS);
-        self.size.max(generous.min(self.max / GENEROUS_PART))
+        self.size.max(generous.min(self.spare_max()))
     }
 
     /// An exponential average: older rates count less.

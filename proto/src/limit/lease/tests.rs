@@ -550,3 +550,37 @@ fn calls_that_a_small_grant_left_waiting_are_requested_together() {
     node.receive(&request, Err(Refusal::Exhausted(status(1, 0, 4))), 4);
     assert_eq!(node.next_request(4).request.min, 1);
 }
+
+/// Has made one call at 2 ms, and has paused for two seconds with 63 units left.
+fn paused_under(max: u64) -> (Node, Option<Effect>) {
+    let mut node = Node::leased(64);
+    node.holder.set_max(max);
+    let effect = node.poll(2_000);
+    (node, effect)
+}
+
+#[test]
+fn a_small_part_of_a_limit_outlasts_a_pause_and_is_renewed_if_calls_go_on() {
+    let (_, effect) = paused_under(63 * 1_024 - 1);
+    assert!(matches!(effect, Some(Effect::SendReturn(..))));
+
+    let (mut node, effect) = paused_under(63 * 1_024);
+    assert_eq!(effect, None);
+    assert!(node.holder.due_ns(&node.bucket) > Some(at(3_900).boot_ns));
+    assert!(node.bucket.try_take(1, at(2_500)).is_some());
+    assert!(!node.next_request(4_000).request.waiting);
+}
+
+#[test]
+fn an_idle_lease_is_not_renewed_and_goes_back_when_it_expires_or_is_recalled() {
+    let (mut node, _) = paused_under(1 << 40);
+    assert_eq!(node.poll(4_000), None);
+    let due_ns = node.holder.due_ns(&node.bucket).unwrap();
+    assert!((at(4_900).boot_ns..at(5_000).boot_ns).contains(&due_ns));
+    assert_eq!(node.gives_back(5_000), 63);
+
+    let (mut node, _) = paused_under(1 << 40);
+    let last_grant = Some((SESSION, 100, 64));
+    node.holder.recall(&node.bucket, last_grant, at(2_100));
+    assert_eq!(node.gives_back(2_100), 63);
+}
