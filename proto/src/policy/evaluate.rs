@@ -27,31 +27,33 @@ type Charges<'a> = SmallVec<[Charge<'a>; 4]>;
 
 impl Policy {
     /// Evaluates one call.
-    #[inline]
     pub fn evaluate<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
-        match &self.postures {
-            None => self.by_rules(call, usage),
-            Some(postures) => {
-                let mut verdict = self.by_rules(call, usage);
-                self.restrict(postures, &mut verdict, call, usage);
-                verdict
-            }
+        let mut charges = Charges::new();
+        if let Err(denial) = self.check_call(call, usage, &mut charges) {
+            return self.held_or_denied(denial, charges, call, usage);
+        }
+        if !charges.is_sorted_by_key(narrowness) {
+            charges.sort_by_key(narrowness);
+        }
+        // A verdict is large, so the usual one is built where it is returned.
+        let shadow = None;
+        match self.restrictions(call, usage) {
+            None => Verdict::Admit { charges, shadow },
+            Some(found) => self.restricted(Verdict::Admit { charges, shadow }, found, call, usage),
         }
     }
 
-    fn by_rules<'a>(&'a self, call: &ToolCall<'a>, usage: &dyn Usage) -> Verdict<'a> {
-        let mut charges = Charges::new();
-        match self.check_call(call, usage, &mut charges) {
-            Ok(()) => {
-                if !charges.is_sorted_by_key(narrowness) {
-                    charges.sort_by_key(narrowness);
-                }
-                Verdict::Admit {
-                    charges,
-                    shadow: None,
-                }
-            }
-            Err(denial) if denial.code == Code::Approval => match self.hold(call, usage, charges) {
+    /// The verdict about a call that a rule does not let pass at once.
+    #[cold]
+    fn held_or_denied<'a>(
+        &'a self,
+        denial: Denial<'a>,
+        charges: Charges<'a>,
+        call: &ToolCall<'a>,
+        usage: &dyn Usage,
+    ) -> Verdict<'a> {
+        let verdict = match denial.code == Code::Approval {
+            true => match self.hold(call, usage, charges) {
                 Ok(hold) if self.shadow => Verdict::Admit {
                     charges: hold.charges,
                     shadow: Some(denial),
@@ -59,8 +61,14 @@ impl Policy {
                 Ok(hold) => Verdict::Hold(hold),
                 Err(denial) => self.denied(denial),
             },
-            Err(denial) => self.denied(denial),
+            false => self.denied(denial),
+        };
+        if !matches!(verdict, Verdict::Deny(_))
+            && let Some(found) = self.restrictions(call, usage)
+        {
+            return self.restricted(verdict, found, call, usage);
         }
+        verdict
     }
 
     #[cold]

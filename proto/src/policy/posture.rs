@@ -2,7 +2,7 @@
 
 use super::{
     call::{ToolCall, Usage},
-    compile::{Policy, Postures},
+    compile::Policy,
     decision::{Code, Denial, Hold, Verdict},
     guarded_files::{self, Named},
     hold::Question,
@@ -33,6 +33,12 @@ const OF_GUARDED_FILE: Restriction = Restriction {
     rating: Rating::unknown(GUARDED_FILE_REASON),
 };
 
+/// Of a policy's own posture, and of the baseline's.
+pub(super) struct Restrictions {
+    own: Option<Restriction>,
+    of_baseline: Option<Restriction>,
+}
+
 impl Restriction {
     fn of(posture: Posture, rule: &'static str, rating: impl FnOnce() -> Rating) -> Option<Self> {
         let rating = (!posture.is_open()).then(rating)?;
@@ -62,18 +68,14 @@ impl Policy {
         self.postures.is_some()
     }
 
-    /// A posture only restricts: it denies or holds what `verdict` lets pass.
-    #[inline]
-    pub(super) fn restrict<'a>(
-        &'a self,
-        postures: &Postures,
-        verdict: &mut Verdict<'a>,
-        call: &ToolCall<'a>,
+    /// What the postures have against a call, if anything.
+    #[inline(always)]
+    pub(super) fn restrictions(
+        &self,
+        call: &ToolCall<'_>,
         usage: &dyn Usage,
-    ) {
-        if matches!(verdict, Verdict::Deny(_)) {
-            return;
-        }
+    ) -> Option<Restrictions> {
+        let postures = self.postures.as_ref()?;
         let guess = LazyCell::new(|| usage.rating(call.arguments));
         let risks = Some(&postures.risks).filter(|risks| !risks.is_empty());
         let declared = risks.and_then(|risks| Some(Rating::declared(*risks.find(call.tool)?)));
@@ -105,22 +107,21 @@ impl Policy {
             _ if is_guarded => Some(OF_GUARDED_FILE),
             other => other,
         };
-        if own.is_some() || of_baseline.is_some() {
-            self.apply(own, of_baseline, verdict, call, usage);
-        }
+        (own.is_some() || of_baseline.is_some()).then_some(Restrictions { own, of_baseline })
     }
 
+    /// A posture only restricts: it denies or holds what `verdict` lets pass.
     #[cold]
-    fn apply<'a>(
+    pub(super) fn restricted<'a>(
         &'a self,
-        mut own: Option<Restriction>,
-        of_baseline: Option<Restriction>,
-        verdict: &mut Verdict<'a>,
+        mut verdict: Verdict<'a>,
+        found: Restrictions,
         call: &ToolCall<'a>,
         usage: &dyn Usage,
-    ) {
+    ) -> Verdict<'a> {
+        let (mut own, of_baseline) = (found.own, found.of_baseline);
         if let Some(recorded) = own.take_if(|_| self.shadow)
-            && let Verdict::Admit { shadow, .. } = verdict
+            && let Verdict::Admit { shadow, .. } = &mut verdict
         {
             shadow.get_or_insert_with(|| recorded.denial());
         }
@@ -129,13 +130,13 @@ impl Policy {
             .chain(of_baseline)
             .max_by_key(|one| one.posture)
         else {
-            return;
+            return verdict;
         };
         let denial = strictest.denial();
         let message = denial.message.to_string();
-        let mut hold = match std::mem::replace(verdict, Verdict::Deny(denial)) {
-            _ if strictest.posture == Posture::ReadOnly => return,
-            Verdict::Deny(_) => return,
+        let mut hold = match verdict {
+            _ if strictest.posture == Posture::ReadOnly => return Verdict::Deny(denial),
+            Verdict::Deny(_) => return verdict,
             Verdict::Hold(hold) => hold,
             Verdict::Admit { charges, shadow } => Box::new(Hold {
                 charges,
@@ -160,12 +161,13 @@ impl Policy {
             expires_ms: APPROVAL_MS,
             meaning: format!("posture: {}", strictest.rating.reason),
         });
-        *verdict = Verdict::Hold(hold);
+        Verdict::Hold(hold)
     }
 }
 
 impl Verdict<'_> {
     /// Why a posture denies or holds the call, or would outside shadow mode.
+    #[inline]
     pub fn posture_reason(&self) -> Option<&str> {
         let denial = match self {
             Self::Hold(hold) => return hold.posture_reason.as_deref(),

@@ -176,6 +176,9 @@ impl ToolRisk {
     /// `arguments` have passed the scanner.
     #[inline]
     pub fn of_call(&self, arguments: Option<&[u8]>) -> Rating {
+        if self.choices.is_empty() {
+            return self.least;
+        }
         let ratings = self.choices.iter().flat_map(|choice| {
             let chosen = arguments.and_then(|arguments| choice.chosen(Value::new(arguments)));
             chosen.or_else(|| choice.worst())

@@ -123,17 +123,27 @@ impl<'a> Checks<'a> {
             let body = subject.denied(denial, policy, id, self.era, recorder.request());
             LocalReply::denied(denial, id.is_some(), body)
         };
-        let mut verdict = if self.view.rules.any || policy.is_some_and(Policy::has_posture) {
+        let (has_rules, has_posture) =
+            (self.view.rules.any, policy.is_some_and(Policy::has_posture));
+        let mut lacking = None;
+        let mut verdict = if has_rules {
             match self.judge(&subject, &caller, session, recorder) {
                 Ok(verdict) => verdict,
-                Err(_) if of_grant.is_none() => {
-                    return Err(self.reject(error::CALLS_GRANT, Code::Overloaded, recorder));
-                }
-                Err(fact) => return Ok(Checked::Waits(MissingFact::Fact(fact.into()))),
+                Err(fact) => return self.wait_for(fact, of_grant.as_ref(), recorder),
             }
+        } else if has_posture {
+            self.evaluate_rated(&subject, &caller, limiter.usage(), &mut lacking)
         } else {
             admit(&subject, policy, &caller, limiter.usage())
         };
+        if let Some(fact) = lacking {
+            return self.wait_for(fact, of_grant.as_ref(), recorder);
+        }
+        if (has_rules || has_posture)
+            && let Some(reason) = verdict.posture_reason()
+        {
+            recorder.notes().reason = Some(reason.to_owned());
+        }
         let (charges, shadow) = match &mut verdict {
             Verdict::Deny(denial) => {
                 let (call, usage) = ((&subject, id), limiter.usage());
@@ -204,6 +214,20 @@ impl<'a> Checks<'a> {
         Err(without_quota(refused, charges, policy, |denial| {
             denied(denial, recorder)
         }))
+    }
+
+    /// A message may wait for a fact only if it has a place among its grant's calls.
+    #[cold]
+    fn wait_for(
+        &self,
+        fact: NeededFact,
+        of_grant: Option<&Permit>,
+        recorder: &mut Recorder,
+    ) -> Result<Checked, LocalReply> {
+        match of_grant {
+            Some(_) => Ok(Checked::Waits(MissingFact::Fact(fact.into()))),
+            None => Err(self.reject(error::CALLS_GRANT, Code::Overloaded, recorder)),
+        }
     }
 
     /// A call that the policy holds, unless it has every approval that it needs.

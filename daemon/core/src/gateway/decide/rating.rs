@@ -9,26 +9,48 @@ use crate::{
     servers::catalog::risk_of_definition,
 };
 use proto::{
+    admit::{Caller, Subject, admit},
     mcp::DefinitionKind,
-    policy::{Rating, ToolRisk},
+    policy::{Rating, ToolFacts, ToolRisk, Usage, Verdict},
 };
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 const LIST_FAILED: Rating =
     Rating::unknown("its risk is not known, because its server's list of tools has failed");
 const PINS_UNREAD: Rating =
     Rating::unknown("its risk is not known, because its accepted definition cannot be read now");
 
-impl Checks<'_> {
+impl<'a> Checks<'a> {
+    /// Evaluates the policy with its postures. The verdict is void if a fact is `lacking` afterwards.
+    /// It is not part of a `Result`, because that would copy it.
+    #[inline(never)]
+    pub(super) fn evaluate_rated(
+        &self,
+        subject: &Subject<'a>,
+        caller: &Caller<'a>,
+        others: &dyn Usage,
+        lacking: &mut Option<NeededFact>,
+    ) -> Verdict<'a> {
+        let lacking = Cell::from_mut(lacking);
+        let rating = |arguments: Option<&[u8]>| {
+            let rating = self.rating(subject.tool().unwrap_or_default(), arguments);
+            rating.unwrap_or_else(|fact| {
+                lacking.set(Some(fact));
+                Rating::unknown("")
+            })
+        };
+        let facts = ToolFacts {
+            others,
+            rating: &rating,
+            asks_user: &|| self.asks_user,
+        };
+        admit(subject, self.binding.policy.as_deref(), caller, &facts)
+    }
+
     /// A tool whose present definition is not known is listed first. One that has changed cannot
     /// lower the risk until it is accepted.
     #[inline]
-    pub(super) fn rating(
-        &self,
-        tool: &str,
-        arguments: Option<&[u8]>,
-        facts: &Facts,
-    ) -> Result<Rating, NeededFact> {
+    fn rating(&self, tool: &str, arguments: Option<&[u8]>) -> Result<Rating, NeededFact> {
         let version = RiskVersion {
             declarations: self.shared.catalog.declarations(),
             pins: self.shared.pins.changes(),
@@ -36,7 +58,7 @@ impl Checks<'_> {
         let recent = &self.context.caller.recent.risks;
         match recent.rating(tool, arguments, version, self.context.now.boot_ns) {
             Some(rating) => Ok(rating),
-            None => self.rating_by_list(tool, arguments, facts, version),
+            None => self.rating_by_list(tool, arguments, version),
         }
     }
 
@@ -46,9 +68,9 @@ impl Checks<'_> {
         &self,
         tool: &str,
         arguments: Option<&[u8]>,
-        facts: &Facts,
         version: RiskVersion,
     ) -> Result<Rating, NeededFact> {
+        let facts = self.context.facts.as_deref().unwrap_or(Facts::NONE);
         let server = &self.binding.server;
         let reader = self.context.caller.list_reader();
         let catalog = &self.shared.catalog;

@@ -21,10 +21,7 @@ use proto::{
     generation::Generation,
     held::{audited_arguments, has_secret_name},
     mcp::DefinitionKind,
-    policy::{
-        CallerFacts, Code, Denial, Policy, Rating, Target, TargetKind, ToolFacts, Verdict,
-        contradiction,
-    },
+    policy::{CallerFacts, Code, Denial, Policy, Target, TargetKind, Verdict, contradiction},
 };
 use std::cell::Cell;
 
@@ -45,7 +42,7 @@ pub fn pin_reader(caller: &Caller, session: Option<u64>, generation: Option<Gene
 }
 
 impl<'a> Checks<'a> {
-    /// Also notes in the record why a posture has acted, and what `audit_args` keeps.
+    /// Also notes in the record what `audit_args` keeps.
     #[inline(never)]
     pub fn judge(
         &self,
@@ -55,9 +52,6 @@ impl<'a> Checks<'a> {
         recorder: &mut Recorder,
     ) -> Result<Verdict<'a>, NeededFact> {
         let verdict = self.verdict(subject, caller, session, recorder);
-        if let Some(reason) = verdict.as_ref().ok().and_then(Verdict::posture_reason) {
-            recorder.notes().reason = Some(reason.to_owned());
-        }
         if let Some(policy) = self.binding.policy.as_deref()
             && policy.uses.audits_arguments
             && verdict.is_ok()
@@ -116,24 +110,12 @@ impl<'a> Checks<'a> {
             has_marks: &has_marks,
             lacks_marks: false.into(),
         };
-        let lacking = Cell::new(None);
-        let rating = |arguments: Option<&[u8]>| {
-            let rating = self.rating(subject.tool().unwrap_or_default(), arguments, facts);
-            rating.unwrap_or_else(|fact| {
-                lacking.set(Some(fact));
-                Rating::unknown("")
-            })
-        };
-        let with_tool = ToolFacts {
-            others: &known,
-            rating: &rating,
-            asks_user: &|| self.asks_user,
-        };
-        let mut verdict = admit::admit(subject, policy, caller, &with_tool);
+        let mut lacking = None;
+        let mut verdict = self.evaluate_rated(subject, caller, &known, &mut lacking);
         if known.lacks_marks.get() {
             return Err(NeededFact::Marks);
         }
-        if let Some(fact) = lacking.take() {
+        if let Some(fact) = lacking {
             return Err(fact);
         }
         let doubt = match facts.marks {
