@@ -274,8 +274,21 @@ fn scan((shape, size): (&'static str, &'static str)) -> Case {
         let Some(sample) = sample(SEED, shape, size) else {
             unreachable!("invariant: the names are those of samples");
         };
-        read(sample.bytes, sample.from)
+        let work = read(sample.bytes, sample.from);
+        match shape {
+            "tools/list reply" => as_first_reading(work),
+            _ => work,
+        }
     })
+}
+
+/// The scanner only compares a list that it knows. It forgets one that was not used in two rounds.
+fn as_first_reading(Work { bytes, call }: Work) -> Work {
+    let call = Box::new(move || {
+        call();
+        (0..2).for_each(|_| scan::KnownList::forget_unused());
+    });
+    Work { bytes, call }
 }
 
 fn read(body: Vec<u8>, from: Sender) -> Work {
