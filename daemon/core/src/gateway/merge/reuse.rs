@@ -4,7 +4,7 @@ use super::members::Members;
 use crate::{
     base::{
         clock,
-        view::{Binding, OAuthMode, State},
+        view::{Binding, OAuthMode, PinMode, State},
     },
     servers::catalog::{FetchedList, ListKey, ListKind, ListVersion, Listing},
 };
@@ -45,12 +45,14 @@ impl<'a> Reuse<'a> {
         let is_connectable = server.auth().is_some_and(|auth| {
             !auth.personal.is_empty() || auth.mode().is_some_and(|mode| mode != OAuthMode::Client)
         });
-        // A posture must judge by the list of the server's session that gets the call. On a
+        // Postures and pins must judge by the list of the server's session that gets the call. On a
         // connection that clients share, there is no first call at which that could be listed.
         let is_shared = members.client.session.is_none()
             || server.state == State::None
             || profile.is_modern_only();
-        let needs_own_list = is_shared && binding.policy.iter().any(|policy| policy.has_posture());
+        let judges_by_list = server.rules.pin == PinMode::Enforce
+            || binding.policy.iter().any(|policy| policy.has_posture());
+        let needs_own_list = is_shared && judges_by_list;
         if !may_live || is_connectable || needs_own_list || key.is_of_session {
             return None;
         }
