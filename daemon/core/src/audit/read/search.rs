@@ -5,9 +5,9 @@ use serde_json::{Map, Value};
 const WORDS_MAX: usize = 8;
 /// The fields that say who has done what.
 #[rustfmt::skip]
-const SEARCHED: [&str; 15] = [
+const SEARCHED: [&str; 16] = [
     "grant", "label", "person", "client", "project", "by", "server", "tool", "resource", "prompt",
-    "action", "target", "code", "request", "approval",
+    "action", "target", "code", "request", "approval", "decision",
 ];
 
 pub(super) struct Search {
@@ -53,8 +53,9 @@ mod tests {
 
     #[test]
     fn every_word_is_found_in_a_value_and_none_in_a_key() {
-        let line = br#"{"event":"request","client":"Claude Code","tool":"read_file","arguments":"{\"path\":\"R\u00e9sum\u00e9.md\"}"}"#;
+        let line = br#"{"event":"request","decision":"shadow","client":"Claude Code","tool":"read_file","arguments":"{\"path\":\"R\u00e9sum\u00e9.md\"}"}"#;
         for (text, reads_arguments, expected) in [
+            ("shadow", false, true),
             ("claude READ", false, true),
             ("read r\u{e9}sum\u{e9}", true, true),
             ("\"path\"", true, true),
