@@ -18,7 +18,7 @@ use std::{
 /// Arguments of `tollgate serve`.
 #[derive(Debug, clap::Args)]
 pub struct ServeArgs {
-    /// The configuration file (YAML or JSON); the page "Every key" of the manual lists its keys
+    /// The configuration file (YAML or JSON); see "Keys of the configuration" in the manual
     #[arg(short, long, value_name = "FILE", default_value = super::DEFAULT_CONFIG)]
     config: PathBuf,
     /// Print the configuration with defaults filled in and secrets hidden, and exit
