@@ -11,6 +11,7 @@ use std::{
 };
 use support::{
     calls::{config, names},
+    eventually,
     played::{Asked, Played, played},
     setups::rules::done,
     *,
@@ -76,12 +77,16 @@ fn list_of(client: &Client, team: &str) -> Value {
     client.request("POST", &headers, body.as_bytes()).message()["result"]["tools"].take()
 }
 
-fn accept_changes(gate: &Gate) {
-    let shown = told(&ask(gate, &["server", "changes", "pinned"]));
-    if let Some((_, rest)) = shown.split_once("--digest ") {
-        let digest = String::from_iter(rest.chars().take_while(char::is_ascii_alphanumeric));
-        done(gate, &format!("server accept pinned --digest {digest}"));
-    }
+/// Accepts this version of the tool `wander`, once the gateway has stored that it has seen it.
+fn accept(gate: &Gate, version: usize) {
+    let mut shown = String::new();
+    eventually("the change is shown", || {
+        shown = told(&ask(gate, &["server", "diff", "pinned"]));
+        shown.contains(&format!("Version {version}\""))
+    });
+    let (_, rest) = shown.split_once("--digest ").unwrap();
+    let digest = String::from_iter(rest.chars().take_while(char::is_ascii_alphanumeric));
+    done(gate, &format!("server accept pinned --digest {digest}"));
 }
 
 #[test]
@@ -97,6 +102,7 @@ fn a_gateway_that_reuses_lists_shows_what_one_shows_that_asks_each_time() {
             gate_before(&far, Some("0s"), &tokens),
         ];
         let mut hidden = ["delete_account", "secret"];
+        let mut accepted = 0;
         for step in 0..120 {
             match below(20) {
                 0 => {
@@ -121,7 +127,10 @@ fn a_gateway_that_reuses_lists_shows_what_one_shows_that_asks_each_time() {
                     }
                     hidden.reverse();
                 }
-                2 => gates.iter().for_each(accept_changes),
+                2 if accepted < version.load(Relaxed) => {
+                    accepted = version.load(Relaxed);
+                    gates.iter().for_each(|gate| accept(gate, accepted));
+                }
                 _ => {}
             }
             let (token, team) = (&tokens[below(3)], ["red", "blue"][below(2)]);
@@ -129,6 +138,11 @@ fn a_gateway_that_reuses_lists_shows_what_one_shows_that_asks_each_time() {
                 .each_ref()
                 .map(|gate| list_of(&gate.client("", token), team));
             assert_eq!(ours, theirs, "seed {seed}, step {step}");
+            assert_eq!(
+                ours.to_string().contains("pinned_wander"),
+                accepted == version.load(Relaxed),
+                "seed {seed}, step {step}"
+            );
             for (server, team) in [("account", team), ("plain", "all")] {
                 for mut tool in tools(version.load(Relaxed), team) {
                     let own = tool["name"].as_str().unwrap().to_owned();
@@ -142,6 +156,7 @@ fn a_gateway_that_reuses_lists_shows_what_one_shows_that_asks_each_time() {
                 }
             }
         }
+        assert!(accepted > 0, "seed {seed} accepts no change");
         assert!(reused.load(Relaxed) * 4 < asked.load(Relaxed) * 3);
     }
 }
@@ -244,8 +259,6 @@ fn sessions_reuse_a_pinned_list_until_a_change_is_accepted() {
         client.initialize(LEGACY);
         (client.legacy("tools/list", json!({})).text(), client)
     };
-    // The first list makes the pins, which outdates it.
-    begin();
     begin();
     version.store(1, Relaxed);
     let (reused, client) = begin();
@@ -253,8 +266,9 @@ fn sessions_reuse_a_pinned_list_until_a_change_is_accepted() {
     let reply = client.legacy_call("pinned_wander", json!({}));
     assert!(reply.denial().is_some(), "{}", reply.text());
     assert!(!begin().0.contains("Version 1"));
-    accept_changes(&gate);
-    assert!(begin().0.contains("Version 1"));
+    accept(&gate, 1);
+    let accepted = begin().0;
+    assert!(accepted.contains("Version 1"), "{accepted}");
 }
 
 /// The first grant visits a server, which then changes a tool without announcing that.
