@@ -32,6 +32,8 @@ pub struct TargetInfo {
     pub protocol: Protocol,
     pub servers: Vec<Option<String>>,
     pub tools: Vec<String>,
+    /// The error with which the first target has answered `tools/list`, as JSON.
+    pub list_error: Option<String>,
     pub clocks: Vec<Clock>,
 }
 
@@ -92,6 +94,7 @@ pub fn check_targets(
             protocol,
             servers: Vec::new(),
             tools: Vec::new(),
+            list_error: None,
             clocks: Vec::new(),
         };
         for target in 0..plan.endpoints.len() {
@@ -103,6 +106,7 @@ pub fn check_targets(
             }
             if target == 0 {
                 info.tools = tools;
+                info.list_error = probe.list_error.take();
                 // Visits list the tools with every token anyway, and report one that is rejected.
                 let tried = plan.visit_calls.map_or(GRANTS_TRIED, |_| 1);
                 for grant in 1..plan.grants.len().min(tried) {
@@ -194,6 +198,7 @@ pub struct Probe {
     target: usize,
     pub server: Option<String>,
     pub clock: Clock,
+    list_error: Option<String>,
 }
 
 impl Probe {
@@ -203,6 +208,7 @@ impl Probe {
             target,
             server: None,
             clock: Clock::default(),
+            list_error: None,
         }
     }
 
@@ -228,7 +234,8 @@ impl Probe {
                 .await?;
             check_token(self, grant, status)?;
             let Some(page) = reply.pointer("/result/tools").and_then(Value::as_array) else {
-                // Not every server has a list.
+                // Not every server has a list. It is needed only to choose the tool for a run.
+                self.list_error = reply.get("error").map(Value::to_string);
                 break;
             };
             let names = page.iter().filter_map(|t| t.get("name")?.as_str());

@@ -242,10 +242,13 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
     let info = preflight::check_targets(&plan, args.target.protocol()?, args.target.unlisted)?;
     if plan.calls.is_empty() && plan.visit_calls != Some(0) {
         if !info.tools.iter().any(|t| t == "echo") {
+            let listed = match &info.list_error {
+                Some(error) => format!("answered tools/list with the error {error}"),
+                None => format!("has: {}", info.tools.join(", ")),
+            };
             return Err(format!(
-                "name a tool: --call 'NAME ARGUMENTS'. {} has: {}",
+                "name a tool: --call 'NAME ARGUMENTS'. {} {listed}",
                 args.target.urls.first().map_or("", String::as_str),
-                info.tools.join(", ")
             ));
         }
         plan.calls = vec![Call::parse(r#"echo {"message":"{{text:64}}"}"#)?];

@@ -359,3 +359,15 @@ fn an_event_and_a_line_of_a_child_may_be_as_long_as_reply_bytes() {
         assert!(big(16)["result"].is_object(), "{server} goes on");
     }
 }
+
+#[test]
+fn the_load_tester_shows_the_error_of_a_list_from_which_it_would_choose_a_tool() {
+    let server = played::played(true, |asked| asked.error(-32603));
+    let mut command = program(loadtest_binary());
+    command.args(["run", server.entry()["url"].as_str().unwrap()]);
+    let shown = told(&command.output().unwrap());
+    assert!(
+        shown.contains("tools/list") && shown.contains("-32603"),
+        "{shown}"
+    );
+}
