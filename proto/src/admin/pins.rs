@@ -36,7 +36,7 @@ pub struct ChangedDefinition {
     pub digest: String,
     /// When it was first seen, RFC 3339.
     pub seen: String,
-    /// False if the server has listed an accepted form since.
+    /// False if the server has listed another form in its place.
     pub current: bool,
     /// The form that was accepted last, as canonical JSON; none if the definition is new.
     pub old: Option<String>,

@@ -112,7 +112,13 @@ fn chosen<'c>(
     changes
         .changes
         .iter()
-        .filter(move |change| change.current || is_named)
+        .filter(move |change| change.current || is_named && !is_replaced(changes, change))
+}
+
+/// Whoever accepts a corrected definition does not mean the form that it has replaced.
+fn is_replaced(changes: &Changes, change: &ChangedDefinition) -> bool {
+    let mut current = changes.changes.iter().filter(|other| other.current);
+    current.any(|other| (other.kind, &other.name) == (change.kind, &change.name))
 }
 
 fn text(changes: &Changes, name: Option<&str>) -> String {
@@ -133,7 +139,7 @@ fn text(changes: &Changes, name: Option<&str>) -> String {
     let withdrawn: Vec<_> = changes
         .changes
         .iter()
-        .filter(|change| !change.current && name.is_none())
+        .filter(|change| !change.current && name.is_none() && !is_replaced(changes, change))
         .map(|change| &*change.name)
         .collect();
     if !withdrawn.is_empty() {

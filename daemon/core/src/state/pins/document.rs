@@ -82,7 +82,7 @@ struct Change {
     digest: String,
     text: Arc<str>,
     seen_ms: u64,
-    /// It is odd while the server lists an accepted form again.
+    /// It is odd while the server lists another form in its place.
     turns: u8,
 }
 
@@ -223,12 +223,12 @@ impl PinDocument {
         for definition in &sighting.definitions {
             if !self.accepts_in_any_era(sighting.kind, definition, sighting.at_ms) {
                 changes.served.push(definition.digest.clone());
-                continue;
             }
             let own = self
                 .pin(sighting.kind, &definition.name)
                 .into_iter()
-                .flat_map(|pin| &pin.changes);
+                .flat_map(|pin| &pin.changes)
+                .filter(|change| change.digest != definition.digest);
             let current = own.filter(|change| change.is_current() && change.turns < TURNS_MAX);
             changes
                 .replaced
@@ -357,7 +357,9 @@ impl PinDocument {
 
 impl Pin {
     fn forms(&self) -> impl Iterator<Item = &str> {
-        let waiting = self.changes.iter().filter(|change| change.is_current());
+        // A tool that was never accepted must not lower its risk by replacing one form with another.
+        let counts = |change: &&Change| change.is_current() || self.text.is_none();
+        let waiting = self.changes.iter().filter(counts);
         let accepted = self.text.as_deref().into_iter();
         accepted.chain(waiting.map(|change| &*change.text))
     }
@@ -380,7 +382,7 @@ impl Pin {
                 None => is_old(change.seen_ms, sighting.at_ms),
             };
             change.turns += u8::from(if change.is_current() {
-                is_accepted && is_gone
+                change.digest != *digest && is_gone
             } else {
                 change.digest == *digest
             });
@@ -510,6 +512,26 @@ mod tests {
             document.observe(&sighting);
             assert_eq!(document.count_changed(), count);
         }
+    }
+
+    #[test]
+    fn a_change_that_another_replaces_is_taken_back_but_still_rates_a_new_tool() {
+        let mut document = PinDocument::new("s");
+        document.observe(&list(&[("a", "1")], None));
+        for (description, current) in [
+            ("poisoned", &[true][..]),
+            ("corrected", &[false, true]),
+            ("corrected", &[false, true]),
+            ("poisoned", &[true, false]),
+        ] {
+            let mut sighting = list(&[("a", description), ("new", description)], None);
+            let replaced = document.changes_in(&sighting).replaced;
+            sighting.gone = Some(replaced.into_iter().map(|(digest, _)| digest).collect());
+            document.observe(&sighting);
+            let found = document.changes().into_iter().map(|change| change.current);
+            assert_eq!(Vec::from_iter(found), current.repeat(2), "{description}");
+        }
+        assert_eq!(document.forms_of_changed_tool("new").count(), 2);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Which readers a node has lately served a changed definition.
 //!
 //! A server may have two versions at once, such as an old process beside a new one. So a list with
-//! an accepted form does not show that a change is gone, unless its reader was the last to have it.
+//! another form does not show that a change is gone, unless its reader was the last to have it.
 
 use crate::base::clock;
 use std::{
@@ -19,8 +19,7 @@ const READERS_MAX: usize = 64;
 pub(super) struct ChangesInResult {
     /// The digests of its forms that are not accepted.
     pub served: Vec<String>,
-    /// The changes in whose place it has an accepted form: their digests, and when they were first
-    /// seen.
+    /// The changes in whose place it has another form: their digests, and when they were first seen.
     pub replaced: Vec<(String, u64)>,
 }
 
