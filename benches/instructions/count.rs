@@ -1,72 +1,48 @@
-//! Counting with valgrind: cachegrind for whole processes, callgrind for what runs inside of certain functions.
+//! Counting with valgrind's callgrind.
+//!
+//! The calls are counted between two marks in one process. Two processes cannot be compared, because
+//! a gateway's start and its first leases differ by more than the calls take.
 
 use crate::cases::Case;
-use std::process::Command;
+use std::{hint::black_box, process::Command};
 
-/// What was counted in one process.
-struct Counted {
-    instructions: u64,
+/// The first-level caches have 32 KiB each, so the counts do not depend on the processor.
+pub const CACHES: [&str; 4] = [
+    "--cache-sim=yes",
+    "--I1=32768,8,64",
+    "--D1=32768,8,64",
+    "--LL=8388608,16,64",
+];
+
+/// What one call takes on average.
+pub struct Counted {
+    pub instructions: u64,
     /// Of the first-level caches for code and for data; zero unless those were simulated.
-    misses: [u64; 2],
+    pub misses: [u64; 2],
     /// Of one call's input.
-    bytes: usize,
+    pub bytes: usize,
     /// The scanner's, on valgrind's machine.
-    kernel: String,
+    pub kernel: String,
 }
 
-/// Instructions of one call, the bytes it reads, and the scanner's kernel on valgrind's machine.
-///
-/// The difference between many calls and few: the start of the process, the making of the body and what the first call
-/// allocates do not count.
-pub fn per_call(case: &Case) -> Result<(u64, usize, String), String> {
-    let few = process(case, 1, &[])?;
-    // About as many instructions for a small body as for a large one. Of whole processes more calls: what is made before
-    // the first does not take the same number in two of them (hashes have seeds).
-    let most = if case.within.is_none() { 4_000 } else { 400 };
-    let times = (400_000 / few.bytes).clamp(2, most) as u64;
-    let many = process(case, 1 + times, &[])?;
-    let instructions = many.instructions.saturating_sub(few.instructions) / times;
-    Ok((instructions, few.bytes, few.kernel))
+/// Callgrind begins a new part of its profile whenever this is called.
+#[inline(never)]
+pub fn counting_boundary() {
+    black_box("the counted calls begin or end");
 }
 
-/// How often one call misses the first-level caches for code and for data. They are simulated with 32 KiB each, so the counts
-/// do not depend on the processor.
-pub fn misses_per_call(case: &Case) -> Result<[u64; 2], String> {
-    const CACHES: [&str; 4] = [
-        "--cache-sim=yes",
-        "--I1=32768,8,64",
-        "--D1=32768,8,64",
-        "--LL=8388608,16,64",
-    ];
-    const TIMES: u64 = 400;
-    let few = process(case, 1, &CACHES)?.misses;
-    let many = process(case, 1 + TIMES, &CACHES)?.misses;
-    if many.contains(&0) {
-        return Err(format!("{}: valgrind reported no misses", case.name));
-    }
-    Ok([0, 1].map(|cache| many[cache].saturating_sub(few[cache]) / TIMES))
-}
-
-/// Counts a process that makes so many calls, with these further options of valgrind.
-fn process(case: &Case, times: u64, options: &[&str]) -> Result<Counted, String> {
+/// Counts a process that runs the case, with these further options of valgrind.
+pub fn per_call(case: &Case, options: &[&str]) -> Result<Counted, String> {
     let own = std::env::current_exe().map_err(|e| e.to_string())?;
-    let mut valgrind = Command::new("valgrind");
-    match case.within {
-        None => valgrind.args([
-            "--tool=cachegrind",
-            "--cache-sim=no",
-            "--cachegrind-out-file=/dev/null",
-        ]),
-        Some(function) => valgrind.args([
-            "--tool=callgrind",
-            "--callgrind-out-file=/dev/null",
-            &format!("--toggle-collect=*{function}*"),
-        ]),
-    };
-    let ran = valgrind
+    let folder = tempfile::tempdir().map_err(|e| e.to_string())?;
+    let profile = folder.path().join("profile");
+    let ran = Command::new("valgrind")
+        .args(["--tool=callgrind", "--dump-before=*counting_boundary*"])
+        .arg(format!("--callgrind-out-file={}", profile.display()))
+        .args(case.within.map(|name| format!("--toggle-collect=*{name}*")))
         .args(options)
         .arg(own)
-        .args(["run", &case.name, &times.to_string()])
+        .args(["run", &case.name])
         .output()
         .map_err(|e| {
             format!(
@@ -77,32 +53,29 @@ fn process(case: &Case, times: u64, options: &[&str]) -> Result<Counted, String>
     if !ran.status.success() {
         return Err(format!("valgrind failed on {}:\n{text}", case.name));
     }
-    let total = |label: [&str; 2]| {
-        text.lines().find_map(|line| {
-            let mut words = line.split_whitespace().skip(1);
-            let has_label = words.by_ref().take(2).eq(label);
-            words
-                .next()
-                .filter(|_| has_label)?
-                .replace(',', "")
-                .parse::<u64>()
-                .ok()
-        })
+    let calls = std::fs::read_to_string(profile.with_extension("2")).unwrap_or_default();
+    read(&String::from_utf8_lossy(&ran.stdout), &calls)
+        .filter(|counted| counted.instructions > 0)
+        .ok_or_else(|| format!("valgrind counted nothing for {}:\n{text}", case.name))
+}
+
+fn field<'t>(text: &'t str, name: &str) -> Option<&'t str> {
+    text.lines().find_map(|line| line.strip_prefix(name))
+}
+
+fn read(printed: &str, profile: &str) -> Option<Counted> {
+    let times: u64 = field(printed, "times=")?.parse().ok()?;
+    let (events, totals) = (field(profile, "events:")?, field(profile, "totals:")?);
+    let mean = |names: &[&str]| {
+        let pairs = events.split_whitespace().zip(totals.split_whitespace());
+        let named = pairs.filter(|(event, _)| names.contains(event));
+        let sum: Option<u64> = named.map(|(_, total)| total.parse::<u64>().ok()).sum();
+        sum?.checked_div(times)
     };
-    let count = total(["I", "refs:"]);
-    let out = String::from_utf8_lossy(&ran.stdout);
-    let field = |what: &str| out.lines().find_map(|line| line.strip_prefix(what));
-    let bytes = field("bytes=").and_then(|bytes| bytes.parse().ok());
-    match (count, bytes, field("kernel=")) {
-        (Some(0), ..) => Err(format!("{}: there is no such function", case.name)),
-        (Some(instructions), Some(bytes), Some(kernel)) => Ok(Counted {
-            instructions,
-            misses: ["I1", "D1"].map(|cache| total([cache, "misses:"]).unwrap_or(0)),
-            bytes,
-            kernel: kernel.to_owned(),
-        }),
-        _ => Err(format!(
-            "valgrind reported no number of instructions:\n{text}"
-        )),
-    }
+    Some(Counted {
+        instructions: mean(&["Ir"])?,
+        misses: [mean(&["I1mr"])?, mean(&["D1mr", "D1mw"])?],
+        bytes: field(printed, "bytes=")?.parse().ok()?,
+        kernel: field(printed, "kernel=")?.to_owned(),
+    })
 }

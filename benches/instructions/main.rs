@@ -1,7 +1,7 @@
 //! Instructions a call and a byte, counted by valgrind, which the load of the machine does not change.
 //!
 //! `cargo bench -p tollgate-benches --bench instructions` compares every case with `baseline.txt` and fails where one
-//! grew by more than 5 %; with `-- --update` behind it, it writes the baseline. `run CASE TIMES` is what valgrind runs.
+//! grew by more than 5 %; with `-- --update` behind it, it writes the baseline. `run CASE` is what valgrind runs.
 
 mod baseline;
 mod cases;
@@ -12,6 +12,11 @@ mod inside;
 
 use baseline::{Baseline, Compared};
 use std::process::ExitCode;
+
+// This is the daemon's allocator. The work of the C library's varies with the layout of its heap,
+// by as much as the smallest bounds below.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Cases that may cost only so many percent more than another of the same run.
 const ALMOST_FREE: [(&str, &str, f64); 9] = [
@@ -61,7 +66,10 @@ fn main() -> ExitCode {
         .filter(|argument| *argument != "--bench")
         .collect();
     let done = match arguments[..] {
-        ["run", case, times] => run(case, times),
+        ["run", case] => run(case, None),
+        ["run", case, times] => (times.parse())
+            .map_err(|_| format!("{times} is no number"))
+            .and_then(|times| run(case, Some(times))),
         // As the other benches do: every case once, nothing counted.
         ["--test"] => {
             cases::all().iter().for_each(|case| ((case.make)().call)());
@@ -69,7 +77,7 @@ fn main() -> ExitCode {
         }
         ["--update"] => measure().and_then(|found| found.write()),
         [] => measure().and_then(|found| compare(&found)),
-        _ => Err("usage: instructions [--test | --update | run CASE TIMES]".to_owned()),
+        _ => Err("usage: instructions [--test | --update | run CASE [TIMES]]".to_owned()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -80,25 +88,32 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(case: &str, times: &str) -> Result<(), String> {
-    let times: u32 = times.parse().map_err(|_| format!("{times} is no number"))?;
+fn run(case: &str, times: Option<usize>) -> Result<(), String> {
     let found = cases::all().into_iter().find(|found| found.name == case);
     let case = found.ok_or_else(|| format!("no case {case}"))?;
     // Valgrind's machine is not the one outside: it is this one that counts.
     println!("kernel={}", proto::scan::kernel());
     let work = (case.make)();
     println!("bytes={}", work.bytes);
+    // About as many instructions are counted for a small body as for a large one.
+    let times = times.unwrap_or((1_000_000 / work.bytes).clamp(5, 4_000));
+    println!("times={times}");
+    // What only the first call allocates does not count.
+    (work.call)();
+    count::counting_boundary();
     for _ in 0..times {
         (work.call)();
     }
+    count::counting_boundary();
     Ok(())
 }
 
 fn measure() -> Result<Baseline, String> {
     let mut found = Baseline::of_this_machine()?;
     for case in cases::all() {
-        let (instructions, bytes, kernel) = count::per_call(&case)?;
-        found.kernel = kernel;
+        let counted = count::per_call(&case, &[])?;
+        let (instructions, bytes) = (counted.instructions, counted.bytes);
+        found.kernel = counted.kernel;
         let a_byte = instructions as f64 / bytes as f64;
         println!(
             "{:34} {:>8} bytes {instructions:>10} instructions {a_byte:>7.3} a byte",
@@ -108,8 +123,11 @@ fn measure() -> Result<Baseline, String> {
         if WITH_CACHES.contains(&case.name.as_str()) {
             for (cache, misses) in ["code", "data"]
                 .into_iter()
-                .zip(count::misses_per_call(&case)?)
+                .zip(count::per_call(&case, &count::CACHES)?.misses)
             {
+                if misses == 0 {
+                    return Err(format!("{}: valgrind reported no misses", case.name));
+                }
                 println!("    {misses} misses of the cache for {cache}");
                 found.push(format!("{}, {cache} misses", case.name), bytes, misses);
             }
