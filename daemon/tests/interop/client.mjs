@@ -20,6 +20,17 @@ function transport(target) {
   return new (target.endsWith("/sse") ? sdk.SSEClientTransport : sdk.StreamableHTTPClientTransport)(new URL(target));
 }
 
+// The SDK drops progress that it reads in one piece with the result, as it may on a busy machine.
+// So progress also counts if it arrives before the result, with the request's id as its token.
+function watchProgress(connection, events) {
+  const [deliver, tokens] = [connection.onmessage, new Set()];
+  connection.onmessage = (message, ...rest) => {
+    if (message.method === "notifications/progress") tokens.add(message.params.progressToken);
+    else if (message.result && tokens.has(message.id)) events.push("event:progress");
+    return deliver(message, ...rest);
+  };
+}
+
 async function take(client, { feature, tool, arguments: args, uri }, events) {
   const call = { name: tool, arguments: args };
   const cancelling = new AbortController();
@@ -58,6 +69,7 @@ for (const { target, steps } of await json(process.stdin)) {
   }
   try {
     await client.connect(transport(target));
+    watchProgress(client.transport, events);
     seen.push(await client.listTools());
     for (const step of steps) seen.push(await take(client, step, events));
   } catch (error) {
