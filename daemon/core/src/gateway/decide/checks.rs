@@ -125,19 +125,23 @@ impl<'a> Checks<'a> {
         };
         let (has_rules, has_posture) =
             (self.view.rules.any, policy.is_some_and(Policy::has_posture));
-        let mut lacking = None;
-        let mut verdict = if has_rules {
-            match self.judge(&subject, &caller, session, recorder) {
-                Ok(verdict) => verdict,
-                Err(fact) => return self.wait_for(fact, of_grant.as_ref(), recorder),
+        let mut verdict;
+        // The block keeps `lacking` out of the future, for which every connection has room.
+        {
+            let mut lacking = None;
+            verdict = if has_rules {
+                match self.judge(&subject, &caller, session, recorder) {
+                    Ok(verdict) => verdict,
+                    Err(fact) => return self.wait_for(fact, of_grant.as_ref(), recorder),
+                }
+            } else if has_posture {
+                self.evaluate_rated(&subject, &caller, limiter.usage(), &mut lacking)
+            } else {
+                admit(&subject, policy, &caller, limiter.usage())
+            };
+            if let Some(fact) = lacking {
+                return self.wait_for(fact, of_grant.as_ref(), recorder);
             }
-        } else if has_posture {
-            self.evaluate_rated(&subject, &caller, limiter.usage(), &mut lacking)
-        } else {
-            admit(&subject, policy, &caller, limiter.usage())
-        };
-        if let Some(fact) = lacking {
-            return self.wait_for(fact, of_grant.as_ref(), recorder);
         }
         if (has_rules || has_posture)
             && let Some(reason) = verdict.posture_reason()
