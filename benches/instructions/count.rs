@@ -1,7 +1,7 @@
 //! Counting with valgrind's callgrind.
 //!
-//! The calls are counted between two marks in one process. Two processes cannot be compared, because
-//! a gateway's start and its first leases differ by more than the calls take.
+//! The calls are counted between two marks in one process. Two processes cannot be compared,
+//! because a gateway's start and its first leases differ by more than the calls take.
 
 use crate::cases::Case;
 use std::{hint::black_box, process::Command};

@@ -1,7 +1,8 @@
 //! Instructions a call and a byte, counted by valgrind, which the load of the machine does not change.
 //!
 //! `cargo bench -p tollgate-benches --bench instructions` compares every case with `baseline.txt` and fails where one
-//! grew by more than 5 %; with `-- --update` behind it, it writes the baseline. `run CASE` is what valgrind runs.
+//! grew by more than 5 %; with `-- --update` behind it, it writes the baseline.
+//! `run CASE` is what valgrind runs.
 
 mod baseline;
 mod cases;

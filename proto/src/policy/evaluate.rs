@@ -52,16 +52,17 @@ impl Policy {
         call: &ToolCall<'a>,
         usage: &dyn Usage,
     ) -> Verdict<'a> {
-        let verdict = match denial.code == Code::Approval {
-            true => match self.hold(call, usage, charges) {
+        let verdict = if denial.code == Code::Approval {
+            match self.hold(call, usage, charges) {
                 Ok(hold) if self.shadow => Verdict::Admit {
                     charges: hold.charges,
                     shadow: Some(denial),
                 },
                 Ok(hold) => Verdict::Hold(hold),
                 Err(denial) => self.denied(denial),
-            },
-            false => self.denied(denial),
+            }
+        } else {
+            self.denied(denial)
         };
         if !matches!(verdict, Verdict::Deny(_))
             && let Some(found) = self.restrictions(call, usage)

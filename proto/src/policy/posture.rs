@@ -119,7 +119,10 @@ impl Policy {
         call: &ToolCall<'a>,
         usage: &dyn Usage,
     ) -> Verdict<'a> {
-        let (mut own, of_baseline) = (found.own, found.of_baseline);
+        let Restrictions {
+            mut own,
+            of_baseline,
+        } = found;
         if let Some(recorded) = own.take_if(|_| self.shadow)
             && let Verdict::Admit { shadow, .. } = &mut verdict
         {

@@ -21,8 +21,8 @@ const PINS_UNREAD: Rating =
     Rating::unknown("its risk is not known, because its accepted definition cannot be read now");
 
 impl<'a> Checks<'a> {
-    /// Evaluates the policy with its postures. The verdict is void if a fact is `lacking` afterwards.
-    /// It is not part of a `Result`, because that would copy it.
+    /// Evaluates the policy with its postures. The verdict is void if a fact is `lacking`
+    /// afterwards. It is not part of a `Result`, because that would copy it.
     #[inline(never)]
     pub(super) fn evaluate_rated(
         &self,

@@ -357,7 +357,7 @@ impl PinDocument {
 
 impl Pin {
     fn forms(&self) -> impl Iterator<Item = &str> {
-        // A tool that was never accepted must not lower its risk by replacing one form with another.
+        // A tool that was never accepted must not lower its risk by replacing its form.
         let counts = |change: &&Change| change.is_current() || self.text.is_none();
         let waiting = self.changes.iter().filter(counts);
         let accepted = self.text.as_deref().into_iter();

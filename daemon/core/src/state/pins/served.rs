@@ -19,7 +19,8 @@ const READERS_MAX: usize = 64;
 pub(super) struct ChangesInResult {
     /// The digests of its forms that are not accepted.
     pub served: Vec<String>,
-    /// The changes in whose place it has another form: their digests, and when they were first seen.
+    /// The changes in whose place it has another form: their digests, and when they were first
+    /// seen.
     pub replaced: Vec<(String, u64)>,
 }
 
