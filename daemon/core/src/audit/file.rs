@@ -52,6 +52,13 @@ struct Open {
     born_ms: u64,
 }
 
+impl Drop for Open {
+    fn drop(&mut self) {
+        // Closing would not unlock the file while a starting child process shares the descriptor.
+        let _ = self.file.unlock();
+    }
+}
+
 impl FileSink {
     /// Opens or makes the file. Errors: no directory, no right, no regular file, another writer.
     pub(super) fn open(

@@ -223,6 +223,18 @@ fn a_line_that_a_dead_process_left_open_is_ended_first() {
 }
 
 #[test]
+fn the_file_is_opened_again_while_a_starting_process_shares_its_descriptor() {
+    let bench = Bench::new();
+    let first = bench.sink(bench.settings());
+    // A child has such a copy of every descriptor between fork and exec.
+    let _inherited = first.open.as_ref().unwrap().file.try_clone().unwrap();
+    drop(first);
+    let mut second = bench.sink(bench.settings());
+    second.write(&mut Batch::of(&["{}"]), T0).unwrap();
+    assert_eq!(bench.files(), ["{}\n"]);
+}
+
+#[test]
 fn a_second_writer_and_what_is_no_file_are_refused_at_the_start() {
     let bench = Bench::new();
     let open = |settings| FileSink::open(settings, free_bytes, T0).map(drop);

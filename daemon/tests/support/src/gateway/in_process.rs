@@ -39,10 +39,13 @@ impl InProcess {
         let exit = Arc::new(OnceLock::new());
         let exited = exit.clone();
         let thread = thread::spawn("gateway", async move || {
-            let server = Server::new(loaded, Some(Source { path, seen }), spawner).unwrap();
+            let server = match Server::new(loaded, Some(Source { path, seen }), spawner) {
+                Ok(server) => server,
+                Err(error) => return report.send(Err(format!("{error:#}"))).unwrap(),
+            };
             let address = server.addresses()[0];
             let (_keep, stop) = watch::channel(false);
-            let serving = server.serve(|| Ok(received), stop, || report.send(address).unwrap());
+            let serving = server.serve(|| Ok(received), stop, || report.send(Ok(address)).unwrap());
             tokio::select! {
                 code = Box::pin(serving) => exited.set(code.unwrap()).unwrap(),
                 () = aborted.notified() => {}
@@ -50,7 +53,8 @@ impl InProcess {
         });
         let address = ready
             .recv_timeout(REAL_PATIENCE)
-            .expect("the gateway starts");
+            .expect("the gateway starts")
+            .expect("the gateway opens its files and sockets");
         // The workers begin to listen in memory in their first turn.
         crate::pause(std::time::Duration::from_millis(1));
         Self {

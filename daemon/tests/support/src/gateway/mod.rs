@@ -59,9 +59,15 @@ impl Gate {
     fn simulate(dir: TempDir, state: TempDir) -> Self {
         let config = dir.path().join("tollgate.yaml");
         std::fs::set_permissions(&config, PermissionsExt::from_mode(0o640)).unwrap();
-        // A process that another test is just starting may share the last gateway's lock.
-        if let Ok(lock) = std::fs::File::open(state.path().join("log/LOCK")) {
-            within(REAL_PATIENCE, "the ledger is closed", || {
+        // The last gateway's threads may still be ending, and a process that another test is just
+        // starting may share their locks.
+        let locked = [
+            state.path().join("log/LOCK"),
+            state.path().join("lock"),
+            dir.path().join("audit.jsonl"),
+        ];
+        for lock in locked.iter().flat_map(std::fs::File::open) {
+            within(REAL_PATIENCE, "the last gateway's files are closed", || {
                 lock.try_lock().is_ok()
             });
             lock.unlock().unwrap();
