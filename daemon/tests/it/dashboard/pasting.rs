@@ -108,13 +108,15 @@ fn a_first_command_is_added_in_one_attempt_and_a_block_as_an_import_would() {
 
     let entry = json!({ "command": "cat", "args": ["${KEY_OF_NOBODY:-7}"], "timeout": 7_200_000 });
     let block = json!({ "mcpServers": { "memory": entry } }).to_string();
-    tab.submit(
-        "servers/save",
-        &[("kind", "document"), ("document", &block)],
-    );
+    // The form comes with this box ticked where the gateway cannot change users.
+    let is_ticked = !rustix::process::geteuid().is_root();
+    let mut fields = vec![("kind", "document"), ("document", &block)];
+    fields.extend(is_ticked.then_some(("same_user", "true")));
+    tab.submit("servers/save", &fields);
     let stored = told(&ask(&gate, &["server", "show", "memory"])).replace(['"', ' '], "");
     for key in ["state:client", "timeout:7200s"] {
         assert!(stored.contains(key), "{key}: {stored}");
     }
-    assert!(!stored.contains("same_user") && !stored.contains("roots"));
+    assert_eq!(stored.contains("same_user"), is_ticked, "{stored}");
+    assert!(!stored.contains("roots"), "{stored}");
 }

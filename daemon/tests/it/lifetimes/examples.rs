@@ -299,7 +299,8 @@ fn a_cut_of_a_tool_reaches_the_requests_that_begin_its_task_or_fetch_its_result(
     let poll = client.bytes("GET", &[("Last-Event-ID", event), closing], b"");
     let (_, received) = cut_during(&gate, &poll, |stream| {
         let mut begun = [0; 4_096];
-        eventually("the result is on its way", || {
+        // A debug build takes many seconds of processor time to read an event of this size.
+        within(REAL_PATIENCE, "the result is on its way", || {
             stream.peek(&mut begun).unwrap() == begun.len()
         });
     });
