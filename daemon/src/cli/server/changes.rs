@@ -41,7 +41,7 @@ pub(super) struct Diff {
 pub(super) struct Accept {
     #[command(flatten)]
     changes: Diff,
-    /// Accept without a question, if the changes still are those for which `diff` printed this digest
+    /// Accept without a question, if the changes still are those for which `diff` printed this digest; a form's own digest accepts only that form
     #[arg(long, value_name = "DIGEST")]
     digest: Option<String>,
 }
@@ -112,13 +112,16 @@ fn chosen<'c>(
     changes
         .changes
         .iter()
-        .filter(move |change| change.current || is_named && !is_replaced(changes, change))
+        .filter(move |change| change.current || is_named && !has_another_form(changes, change))
 }
 
-/// Whoever accepts a corrected definition does not mean the form that it has replaced.
-fn is_replaced(changes: &Changes, change: &ChangedDefinition) -> bool {
+/// Whether the server lists another changed form of the same definition. Whoever accepts a
+/// correction does not mean the form that it has replaced.
+fn has_another_form(changes: &Changes, change: &ChangedDefinition) -> bool {
     let mut current = changes.changes.iter().filter(|other| other.current);
-    current.any(|other| (other.kind, &other.name) == (change.kind, &change.name))
+    current.any(|other| {
+        (other.kind, &other.name) == (change.kind, &change.name) && other.digest != change.digest
+    })
 }
 
 fn text(changes: &Changes, name: Option<&str>) -> String {
@@ -134,12 +137,18 @@ fn text(changes: &Changes, name: Option<&str>) -> String {
             .lines
             .iter()
             .for_each(|(sign, line)| out += &format!("{sign} {line}\n"));
+        if has_another_form(changes, change) {
+            out += &format!(
+                "this is one of several forms; to accept it alone, use its own digest: {}\n",
+                printable::line(&change.digest)
+            );
+        }
         out.push('\n');
     }
     let withdrawn: Vec<_> = changes
         .changes
         .iter()
-        .filter(|change| !change.current && name.is_none() && !is_replaced(changes, change))
+        .filter(|change| !change.current && name.is_none() && !has_another_form(changes, change))
         .map(|change| &*change.name)
         .collect();
     if !withdrawn.is_empty() {
@@ -193,7 +202,16 @@ _ if chosen.is_empty() => "no definition waits to be accepted\n".to_owned(),
 
 pub(super) fn accept(args: &Accept) -> anyhow::Result<ExitCode> {
     let (source, name) = (&args.changes, args.changes.name());
-    let all = source.read()?;
+    let mut all = source.read()?;
+    let is_meant = |change: &ChangedDefinition| args.digest.as_ref() == Some(&change.digest);
+    let is_one_form = all
+        .iter()
+        .any(|(changes, _)| chosen(changes, name).any(is_meant));
+    if is_one_form {
+        for (changes, _) in &mut all {
+            changes.changes.retain(is_meant);
+        }
+    }
     let every: Vec<_> = all
         .iter()
         .flat_map(|(changes, _)| chosen(changes, name))
@@ -210,7 +228,7 @@ pub(super) fn accept(args: &Accept) -> anyhow::Result<ExitCode> {
     );
     match &args.digest {
         Some(digest) => ensure!(
-            *digest == set_digest(every),
+            is_one_form || *digest == set_digest(every),
             "nothing was accepted, because the changes are not those of this digest: see `tollgate server diff {words}`"
         ),
         None if io::stdin().is_terminal() => {

@@ -282,3 +282,29 @@ fn accepting_a_correction_does_not_accept_the_form_that_it_has_replaced() {
         );
     }
 }
+
+#[test]
+fn one_of_the_forms_that_different_sessions_were_shown_can_be_accepted_alone() {
+    let server = Changing::start(false);
+    let grant = new_token();
+    let gate = Gate::start(&server.config("enforce", &grant));
+    let denial_with = |description: &str| {
+        server.describe(description);
+        let mut client = gate.client("s", &grant);
+        client.initialize("2025-11-25");
+        client.legacy("tools/list", json!({}));
+        client.legacy_call("weather", json!({})).denial()
+    };
+    assert_eq!(denial_with("First."), None);
+    for description in ["Poisoned.", "Corrected."] {
+        assert_eq!(denial_with(description).as_deref(), Some("changed"));
+    }
+    let diff = wait_for_diff(&gate, "Corrected.");
+    assert!(diff.contains("Poisoned."), "{diff}");
+    let (_, correction) = diff.split_once("Corrected.").unwrap();
+    let own = dashboard::between(correction, "its own digest: ", "\n");
+    let said = done(&gate, &format!("server accept s --digest {own}"));
+    assert!(said.contains("accepted 1"), "{said}");
+    assert_eq!(denial_with("Corrected."), None);
+    assert_eq!(denial_with("Poisoned.").as_deref(), Some("changed"));
+}
