@@ -32,6 +32,8 @@ use zeroize::Zeroizing;
 const AUTHORIZATION_MAX: usize = TOKEN_BYTES_MAX + 16;
 /// Most callers of one thread. Beyond them, half are forgotten.
 const CALLERS_MAX: usize = 4_096;
+/// Most people among them. Each takes about 3 KiB, with a token and a copy of a grant.
+const PEOPLE_MAX: usize = 2_048;
 /// How long a token stays in memory after it was checked, milliseconds.
 const LIFE_MS: u64 = 300_000;
 
@@ -51,6 +53,8 @@ pub struct Callers {
     active: Cell<Option<LocalArc<View>>>,
     hasher: RandomState,
     by_hash: RefCell<HashMap<u64, KnownCaller, RandomState>>,
+    /// At most this many entries are people's. It is counted again when it reaches its bound.
+    people: Cell<usize>,
 }
 
 struct KnownCaller {
@@ -163,6 +167,9 @@ impl Callers {
             return Ok(caller);
         };
         self.follow(view.revision);
+        if caller.person.is_some() {
+            self.make_room_for_person();
+        }
         let mut by_hash = self.by_hash.borrow_mut();
         if by_hash.len() >= CALLERS_MAX {
             let mut is_kept = false;
@@ -180,6 +187,19 @@ impl Callers {
         };
         by_hash.insert(hash, known);
         Ok(caller)
+    }
+
+    fn make_room_for_person(&self) {
+        if self.people.get() >= PEOPLE_MAX {
+            let mut people = 0;
+            self.by_hash.borrow_mut().retain(|_, known| {
+                let is_person = known.caller.person.is_some();
+                people += usize::from(is_person);
+                !is_person || people <= PEOPLE_MAX / 2
+            });
+            self.people.set(people.min(PEOPLE_MAX / 2));
+        }
+        self.people.set(self.people.get() + 1);
     }
 
     fn follow(&self, view: u64) {
