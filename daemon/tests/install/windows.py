@@ -96,7 +96,9 @@ def build_startup_objects(env):
 def build(trial):
     env = cross_environment(TRIPLE) | {"CARGO_PROFILE_DEV_DEBUG": "0", "AWS_LC_SYS_PREBUILT_NASM": "1"}
     build_startup_objects(env)
-    run("cargo", "clippy", "--locked", "-p", "tollgate-daemon", "--target", TRIPLE, "--", "-D", "warnings", env=env)
+    # For this target, clippy asks for `const` in a thread_local! that has it already.
+    lints = ["-D", "warnings", "-A", "clippy::missing_const_for_thread_local"]
+    run("cargo", "clippy", "--locked", "-p", "tollgate-daemon", "--target", TRIPLE, "--", *lints, env=env)
     files = trial.package("--profile", "dev", target="x86_64-windows", env=env)
     with zipfile.ZipFile(one(files, "*-x86_64-windows.zip")) as archive:
         archive.extractall(trial.folder / "unpacked")
