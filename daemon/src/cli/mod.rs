@@ -86,7 +86,7 @@ pub enum Command {
     /// Start the gateway from a configuration file
     Serve(serve::ServeArgs),
     /// Put a policy in front of one server that your MCP client starts, without a daemon
-    Wrap(wrap::WrapArgs),
+    Wrap(Box<wrap::WrapArgs>),
     /// Connect standard input and output to an endpoint of a gateway
     Connect(connect::ConnectArgs),
     /// Sign in to a server that wants OAuth, for wrap, connect and tools
@@ -193,7 +193,7 @@ pub fn run_as(version: &'static str) -> anyhow::Result<ExitCode> {
     let ended = match cli.command {
         Command::Demo(args) => demo::run(args),
         Command::Serve(args) => return serve::run(args),
-        Command::Wrap(args) => wrap::run(args),
+        Command::Wrap(args) => wrap::run(*args),
         Command::Connect(args) => connect::run(args),
         Command::Login(args) => login::login(&args),
         Command::Logout(args) => login::logout(&args),
