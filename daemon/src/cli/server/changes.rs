@@ -41,7 +41,8 @@ pub(super) struct Diff {
 pub(super) struct Accept {
     #[command(flatten)]
     changes: Diff,
-    /// Accept without a question, if the changes still are those for which `diff` printed this digest; a form's own digest accepts only that form
+    /// Accept without a question, if the changes still are those for which `diff` printed this
+    /// digest; a form's own digest accepts only that form
     #[arg(long, value_name = "DIGEST")]
     digest: Option<String>,
 }

@@ -252,7 +252,8 @@ fn a_voter_whose_disk_is_full_ends_and_the_quorum_goes_on() {
                     (victim + 1) % 3,
                     fleet.nodes[victim].dir().join("large.yaml"),
                 );
-                let (until, mut padding) = (clock::instant() + support::REAL_PATIENCE, 900 << 10);
+                let until = clock::instant() + support::REAL_PATIENCE;
+                let mut padding = 900 << 10;
                 let code = loop {
                     if let Some(code) = fleet.nodes[victim].ended() {
                         break code;
