@@ -1,6 +1,6 @@
 //! The credentials and the state of `wrap` that e27973f stored, each used as its owner would use it.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
@@ -8,7 +8,6 @@ use std::{
     sync::mpsc::{Receiver, channel},
 };
 use support::{
-    piped::{Piped, denial},
     setups::stored::{Fixture, OPENED_MS, copy_of},
     *,
 };
@@ -80,6 +79,9 @@ fn sealed_credentials_and_the_tokens_of_login_reach_their_server() {
 #[cfg(target_os = "linux")]
 #[test]
 fn wrap_honours_the_stored_answers_and_goes_on_counting() {
+    use serde_json::Value;
+    use support::piped::{Piped, denial};
+
     let dir = copy_of("wrap-e27973f");
     let state = dir.path().join("state");
     let policy = "/tmp/tollgate-wrap-e27973f.yaml";
