@@ -45,10 +45,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { target: x86_64-linux, runner: ubuntu-24.04, pgo: --pgo, apt: buildah }
-          - { target: aarch64-linux, runner: ubuntu-24.04-arm, pgo: --no-pgo, apt: buildah }
+          - { target: x86_64-linux, runner: ubuntu-24.04, pgo: --pgo, apt: advancecomp buildah }
+          - { target: aarch64-linux, runner: ubuntu-24.04-arm, pgo: --no-pgo, apt: advancecomp buildah }
           - { target: aarch64-macos, runner: macos-15, pgo: --no-pgo }
-          - { target: x86_64-windows, runner: ubuntu-24.04, pgo: --no-pgo, apt: gcc-mingw-w64-x86-64-win32, cross: x86_64-pc-windows-gnu }
+          - { target: x86_64-windows, runner: ubuntu-24.04, pgo: --no-pgo, apt: advancecomp gcc-mingw-w64-x86-64-win32, cross: x86_64-pc-windows-gnu }
     steps:
       - uses: actions/checkout@v5
         with:

@@ -219,6 +219,13 @@ WRITERS: dict[str, Callable[[Content, Release], Path]] = {
 }
 
 
+def recompress(package: Path) -> None:
+    """AdvanceCOMP, where it is installed, writes the same archive in about 3 % fewer bytes than zlib."""
+    tool = {".gz": "advdef", ".tgz": "advdef", ".zip": "advzip", ".whl": "advzip"}.get(package.suffix)
+    if tool and shutil.which(tool):
+        run(tool, "--recompress", "--shrink-extra", "--quiet", package)
+
+
 def companions(content: Content, release: Release) -> list[Path]:
     """The bill of materials, and the debug information, which unpacks beside the programs of the tarball."""
     name = stem(content, release)
