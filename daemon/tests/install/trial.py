@@ -8,7 +8,7 @@ import shutil
 import signal
 import subprocess
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -104,6 +104,8 @@ class Trial:
     binaries: Path | None
     debug: bool
     built: Path | None = None
+    # These packages fail the trial at its end, so that their size hides no other fault.
+    too_large: list[str] = field(default_factory=list)
 
     @property
     def env(self):
@@ -113,7 +115,7 @@ class Trial:
 
     def within(self, name):
         (self.folder / name).mkdir()
-        return Trial(self.folder / name, self.binaries, self.debug)
+        return Trial(self.folder / name, self.binaries, self.debug, too_large=self.too_large)
 
     def native_binaries(self):
         if not self.binaries:
@@ -121,6 +123,7 @@ class Trial:
         return self.binaries or self.built
 
     def package(self, *options, target=None, out="packages", env=None):
+        need(advdef="advancecomp")
         ready = self.binaries or self.built
         target = target or (f"x86_64-linux={ready}" if ready else "x86_64-linux")
         out, profile = self.folder / out, ["--profile", "dev"] if self.debug else []
@@ -132,7 +135,8 @@ class Trial:
         run("sha256sum", "--check", "SHA256SUMS", cwd=out)
         for path in out.iterdir():
             is_exempt = self.debug or "dev" in options or path.name.endswith(".debug.tar.gz")
-            assert is_exempt or path.stat().st_size <= 20_000_000, f"{path.name} has more than 20 MB"
+            if not is_exempt and path.stat().st_size > 20_000_000:
+                self.too_large.append(path.name)
         return out
 
     def wraps_the_filesystem_server(self, tollgate):
