@@ -1,6 +1,7 @@
 //! Servers whose name has several addresses, which change (docs/src/replicas.md).
 
 mod moving;
+mod returning;
 mod server;
 
 use proto::admin::approvals::{AnswerApproval, GetApprovals};

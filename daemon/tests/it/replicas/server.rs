@@ -39,6 +39,8 @@ pub struct State {
     pub heads: Vec<String>,
     /// New connections to the first address reach the replicas in turns.
     pub are_hidden: bool,
+    /// Each replica also knows the sessions of the others.
+    pub shares_sessions: bool,
     serial: usize,
     connections: usize,
 }
@@ -176,9 +178,13 @@ impl Replicas {
             .or(params["requestState"].as_str());
         let text = json!({ "content": [{ "type": "text", "text": at.to_string() }] });
         let tools = json!({ "tools": {} });
+        let is_known = |name: &str| {
+            state.known[at].contains(name)
+                || state.shares_sessions && state.known.iter().any(|own| own.contains(name))
+        };
         match (request["method"].as_str(), self.is_modern) {
             (None, _) => http(405, "", ""),
-            _ if earlier.is_some_and(|name| !state.known[at].contains(name)) => http(404, "", ""),
+            _ if earlier.is_some_and(|name| !is_known(name)) => http(404, "", ""),
             (Some("initialize"), false) => {
                 let id = format!("mcp-session-id: {}\r\n", begin(&mut state));
                 result(

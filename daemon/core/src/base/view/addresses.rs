@@ -81,6 +81,8 @@ pub struct Outage {
     /// The first and the last failure, with no answer between them.
     pub since_ms: u64,
     last_ms: u64,
+    /// Another replica has served one of its sessions, so they lose nothing by going elsewhere.
+    pub has_substitute: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -119,7 +121,7 @@ impl Address {
         is_within(self.outage.map(|outage| outage.last_ms), PAUSE_MS, now_ms)
     }
 
-    /// Whether it has failed for so long, and so lately, that its sessions count as lost.
+    /// Whether it has failed for so long, and so lately, that its sessions may go elsewhere.
     pub fn is_given_up(&self, now_ms: u64) -> bool {
         self.outage.is_some_and(|outage| {
             outage.fault != AddressFault::Unresponsive
@@ -271,7 +273,15 @@ impl AddressTable {
                 fault,
                 since_ms: earlier.map_or(now_ms, |outage| outage.since_ms.min(now_ms)),
                 last_ms: now_ms,
+                has_substitute: earlier.is_some_and(|outage| outage.has_substitute),
             });
+        }
+    }
+
+    /// Another replica has served a session of this failing address.
+    pub fn note_substitute(&mut self, socket: SocketAddr) {
+        if let Some(outage) = self.entry(socket).and_then(|own| own.outage.as_mut()) {
+            outage.has_substitute = true;
         }
     }
 

@@ -226,6 +226,9 @@ impl<'a> Sending<'a> {
                 self.began_ms,
                 &attempt,
             );
+            if let Some(pin) = self.pin.filter(|pin| pin.address != address) {
+                self.note_detour(pin.address, &attempt);
+            }
         }
         attempt
     }

@@ -1,0 +1,66 @@
+//! A replica has failed for so long that its sessions go elsewhere. It may be back before this node
+//! has noticed, with its earlier sessions or with ones that another node has just begun there.
+
+use super::{
+    gate_before, in_session, replica_of,
+    server::{Condition, Replicas},
+};
+use serde_json::json;
+use std::time::Duration;
+use support::{Client, Gate, Simulation, clock, nodes::RESTARTED, pause};
+
+const OUTAGES: [Condition; 2] = [Condition::Silent, Condition::Busy(503)];
+
+fn run(session: &Client) -> Option<usize> {
+    replica_of(&session.legacy_call("run", json!({})))
+}
+
+/// Begins two sessions at the first replica, which then fails while they are idle.
+fn sessions_at_a_failed_replica(replicas: &Replicas, outage: Condition) -> (Gate, [Client; 2]) {
+    replicas.list([0]);
+    let (gate, client) = gate_before(replicas);
+    let sessions = [in_session(&client), in_session(&client)];
+    assert_eq!(sessions.each_ref().map(run), [Some(0); 2]);
+    replicas.list(0..2);
+    pause(Duration::from_secs(61));
+    replicas.set(0, outage);
+    // Other agents' new sessions let the gateway see that the failure lasts.
+    for _ in 0..60 {
+        assert_eq!(run(&in_session(&client)), Some(1));
+        pause(Duration::from_secs(1));
+    }
+    (gate, sessions)
+}
+
+#[test]
+fn a_session_is_not_renewed_if_its_replica_is_back() {
+    for outage in OUTAGES {
+        let _simulation = Simulation::start();
+        let replicas = Replicas::start(2, false);
+        let (_gate, [early, late]) = sessions_at_a_failed_replica(&replicas, outage);
+        let told = early.legacy_call("run", json!({})).text();
+        assert!(told.contains(RESTARTED), "{outage:?}: {told}");
+        assert_eq!(run(&early), Some(1), "{outage:?}");
+
+        replicas.set(0, Condition::Healthy);
+        assert_eq!(run(&late), Some(0), "{outage:?}");
+    }
+}
+
+#[test]
+fn a_session_that_replicas_share_does_not_wait_for_its_own_at_every_call() {
+    for outage in OUTAGES {
+        let _simulation = Simulation::start();
+        let replicas = Replicas::start(2, false);
+        replicas.state().shares_sessions = true;
+        let (_gate, [session, _]) = sessions_at_a_failed_replica(&replicas, outage);
+        let requests_before = replicas.state().heads.len();
+        let began = clock::instant();
+        for _ in 0..20 {
+            assert_eq!(run(&session), Some(1), "{outage:?}");
+        }
+        assert!(clock::since(began) < Duration::from_secs(3), "{outage:?}");
+        let requests = replicas.state().heads.len() - requests_before;
+        assert!(requests < 25, "{outage:?}: {requests} requests");
+    }
+}
