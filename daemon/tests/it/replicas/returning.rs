@@ -38,12 +38,36 @@ fn a_session_is_not_renewed_if_its_replica_is_back() {
         let _simulation = Simulation::start();
         let replicas = Replicas::start(2, false);
         let (_gate, [early, late]) = sessions_at_a_failed_replica(&replicas, outage);
+        let began = clock::instant();
         let told = early.legacy_call("run", json!({})).text();
         assert!(told.contains(RESTARTED), "{outage:?}: {told}");
         assert_eq!(run(&early), Some(1), "{outage:?}");
+        assert!(clock::since(began) < Duration::from_secs(2), "{outage:?}");
 
         replicas.set(0, Condition::Healthy);
         assert_eq!(run(&late), Some(0), "{outage:?}");
+    }
+}
+
+#[test]
+fn a_session_leaves_a_replica_that_only_seems_to_be_back() {
+    for outage in OUTAGES {
+        // Only a real request can show that a draining replica does not work.
+        for (condition, failures) in [(Condition::Closing, 0), (Condition::Draining, 1)] {
+            let _simulation = Simulation::start();
+            let replicas = Replicas::start(2, false);
+            let (_gate, [session, _]) = sessions_at_a_failed_replica(&replicas, outage);
+            replicas.set(0, condition);
+            for _ in 0..failures {
+                assert_eq!(session.legacy_call("run", json!({})).status, 503);
+            }
+            let told = session.legacy_call("run", json!({})).text();
+            assert!(
+                told.contains(RESTARTED),
+                "{outage:?}, {condition:?}: {told}"
+            );
+            assert_eq!(run(&session), Some(1), "{outage:?}, {condition:?}");
+        }
     }
 }
 

@@ -24,6 +24,10 @@ pub enum Condition {
     Healthy,
     /// It answers every request with this status.
     Busy(u16),
+    /// It answers 404 for a session that it does not know, and 503 to everything else.
+    Draining,
+    /// It accepts connections and closes them unanswered, like a proxy whose server is not up.
+    Closing,
     Silent,
     Gone,
 }
@@ -105,7 +109,9 @@ impl Replicas {
 
     pub fn set(&self, at: usize, condition: Condition) {
         let outage = match condition {
-            Condition::Healthy | Condition::Busy(_) => None,
+            Condition::Healthy | Condition::Busy(_) | Condition::Draining | Condition::Closing => {
+                None
+            }
             Condition::Silent => Some(Outage::Silent),
             Condition::Gone => Some(Outage::Refuses),
         };
@@ -144,7 +150,12 @@ impl Replicas {
             let request: Value = serde_json::from_slice(&body).unwrap_or_default();
             let reply = match condition() {
                 _ if head.is_empty() => return Ok(()),
-                Condition::Gone => return Ok(()),
+                Condition::Gone | Condition::Closing => return Ok(()),
+                Condition::Draining => {
+                    let is_unknown = header(&head, "mcp-session-id")
+                        .is_some_and(|session| !self.state().known[at].contains(session));
+                    http(if is_unknown { 404 } else { 503 }, "", "")
+                }
                 Condition::Silent => {
                     // Only the acknowledgement may have been lost.
                     self.answer(at, &head, &request);

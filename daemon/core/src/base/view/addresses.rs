@@ -5,7 +5,11 @@
 //! something, so calls to a healthy server write nothing that they share.
 
 use arc_swap::{ArcSwap, Guard};
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    collections::HashSet,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+};
 
 /// A name is looked up again after this time, beside the request that notices it.
 const LOOKUP_LIFE_MS: u64 = 5_000;
@@ -33,6 +37,8 @@ pub struct Addresses {
     pub looking_up: Arc<tokio::sync::Mutex<()>>,
     /// Held by the call that probes while no address is known to work. Others wait for its result.
     pub probing: tokio::sync::Mutex<()>,
+    /// Hashes of the sessions and tasks that have failed at an address after it was given up.
+    pub failed_last_tries: Mutex<HashSet<u64>>,
 }
 
 impl Addresses {
@@ -81,8 +87,6 @@ pub struct Outage {
     /// The first and the last failure, with no answer between them.
     pub since_ms: u64,
     last_ms: u64,
-    /// Another replica has served one of its sessions, so they lose nothing by going elsewhere.
-    pub has_substitute: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -273,15 +277,7 @@ impl AddressTable {
                 fault,
                 since_ms: earlier.map_or(now_ms, |outage| outage.since_ms.min(now_ms)),
                 last_ms: now_ms,
-                has_substitute: earlier.is_some_and(|outage| outage.has_substitute),
             });
-        }
-    }
-
-    /// Another replica has served a session of this failing address.
-    pub fn note_substitute(&mut self, socket: SocketAddr) {
-        if let Some(outage) = self.entry(socket).and_then(|own| own.outage.as_mut()) {
-            outage.has_substitute = true;
         }
     }
 

@@ -3,6 +3,7 @@
 mod authorized;
 mod cookies;
 pub mod credentials;
+mod last_try;
 mod probe;
 pub(super) mod redirect;
 mod replicas;
@@ -226,8 +227,8 @@ impl<'a> Sending<'a> {
                 self.began_ms,
                 &attempt,
             );
-            if let Some(pin) = self.pin.filter(|pin| pin.address != address) {
-                self.note_detour(pin.address, &attempt);
+            if !replicas::is_answered(&attempt) {
+                self.note_failed_try(address);
             }
         }
         attempt

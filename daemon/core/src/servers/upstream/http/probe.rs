@@ -4,14 +4,14 @@
 //! proxy that checks them. It names a session that does not exist, because some servers begin one
 //! for every request that names none. A rejection is as good an answer as a result.
 
-use super::{Sending, replicas};
+use super::{Attempt, Sending, replicas};
 use crate::{
     base::{
         bounds::Bounds,
         clock,
         view::{AddressFault, HttpTarget},
     },
-    net::http_client::{Destinations, HttpClient, HttpErrorKind},
+    net::http_client::{Destinations, HttpClient, HttpError, HttpErrorKind},
 };
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -56,28 +56,40 @@ impl Probe {
 
     /// Notes the outcome in the server's table of addresses, and returns whether the address works.
     pub(super) async fn send(mut self) -> bool {
+        let outcome = self.exchange().await;
         let addresses = &self.target.observed.addresses;
-        let address = self.address;
-        let fail = |fault| {
-            let now_ms = clock::boot_ms();
-            addresses.update(|table| table.note_fault(address, fault, now_ms));
-            false
+        let fault = match outcome {
+            Ok((began_ms, attempt @ Ok(_))) => {
+                replicas::note(addresses, self.address, began_ms, &attempt);
+                return (addresses.table().get(self.address))
+                    .is_some_and(|own| own.outage.is_none());
+            }
+            Ok((_, Err(_))) => AddressFault::Unresponsive,
+            Err(error) if error.kind == HttpErrorKind::Descriptors => return false,
+            Err(error) if error.kind == HttpErrorKind::Silent => AddressFault::Silent,
+            Err(_) => AddressFault::Unreachable,
         };
+        let now_ms = clock::boot_ms();
+        addresses.update(|table| table.note_fault(self.address, fault, now_ms));
+        false
+    }
+
+    /// Returns whether the address answers, and leaves the table of addresses as it is.
+    pub(super) async fn is_answered(mut self) -> bool {
+        (self.exchange().await).is_ok_and(|(_, attempt)| replicas::is_answered(&attempt))
+    }
+
+    /// Returns when the request was sent, and its outcome. It fails if no connection could be made.
+    async fn exchange(&mut self) -> Result<(u64, Attempt), HttpError> {
         let destinations = Destinations {
-            addresses: &[address],
+            addresses: &[self.address],
             patience: None,
         };
         let bounds = &self.bounds;
         let deadline = clock::tokio_instant() + 2 * bounds.connect_timeout;
-        let opened = self
-            .client
-            .open(&self.target.pool, destinations, deadline, bounds);
-        let connection = match opened.await {
-            Ok(connection) => connection,
-            Err(error) if error.kind == HttpErrorKind::Descriptors => return false,
-            Err(error) if error.kind == HttpErrorKind::Silent => return fail(AddressFault::Silent),
-            Err(_) => return fail(AddressFault::Unreachable),
-        };
+        let connection = (self.client)
+            .open(&self.target.pool, destinations, deadline, bounds)
+            .await?;
         let began_ms = clock::boot_ms();
         let deadline = clock::tokio_instant() + bounds.connect_timeout;
         let mut attempt = (connection.send(
@@ -87,12 +99,10 @@ impl Probe {
             bounds,
         ))
         .await;
-        let Ok(reply) = &mut attempt else {
-            return fail(AddressFault::Unresponsive);
-        };
-        // The call can use this connection if the body has come with its head.
-        while let Some(Some(Ok(_))) = poll_fn(|cx| reply.body.poll_data(cx)).now_or_never() {}
-        replicas::note(addresses, address, began_ms, &attempt);
-        (addresses.table().get(address)).is_some_and(|own| own.outage.is_none())
+        if let Ok(reply) = &mut attempt {
+            // The call can use this connection if the body has come with its head.
+            while let Some(Some(Ok(_))) = poll_fn(|cx| reply.body.poll_data(cx)).now_or_never() {}
+        }
+        Ok((began_ms, attempt))
     }
 }

@@ -18,7 +18,6 @@ use crate::{
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::StatusCode;
-use proto::http1::FieldName;
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::{sleep, timeout, timeout_at};
 
@@ -27,7 +26,7 @@ const LOOKUP_WAIT: Duration = Duration::from_secs(1);
 /// After a failure the name is looked up again, unless that was done within this time.
 const LOOKUP_PAUSE_MS: u64 = 1_000;
 /// How long an address that is known to fail gets to show that it can serve one of its sessions.
-const SECOND_CHANCE: Duration = Duration::from_secs(1);
+pub(super) const SECOND_CHANCE: Duration = Duration::from_secs(1);
 /// After this time without an answer to a probe, the next address is probed too.
 const PROBE_DELAY: Duration = Duration::from_millis(500);
 
@@ -182,39 +181,7 @@ impl<'a> Sending<'a> {
         }
         let may_leave =
             !pin.is_strict && own.is_given_up(now_ms) && table.has_other_than(pin.address);
-        (!may_leave || self.deserves_last_try(own).await).then_some(pin)
-    }
-
-    /// Whether a request should try an address that this node has given up. The replica may have
-    /// returned since its last failure, and another node may have begun this very session there.
-    async fn deserves_last_try(&self, own: &Address) -> bool {
-        let Some(outage) = own.outage.filter(|outage| !outage.has_substitute) else {
-            return false;
-        };
-        // The attempt to connect will tell, before the request is sent.
-        if !matches!(outage.fault, AddressFault::Unavailable(_)) {
-            return true;
-        }
-        // A draining replica may answer a probe and still refuse calls, so it must be listed too.
-        let _ = self.look_up_unless_just_done().await;
-        let is_listed = (self.addresses().table().get(own.socket)).is_some_and(|own| own.is_listed);
-        is_listed
-            && self.turn.is_some()
-            && timeout(SECOND_CHANCE, Probe::like(self, own.socket).send()).await == Ok(true)
-    }
-
-    /// Notes whether the request, which belongs to the address `own`, was served at another one.
-    #[cold]
-    pub(super) fn note_detour(&self, own: SocketAddr, attempt: &Attempt) {
-        // Only for a session does the status say whether the other replica knows it.
-        let is_served = self.request.headers.get(FieldName::McpSessionId).is_some()
-            && attempt
-                .as_ref()
-                .is_ok_and(|reply| reply.status == StatusCode::OK);
-        let outage = self.addresses().table().get(own).and_then(|own| own.outage);
-        if is_served && outage.is_some_and(|outage| !outage.has_substitute) {
-            self.addresses().update(|table| table.note_substitute(own));
-        }
+        (!may_leave || self.passes_last_try(own).await).then_some(pin)
     }
 
     async fn reach_pinned(&self, pin: AddressPin, must_be_new: bool) -> Connected {
@@ -341,6 +308,19 @@ fn is_of_address(error: &HttpError) -> bool {
     matches!(error.kind, Connect | Forbidden | Silent)
 }
 
+/// Any other error, 500 among them, may be that of one tool or of one request.
+fn is_unavailable(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 502..=504)
+}
+
+/// Whether an attempt shows that its address works.
+#[inline]
+pub(super) fn is_answered(attempt: &Attempt) -> bool {
+    attempt
+        .as_ref()
+        .is_ok_and(|reply| !is_unavailable(reply.status))
+}
+
 async fn refresh(target: &HttpTarget, patience: Duration) -> Result<(), HttpError> {
     let found = look_up(&target.pool, patience).await;
     let now_ms = clock::boot_ms();
@@ -364,8 +344,7 @@ pub(super) fn note(addresses: &Addresses, address: SocketAddr, began_ms: u64, at
 fn note_news(addresses: &Addresses, address: SocketAddr, began_ms: u64, attempt: &Attempt) {
     let now_ms = clock::boot_ms();
     addresses.update(|table| match attempt {
-        // Any other error, 500 among them, may be that of one tool or of one request.
-        Ok(reply) if matches!(reply.status.as_u16(), 502..=504) => table.note_fault(
+        Ok(reply) if is_unavailable(reply.status) => table.note_fault(
             address,
             AddressFault::Unavailable(reply.status.as_u16()),
             now_ms,
