@@ -160,7 +160,10 @@ impl ToolsArgs {
         let path = self.config.as_deref().unwrap_or(Path::new(DEFAULT_CONFIG));
         let (socket, missing) = if self.config.is_none() && !path.exists() {
             let socket = super::nearby::socket()?;
-            (Some(socket), format!("there is no {DEFAULT_CONFIG} here"))
+            let missing = format!(
+                "there is no {DEFAULT_CONFIG} here. For a server of one of your clients, give its URL or its command, as in `tollgate tools -- COMMAND`"
+            );
+            (Some(socket), missing)
         } else {
             let loaded = config::load(path, 1).map_err(unusable)?;
             let view = &loaded.view;

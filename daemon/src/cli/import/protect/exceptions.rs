@@ -93,7 +93,7 @@ pub(super) fn allow(named: &str, files: &[Document]) -> anyhow::Result<ExitCode>
     )?;
     add(&server, new)?;
     report!(
-        "The baseline no longer asks about {tool}. {} has the exception.",
+        "The baseline no longer asks about {tool}. {} has the exception. Rules in the server's own policy still apply.",
         shown(&server.exceptions())
     );
     Ok(ExitCode::SUCCESS)
