@@ -26,7 +26,7 @@ impl Sending<'_> {
             return false;
         }
         // The probe does not end the outage. Only the answer to the request itself does.
-        let probe = Probe::like(self, own.socket).is_answered();
+        let probe = Probe::like(self, own.socket).gets_answer();
         let is_back = timeout(SECOND_CHANCE, probe).await == Ok(true);
         if !is_back {
             self.remember_failed_try(own);

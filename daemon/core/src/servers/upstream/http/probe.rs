@@ -75,7 +75,7 @@ impl Probe {
     }
 
     /// Returns whether the address answers, and leaves the table of addresses as it is.
-    pub(super) async fn is_answered(mut self) -> bool {
+    pub(super) async fn gets_answer(mut self) -> bool {
         (self.exchange().await).is_ok_and(|(_, attempt)| replicas::is_answered(&attempt))
     }
 
