@@ -202,7 +202,10 @@ fn a_person_excepts_a_tool_until_the_command_changes() {
     let mut wrap = laptop.start("home/shop").initialized();
     assert_says(&laptop.protect(allow).unwrap_err(), "in a terminal");
     assert!(deletion_waits(&mut wrap));
-    laptop.answering("y", allow).unwrap();
+    assert_says(
+        &laptop.answering("y", allow).unwrap(),
+        "own policy still apply",
+    );
     assert!(!deletion_waits(&mut wrap));
     assert_eq!(
         code(&wrap.call("delete_account", &json!({}))),
