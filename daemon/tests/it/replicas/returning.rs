@@ -88,3 +88,27 @@ fn a_session_that_replicas_share_does_not_wait_for_its_own_at_every_call() {
         assert!(requests < 25, "{outage:?}: {requests} requests");
     }
 }
+
+#[test]
+fn a_replica_that_returns_during_the_last_try_causes_no_404() {
+    for is_same_session in [true, false] {
+        let _simulation = Simulation::start();
+        let replicas = Replicas::start(2, false);
+        let (_gate, [session, other]) = sessions_at_a_failed_replica(&replicas, Condition::Silent);
+        let early = session.begin_call("run", json!({}));
+        pause(Duration::from_millis(300));
+        replicas.set(0, Condition::Healthy);
+        let caller = if is_same_session { &session } else { &other };
+        let late = caller.begin_call("run", json!({}));
+        let replies = [early.reply(), late.reply()];
+        let home = run(&session);
+        for reply in replies {
+            let told = reply.text();
+            assert_eq!(reply.status, 200, "{told}");
+            assert!(
+                told.contains(RESTARTED) || replica_of(&reply) == home,
+                "{told}"
+            );
+        }
+    }
+}

@@ -6,7 +6,7 @@
 
 use arc_swap::{ArcSwap, Guard};
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
@@ -37,8 +37,8 @@ pub struct Addresses {
     pub looking_up: Arc<tokio::sync::Mutex<()>>,
     /// Held by the call that probes while no address is known to work. Others wait for its result.
     pub probing: tokio::sync::Mutex<()>,
-    /// Hashes of the sessions and tasks that have failed at an address after it was given up.
-    pub failed_last_tries: Mutex<HashSet<u64>>,
+    /// Whether a session or task, by its hash, may stay at an address that has been given up.
+    pub last_tries: Mutex<HashMap<u64, Arc<tokio::sync::OnceCell<bool>>>>,
 }
 
 impl Addresses {

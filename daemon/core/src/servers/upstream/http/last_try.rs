@@ -11,27 +11,38 @@ use crate::{
 };
 use foldhash::fast::FixedState;
 use proto::http1::FieldName;
-use std::{hash::BuildHasher as _, net::SocketAddr};
-use tokio::time::timeout;
+use std::{
+    collections::HashMap,
+    hash::BuildHasher as _,
+    net::SocketAddr,
+    sync::{Arc, MutexGuard},
+};
+use tokio::{sync::OnceCell, time::timeout};
 
-/// At this many failed tries a server's set starts anew, which only gives sessions another try.
-const FAILED_TRIES_MAX: usize = 50_000;
+/// At this many tries a server forgets them all, which only gives their sessions another one.
+const TRIES_MAX: usize = 50_000;
 
 impl Sending<'_> {
     /// Whether the request should go to its own address, although that has been given up.
     pub(super) async fn passes_last_try(&self, own: &Address) -> bool {
-        let failed_tries = &self.target.observed.addresses.failed_last_tries;
         // A client without turns sends no probes, and has no other nodes.
-        if self.turn.is_none() || lock(failed_tries).contains(&self.key_of_try(own)) {
+        if self.turn.is_none() {
             return false;
         }
-        // The probe does not end the outage. Only the answer to the request itself does.
-        let probe = Probe::like(self, own.socket).gets_answer();
-        let is_back = timeout(SECOND_CHANCE, probe).await == Ok(true);
-        if !is_back {
-            self.remember_failed_try(own);
-        }
-        is_back
+        // Concurrent requests share one verdict, or they would split their session over replicas.
+        let verdict = Arc::clone(self.last_tries().entry(self.key_of_try(own)).or_default());
+        let probe = async || {
+            // The probe does not end the outage. Only the answer to the request itself does.
+            let answered =
+                timeout(SECOND_CHANCE, Probe::like(self, own.socket).gets_answer()).await;
+            // Another request may have ended the outage during the wait.
+            let table = self.target.observed.addresses.table();
+            answered == Ok(true)
+                || table
+                    .get(own.socket)
+                    .is_some_and(|now| now.outage.is_none())
+        };
+        *verdict.get_or_init(probe).await
     }
 
     /// Notes that the request itself has failed at this address.
@@ -41,16 +52,18 @@ impl Sending<'_> {
             && let Some(own) = self.target.observed.addresses.table().get(address)
             && own.is_given_up(clock::boot_ms())
         {
-            self.remember_failed_try(own);
+            let verdict = Arc::new(OnceCell::from(false));
+            self.last_tries().insert(self.key_of_try(own), verdict);
         }
     }
 
-    fn remember_failed_try(&self, own: &Address) {
-        let mut failed_tries = lock(&self.target.observed.addresses.failed_last_tries);
-        if failed_tries.len() >= FAILED_TRIES_MAX {
-            failed_tries.clear();
+    /// The server's tries, with room for one more.
+    fn last_tries(&self) -> MutexGuard<'_, HashMap<u64, Arc<OnceCell<bool>>>> {
+        let mut tries = lock(&self.target.observed.addresses.last_tries);
+        if tries.len() >= TRIES_MAX {
+            tries.clear();
         }
-        failed_tries.insert(self.key_of_try(own));
+        tries
     }
 
     /// Identifies the request's session or task, and the present outage of its address.

@@ -82,6 +82,7 @@ impl<'a> Sending<'a> {
                 Err(error) if !pin.is_strict && is_of_address(&error) => failure = Some(error),
                 reached => return reached,
             }
+            self.note_failed_try(pin.address);
             tried.push(pin.address);
         }
         loop {
