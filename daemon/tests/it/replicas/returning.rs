@@ -21,13 +21,14 @@ fn sessions_at_a_failed_replica(replicas: &Replicas, outage: Condition) -> (Gate
     let (gate, client) = gate_before(replicas);
     let sessions = [in_session(&client), in_session(&client)];
     assert_eq!(sessions.each_ref().map(run), [Some(0); 2]);
+    let witnesses = [(); 3].map(|()| in_session(&client));
     replicas.list(0..2);
     pause(Duration::from_secs(61));
     replicas.set(0, outage);
-    // Other agents' new sessions let the gateway see that the failure lasts.
-    for _ in 0..60 {
-        assert_eq!(run(&in_session(&client)), Some(1));
-        pause(Duration::from_secs(1));
+    // Other sessions show that the failure lasts. The last has just failed, so no probe is due.
+    for witness in witnesses {
+        pause(Duration::from_secs(12));
+        assert_ne!(run(&witness), Some(0));
     }
     (gate, sessions)
 }
@@ -111,4 +112,19 @@ fn a_replica_that_returns_during_the_last_try_causes_no_404() {
             );
         }
     }
+}
+
+#[test]
+fn a_replica_that_returns_while_another_rejects_its_session_causes_no_404() {
+    let _simulation = Simulation::start();
+    let replicas = Replicas::start(2, false);
+    let (_gate, [session, _]) = sessions_at_a_failed_replica(&replicas, Condition::Busy(503));
+    replicas.set(0, Condition::Draining);
+    assert_eq!(session.legacy_call("run", json!({})).status, 503);
+    replicas.set(0, Condition::Healthy);
+    // The next call goes elsewhere, and starts the probe that finds the replica again.
+    pause(Duration::from_secs(6));
+    let reply = session.legacy_call("run", json!({}));
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    assert!(run(&session).is_some());
 }

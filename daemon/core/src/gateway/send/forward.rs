@@ -275,7 +275,7 @@ async fn send(
     let status = reply.status;
     if (may_be_mismatch(status)
         || decision.session.is_none() && decision.id.is_some() && may_be_sse(status))
-        && rarely(|| is_mismatch(decision, &connection, status)).await
+        && rarely(|| is_mismatch(decision, &connection, &reply)).await
     {
         return Err(Failure::Mismatch);
     }
@@ -292,7 +292,8 @@ async fn send(
 const PROBE_WAIT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Whether the server has rejected the request because of its session or its era. That is remembered for the next route.
-async fn is_mismatch(decision: &Decision, connection: &Connection, status: StatusCode) -> bool {
+async fn is_mismatch(decision: &Decision, connection: &Connection, reply: &Reply) -> bool {
+    let status = reply.status;
     let worker = &decision.worker;
     let Some(access) = worker.access(&decision.caller, decision.bounds.arc()) else {
         return false;
@@ -327,7 +328,7 @@ async fn is_mismatch(decision: &Decision, connection: &Connection, status: Statu
         return is_mismatch;
     };
     let is_lost =
-        status != StatusCode::METHOD_NOT_ALLOWED && client.is_lost(status, &access.context()).await;
+        status != StatusCode::METHOD_NOT_ALLOWED && client.is_lost(reply, &access.context()).await;
     if is_lost {
         let owner = match session.location {
             Some(_) => ConnectionOwner::Session(session),

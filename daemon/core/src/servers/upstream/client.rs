@@ -547,8 +547,14 @@ impl Client {
     /// After a request was rejected: whether the server rejects harmless ones alike, because it has lost the session or speaks
     /// another era now. The status alone does not say that: it may come from a tool that has run. Nor does `ping` alone, which
     /// a server may lack.
-    pub async fn is_lost(&self, status: StatusCode, context: &Context) -> bool {
-        let is_lost = self.rejects_all_with(status, context).await;
+    pub async fn is_lost(&self, rejection: &Reply, context: &Context) -> bool {
+        // The replica that has rejected it is asked, since the session's own may return meanwhile.
+        let asking = Self {
+            connection: self.connection.diverted_to(rejection.body.address()),
+            ..self.clone()
+        };
+        let status = rejection.status;
+        let is_lost = asking.rejects_all_with(status, context).await;
         self.connection.note_rejection(status, is_lost);
         is_lost
     }

@@ -173,14 +173,19 @@ impl Connection {
 
     /// The same way for a request that belongs to the replica at this address.
     pub fn at(&self, address: Option<SocketAddr>) -> Self {
+        self.diverted_to(address.filter(|_| self.session_id().is_none()))
+    }
+
+    /// The same way by this address, even if its session has begun at another one.
+    fn diverted_to(&self, address: Option<SocketAddr>) -> Self {
         match (self, address) {
-            (Self::Http(target, session), Some(address)) if session.get().is_none() => {
+            (Self::Http(target, session), Some(address)) => {
                 let mut target = HttpTarget::clone(target);
                 target.pin = Some(AddressPin {
                     address,
                     is_strict: false,
                 });
-                Self::Http(target.into(), OnceLock::new())
+                Self::Http(target.into(), session.clone())
             }
             (Self::Http(..) | Self::Sse(_) | Self::Stdio(_), _) => self.clone(),
         }

@@ -297,7 +297,7 @@ async fn read_stream(
                 }
             }
             Ok(reply) if may_be_mismatch(reply.status) => {
-                match client.is_lost(reply.status, &context).await {
+                match client.is_lost(&reply, &context).await {
                     true => break,
                     // It has no such stream.
                     false => return,

@@ -64,7 +64,7 @@ impl<'a> Replies<'a> {
     ) -> Result<Self, Error> {
         let reply = bridge.client.send(call, context).await?;
         let status = reply.status;
-        if may_be_mismatch(status) && Box::pin(bridge.client.is_lost(status, context)).await {
+        if may_be_mismatch(status) && Box::pin(bridge.client.is_lost(&reply, context)).await {
             bridge.release();
             return Err(Error::unsent(
                 ErrorKind::SessionGone,
