@@ -176,7 +176,7 @@ impl Connection {
         self.diverted_to(address.filter(|_| self.session_id().is_none()))
     }
 
-    /// The same way by this address, even if its session has begun at another one.
+    /// A copy that sends its requests to this address, even if its session began at another one.
     fn diverted_to(&self, address: Option<SocketAddr>) -> Self {
         match (self, address) {
             (Self::Http(target, session), Some(address)) => {

@@ -19,13 +19,13 @@ use std::{
 };
 use tokio::{sync::OnceCell, time::timeout};
 
-/// At this many tries a server forgets them all, which only gives their sessions another one.
+/// The most tries kept for one server. Then all are forgotten, and their sessions get another.
 const TRIES_MAX: usize = 50_000;
 
 impl Sending<'_> {
     /// Whether the request should go to its own address, although that has been given up.
     pub(super) async fn passes_last_try(&self, own: &Address) -> bool {
-        // A client without turns sends no probes, and has no other nodes.
+        // `wrap` and `connect` send no probes, and no other node begins their sessions.
         if self.turn.is_none() {
             return false;
         }
