@@ -1,6 +1,7 @@
 //! Applies masks to a message or to a call's arguments.
 
 use super::{
+    blobs::{self, BASE64},
     place::Place,
     placeholder,
     rule::{Mask, MaskAction},
@@ -8,6 +9,7 @@ use super::{
     secrets::{self, Sighting},
 };
 use crate::limit::HashKey;
+use base64::Engine;
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The masks that cover one message.
@@ -73,19 +75,59 @@ impl std::fmt::Display for FindCounts {
 impl<'a> Masker<'a> {
     /// Masks a whole JSON-RPC message of a server. What the protocol needs stays.
     pub fn message(&self, message: &[u8]) -> Result<Masked<'a>, Unsearchable> {
-        self.apply(message, Place::Message)
+        let mut masked = Masked::default();
+        if !self.masks.is_empty() {
+            let changed = self.blobs(message, &mut masked)?;
+            let message = changed.as_deref().unwrap_or(message);
+            masked.bytes = self
+                .apply(message, Place::Message, &mut masked)?
+                .or(changed);
+        }
+        Ok(masked)
     }
 
     /// Masks any JSON value, such as the arguments of a call.
     pub fn value(&self, value: &[u8]) -> Result<Masked<'a>, Unsearchable> {
-        self.apply(value, Place::Data)
+        let mut masked = Masked::default();
+        if !self.masks.is_empty() {
+            masked.bytes = self.apply(value, Place::Data, &mut masked)?;
+        }
+        Ok(masked)
     }
 
-    fn apply(&self, json: &[u8], place: Place) -> Result<Masked<'a>, Unsearchable> {
-        let mut masked = Masked::default();
-        if self.masks.is_empty() {
-            return Ok(masked);
+    /// Masks the text in each blob as a string of its own. Returns the message if it has changed.
+    fn blobs(&self, json: &[u8], masked: &mut Masked<'a>) -> Result<Option<Vec<u8>>, Unsearchable> {
+        let mut changed: Option<Vec<u8>> = None;
+        let mut kept = 0;
+        for blob in blobs::blobs(json) {
+            let Some((text, encoding)) = blobs::text_in(&json[blob.clone()]) else {
+                continue;
+            };
+            let string = serde_json::Value::String(text).to_string();
+            let Some(string) = self.apply(string.as_bytes(), Place::Text, masked)? else {
+                continue;
+            };
+            let text = serde_json::from_slice(&string).map_err(|_| Unsearchable::NoJson)?;
+            let out = changed.get_or_insert_default();
+            out.extend_from_slice(&json[kept..blob.start]);
+            out.extend_from_slice(BASE64.encode(encoding.encode(text)).as_bytes());
+            kept = blob.end;
+            check_growth(json, out)?;
         }
+        if let Some(out) = &mut changed {
+            out.extend_from_slice(&json[kept..]);
+        }
+        Ok(changed)
+    }
+
+    /// Adds the finds in `json` to `masked`. Returns the JSON with placeholders, if it has any.
+    fn apply(
+        &self,
+        json: &[u8],
+        place: Place,
+        masked: &mut Masked<'a>,
+    ) -> Result<Option<Vec<u8>>, Unsearchable> {
+        let mut changed = None;
         let mut kept = 0;
         let mut keys = BTreeMap::<_, BTreeMap<&[u8], usize>>::new();
         for find in Search::new(self.masks, self.credentials, &self.key.0).run(json, place)? {
@@ -96,9 +138,7 @@ impl<'a> Masker<'a> {
                 MaskAction::Deny => drop(masked.denied_by.get_or_insert((find.mask, find.label))),
             }
             masked.acting.get_or_insert(find.mask);
-            let out = masked
-                .bytes
-                .get_or_insert_with(|| Vec::with_capacity(json.len() + 64));
+            let out = changed.get_or_insert_with(|| Vec::with_capacity(json.len() + 64));
             let quote = find
                 .quote_level
                 .map(|level| [b"\\".repeat((1 << level) - 1), b"\"".to_vec()].concat());
@@ -115,16 +155,21 @@ impl<'a> Masker<'a> {
             }
             out.extend(quote.iter().flatten());
             kept = find.range.end;
-            // The quotes of deep levels are long.
-            if out.len() > 8 * json.len() + (1 << 20) {
-                return Err(Unsearchable::TooManyFinds);
-            }
+            check_growth(json, out)?;
         }
-        if let Some(out) = &mut masked.bytes {
+        if let Some(out) = &mut changed {
             out.extend_from_slice(&json[kept..]);
         }
-        Ok(masked)
+        Ok(changed)
     }
+}
+
+/// A placeholder can be far longer than its value, because the quotes of deep levels are long.
+fn check_growth(json: &[u8], masked: &[u8]) -> Result<(), Unsearchable> {
+    if masked.len() > 8 * json.len() + (1 << 20) {
+        return Err(Unsearchable::TooManyFinds);
+    }
+    Ok(())
 }
 
 /// Where a short text, such as a command line or a URL, has secrets as it is written. The places

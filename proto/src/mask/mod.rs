@@ -20,10 +20,12 @@
 //! - `secret_names`, `randomness`: what is a secret?
 //! - `rule`, `pattern`: what does a policy ask for?
 //! - `placeholder`: what does the agent read instead?
+//! - `blobs`: which text does a resource have in Base64?
 //! - `markup`, `colours`, `wide`, `escapes`: what does this text say once its escapes are decoded?
 
 mod assignments;
 mod authorization;
+mod blobs;
 mod colours;
 mod escapes;
 mod formats;

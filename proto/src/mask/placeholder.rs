@@ -1,9 +1,12 @@
 //! The texts that take the place of what was masked or cut, and how they are recognised when an agent sends them back.
 
 use super::{
-    escapes::{self, run_end},
+    blobs::{BASE64, Encoding},
+    escapes::{self, is_base64, run_end},
     markup::Unescaped,
 };
+use aho_corasick::{AhoCorasick, MatchKind};
+use base64::Engine;
 use memchr::memmem::Finder;
 use siphasher::sip::SipHasher24;
 use std::sync::LazyLock;
@@ -58,7 +61,7 @@ pub fn without_partial_placeholder(text: &str) -> &str {
 pub fn is_written_back(json: &[u8]) -> bool {
     let mut text = std::borrow::Cow::Borrowed(json);
     for _ in 0..LEVELS_MAX {
-        if has_own_text(&text) {
+        if has_own_text(&text) || has_placeholder_in_base64(&text) {
             return true;
         }
         if escapes::hiding(&text).next().is_some() {
@@ -103,6 +106,36 @@ fn has_own_text(text: &[u8]) -> bool {
             .is_some_and(u8::is_ascii_digit)
     };
     PLACEHOLDER.find_iter(text).any(is_whole) || CUT.find_iter(text).any(has_count)
+}
+
+/// An agent that copies a masked blob sends its placeholders in Base64. That encodes three bytes
+/// at a time, so one of the first three bytes of a placeholder begins a group.
+fn has_placeholder_in_base64(text: &[u8]) -> bool {
+    /// The longest placeholder has fewer characters, also in UTF-16.
+    const CHARACTERS_MAX: usize = 128;
+    static OPENINGS: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
+        [Encoding::Utf8, Encoding::Utf16Le].map(|encoding| encoding.encode(OPENING.into()))
+    });
+    static GROUPS: LazyLock<AhoCorasick> = LazyLock::new(|| {
+        let groups = OPENINGS.iter().flat_map(|bytes| bytes.windows(6).take(3));
+        AhoCorasick::builder()
+            .match_kind(MatchKind::LeftmostFirst)
+            .build(groups.map(|bytes| BASE64.encode(bytes)))
+            .expect("six short patterns")
+    });
+    GROUPS.find_iter(text).any(|hit| {
+        let index = hit.pattern().as_usize();
+        let rest = &text[hit.start()..text.len().min(hit.start() + CHARACTERS_MAX)];
+        let groups = rest[..run_end(rest, 0, is_base64)].chunks(4);
+        let mut plain = OPENINGS[index / 3][..index % 3].to_vec();
+        plain.extend(
+            groups
+                .map_while(|group| BASE64.decode(group).ok())
+                .flatten(),
+        );
+        plain.retain(|byte| *byte != 0);
+        has_own_text(&plain)
+    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! `values` generates what must be found, and `draft` keeps track of it through every level of escapes. A failure names its seed.
 
+mod blobs;
 mod draft;
 mod values;
 

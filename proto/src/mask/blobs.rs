@@ -1,0 +1,138 @@
+//! Text files that a server sends in Base64, as the `blob` of a resource. Servers do so whenever
+//! they do not know a file's type, which is usual for `.env`.
+
+use super::escapes::{self, closing_quote};
+use base64::{
+    Engine, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
+use memchr::memmem::Finder;
+use std::{ops::Range, sync::LazyLock};
+
+/// It reads as leniently as clients do, and writes what the protocol asks for.
+pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
+const KEY: &str = "\"blob\"";
+/// This many characters of Base64 tell most binary files, whose rest is then not decoded.
+const HEAD_CHARACTERS: usize = 128;
+
+/// Where JSON has the strings of its members `blob`, without their quotes. Structured content
+/// often repeats a resource, so the place of the member does not matter.
+pub(super) fn blobs(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(KEY));
+    FINDER.find_iter(json).filter_map(|at| {
+        let behind_key = json[at + KEY.len()..].trim_ascii_start();
+        let value = behind_key.strip_prefix(b":")?.trim_ascii_start();
+        let start = json.len() - value.strip_prefix(b"\"")?.len();
+        Some(start..closing_quote(json, start, b'"'))
+    })
+}
+
+/// The text in a blob, as JSON writes the blob. `None`: it is a binary file, or no Base64.
+pub(super) fn text_in(written: &[u8]) -> Option<(String, Encoding)> {
+    // An escape takes six bytes for one character.
+    let mut head = standard_characters(&written[..written.len().min(8 * HEAD_CHARACTERS)]);
+    head.truncate(HEAD_CHARACTERS);
+    if BASE64.decode(head).is_ok_and(|head| is_binary(&head)) {
+        return None;
+    }
+    let file = BASE64.decode(standard_characters(written)).ok()?;
+    if is_binary(&file) {
+        return None;
+    }
+    match &file[..] {
+        [0xff, 0xfe, ..] => Some((utf_16(&file, u16::from_le_bytes)?, Encoding::Utf16Le)),
+        [0xfe, 0xff, ..] => Some((utf_16(&file, u16::from_be_bytes)?, Encoding::Utf16Be)),
+        _ => match String::from_utf8(file) {
+            Ok(text) => Some((text, Encoding::Utf8)),
+            Err(error) => Some((latin_1(error.as_bytes())?, Encoding::Latin1)),
+        },
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Utf8,
+    Utf16Le,
+    Utf16Be,
+    /// It keeps every byte, so it stands for all other encodings that extend ASCII.
+    Latin1,
+}
+
+impl Encoding {
+    pub(super) fn encode(self, text: String) -> Vec<u8> {
+        match self {
+            Self::Utf8 => text.into_bytes(),
+            Self::Utf16Le => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            Self::Utf16Be => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            Self::Latin1 => text.chars().map(|letter| letter as u8).collect(),
+        }
+    }
+}
+
+/// Some servers break Base64 into lines, or use the alphabet for URLs.
+fn standard_characters(written: &[u8]) -> Vec<u8> {
+    let mut characters = escapes::decoded(written);
+    characters.retain_mut(|character| {
+        *character = match *character {
+            b'-' => b'+',
+            b'_' => b'/',
+            other => other,
+        };
+        !character.is_ascii_whitespace()
+    });
+    characters
+}
+
+fn is_binary(file: &[u8]) -> bool {
+    match file {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => false,
+        // A PDF may be all text, but it refers to its parts by offsets, which a placeholder moves.
+        _ => file.starts_with(b"%PDF-") || file.contains(&0),
+    }
+}
+
+fn utf_16(file: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let units = file.as_chunks().0.iter().copied().map(unit);
+    let text: String = char::decode_utf16(units)
+        .map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER))
+        .collect();
+    (!text.contains('\0')).then_some(text)
+}
+
+/// Any bytes are Latin-1, so only control characters tell that they are no text. Logs and files
+/// from DOS have those from the bell to the carriage return, the end of file, and the escape.
+fn latin_1(file: &[u8]) -> Option<String> {
+    let is_text = |byte: &u8| matches!(byte, 0x07..=0x0d | 0x1a | 0x1b | b' '..);
+    (file.iter().all(is_text)).then(|| file.iter().copied().map(char::from).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_string_of_a_member_is_a_blob() {
+        let json = r#"{"type":"blob","blob" : "a\/b","t":"\"blob\":\"c\"","blob":7,"blob":"open"#;
+        let found = Vec::from_iter(blobs(json.as_bytes()).map(|range| &json[range]));
+        assert_eq!(found, [r"a\/b", "open"]);
+    }
+
+    #[test]
+    fn a_text_that_ends_inside_a_character_is_read_and_keeps_its_bytes() {
+        let file = &"price: 5 €".as_bytes()[..11];
+        let (text, encoding) = text_in(BASE64.encode(file).as_bytes()).unwrap();
+        assert!(text.starts_with("price: 5 "), "{text}");
+        assert_eq!(encoding.encode(text), file);
+    }
+
+    #[test]
+    fn a_file_that_only_begins_as_text_is_binary() {
+        let file = "#!/bin/sh\n".repeat(100) + "\0";
+        assert_eq!(text_in(BASE64.encode(file).as_bytes()), None);
+    }
+}
