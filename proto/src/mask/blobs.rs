@@ -44,14 +44,15 @@ pub(super) fn text_in(written: &[u8]) -> Option<(String, Encoding)> {
     if is_binary(&file) {
         return None;
     }
-    match &file[..] {
-        [0xff, 0xfe, ..] => Some((utf_16(&file, u16::from_le_bytes)?, Encoding::Utf16Le)),
-        [0xfe, 0xff, ..] => Some((utf_16(&file, u16::from_be_bytes)?, Encoding::Utf16Be)),
-        _ => match String::from_utf8(file) {
-            Ok(text) => Some((text, Encoding::Utf8)),
-            Err(error) => Some((latin_1(error.as_bytes())?, Encoding::Latin1)),
-        },
-    }
+    let wide = match &file[..] {
+        [0xff, 0xfe, ..] => utf_16(&file, u16::from_le_bytes).zip(Some(Encoding::Utf16Le)),
+        [0xfe, 0xff, ..] => utf_16(&file, u16::from_be_bytes).zip(Some(Encoding::Utf16Be)),
+        _ => None,
+    };
+    wide.or_else(|| match String::from_utf8(file) {
+        Ok(text) => Some((text, Encoding::Utf8)),
+        Err(error) => latin_1(error.as_bytes()).zip(Some(Encoding::Latin1)),
+    })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,14 +90,27 @@ fn standard_characters(written: &[u8]) -> Vec<u8> {
 }
 
 fn is_binary(file: &[u8]) -> bool {
-    match file {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => false,
-        // A PDF may be all text, but it refers to its parts by offsets, which a placeholder moves.
-        _ => file.starts_with(b"%PDF-") || file.contains(&0),
-    }
+    let is_wide = matches!(file, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    // A PDF or a tar archive may be all text, but has offsets, which a placeholder would move.
+    let has_offsets =
+        file.starts_with(b"%PDF-") || matches!(file.get(257..263), Some(b"ustar\0" | b"ustar "));
+    has_offsets || !is_wide && file.contains(&0) && has_control_bytes(file)
 }
 
+/// Those that texts have do not count: white space, a terminal's codes, DOS's end of file, and the
+/// NULs of UTF-16 and of a log that was truncated while it was open.
+fn has_control_bytes(file: &[u8]) -> bool {
+    let is_text = |byte: &u8| matches!(byte, 0 | 0x07..=0x0d | 0x1a | 0x1b | b' '..);
+    !file.iter().all(is_text)
+}
+
+/// `None`: it is not all UTF-16. A line of ASCII that another shell has appended would read as
+/// Chinese, and hide its secret.
 fn utf_16(file: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let mut ascii_runs = file.split(|byte| !matches!(byte, b' '..=b'~' | b'\r' | b'\n'));
+    if ascii_runs.any(|run| run.len() >= 16 && run.contains(&b'\n')) && !has_control_bytes(file) {
+        return None;
+    }
     let units = file.as_chunks().0.iter().copied().map(unit);
     let text: String = char::decode_utf16(units)
         .map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER))
@@ -104,11 +118,9 @@ fn utf_16(file: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     (!text.contains('\0')).then_some(text)
 }
 
-/// Any bytes are Latin-1, so only control characters tell that they are no text. Logs and files
-/// from DOS have those from the bell to the carriage return, the end of file, and the escape.
+/// Any bytes are Latin-1, so only control bytes tell that they are no text.
 fn latin_1(file: &[u8]) -> Option<String> {
-    let is_text = |byte: &u8| matches!(byte, 0x07..=0x0d | 0x1a | 0x1b | b' '..);
-    (file.iter().all(is_text)).then(|| file.iter().copied().map(char::from).collect())
+    (!has_control_bytes(file)).then(|| file.iter().copied().map(char::from).collect())
 }
 
 #[cfg(test)]
@@ -132,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_file_that_only_begins_as_text_is_binary() {
-        let file = "#!/bin/sh\n".repeat(100) + "\0";
+        let file = "#!/bin/sh\n".repeat(100) + "\x1f\0";
         assert_eq!(text_in(BASE64.encode(file).as_bytes()), None);
     }
 }

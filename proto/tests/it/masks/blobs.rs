@@ -59,9 +59,33 @@ fn a_text_file_in_a_blob_is_masked_like_its_text_and_is_not_written_back() {
 }
 
 #[test]
+fn a_text_with_nuls_or_in_two_encodings_is_masked() {
+    let mut chance = Chance::new(1);
+    let [first, second] = [0, 1].map(|at| values::token(&token_formats()[at], &mut chance));
+    let [first, second] = [first, second].map(|token| format!("DB_PASSWORD={token}\r\n"));
+    let wide = ENCODINGS[2];
+    let files: [&[&[u8]]; 4] = [
+        &[first.as_bytes(), &wide(&second)[2..]],
+        &[&wide(&first), second.as_bytes()],
+        &[&wide(&first)[2..], &wide(&second)[2..]],
+        &[&[0; 500], first.as_bytes(), second.as_bytes()],
+    ];
+    for parts in files {
+        let sent = media_result(&BASE64_STANDARD.encode(parts.concat()));
+        let received = result(&policy(MASKS), &sent, &mut chance);
+        let blob = received["content"][0]["resource"]["blob"].as_str().unwrap();
+        let text =
+            String::from_utf8_lossy(&BASE64_STANDARD.decode(blob).unwrap()).replace('\0', "");
+        assert_eq!(text.matches("=[masked secret ").count(), 2, "{text}");
+    }
+}
+
+#[test]
 fn binary_files_and_harmless_texts_keep_their_spelling() {
     let mut chance = Chance::new(1);
-    let files: [&[u8]; 5] = [
+    let tar = "\0".repeat(257) + "ustar\0 ana@example.com ";
+    let files: [&[u8]; 6] = [
+        tar.as_bytes(),
         b"%PDF-1.4\n/Author (ana@example.com)",
         b"PK\x03\x04\0\0 ana@example.com ",
         b"\x9c\x01\xe2 ana@example.com ",
