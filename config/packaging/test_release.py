@@ -62,6 +62,9 @@ class ReleaseTest(unittest.TestCase):
     def test_a_tag_of_another_version_is_rejected(self) -> None:
         self.assertIn("the tag is v1.2.4", self.release("notes", "--tag", "v1.2.4", status=1))
 
+    def test_a_tag_without_its_v_is_told_the_right_one(self) -> None:
+        self.assertIn("needs v1.2.3", self.release("notes", "--tag", "1.2.3", status=1))
+
     def test_missing_or_empty_notes_are_rejected(self) -> None:
         for changelog in ("## Unreleased\nText.\n", "## 1.2.3\n\n## 1.2.2\nText.\n"):
             self.write("CHANGELOG.md", changelog)

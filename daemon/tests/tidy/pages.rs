@@ -319,5 +319,19 @@ fn the_changelog_begins_with_this_version_or_what_follows_it() {
         .find(|(_, line)| line.starts_with("## "));
     let (_, first) = first.unwrap();
     let version = concat!("## ", env!("CARGO_PKG_VERSION"));
-    assert!(first == version || first == "## Unreleased", "{first}");
+    let is_dated = first.starts_with(&format!("{version} "));
+    assert!(
+        first == version || is_dated || first == "## Unreleased",
+        "{first}"
+    );
+}
+
+#[test]
+fn the_helm_chart_has_this_version() {
+    let version = concat!("version: ", env!("CARGO_PKG_VERSION"));
+    let chart = read("config/helm/Chart.yaml");
+    assert!(
+        chart.lines().any(|line| line == version),
+        "config/helm/Chart.yaml needs `{version}`"
+    );
 }
