@@ -1,4 +1,4 @@
-//! Text files that a server sends in Base64, as the `blob` of a resource. Servers do so whenever
+//! Text files that a server sends in Base64, as the `blob` of a resource. Servers may do so when
 //! they do not know a file's type, which is usual for `.env`.
 
 use super::escapes::{self, closing_quote};
@@ -9,7 +9,7 @@ use base64::{
 use memchr::memmem::Finder;
 use std::{ops::Range, sync::LazyLock};
 
-/// It reads as leniently as clients do, and writes what the protocol asks for.
+/// This codec reads as leniently as clients do, and writes what the protocol asks for.
 pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new()
@@ -17,7 +17,7 @@ pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_allow_trailing_bits(true),
 );
 const KEY: &str = "\"blob\"";
-/// This many characters of Base64 tell most binary files, whose rest is then not decoded.
+/// Most binary files are recognised within this many characters, so their rest is not decoded.
 const HEAD_CHARACTERS: usize = 128;
 
 /// Where JSON has the strings of its members `blob`, without their quotes. Structured content
@@ -32,7 +32,7 @@ pub(super) fn blobs(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
-/// The text in a blob, as JSON writes the blob. `None`: it is a binary file, or no Base64.
+/// Decodes a blob that still has JSON's escapes. Returns `None` unless it is a text in Base64.
 pub(super) fn text_in(written: &[u8]) -> Option<(String, Encoding)> {
     // An escape takes six bytes for one character.
     let mut head = standard_characters(&written[..written.len().min(8 * HEAD_CHARACTERS)]);
@@ -60,7 +60,7 @@ pub(super) enum Encoding {
     Utf8,
     Utf16Le,
     Utf16Be,
-    /// It keeps every byte, so it stands for all other encodings that extend ASCII.
+    /// Latin-1 keeps every byte, so it stands for all other encodings that extend ASCII.
     Latin1,
 }
 
@@ -97,15 +97,15 @@ fn is_binary(file: &[u8]) -> bool {
     has_offsets || !is_wide && file.contains(&0) && has_control_bytes(file)
 }
 
-/// Those that texts have do not count: white space, a terminal's codes, DOS's end of file, and the
-/// NULs of UTF-16 and of a log that was truncated while it was open.
+/// Control bytes that texts have do not count: white space, a terminal's codes, DOS's end of file,
+/// and the NULs of UTF-16 and of a log that was truncated while it was open.
 fn has_control_bytes(file: &[u8]) -> bool {
     let is_text = |byte: &u8| matches!(byte, 0 | 0x07..=0x0d | 0x1a | 0x1b | b' '..);
     !file.iter().all(is_text)
 }
 
-/// `None`: it is not all UTF-16. A line of ASCII that another shell has appended would read as
-/// Chinese, and hide its secret.
+/// Returns `None` unless the whole file is UTF-16. A line of ASCII that another shell has appended
+/// would read as Chinese, and hide its secret.
 fn utf_16(file: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     let mut ascii_runs = file.split(|byte| !matches!(byte, b' '..=b'~' | b'\r' | b'\n'));
     if ascii_runs.any(|run| run.len() >= 16 && run.contains(&b'\n')) && !has_control_bytes(file) {
