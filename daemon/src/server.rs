@@ -67,6 +67,8 @@ const SWEEP: Duration = Duration::from_secs(2);
 
 /// How long the threads of the workers may take to end once nothing is served.
 const WORKERS_END: Duration = Duration::from_secs(5);
+/// How long a node that ends waits for the cluster to store its last pins and marks.
+const LAST_WRITES_WAIT: Duration = Duration::from_secs(2);
 
 /// Where a configuration came from, to be read again when it changes.
 pub struct Source {
@@ -448,7 +450,11 @@ impl Running {
             shared.stdio.close().await;
             shared.audit.close().await;
             // Everything is settled: what was leased and not spent goes back.
-            shared.limiter.close(clock::now()).await;
+            let returning = shared.limiter.close(clock::now());
+            let storing = tokio::time::timeout(LAST_WRITES_WAIT, shared.store_unsaved());
+            if let (_, Err(_)) = tokio::join!(returning, storing) {
+                tracing::warn!("the cluster has not stored the last pins and marks in time");
+            }
             if let Some(spans) = &shared.spans {
                 spans.close().await;
             }

@@ -212,6 +212,10 @@ impl Gateway {
         self.worker.shared.drain.advance(Phase::Ended);
     }
 
+    pub async fn store_unsaved(&self) {
+        self.worker.shared.store_unsaved().await;
+    }
+
     pub fn close_trail(&self) {
         if let Some(trail) = &self.client.trail {
             trail.close();

@@ -95,6 +95,11 @@ pub fn run(server: WrappedServer, setup: Setup) -> anyhow::Result<ExitCode> {
     // The requests that have no reply are recorded as their tasks are dropped.
     gateway.iter().for_each(assemble::Gateway::end);
     drop(runtime);
-    gateway.iter().for_each(assemble::Gateway::close_trail);
+    if let Some(gateway) = gateway {
+        gateway.close_trail();
+        // On the first runtime, calls could still be forwarded while this waits for the disk.
+        let runtime = Builder::new_current_thread().enable_time().build()?;
+        runtime.block_on(gateway.store_unsaved());
+    }
     ended
 }

@@ -242,6 +242,12 @@ impl SharedState {
         self.sessions = new_sessions(&self.peers, &self.pins, &self.catalog);
     }
 
+    /// Stores what requests have left unsaved of pins and marks. It is for the end of the process,
+    /// when the runtimes of those requests are gone.
+    pub async fn store_unsaved(&self) {
+        tokio::join!(self.pins.close(), self.marks.close());
+    }
+
     #[inline]
     pub(in crate::gateway) fn tenancy(&self) -> &'static Tenancy {
         match self.sole_client {

@@ -5,6 +5,7 @@
 
 use super::{CallerMarks, NS_PER_MS, store::NOT_UPGRADED};
 use crate::base::{clock, tasks::spawn};
+use futures_util::future::join_all;
 use proto::{
     id::GrantId,
     marks::{LAST_MS, MarkingCall, Query, report_interval_ms},
@@ -45,6 +46,8 @@ pub(super) struct Report {
     /// For how long the caller is served without a report. `None`: it has no marks to lose.
     patience_ms: Option<u64>,
     in_flight: u32,
+    /// What the newest task reports.
+    reporting: Arc<Reporting>,
 }
 
 /// A call in flight. Its caller is at work until it is dropped.
@@ -98,7 +101,7 @@ impl CallerMarks {
         {
             return is_covered(&report);
         }
-        let reporting = reporting();
+        let reporting = Arc::new(reporting());
         let interval_ms = reporting.interval_ms.unwrap_or(report_interval_ms(LAST_MS));
         let mut report = self.reports.entry(caller.clone()).or_default();
         if reporting.may_be_marked && self.store.0.handle().is_some() {
@@ -106,6 +109,7 @@ impl CallerMarks {
         }
         report.revision = revision;
         report.task += 1;
+        report.reporting = reporting.clone();
         report.due_ns = now.boot_ns + interval_ms * NS_PER_MS;
         report
             .unreported
@@ -136,7 +140,7 @@ impl CallerMarks {
         self: Arc<Self>,
         caller: GrantId,
         task: u64,
-        reporting: Reporting,
+        reporting: Arc<Reporting>,
         interval_ms: u64,
     ) {
         let own = || {
@@ -183,6 +187,20 @@ impl CallerMarks {
         }
     }
 
+    /// Writes the reports whose tasks have ended with their runtime. Otherwise the marks of a
+    /// caller who starts a `wrap` for each call could end while it works.
+    pub async fn close(&self) {
+        let writes = self.reports.iter().filter_map(|report| {
+            let (since_ms, _) = report.unreported?;
+            let caller = report.key().clone();
+            let reporting = report.reporting.clone();
+            Some(async move { self.write_report(&caller, &reporting, since_ms).await })
+        });
+        if let Some(why) = join_all(writes).await.into_iter().find_map(Result::err) {
+            tracing::warn!(target: "daemon::marks", "the last calls have not prolonged their callers' marks: {why}");
+        }
+    }
+
     /// Returns how often the marks that the caller has need a report.
     async fn write_report(
         &self,
@@ -223,5 +241,39 @@ impl Drop for Working {
             // Unless an operator has cleared them, reports have kept the marks alive.
             let _ = marks.set(&caller, &names, last_ms, || call).await;
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::MarkStore, *};
+    use tokio::runtime::Builder;
+
+    #[test]
+    fn a_call_just_before_the_end_prolongs_its_callers_marks() {
+        let directory = tempfile::tempdir().unwrap();
+        let marks = Arc::new(CallerMarks::new(MarkStore::in_directory(directory.path())));
+        let caller = GrantId::new("agent");
+        let runtime = || Builder::new_current_thread().enable_time().build().unwrap();
+        let until_ms = || {
+            let page = runtime().block_on(marks.store.read(Query::Of(caller.to_string())));
+            page.unwrap().marks().next().unwrap().until_ms
+        };
+        let setting = marks.set(&caller, &["private"], LAST_MS, MarkingCall::default);
+        runtime().block_on(setting).unwrap();
+        let first_ms = until_ms();
+        let set_ms = clock::now().unix_ms;
+        while clock::now().unix_ms <= set_ms {
+            std::thread::yield_now();
+        }
+
+        runtime().block_on(async { marks.note_call(&caller, clock::now(), || None) });
+        assert_eq!(
+            until_ms(),
+            first_ms,
+            "the report has ended with its runtime"
+        );
+        runtime().block_on(marks.close());
+        assert!(until_ms() > first_ms);
     }
 }

@@ -21,6 +21,7 @@ use crate::{
 };
 use dashmap::DashMap;
 use document::Sighting;
+use futures_util::future::join_all;
 use proto::{
     id::ServerName,
     mcp::DefinitionKind,
@@ -28,7 +29,9 @@ use proto::{
 };
 use server::KnownPins;
 use std::{
+    collections::BTreeSet,
     hash::{BuildHasher, RandomState},
+    mem::take,
     sync::{
         Arc, OnceLock,
         atomic::{
@@ -38,6 +41,7 @@ use std::{
     },
     time::Duration,
 };
+use store::Versioned;
 use tokio::time::{sleep, timeout};
 
 const LOG: &str = "daemon::pins";
@@ -151,36 +155,71 @@ impl Pins {
                 known.unsaved.clone()
             };
             let count = sightings.len();
-            let observe = move |document: &mut PinDocument| {
-                let of_each = sightings.iter().flat_map(|sighting| {
-                    document
-                        .observe(sighting)
-                        .into_iter()
-                        .map(|name| (sighting.kind, name))
-                });
-                of_each.collect::<Vec<_>>()
-            };
-            match self.store.update(&server, observe).await {
-                Ok(((document, version), changed)) => {
+            let recorded = self.record(&server, &pins, sightings).await;
+            let changed = take(&mut lock(&pins.0).unreported);
+            match recorded {
+                Ok((document, version)) => {
                     let mut known = lock(&pins.0);
                     known.unsaved.drain(..count);
                     self.adopt(&mut known, document, version);
-                    let is_reported = !changed.is_empty() && known.may_report();
                     drop(known);
-                    self.reporter
-                        .get()
-                        .filter(|_| is_reported)
-                        .into_iter()
-                        .for_each(|report| report(&server, &changed));
+                    self.report(&server, &pins, &changed);
                 }
                 Err(why) => {
                     failures += 1;
                     if failures == SAVES_MAX {
-                        tracing::warn!(target: LOG, %server, "its definitions cannot be compared with its pins: {why}");
+                        warn_of_unsaved(&server, &why);
                     }
                     sleep(POLL).await;
                 }
             }
+        }
+    }
+
+    /// Stores the sightings whose tasks have ended with their runtime. Otherwise the next start
+    /// could take a changed definition for the first one, and accept it.
+    pub async fn close(&self) {
+        let servers = (self.servers.iter()).map(|pins| (pins.key().clone(), pins.clone()));
+        let saves = servers.map(|(server, pins)| async move {
+            let sightings = lock(&pins.0).unsaved.clone();
+            if sightings.is_empty() {
+                return;
+            }
+            let mut changed = BTreeSet::from_iter(take(&mut lock(&pins.0).unreported));
+            if let Err(why) = self.record(&server, &pins, sightings).await {
+                return warn_of_unsaved(&server, &why);
+            }
+            changed.extend(take(&mut lock(&pins.0).unreported));
+            self.report(&server, &pins, &Vec::from_iter(changed));
+        });
+        join_all(saves).await;
+    }
+
+    /// Returns the stored document, and leaves its new changes in [`KnownPins::unreported`].
+    async fn record(
+        &self,
+        server: &ServerName,
+        pins: &Arc<ServerPins>,
+        sightings: Vec<Sighting>,
+    ) -> Result<Versioned, String> {
+        let pins = pins.clone();
+        let observe = move |document: &mut PinDocument| {
+            let of_each = sightings.iter().flat_map(|sighting| {
+                document
+                    .observe(sighting)
+                    .into_iter()
+                    .map(|name| (sighting.kind, name))
+            });
+            let changed = of_each.collect();
+            lock(&pins.0).unreported = changed;
+        };
+        Ok(self.store.update(server, observe).await?.0)
+    }
+
+    fn report(&self, server: &ServerName, pins: &ServerPins, changed: &[(DefinitionKind, String)]) {
+        let is_reported = !changed.is_empty() && lock(&pins.0).may_report();
+        if is_reported && let Some(report) = self.reporter.get() {
+            report(server, changed);
         }
     }
 
@@ -275,4 +314,8 @@ impl Pins {
             }
         }
     }
+}
+
+fn warn_of_unsaved(server: &ServerName, why: &str) {
+    tracing::warn!(target: LOG, %server, "its definitions cannot be compared with its pins: {why}");
 }

@@ -38,6 +38,9 @@ pub(super) struct KnownPins {
     pub confirmed: Option<Instant>,
     pub unsaved: Vec<Sighting>,
     pub is_saving: bool,
+    /// The changes that the write under way is the first to record. They are kept here because a
+    /// write can outlast its task.
+    pub unreported: Vec<(DefinitionKind, String)>,
     /// How many definitions have changed, as the store said last.
     pub changed: usize,
     /// The results that were observed under this version, by their hashes.
