@@ -192,7 +192,8 @@ pub fn take_response(frame: &[u8]) -> Result<FromVoter, CodecError> {
 
 /// Encodes a batch for the Raft log.
 pub fn encode_batch(batch: &Batch) -> Result<Vec<u8>, CodecError> {
-    encode(batch, BATCH_ENCODED_MAX)
+    // The log keeps these bytes in memory, so they are copied out of the larger buffer.
+    Ok(encode(batch, BATCH_ENCODED_MAX)?.as_slice().to_vec())
 }
 
 pub fn decode_batch(bytes: &[u8]) -> Result<Batch, CodecError> {

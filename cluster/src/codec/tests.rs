@@ -333,3 +333,14 @@ fn the_size_of_a_value_is_known_before_it_is_written() {
         encode(&value, 1_000).unwrap().len()
     );
 }
+
+#[test]
+fn an_entry_of_the_log_holds_no_spare_memory() {
+    let batch = Batch {
+        now_ms: 1,
+        rules_version: RULES_VERSION,
+        commands: Vec::new(),
+    };
+    let bytes = encode_batch(&batch).unwrap();
+    assert_eq!(bytes.capacity(), bytes.len());
+}
