@@ -14,7 +14,6 @@ use crate::base::permit::{Permit, PermitsBy};
 use cluster::handle::{Clock, Error, Handle};
 use dashmap::{DashMap, mapref::entry::Entry};
 use proto::{
-    id::GrantId,
     limit::{
         Charge, CounterKey, Identity, Kind, Limit,
         bucket::Bucket,
@@ -26,6 +25,7 @@ use proto::{
 };
 use std::{
     collections::HashMap,
+    hash::BuildHasher as _,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -47,8 +47,9 @@ pub(super) struct LimiterState {
     /// Number of counters in both tables.
     pub(super) counted: AtomicUsize,
     counters_max: usize,
-    /// The same for each grant that began them.
-    pub(super) shares: PermitsBy<GrantId>,
+    /// The same for each grant that began them, by the hash of its id, which takes less memory
+    /// when each person has a counter. Two grants with one hash would only share their room.
+    pub(super) shares: PermitsBy<u64>,
     pub(super) timers: Arc<Timers>,
     /// The session whose limits are defined; 0 if there is none.
     pub(super) session: AtomicU64,
@@ -242,7 +243,8 @@ impl LimiterState {
             true => usize::MAX,
             false => quarter,
         };
-        let share = self.shares.of(&GrantId::new(grant)).try_take(share_max);
+        let grant = self.counters.hasher().hash_one(grant);
+        let share = self.shares.of(&grant).try_take(share_max);
         share
             .filter(|_| counted < self.counters_max)
             .ok_or_else(|| {
