@@ -243,7 +243,9 @@ impl Journal {
 
     /// Notes that the trail has every line.
     pub(super) fn close(&self) {
-        if let Err(error) = fs::remove_file(&self.path) {
+        if let Err(error) = fs::remove_file(&self.path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
             tracing::warn!(target: LOG, %error, "audit: the journal cannot be removed, so the next start will report an unclean end");
         }
     }
