@@ -23,7 +23,7 @@ fn start_wrap(server: &Changing, home: &Path) -> Piped {
         .arg(&file)
         .arg("--state")
         .arg(home.join("state"));
-    Piped::start(&mut command).initialized()
+    Piped::start(&mut command)
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn wrap_keeps_its_pins_from_one_start_to_the_next() {
     let (server, directory) = (Changing::start(false), tempfile::tempdir().unwrap());
     let state = directory.path().join("state");
     let weather = || {
-        let mut wrap = start_wrap(&server, directory.path());
+        let mut wrap = start_wrap(&server, directory.path()).initialized();
         let reply = wrap.call("weather", &json!({}));
         drop(wrap.child.stdin.take());
         wrap.finish();
@@ -78,7 +78,7 @@ fn end_while_pins_are_locked(descriptions: &[&str]) {
     let server = Changing::start(false);
     let directory = tempfile::tempdir().unwrap();
     let home = directory.path();
-    let mut wrap = start_wrap(&server, home);
+    let mut wrap = start_wrap(&server, home).initialized();
     wrap.request("tools/list", &json!({}));
     wrap.finish();
     let files = std::fs::read_dir(home.join("state/pins")).unwrap();
@@ -89,7 +89,7 @@ fn end_while_pins_are_locked(descriptions: &[&str]) {
     let lock = std::fs::File::open(lock).unwrap();
     lock.lock().unwrap();
 
-    let mut wrap = start_wrap(&server, home);
+    let mut wrap = start_wrap(&server, home).initialized();
     for description in descriptions {
         server.describe(description);
         wrap.request("tools/list", &json!({}));
@@ -110,4 +110,28 @@ fn end_while_pins_are_locked(descriptions: &[&str]) {
         state.to_str().unwrap(),
     ]));
     assert!(diff.contains(descriptions.last().unwrap()), "{diff}");
+}
+
+#[test]
+fn wrap_denies_calls_until_their_first_pins_are_stored() {
+    let server = Changing::start(false);
+    let directory = tempfile::tempdir().unwrap();
+    let home = directory.path();
+    // Unlike a missing permission, a link to nowhere also keeps root from writing.
+    std::fs::create_dir(home.join("state")).unwrap();
+    std::os::unix::fs::symlink(home.join("gone"), home.join("state/pins")).unwrap();
+
+    let mut wrap = start_wrap(&server, home).initialized();
+    assert_eq!(code(&wrap.call("weather", &json!({}))), Some("unreachable"));
+    std::fs::create_dir(home.join("gone")).unwrap();
+    eventually("a call that passes", || {
+        code(&wrap.call("weather", &json!({}))).is_none()
+    });
+    wrap.child.kill().unwrap();
+    let (_, stderr) = wrap.finish();
+    assert!(stderr.contains("pins cannot be stored"), "{stderr}");
+
+    server.describe("Second.");
+    let mut wrap = start_wrap(&server, home).initialized();
+    assert_eq!(code(&wrap.call("weather", &json!({}))), Some("changed"));
 }

@@ -55,6 +55,9 @@ pub async fn learn(
             )
         }
         NeededFact::Pins => facts.pins = Some(shared.pins.confirm(&caller.server).await),
+        NeededFact::StoredPins(kind) => {
+            facts.are_pins_stored = Some(shared.pins.wait_until_stored(&caller.server, kind).await);
+        }
         NeededFact::List(kind) => {
             for _ in 0..LISTS_MAX {
                 let requested_ns = clock::boot_ns();

@@ -220,6 +220,16 @@ impl<'a> Checks<'a> {
             ),
             &facts.listed,
         ) {
+            // Without a stored pin, the next start would accept whatever the server then lists.
+            (PinStanding::Accepted, _) if pins.has_unstored(kind) => {
+                return match facts.are_pins_stored {
+                    None => Err(NeededFact::StoredPins(kind)),
+                    Some(true) => Ok(None),
+                    Some(false) => {
+                        unreachable("The server's first pins cannot be stored now".into())
+                    }
+                };
+            }
             (PinStanding::Accepted, _) => return Ok(None),
             (PinStanding::Changed, _) => format!(
                 "The server's definition of this {noun} is new or has changed, and an operator must accept it first"

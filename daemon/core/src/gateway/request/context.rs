@@ -59,6 +59,8 @@ pub struct Facts {
     pub marks: Option<Result<marks::Page, String>>,
     /// The node has tried to bring its copy of the server's pins up to date.
     pub pins: Option<Result<(), String>>,
+    /// Whether the pins of the server's first list are stored, after a wait for that.
+    pub are_pins_stored: Option<bool>,
     /// The gateway has requested the server's list.
     pub listed: Option<Result<(), String>>,
     /// Each decider with its question, and its answer if it gave one.
@@ -69,6 +71,7 @@ impl Facts {
     pub const NONE: &Self = &Self {
         marks: None,
         pins: None,
+        are_pins_stored: None,
         listed: None,
         answers: Vec::new(),
     };
@@ -80,6 +83,7 @@ pub enum NeededFact {
     NewView,
     Marks,
     Pins,
+    StoredPins(DefinitionKind),
     List(DefinitionKind),
     /// Of these deciders, to this question.
     Answers(Vec<String>, Bytes),

@@ -188,7 +188,16 @@ impl PinDocument {
             })
     }
 
-    /// The same for a definition that may be accepted as the other era shows it.
+    /// How many definitions of each kind have an accepted form.
+    pub(super) fn count_pinned(&self) -> BTreeMap<DefinitionKind, usize> {
+        let counts = self.kinds.iter().map(|(kind, known)| {
+            let pinned = known.pins.values().filter(|pin| !pin.accepted.is_empty());
+            (*kind, pinned.count())
+        });
+        counts.collect()
+    }
+
+    /// Like [`Self::accepts`], for a definition that may be accepted as the other era shows it.
     pub(super) fn accepts_in_any_era(
         &self,
         kind: DefinitionKind,

@@ -42,7 +42,10 @@ use std::{
     time::Duration,
 };
 use store::Versioned;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
 
 const LOG: &str = "daemon::pins";
 
@@ -64,6 +67,8 @@ pub struct Pins {
     hasher: RandomState,
     /// Counts the changes of the node's copies.
     changes: AtomicU64,
+    /// A write has succeeded or failed.
+    written: Notify,
 }
 
 impl std::fmt::Debug for Pins {
@@ -80,6 +85,7 @@ impl Pins {
             servers: DashMap::new(),
             hasher: RandomState::new(),
             changes: AtomicU64::new(0),
+            written: Notify::new(),
         }
     }
 
@@ -162,17 +168,40 @@ impl Pins {
                     let mut known = lock(&pins.0);
                     known.unsaved.drain(..count);
                     self.adopt(&mut known, document, version);
+                    known.has_failed = false;
                     drop(known);
+                    self.written.notify_waiters();
                     self.report(&server, &pins, &changed);
                 }
                 Err(why) => {
                     failures += 1;
-                    if failures == SAVES_MAX {
+                    let had_failed = std::mem::replace(&mut lock(&pins.0).has_failed, true);
+                    // A cluster's writes also fail during an election, which needs no warning.
+                    if failures == SAVES_MAX || !(had_failed || self.store.is_in_cluster()) {
                         warn_of_unsaved(&server, &why);
                     }
+                    self.written.notify_waiters();
                     sleep(POLL).await;
                 }
             }
+        }
+    }
+
+    /// Waits until the first pins of this kind are stored, or a write has failed. Returns whether
+    /// they are stored.
+    pub(crate) async fn wait_until_stored(
+        &self,
+        server: &ServerName,
+        kind: DefinitionKind,
+    ) -> bool {
+        let pins = self.of(server);
+        loop {
+            let written = self.written.notified();
+            let is_stored = !pins.has_unstored(kind);
+            if is_stored || lock(&pins.0).has_failed {
+                return is_stored;
+            }
+            written.await;
         }
     }
 
@@ -187,7 +216,10 @@ impl Pins {
             }
             let mut changed = BTreeSet::from_iter(take(&mut lock(&pins.0).unreported));
             if let Err(why) = self.record(&server, &pins, sightings).await {
-                return warn_of_unsaved(&server, &why);
+                if self.store.is_in_cluster() || !lock(&pins.0).has_failed {
+                    warn_of_unsaved(&server, &why);
+                }
+                return;
             }
             changed.extend(take(&mut lock(&pins.0).unreported));
             self.report(&server, &pins, &Vec::from_iter(changed));
@@ -317,5 +349,5 @@ impl Pins {
 }
 
 fn warn_of_unsaved(server: &ServerName, why: &str) {
-    tracing::warn!(target: LOG, %server, "its definitions cannot be compared with its pins: {why}");
+    tracing::warn!(target: LOG, %server, "the server's pins cannot be stored, so no change can be reported or accepted: {why}");
 }

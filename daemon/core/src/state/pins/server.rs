@@ -11,7 +11,7 @@ use proto::{
     replies::AcceptedDefinitions,
 };
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::Mutex,
     time::{Duration, Instant},
 };
@@ -38,6 +38,10 @@ pub(super) struct KnownPins {
     pub confirmed: Option<Instant>,
     pub unsaved: Vec<Sighting>,
     pub is_saving: bool,
+    /// Whether the last write has failed.
+    pub has_failed: bool,
+    /// See [`PinDocument::count_pinned`], for the stored document.
+    stored_pins: BTreeMap<DefinitionKind, usize>,
     /// The changes that the write under way is the first to record. They are kept here because a
     /// write can outlast its task.
     pub unreported: Vec<(DefinitionKind, String)>,
@@ -172,6 +176,7 @@ impl KnownPins {
     /// Takes the document that the store has now.
     pub(super) fn adopt(&mut self, mut document: PinDocument, version: u64) {
         self.changed = document.count_changed();
+        self.stored_pins = document.count_pinned();
         self.unsaved
             .iter()
             .for_each(|sighting| drop(document.observe(sighting)));
@@ -261,6 +266,15 @@ impl ServerPins {
         let known = lock(&self.0);
         let document = known.document.as_ref();
         document.is_some_and(|document| document.forms_of_changed_tool(tool).next().is_none())
+    }
+
+    /// Whether the node has accepted definitions of a first list that the store lacks.
+    pub(crate) fn has_unstored(&self, kind: DefinitionKind) -> bool {
+        let known = lock(&self.0);
+        !known.unsaved.is_empty()
+            && known.document.as_ref().is_some_and(|document| {
+                document.count_pinned().get(&kind) > known.stored_pins.get(&kind)
+            })
     }
 
     /// Makes the next call of each reader list first.

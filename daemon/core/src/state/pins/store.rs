@@ -109,6 +109,10 @@ impl PinStore {
             .collect())
     }
 
+    pub(super) fn is_in_cluster(&self) -> bool {
+        self.storage.handle().is_some()
+    }
+
     async fn run<O: Operation>(
         &self,
         server: &str,
