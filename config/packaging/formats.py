@@ -196,8 +196,6 @@ def deb(content: Content, release: Release) -> Path:
 def image(content: Content, release: Release) -> Path:
     """In Docker's variant of the format, because the OCI's own has no field for a health check."""
     files = {path: file for path, file in content.files.items() if path.startswith(("bin/", DOCUMENTS))}
-    # The image has no program with which to read the manual.
-    files = {path: file for path, file in files.items() if not path.startswith(f"{DOCUMENTS}/docs/")}
     context = write_folder(content.folder / "image", below("local", files))
     name, archive = f"{NAME}:{release.version}", content.folder / "image.tar"
     labels = {"title": NAME, "version": release.version, "revision": release.commit, "licenses": "Apache-2.0"}
