@@ -34,6 +34,7 @@ WITH_JITTER = {"AWS_LC_SYS_NO_JITTER_ENTROPY": "auto"}
 # Where the profile shows that a call site is rarely reached, LLVM inlines no more than it does for
 # `opt-level = "z"`. Most of the program is such code. benches/pgo passes the same flag.
 SMALL_COLD_CODE = "-Cllvm-args=-inline-cold-callsite-threshold=5"
+SORTED_COLD_CODE = f"-Clink-arg=-Wl,-T,{ROOT}/config/packaging/cold-code.ld"
 MINGW = "x86_64-w64-mingw32-gcc"
 COMPLETIONS = {
     "bash": "share/bash-completion/completions/tollgate",
@@ -82,7 +83,7 @@ def binaries(target: Target, profile: str, release: Release, guide: Path | None 
         command = ("cargo-zigbuild", "zigbuild")
         env["PATH"] = f"{tools()}:{os.environ['PATH']}"
     if guide:
-        env["RUSTFLAGS"] = f"{os.environ.get('RUSTFLAGS', '')} -Cprofile-use={guide} {SMALL_COLD_CODE}".strip()
+        env["RUSTFLAGS"] = f"{os.environ.get('RUSTFLAGS', '')} -Cprofile-use={guide} {SMALL_COLD_CODE} {SORTED_COLD_CODE}".strip()
     run(*command, "--profile", profile, "--locked", *target.crates, "--bins", "--target", triple, env=env)
     output = json.loads(run("cargo", "metadata", "--no-deps", "--format-version", "1"))["target_directory"]
     folder = Path(output) / target.triple / {"dev": "debug"}.get(profile, profile)
