@@ -25,6 +25,8 @@ pub(super) enum JsonReader {
     Withholding(Box<Withheld>),
     /// Its pieces pass, and are scanned on their way.
     Scanning(Box<Reply>),
+    /// The message has ended, and the later pieces have had so many bytes.
+    Trailing(usize),
     /// The rest is of no consequence.
     Passing,
 }
@@ -41,7 +43,7 @@ impl JsonReader {
     pub(super) fn withheld_bytes(&self) -> usize {
         match self {
             Self::Withholding(withheld) => withheld.bytes.len(),
-            Self::NotBegun(_) | Self::Scanning(_) | Self::Passing => 0,
+            Self::NotBegun(_) | Self::Scanning(_) | Self::Trailing(_) | Self::Passing => 0,
         }
     }
 
@@ -56,6 +58,7 @@ impl JsonReader {
         let withheld = match std::mem::replace(self, Self::Passing) {
             Self::Withholding(withheld) => withheld,
             Self::Scanning(reply) => return self.scan(reply, piece, awaited, reading),
+            Self::Trailing(bytes) => return self.trail(bytes, piece, awaited, reading),
             Self::Passing => {
                 reading.passed = piece;
                 return Ok(());
@@ -82,6 +85,7 @@ impl JsonReader {
                 if may_be_whole {
                     let treatment = message::read(&piece, awaited, reading)?;
                     if reading.answer.is_some() || reading.question.is_some() {
+                        *self = Self::Trailing(0);
                         pass(piece, treatment, reading);
                         return Ok(());
                     }
@@ -165,6 +169,7 @@ impl JsonReader {
         if is_readable && !reply.is_whole() {
             *self = Self::Scanning(reply);
         } else if is_readable {
+            *self = Self::Trailing(0);
             reading.sequel = reply.sequel();
             if awaited.naming.is_some() {
                 reading.links = reply.links();
@@ -173,6 +178,27 @@ impl JsonReader {
                 reading.answer =
                     awaited.answer(read.kind, read.id.as_deref(), read.is_tool_error)?;
             }
+        }
+        reading.passed = piece;
+        Ok(())
+    }
+
+    /// Passes on what follows the message. That needs a bound in bytes, because the server's
+    /// timeout stands still while the client is the slower of the two.
+    fn trail(
+        &mut self,
+        bytes_before: usize,
+        piece: Bytes,
+        awaited: &Awaited<'_>,
+        reading: &mut Reading,
+    ) -> Result<(), String> {
+        let bytes = bytes_before + piece.len();
+        *self = Self::Trailing(bytes);
+        if bytes > awaited.bytes_max {
+            return Err(format!(
+                "over {} bytes after the response (bounds.reply_bytes)",
+                awaited.bytes_max
+            ));
         }
         reading.passed = piece;
         Ok(())

@@ -116,6 +116,16 @@ proptest! {
     }
 
     #[test]
+    fn spaces_after_a_response_pass_up_to_the_bound(is_id_last: bool, piece_bytes in 1..100_usize) {
+        let awaited = Awaited { bytes_max: 1_000, ..awaited() };
+        let padded = |spaces| [response("7", &json!({}), is_id_last), vec![b' '; spaces]].concat();
+        let fitting = json_in_pieces(&padded(1_000), piece_bytes, &awaited);
+        prop_assert_eq!((fitting.passed.to_vec(), fitting.refusal), (padded(1_000), None));
+        let excessive = json_in_pieces(&padded(1_000 + piece_bytes), piece_bytes, &awaited);
+        prop_assert!(excessive.answer.is_some() && excessive.refusal.is_some());
+    }
+
+    #[test]
     fn no_byte_of_a_reply_to_another_request_passes(is_id_last: bool, is_translated: bool, piece_bytes in 1..100_usize) {
         let awaited = Awaited { is_translated, ..awaited() };
         let reading = json_in_pieces(&response("8", &json!({ "secret": {} }), is_id_last), piece_bytes, &awaited);

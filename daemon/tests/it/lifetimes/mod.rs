@@ -7,6 +7,7 @@
 
 mod agent;
 mod carried;
+mod endless;
 mod examples;
 mod plan;
 mod server;

@@ -192,10 +192,8 @@ impl Passing {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Ok(Some(Ok(first))));
         }
-        // A server that sends on and on after its response is never waited for below.
-        if self.exchange.progress.state.is_answered()
-            && clock::instant() >= self.exchange.progress.deadline + self.held_up()
-        {
+        // A server that sends on and on is never waited for below.
+        if self.is_overdue() {
             return Poll::Ready(Err(Ending::Deadline));
         }
         if let Poll::Ready(piece) = self.poll(cx) {
@@ -207,6 +205,17 @@ impl Passing {
         let deadline = self.exchange.progress.deadline;
         ready!(self.body.poll_deadline(cx, deadline, &mut self.timer));
         Poll::Ready(Err(Ending::Deadline))
+    }
+
+    /// Whether the reply must end even if more of it has arrived. Until the response is complete,
+    /// such a server is waiting for the gateway, so only the life of the call bounds it.
+    fn is_overdue(&self) -> bool {
+        let progress = &self.exchange.progress;
+        let latest = self.exchange.decision.latest;
+        if progress.state.is_answered() {
+            return clock::instant() >= latest.min(progress.deadline + self.held_up());
+        }
+        self.has_begun && clock::instant() >= latest
     }
 
     /// For how long the server has been waiting for the gateway or the client.
