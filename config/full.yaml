@@ -384,7 +384,7 @@ bounds:
   # From forwarding a call to the end of its reply, unless the server sets its own. Each report of progress renews it.
   # Default: `5m`; from `100ms` to `1d`.
   upstream_timeout: 5m
-  # Longest time of a call whose server reports progress. Default: `4h`; from `1s` to `366d`.
+  # Longest time of a call whose server reports progress or whose client reads slowly. Default: `4h`; from `1s` to `366d`.
   call_life: 4h
   # Idle connections kept to one server by one runtime; 0 = none. Default: `64`; from `0` to `65536`.
   upstream_idle: 64

@@ -166,10 +166,12 @@ impl JsonReader {
             .filter(|_| reply.position() == 0);
         let is_readable = reply.push(unmarked.unwrap_or(&piece)).is_ok()
             && reply.held_bytes() <= awaited.bytes_max;
+        if reply.is_whole() {
+            *self = Self::Trailing(0);
+        }
         if is_readable && !reply.is_whole() {
             *self = Self::Scanning(reply);
         } else if is_readable {
-            *self = Self::Trailing(0);
             reading.sequel = reply.sequel();
             if awaited.naming.is_some() {
                 reading.links = reply.links();

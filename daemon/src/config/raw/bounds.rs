@@ -186,7 +186,7 @@ bounds! {
     connect_timeout: HumanDuration = "5s", "10ms"..="10m";
     /// From forwarding a call to the end of its reply, unless the server sets its own. Each report of progress renews it.
     upstream_timeout: HumanDuration = "5m", "100ms"..="1d";
-    /// Longest time of a call whose server reports progress.
+    /// Longest time of a call whose server reports progress or whose client reads slowly.
     call_life: HumanDuration = "4h", "1s"..="366d";
     /// Idle connections kept to one server by one runtime; 0 = none.
     upstream_idle: u64 = "64", "0"..="65536";

@@ -2,7 +2,7 @@
 //! server writes. Waits for a client do not count towards a server's timeout, so other bounds must
 //! end such a reply.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     io::{BufReader, Read, Write},
     time::Duration,
@@ -22,13 +22,14 @@ const READ_BYTES: usize = 64 << 10;
 const READ_PAUSE: Duration = Duration::from_millis(20);
 const READS_MAX: usize = 400;
 
-/// Returns the audit record of a call whose reply repeats `filler` after its beginning, or `None`
-/// if the client has had to give up.
-fn record_of(
-    (content_type, beginning, filler): (&str, &str, &str),
+/// The content type of a reply, its beginning, and the filler that it repeats afterwards.
+type EndlessReply<'a> = (&'a str, &'a str, &'a str);
+
+/// Begins a call, and reads the head of its reply.
+fn begin_call(
+    (content_type, beginning, filler): EndlessReply<'_>,
     call_life: &str,
-) -> Option<serde_json::Value> {
-    let _simulation = Simulation::start();
+) -> (Gate, BufReader<Connection>) {
     let head = format!("200 OK\r\ncontent-type: {content_type}");
     let beginning = beginning.to_owned();
     let filler = filler.repeat(READ_BYTES / filler.len());
@@ -58,22 +59,46 @@ fn record_of(
     stream.write_all(&request).unwrap();
     let mut reply = BufReader::new(stream);
     assert_eq!(read_head(&mut reply).expect("no head").status, 200);
+    (gate, reply)
+}
+
+fn await_record(gate: &Gate) -> Value {
+    let is_the_call = |line: &Value| line["tool"] == "run" && line["end"].is_string();
+    gate.audit(1, is_the_call).remove(0)
+}
+
+/// Returns the audit record of a reply that is read slowly, or `None` if the client has had to
+/// give up.
+fn record_of(reply: EndlessReply<'_>, call_life: &str) -> Option<Value> {
+    let _simulation = Simulation::start();
+    let (gate, mut reply) = begin_call(reply, call_life);
     let mut buffer = vec![0; READ_BYTES];
     (0..READS_MAX).find(|_| {
         pause(READ_PAUSE);
         reply.read_exact(&mut buffer).is_err()
     })?;
-    let is_the_call = |line: &serde_json::Value| line["tool"] == "run" && line["end"].is_string();
-    gate.audit(1, is_the_call).pop()
+    Some(await_record(&gate))
 }
 
 #[test]
 fn bytes_after_a_json_response_are_bounded() {
     for filler in [" ", "x", RESPONSE] {
-        let record = record_of((JSON, RESPONSE, filler), "4h");
-        let record = record.unwrap_or_else(|| panic!("{filler:?} does not end"));
-        assert_eq!(record["code"], "upstream_protocol", "{record}");
+        for beginning in [RESPONSE, &format!("{RESPONSE}{filler}")] {
+            let record = record_of((JSON, beginning, filler), "4h");
+            let record =
+                record.unwrap_or_else(|| panic!("{filler:?} after {beginning} does not end"));
+            assert_eq!(record["code"], "upstream_protocol", "{record}");
+        }
     }
+}
+
+/// This needs the real clock, because a simulated one stands still while the gateway has work.
+#[test]
+fn the_timeout_ends_a_reply_whose_client_has_left() {
+    let (gate, reply) = begin_call((JSON, UNFINISHED, "x"), "4h");
+    drop(reply);
+    let record = await_record(&gate);
+    assert_eq!(record["code"], "upstream_timeout", "{record}");
 }
 
 #[test]

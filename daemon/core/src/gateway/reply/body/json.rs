@@ -27,7 +27,7 @@ use proto::replies::{Buffering, Reader, Reading};
 use std::{
     future::poll_fn,
     task::{Context, Poll, ready},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 const LOG: &str = "daemon::gateway::body::json";
@@ -193,7 +193,7 @@ impl Passing {
             return Poll::Ready(Ok(Some(Ok(first))));
         }
         // A server that sends on and on is never waited for below.
-        if self.is_overdue() {
+        if self.has_begun && self.is_overdue() {
             return Poll::Ready(Err(Ending::Deadline));
         }
         if let Poll::Ready(piece) = self.poll(cx) {
@@ -207,20 +207,12 @@ impl Passing {
         Poll::Ready(Err(Ending::Deadline))
     }
 
-    /// Whether the reply must end even if more of it has arrived. Until the response is complete,
-    /// such a server is waiting for the gateway, so only the life of the call bounds it.
+    /// Whether the deadline has passed, even with the current wait for the gateway or the client
+    /// excused.
     fn is_overdue(&self) -> bool {
-        let progress = &self.exchange.progress;
-        let latest = self.exchange.decision.latest;
-        if progress.state.is_answered() {
-            return clock::instant() >= latest.min(progress.deadline + self.held_up());
-        }
-        self.has_begun && clock::instant() >= latest
-    }
-
-    /// For how long the server has been waiting for the gateway or the client.
-    fn held_up(&self) -> Duration {
-        self.held_up_at.map(clock::since).unwrap_or_default()
+        let held_up = self.held_up_at.map(clock::since).unwrap_or_default();
+        let deadline = self.exchange.progress.deadline + held_up;
+        clock::instant() >= deadline.min(self.exchange.decision.latest)
     }
 
     /// The next piece, or why the reply must end here.
