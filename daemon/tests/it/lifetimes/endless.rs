@@ -1,6 +1,5 @@
-//! A server whose reply never ends, and a client that reads steadily but more slowly than the
-//! server writes. Waits for a client do not count towards a server's timeout, so other bounds must
-//! end such a reply.
+//! A server whose reply never ends. Waits for a slow client do not count towards a server's
+//! timeout, so other bounds must end such a reply too.
 
 use serde_json::{Value, json};
 use std::{
@@ -8,12 +7,14 @@ use std::{
     time::Duration,
 };
 use support::{
-    played::{played, tools},
+    played::{Played, played, tools},
+    setups::{import::assert_says, wrap::Home},
     *,
 };
 
 const JSON: &str = "application/json";
 const EVENTS: &str = "text/event-stream";
+const CALL: &str = r#"{"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"run"}}"#;
 const RESPONSE: &str = r#"{"jsonrpc":"2.0","id":2,"result":{"content":[]}}"#;
 const UNFINISHED: &str = r#"{"jsonrpc":"2.0","id":2,"result":{"content":[{"text":""#;
 
@@ -25,15 +26,11 @@ const READS_MAX: usize = 400;
 /// The content type of a reply, its beginning, and the filler that it repeats afterwards.
 type EndlessReply<'a> = (&'a str, &'a str, &'a str);
 
-/// Begins a call, and reads the head of its reply.
-fn begin_call(
-    (content_type, beginning, filler): EndlessReply<'_>,
-    call_life: &str,
-) -> (Gate, BufReader<Connection>) {
+fn server_with((content_type, beginning, filler): EndlessReply<'_>) -> Played {
     let head = format!("200 OK\r\ncontent-type: {content_type}");
     let beginning = beginning.to_owned();
     let filler = filler.repeat(READ_BYTES / filler.len());
-    let server = played(false, move |asked| match asked.method {
+    played(false, move |asked| match asked.method {
         "tools/list" => asked.result(tools(["run"])),
         "tools/call" => {
             asked.raw(&head, &beginning);
@@ -41,7 +38,11 @@ fn begin_call(
             while asked.stream.write_all(filler.as_bytes()).is_ok() {}
         }
         _ => asked.raw("400 Bad Request", ""),
-    });
+    })
+}
+
+/// Begins a call, and reads the head of its reply.
+fn begin_call(server: &Played, call_life: &str) -> (Gate, BufReader<Connection>) {
     let token = new_token();
     let policy = json!({ "version": "1", "default": "allow" });
     let gate = Gate::start(&format!(
@@ -51,11 +52,9 @@ fn begin_call(
     ));
     let mut client = gate.client("s", &token);
     client.initialize("2025-11-25");
-    let params = json!({ "name": "run", "arguments": {} });
-    let call = json!({ "jsonrpc": "2.0", "id": 2, "method": "tools/call", "params": params });
     let headers = [("Connection", "close")];
     let mut stream = Connection::to(client.address);
-    let request = client.bytes("POST", &headers, call.to_string().as_bytes());
+    let request = client.bytes("POST", &headers, CALL.as_bytes());
     stream.write_all(&request).unwrap();
     let mut reply = BufReader::new(stream);
     assert_eq!(read_head(&mut reply).expect("no head").status, 200);
@@ -71,7 +70,7 @@ fn await_record(gate: &Gate) -> Value {
 /// give up.
 fn record_of(reply: EndlessReply<'_>, call_life: &str) -> Option<Value> {
     let _simulation = Simulation::start();
-    let (gate, mut reply) = begin_call(reply, call_life);
+    let (gate, mut reply) = begin_call(&server_with(reply), call_life);
     let mut buffer = vec![0; READ_BYTES];
     (0..READS_MAX).find(|_| {
         pause(READ_PAUSE);
@@ -95,7 +94,7 @@ fn bytes_after_a_json_response_are_bounded() {
 /// This needs the real clock, because a simulated one stands still while the gateway has work.
 #[test]
 fn the_timeout_ends_a_reply_whose_client_has_left() {
-    let (gate, reply) = begin_call((JSON, UNFINISHED, "x"), "4h");
+    let (gate, reply) = begin_call(&server_with((JSON, UNFINISHED, "x")), "4h");
     drop(reply);
     let record = await_record(&gate);
     assert_eq!(record["code"], "upstream_timeout", "{record}");
@@ -113,4 +112,19 @@ fn no_reply_outlasts_the_life_of_its_call() {
     ];
     endless.retain(|&reply| record_of(reply, "2s").is_none());
     assert_eq!(endless, []);
+}
+
+#[test]
+fn wrap_records_a_reply_that_is_too_long_as_the_servers_failure() {
+    let server = server_with((JSON, UNFINISHED, "x"));
+    let home = Home::with(&json!({ "run": {} }));
+    let url = server.entry()["url"].as_str().unwrap().to_owned();
+    let mut wrap = home
+        .wrap(&["--state", "state", "--upstream", &url])
+        .initialized();
+    wrap.send(CALL);
+    assert_says(&wrap.line(), "a message is longer than");
+    wrap.finish();
+    let failed = home.output(&["audit", "--state", "state", "--failed"]);
+    assert_says(&failed, "upstream_protocol");
 }

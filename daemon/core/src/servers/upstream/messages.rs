@@ -96,6 +96,8 @@ pub struct Messages {
     bytes_max: usize,
     budget: Budget,
     pub resumption: Resumption,
+    /// Called when a message is too long or cannot be decoded.
+    pub on_refusal: Option<Box<dyn Fn()>>,
 }
 
 /// What a piece of the body means for the budget.
@@ -151,6 +153,7 @@ impl Messages {
             bytes_max,
             budget,
             resumption: Resumption::default(),
+            on_refusal: None,
         }
     }
 
@@ -229,9 +232,16 @@ impl Messages {
                 self.count(Growth::Complete).await?;
                 return Ok(None);
             };
-            let growth = self.push(chunk?).map_err(Error::broken)?;
+            let growth = self.push(chunk?).map_err(|why| self.refuse(why))?;
             self.count(growth).await?;
         }
+    }
+
+    fn refuse(&self, why: String) -> Error {
+        if let Some(notify) = &self.on_refusal {
+            notify();
+        }
+        Error::broken(why)
     }
 
     fn push(&mut self, mut chunk: Bytes) -> Result<Growth, String> {

@@ -17,6 +17,7 @@ use crate::{
         request::{
             access::Caller,
             cut::CutWatch,
+            error,
             life::Ending,
             state::{Cut, Worker},
         },
@@ -91,6 +92,17 @@ impl Recipient {
     pub(super) fn is_cut(&self) -> bool {
         let mut cut = self.cut.another();
         cut.check(&self.worker.shared, &self.caller).is_some()
+    }
+
+    /// Returns a function that notes a refused reply as its server's failure. The reader drops
+    /// such a reply, which would otherwise be recorded as a client that has left.
+    pub(super) fn on_refusal(&self) -> Option<Box<dyn Fn()>> {
+        let receipt = Rc::downgrade(self.receipt.as_ref()?);
+        Some(Box::new(move || {
+            if let Some(receipt) = receipt.upgrade() {
+                receipt.fail(Ending::Broken(error::PROTOCOL.label));
+            }
+        }))
     }
 
     /// Follows one message of the reply that another stream delivers, which may be on another

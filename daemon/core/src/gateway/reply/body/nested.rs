@@ -70,7 +70,8 @@ impl ReplySource {
         });
         let bounds = &context.view.bounds;
         let budget = Some((context.caller.bytes.hold(), bounds.clone()));
-        let messages = Messages::new(&reply.headers, chunks, bounds.reply_bytes, budget);
+        let mut messages = Messages::new(&reply.headers, chunks, bounds.reply_bytes, budget);
+        messages.on_refusal = source.recipient.as_ref().and_then(Recipient::on_refusal);
         (messages, source)
     }
 
