@@ -12,7 +12,7 @@ use super::{
 };
 use rustix::process::Signal;
 use std::{path::Path, process::Command, time::Duration};
-use support::{clock, tollgate_binary};
+use support::{clock, tollgate_binary, within};
 
 const WINDOW_MS: u64 = 10_000;
 const MAX: u64 = 30;
@@ -295,8 +295,27 @@ fn a_voter_whose_disk_is_full_ends_and_the_quorum_goes_on() {
             std::fs::remove_dir(&disk).unwrap();
             std::fs::rename(&beside, &disk).unwrap();
             fleet.nodes[victim].start();
+            shrink_policy_everywhere(fleet, "large");
         },
     );
+}
+
+/// Replaces a stored policy with a small one, and waits until every node has that. Unoptimised
+/// nodes on a busy machine need several windows for large documents, and those are not quiet.
+fn shrink_policy_everywhere(fleet: &Fleet, policy: &str) {
+    let node = &fleet.nodes[0];
+    let succeeds = |words: &[&str]| node.command(words).output().unwrap().status.success();
+    let document = node.dir().join("small.yaml");
+    std::fs::write(&document, r#"{"version": "1", "default": "deny"}"#).unwrap();
+    within(support::REAL_PATIENCE, "the policy is replaced", || {
+        succeeds(&["policy", "put", policy, document.to_str().unwrap()])
+    });
+    // A rotation succeeds only when every node has confirmed it, and so has all earlier changes.
+    let binding = format!("s={policy}");
+    within(support::REAL_PATIENCE, "every node is up to date", || {
+        succeeds(&["grant", "create", "--id", "probe", "--server", &binding]);
+        succeeds(&["grant", "rotate", "probe"])
+    });
 }
 
 #[test]
