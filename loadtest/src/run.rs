@@ -7,7 +7,7 @@ use crate::{
         Plan,
         args::TargetArgs,
         call::Call,
-        text::{self, Slo},
+        text::{self, Pause, Slo},
     },
     preflight::{self, TargetInfo},
     progress::Progress,
@@ -40,10 +40,11 @@ const WORKERS: usize = 16;
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --rate 2000 --call 'echo {"message":"hello"}'
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --slo 'p99<5ms,errors<0.1%'
 ///   tollgate-loadtest run http://127.0.0.1:8080/mcp --visits --protocol 2025-11-25 --grants grants.txt
+///   tollgate-loadtest run http://127.0.0.1:8080/mcp http://127.0.0.1:8081/mcp --grants grants.txt --pause 2s..6s
 ///
-/// Without --rate, --steps or --slo it is a closed loop: each of the --workers sends its next
-/// request after the reply to the last one. In an open loop latencies count from when a request
-/// was due.
+/// Without --rate, --pause, --steps or --slo it is a closed loop: each of the --workers sends its
+/// next request after the reply to the last one. In an open loop latencies count from when a
+/// request was due.
 #[derive(Clone, Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
@@ -64,6 +65,10 @@ pub struct Args {
     /// Open loop: requests a second; with --slo the rate to begin with
     #[arg(short, long, value_parser = rate, help_heading = "Load")]
     pub rate: Option<f64>,
+    /// Open loop: every grant calls again and again, after random pauses in this range, such as
+    /// 2s..6s. A pause counts from when the grant's last call was due
+    #[arg(long, value_parser = text::pause, value_name = "MIN..MAX", requires = "grants", conflicts_with_all = ["workers", "rate", "steps", "slo", "poisson", "visits"], help_heading = "Load")]
+    pub pause: Option<Pause>,
     /// Open loop: rates one after the other, RATE:DURATION,…
     #[arg(long, value_parser = text::steps, conflicts_with_all = ["rate", "slo", "duration", "count"], help_heading = "Load")]
     pub steps: Option<Steps>,
@@ -111,6 +116,14 @@ pub struct Args {
     pub processes: Vec<(String, u32)>,
     #[command(flatten)]
     pub target: TargetArgs,
+}
+
+impl Args {
+    /// The requests a second of `--rate`, or the mean of `--pause`.
+    fn rate(&self, plan: &Plan) -> Option<f64> {
+        let paced = self.pause.map(|pause| pause.rate(plan.grants.len()));
+        self.rate.or(paced)
+    }
 }
 
 /// Steps of `--steps`.
@@ -161,7 +174,7 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
     let mut document = document(args, &plan, &info);
     eprintln!("{}", announcement(&document.config, &plan));
     let mut driver = Driver::start(plan.clone())?;
-    let measured = live::during(|progress| measure(args, &mut driver, progress));
+    let measured = live::during(|progress| measure(args, args.rate(&plan), &mut driver, progress));
     drop(driver);
     let (rounds, ramp) = measured?;
     document.rounds = rounds;
@@ -189,6 +202,12 @@ fn announcement(config: &Config, plan: &Plan) -> String {
         format!("visits with {calls} calls of ")
     });
     let pace = match &config.mode {
+        Mode::Open { rate } if plan.pause.is_some() => {
+            format!(
+                "{} grants that pause, about {rate:.1} {unit}s/s, ",
+                config.grants
+            )
+        }
         Mode::Open { rate } => format!("{rate} {unit}s/s, "),
         Mode::Steps { steps } => format!("{} rates, ", steps.len()),
         Mode::Ramp { slo } => format!("the highest rate with {slo}, "),
@@ -210,7 +229,7 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
     let calls: Result<Vec<Call>, String> = args.calls.iter().map(|c| Call::parse(c)).collect();
     let mut plan = args.target.plan(calls?)?;
     let http2 = args.target.http2;
-    let open = args.rate.is_some() || args.steps.is_some() || args.slo.is_some();
+    let open = args.rate(&plan).is_some() || args.steps.is_some() || args.slo.is_some();
     if args.connections.is_some() && !open && !http2 {
         return Err(
             "in a closed loop over HTTP/1.1 every worker has its own connection: use --workers instead of --connections"
@@ -218,7 +237,9 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
         );
     }
     if args.busy_poll && !open {
-        return Err("--busy-poll is for an open loop: add --rate, --steps or --slo".into());
+        return Err(
+            "--busy-poll is for an open loop: add --rate, --pause, --steps or --slo".into(),
+        );
     }
     let connections = args.connections.map(|n| n as usize);
     plan.workers = match (open, http2) {
@@ -235,6 +256,7 @@ fn prepare(args: &Args) -> Result<(Plan, TargetInfo), String> {
     plan.threads = threads.min(plan.workers);
     plan.queue_max = args.queue;
     plan.poisson = args.poisson;
+    plan.pause = args.pause;
     plan.busy_poll = args.busy_poll;
     plan.listens = args.listens;
     plan.progress = args.progress;
@@ -288,6 +310,7 @@ pub fn interrupt(plan: &Plan) -> Result<(), String> {
 
 fn measure(
     args: &Args,
+    rate: Option<f64>,
     driver: &mut Driver,
     progress: &watch::Sender<Progress>,
 ) -> Result<(Vec<Round>, Option<Ramp>), String> {
@@ -295,7 +318,7 @@ fn measure(
     let by_count = args.count.is_some() && args.duration.is_none();
     let shape = RoundSpec {
         name: String::new(),
-        rate: args.rate,
+        rate,
         warm_up: args.warm_up,
         duration: (!by_count).then(|| args.duration.unwrap_or(usual)),
         count: args.count,
@@ -331,7 +354,7 @@ fn measure(
 }
 
 fn document(args: &Args, plan: &Plan, info: &TargetInfo) -> Document {
-    let mode = match (&args.slo, &args.steps, args.rate) {
+    let mode = match (&args.slo, &args.steps, args.rate(plan)) {
         (Some(slo), _, _) => Mode::Ramp {
             slo: slo.text.clone(),
         },

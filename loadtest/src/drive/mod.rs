@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Driver ──ThreadRound──► thread.rs ──► worker.rs ──► exchange.rs ──► session.rs, check
-//!    ▲                      ├──► pace.rs   (open loop)       one request, timed and checked
+//!    ▲                      ├──► pace.rs, schedule.rs        one request, timed and checked
 //!    │                      ├──► visit.rs  (through worker.rs: many requests, counted as one)
 //!    │                      └──► listen.rs (streams held open)
 //!    └──ThreadResult (stats.rs), ThreadCounters (for the progress)
@@ -11,6 +11,7 @@
 pub mod exchange;
 mod listen;
 pub mod pace;
+mod schedule;
 pub mod session;
 pub mod stats;
 mod thread;

@@ -4,13 +4,13 @@
 //! wakes within tens of microseconds where the system runs the thread at once. A virtual processor that went idle can take
 //! milliseconds to come back; busy polling never lets it.
 
-use super::{stats::nanos, worker::RoundState};
-pub use crate::sys::Timer;
-use std::{
-    io,
-    rc::Rc,
-    time::{Duration, Instant},
+use super::{
+    schedule::Schedule,
+    stats::nanos,
+    worker::{DueRequest, RoundState},
 };
+pub use crate::sys::Timer;
+use std::{io, rc::Rc, time::Instant};
 use test_server::Rng;
 
 /// Requests that may become due in one go before workers get their turn.
@@ -23,12 +23,10 @@ const BATCH_MAX: u32 = 32;
 pub async fn run(context: &Rc<RoundState>, rate: f64, rng: &mut Rng) -> io::Result<()> {
     let timer = Timer::new()?;
     let queue_max = context.plan.share(context.plan.queue_max, context.thread);
-    let gap = 1.0 / rate;
-    // Threads take turns: the first of each is due a part of the gap after its neighbour's.
-    let mut at_s = gap * context.thread as f64 / context.plan.threads as f64;
+    let mut schedule = Schedule::new(&context.plan, context.thread, rate, rng);
     let mut batch = 0;
-    loop {
-        let due = context.round.start + Duration::from_secs_f64(at_s);
+    while let Some((at, grant)) = schedule.next(rng) {
+        let due = context.round.start + at;
         if due >= context.round.end || context.stop.get() {
             return Ok(());
         }
@@ -61,10 +59,7 @@ pub async fn run(context: &Rc<RoundState>, rate: f64, rng: &mut Rng) -> io::Resu
             stats.round.due += 1;
             stats.lag.saturating_record(nanos(due.elapsed()));
         }
-        context.push(due, queue_max);
-        at_s += match context.plan.poisson {
-            true => gap * rng.exponential(),
-            false => gap,
-        };
+        context.push(DueRequest { due, grant }, queue_max);
     }
+    Ok(())
 }

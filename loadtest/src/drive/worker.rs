@@ -35,6 +35,14 @@ pub struct ThreadCounters {
     pub seconds: Mutex<Vec<SecondPart>>,
 }
 
+/// A request whose time has come.
+#[derive(Clone, Copy, Debug)]
+pub struct DueRequest {
+    pub due: Instant,
+    /// The grant whose pause has ended. Without `--pause`, the grants take turns.
+    pub grant: Option<usize>,
+}
+
 /// A round as a thread sees it.
 #[derive(Debug)]
 pub struct RoundState {
@@ -45,8 +53,8 @@ pub struct RoundState {
     pub live: Arc<ThreadCounters>,
     /// Clients without a request, the last used one at the end.
     pub idle: RefCell<Vec<McpClient>>,
-    /// Open loop: when the requests were due that wait for a client.
-    pub waiting: RefCell<VecDeque<Instant>>,
+    /// Open loop: the requests that wait for a client.
+    pub waiting: RefCell<VecDeque<DueRequest>>,
     pub tasks: RefCell<JoinSet<()>>,
     pub stop: Cell<bool>,
     /// Requests of this thread so far, over all rounds.
@@ -78,13 +86,16 @@ impl RoundState {
     }
 
     /// What the next request is: its id, its call, its grant, its target.
-    fn draw(&self, client: &McpClient) -> (u64, usize, usize, usize) {
+    fn draw(&self, client: &McpClient, grant: Option<usize>) -> (u64, usize, usize, usize) {
         let plan = &self.plan;
         let turn = self.next_turn();
         let (targets, grants) = (plan.endpoints.len() as u64, plan.grants.len().max(1) as u64);
-        let (target, grant) = match plan.args.balance {
-            Balance::RoundRobin => (turn % targets, turn / targets % grants),
-            Balance::Sticky => (turn % grants % targets, turn % grants),
+        let (target, grant) = match (plan.args.balance, grant) {
+            (Balance::RoundRobin, None) => (turn % targets, turn / targets % grants),
+            (Balance::Sticky, None) => (turn % grants % targets, turn % grants),
+            // A grant that pauses stays with one thread, so each thread must visit every target.
+            (Balance::RoundRobin, Some(grant)) => (self.counter.get() % targets, grant as u64),
+            (Balance::Sticky, Some(grant)) => (grant as u64 % targets, grant as u64),
         };
         let call = match self.weights.as_slice() {
             [_] => 0,
@@ -101,15 +112,15 @@ impl RoundState {
 
     /// Gives a request to the client that was used last, so that no more connections are in use than are needed, or lets
     /// it wait for one. Too many that wait are not sent.
-    pub fn push(self: &Rc<Self>, due: Instant, waiting_max: usize) {
+    pub fn push(self: &Rc<Self>, request: DueRequest, waiting_max: usize) {
         let idle = self.idle.borrow_mut().pop();
         if let Some(client) = idle {
-            let work = run(self.clone(), client, Some(due));
+            let work = run(self.clone(), client, Some(request));
             self.tasks.borrow_mut().spawn_local(work);
         } else if self.waiting.borrow().len() < waiting_max {
-            self.waiting.borrow_mut().push_back(due);
+            self.waiting.borrow_mut().push_back(request);
         } else {
-            self.count_unsent(due);
+            self.count_unsent(request.due);
         }
     }
 
@@ -166,7 +177,7 @@ impl RoundState {
 }
 
 /// Begins the next request of a closed loop.
-fn begin(context: &RoundState) -> Option<Instant> {
+fn begin(context: &RoundState) -> Option<DueRequest> {
     let now = Instant::now();
     if context.stop.get() || now >= context.round.end {
         return None;
@@ -177,17 +188,22 @@ fn begin(context: &RoundState) -> Option<Instant> {
         }
         context.stats.borrow_mut().round.due += 1;
     }
-    Some(now)
+    Some(DueRequest {
+        due: now,
+        grant: None,
+    })
 }
 
-/// Works until there is nothing more to do. In an open loop, `next` is when the first request was due.
-pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Option<Instant>) {
+/// Works until there is nothing more to do. In an open loop, `next` is the first request.
+pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Option<DueRequest>) {
     let plan = context.plan.clone();
     loop {
         if context.is_closed() {
             next = begin(&context);
         }
-        let Some(due) = next else { break };
+        let Some(DueRequest { due, grant }) = next else {
+            break;
+        };
         if !context.is_closed() && due.elapsed() > plan.args.timeout {
             // A caller would have given up long ago.
             context.count_unsent(due);
@@ -196,7 +212,7 @@ pub async fn run(context: Rc<RoundState>, mut client: McpClient, mut next: Optio
             let (target, visit) = visit::run(&mut client, context.next_turn(), calls).await;
             context.count_reply(due, target, &visit);
         } else {
-            let (id, call, grant, target) = context.draw(&client);
+            let (id, call, grant, target) = context.draw(&client, grant);
             let spec = RequestSpec {
                 id,
                 call: &plan.calls[call],

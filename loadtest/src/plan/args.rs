@@ -130,6 +130,7 @@ impl TargetArgs {
             connections: 1,
             queue_max: 0,
             poisson: false,
+            pause: None,
             busy_poll: false,
             threads: 1,
             interrupted: Arc::new(AtomicBool::new(false)),
@@ -160,6 +161,9 @@ impl TargetArgs {
             grants: plan.grants.len(),
             mix: plan.calls.iter().map(Call::entry).collect(),
             visit_calls: plan.visit_calls,
+            pause_s: plan
+                .pause
+                .map(|pause| [pause.min, pause.max].map(|end| end.as_secs_f64())),
             busy_poll: plan.busy_poll,
             listens: plan.listens,
             timeout_ms: u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX),

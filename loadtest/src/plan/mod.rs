@@ -14,6 +14,7 @@ use self::{
     args::TargetArgs,
     call::{Call, Protocol},
     grants::Grant,
+    text::Pause,
 };
 use crate::target::{Connector, Endpoint};
 use http::HeaderMap;
@@ -55,6 +56,8 @@ pub struct Plan {
     pub queue_max: usize,
     /// Open loop: exponentially distributed gaps.
     pub poisson: bool,
+    /// Open loop: each grant calls after pauses of its own.
+    pub pause: Option<Pause>,
     /// Open loop: threads poll instead of sleeping.
     pub busy_poll: bool,
     pub threads: usize,

@@ -25,6 +25,36 @@ pub fn window(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// The time between two calls of a grant, which is drawn evenly from `min` to `max`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pause {
+    pub min: Duration,
+    pub max: Duration,
+}
+
+impl Pause {
+    /// The calls a second that so many grants make on average.
+    pub fn rate(self, grants: usize) -> f64 {
+        grants as f64 * 2.0 / (self.min + self.max).as_secs_f64()
+    }
+}
+
+/// Reads `MIN..MAX`, or one duration for pauses of equal length.
+///
+/// # Errors
+/// A sentence with examples.
+pub fn pause(text: &str) -> Result<Pause, String> {
+    let (min, max) = text.split_once("..").unwrap_or((text, text));
+    let min = duration(min)?;
+    let max = duration(max)?;
+    if min > max || !(Duration::from_millis(1)..=Duration::from_hours(24)).contains(&max) {
+        return Err(format!(
+            "`{text}` is no pause: write 4s or 2s..6s, with the longest last and from 1ms to 24h"
+        ));
+    }
+    Ok(Pause { min, max })
+}
+
 /// `RATE:DURATION,RATE:DURATION…`
 ///
 /// # Errors

@@ -27,6 +27,10 @@ pub struct Config {
     /// whole visits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub visit_calls: Option<u32>,
+    /// The shortest and the longest pause between two calls of a grant, in seconds. With it, the
+    /// rate of the open loop is the mean that follows from the pauses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_s: Option<[f64; 2]>,
     /// Whether threads polled instead of sleeping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy_poll: bool,

@@ -5,6 +5,7 @@
 mod client;
 mod faults;
 mod load;
+mod pauses;
 mod program;
 mod replies;
 mod report;
