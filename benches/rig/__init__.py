@@ -14,6 +14,7 @@
     proofs.py    that a Tollgate enforces its policy
     wrk.py       load by wrk; steady.py: what is measured of it
     loadtest.py  load, exactness and a recording upstream by tollgate-loadtest
+    paced.py     agents that pause between calls; slow_sync.c: a disk whose syncs are slow
     machine.py   what the figures were measured on
     output.py    tables and JSON
 """

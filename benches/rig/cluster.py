@@ -13,7 +13,7 @@ FORM_SECONDS_MAX = 30
 class Voters:
     """Three voters: they keep the ledger, let other nodes in, and answer calls as every node does."""
 
-    def __init__(self, rig, on, upstream_port, binary, documents, routes, grants):
+    def __init__(self, rig, on, upstream_port, binary, documents, routes, grants, env=None, **settings):
         self.rig, self.binary, self.targets = rig, binary, []
         peers = [rig.port() for _ in range(3)]
         self.peers = [f"127.0.0.1:{port}" for port in peers]
@@ -24,11 +24,11 @@ class Voters:
             if at:
                 cluster["join"] = {"peers": [self.peers[0]], "token": {"file": str(self.token("voter", name))}}
             path = configs.tollgate_config(rig, name, upstream, [{"address": f"127.0.0.1:{http}"}],
-                                           documents, True, routes, cluster, grants)
+                                           documents, True, routes, cluster, grants, **settings)
             if not at:
                 self.first = path
                 self._do(["cluster", "init", "-c", path])
-            server = rig.start(name, [binary, "serve", "--config", path], on, (http,))
+            server = rig.start(name, [binary, "serve", "--config", path], on, (http,), env)
             self.targets.append(configs.Target(name, [server], http, trail=path.with_name("audit.jsonl")))
             _wait(name, (path.parent / "a.sock").exists)
         _wait("three voters", self._three)

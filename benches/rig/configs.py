@@ -279,7 +279,7 @@ def tollgate_config(rig, name, upstream_url, listeners, policies, audit, routes=
     return path
 
 
-def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=None, routes=None, **settings):
+def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=None, routes=None, env=None, **settings):
     """One gateway; by default with one runtime and everything on: policy with conditions, limits, audit to a file, metrics."""
     plain, tls = rig.port(), rig.port()
     listeners = [{"address": f"127.0.0.1:{plain}"}]
@@ -288,5 +288,5 @@ def tollgate(rig, on, upstream_port, certs, binary, name="tollgate", policies=No
     routes = routes or ROUTES
     policies = policies or {server: calls.POLICY for server in routes}
     path = tollgate_config(rig, name, f"http://127.0.0.1:{upstream_port}", listeners, policies, True, routes, **settings)
-    server = rig.start(name, [binary, "serve", "--config", path], on, (plain, tls) if certs else (plain,))
+    server = rig.start(name, [binary, "serve", "--config", path], on, (plain, tls) if certs else (plain,), env)
     return Target(name, [server], plain, tls, path.with_name("audit.jsonl"))

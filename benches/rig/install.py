@@ -22,6 +22,7 @@ PACKAGES = {
     "lua-redis": "lua-nginx-redis",
     "redis-server": "redis-server",
     "ss": "iproute2",
+    "cc": "gcc",
 }
 # Those that are no programs: what must be there.
 FILES = {"echo": [ECHO_MODULE], "lua": LUA_MODULES, "lua-redis": [LUA_REDIS]}

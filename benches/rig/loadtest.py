@@ -98,10 +98,17 @@ class Client:
     def counted(self, urls: list[str], tools: list[str], count: int, options: list[str], callers: int, first: int = 0,
                 version: str = calls.VERSION) -> dict:
         """The round of exactly so many calls or visits, which must all be good. The callers take turns, from the `first` on."""
-        mix = [word for tool in tools for word in ("--call", f"{tool} {json.dumps(calls.ARGUMENTS)}")]
-        options = [*mix, "--count", str(count), "--warm-up", "0s", "--threads", "1", *options]
-        [found] = self._do("run", urls, callers, COUNTED_SECONDS_MAX, options, (0, 1), first, version)["rounds"]
+        options = ["--count", str(count), *options]
+        found = self.measured(urls, tools, options, callers, COUNTED_SECONDS_MAX, first, version)
         check_all_good(found, count)
+        return found
+
+    def measured(self, urls: list[str], tools: list[str], options: list[str], callers: int,
+                 seconds: float, first: int = 0, version: str = calls.VERSION) -> dict:
+        """The round of a load of at most so many seconds. It has no warm-up, so all calls count."""
+        mix = [word for tool in tools for word in ("--call", f"{tool} {json.dumps(calls.ARGUMENTS)}")]
+        options = [*mix, "--warm-up", "0s", "--threads", "1", *options]
+        [found] = self._do("run", urls, callers, seconds, options, (0, 1), first, version)["rounds"]
         return found
 
     def limits(self, urls, windows, record, trails):

@@ -22,7 +22,7 @@ def forbidden(body: str) -> str:
     return body.replace('"height":512', f'"height":{calls.SIDE_MAX + 1}')
 
 
-def enforces(request: Request, trail: Path) -> None:
+def enforces(request: Request, trail: Path, limits: int = LIMITS) -> None:
     """Rejects this request from a stranger, denies it with a forbidden argument, and else charges and records it."""
     status, data = request.with_token(STRANGER).send()
     if status != 401:
@@ -32,7 +32,7 @@ def enforces(request: Request, trail: Path) -> None:
         raise Failed(f"{request.url} did not deny what its policy forbids: {status} {data[:200]!r}")
     body, mark = marked(request.body)
     replace(request, body=body).send()
-    recorded(trail, mark, LIMITS)
+    recorded(trail, mark, limits)
 
 
 def marked(body: str) -> tuple[str, str]:

@@ -14,7 +14,8 @@ _ACCESS = """
                 store:set_timeout(1000)
                 if not store:connect("127.0.0.1", {port}) then return ngx.exit(503) end
                 ngx.update_time()
-                local key = (ngx.var.http_authorization or "") .. ":" .. math.floor(ngx.now() / {seconds})
+                local caller = (ngx.var.http_authorization or "") .. ":" .. (ngx.var.http_mcp_name or "")
+                local key = caller .. ":" .. math.floor(ngx.now() / {seconds})
                 local count = store:incr(key)
                 if count == 1 then store:expire(key, {seconds} * 2) end
                 if not count then return ngx.exit(503) end
@@ -23,15 +24,18 @@ _ACCESS = """
             }}"""
 
 
-def nodes(rig, on, upstream_port, certs, routes):
-    """The store has no persistence, which is faster, and forgets everything when it ends."""
+def nodes(rig, on, upstream_port, certs, routes, maxima=None, seconds=calls.EXACT_SECONDS):
+    """The store has no persistence, which is faster, and forgets everything when it ends.
+
+    `maxima` gives, for a route, the calls that a token may make of one tool in so many seconds.
+    """
+    maxima = maxima or {configs.LIMITED: calls.EXACT_MAX}
     port = rig.port()
     rig.start("redis", [find("redis-server"), "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"],
               on, (port,))
 
     def access(route):
-        most = calls.EXACT_MAX if route == configs.LIMITED else UNREACHED
-        return _ACCESS.format(port=port, seconds=calls.EXACT_SECONDS, most=most)
+        return _ACCESS.format(port=port, seconds=seconds, most=maxima.get(route, UNREACHED))
 
     modules = "\n".join(f"load_module {module};" for module in LUA_MODULES)
     return [configs.nginx(rig, on, upstream_port, certs, routes, f"nginx-redis-{at}", access, modules)

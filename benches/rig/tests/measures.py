@@ -75,6 +75,20 @@ with tempfile.TemporaryDirectory() as name:
         assert list(contenders) == ["nginx", "haproxy", "a"], row
         assert all(sample["cpu_us"] > 1 for [sample] in contenders.values()), contenders
 
-    status, parts, failures = run(folder, "proxies", "command", "wrap", "visits", "agents", "http2", "--others", "", "--tollgate", folder / "lax")
+    status, parts, failures = run(folder, "paced", "--paced-agents", "40", "--paced-window", "6",
+                                  "--tollgate", f"a={TOLLGATE}")
+    assert (status, failures) == (0, []), failures
+    costs, latencies, full, killed = parts["paced"]
+    assert [len(table) for table in parts["paced"]] == [12, 12, 8, 2], parts
+    assert all(sample["cpu_by_nginx"] > 0 for name, sample in costs.items() if name != "direct"), costs
+    # No node may hold quota of so small a limit, and none needs any without a limit.
+    assert costs["a, three-hour"]["waits"] > 0.5 and costs["a, three"]["waits"] == 0, costs
+    assert costs["a, three-minute"]["commands"] > 0 and costs["a, three-minute"]["syncs"] > 0, costs
+    assert "limit_ms" in latencies["a, three-slow"], latencies
+    assert full["a, three-minute"]["full_by_redis"] > 0, full
+    assert killed["a, three"]["kill_denied"] == 0, killed
+
+    status, parts, failures = run(folder, "proxies", "command", "wrap", "visits", "agents", "http2", "paced",
+                                  "--paced-rows", "one-minute", "--others", "", "--tollgate", folder / "lax")
     assert status == 1 and not any(parts.values()), parts
-    assert len(failures) == 6 and all("did not deny" in failure for failure in failures), failures
+    assert len(failures) == 7 and all("did not deny" in failure for failure in failures), failures

@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from rig import adapters, loadtest, rounds, stats, steady, visits
+from rig import adapters, loadtest, paced, rounds, stats, steady, visits
 from rig.process import Failed, Rig, Server
 
 
@@ -24,13 +24,14 @@ def run(*words):
 class Command(unittest.TestCase):
     def test_help_names_the_parts_and_has_examples(self):
         text = run("--help").stdout
-        for word in ("proxies", "handshakes", "command", "wrap", "idle", "visits", "agents", "http2", "mcp-session", "examples:"):
+        for word in ("proxies", "handshakes", "command", "wrap", "idle", "visits", "agents", "http2", "paced", "mcp-session", "examples:"):
             self.assertIn(word, text)
 
     def test_what_cannot_be_is_refused_with_advice(self):
         for words, told in (
             (["nosuch"], "choose from proxies"), (["--rows", "nosuch"], "choose from small"), (["--rows", ","], "at least one"),
             (["--others", "nosuch"], "supergateway"), (["--rounds", "0"], "between 1"), (["--rounds", "x"], "no whole number"),
+            (["--paced-rows", "nosuch"], "choose from direct"), (["--paced-rows", ","], "at least one"),
             (["--adapters", "/nosuch"], "no folder"), (["--tollgate", "a=/nosuch"], "no program"),
             (["--tollgate", f"a b={sys.executable}"], "no name"), (["--tollgate", f"nginx={sys.executable}"], "is taken"),
             (["--tollgate", sys.executable, "--tollgate", sys.executable], "before=PATH"),
@@ -109,6 +110,20 @@ class CountedLoads(unittest.TestCase):
         for found, executed, told in (({"tools_listed": 767}, 40, "767 tools"), ({}, 40, "0 tools"), ({"tools_listed": 768}, 39, "executed 39")):
             with self.assertRaisesRegex(Failed, told):
                 visits.check(found, 2, executed)
+
+
+class PacedLoads(unittest.TestCase):
+    def test_every_call_must_be_executed_once_or_denied(self):
+        good = {"class": "ok", "count": 7}
+        denied = {"class": "denied", "code": "unreachable", "count": 3}
+        ended = paced.outcome({"due": 10, "classes": [good, denied]}, 7)
+        self.assertEqual((ended.good, ended.denied), (7, {"unreachable": 3}))
+        for due, classes, executed in (
+            (10, [good, denied], 8), (11, [good, denied], 7), (3, [denied], 0),
+            (10, [good, denied | {"class": "timeout"}], 7),
+        ):
+            with self.assertRaisesRegex(Failed, f"of {due} calls.*executed {executed}"):
+                paced.outcome({"due": due, "classes": classes}, executed)
 
 
 class Adapters(unittest.TestCase):
