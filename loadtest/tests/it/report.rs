@@ -257,18 +257,27 @@ fn a_result_of_the_last_release_is_reported_with_its_figures() {
     }
 }
 
-/// The file is as the load tester of that release wrote it.
+/// Each file is as the load tester of that release wrote it.
 #[test]
-fn a_result_of_f283558_is_reported_with_its_figures() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a.json");
-    fs::write(&path, include_str!("../data/result-f283558.json")).unwrap();
-    let markdown = made(vec![path], true, false);
-    for expected in [
-        "--count 20 --workers 1",
-        "| ok | 20 | 100 % | 672 µs | 5.27 ms | 62.9 ms |",
-        "Requests a second: 205",
+fn the_results_of_later_releases_are_reported_with_their_figures() {
+    for (result, latencies, rate) in [
+        (
+            include_str!("../data/result-f283558.json"),
+            "| ok | 20 | 100 % | 672 µs | 5.27 ms | 62.9 ms |",
+            "Requests a second: 205",
+        ),
+        (
+            include_str!("../data/result-e75d3df.json"),
+            "| ok | 20 | 100 % | 89.3 µs | 1.62 ms | 7.14 ms |",
+            "Requests a second: 1,435",
+        ),
     ] {
-        assert!(markdown.contains(expected), "{expected} in {markdown}");
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.json");
+        fs::write(&path, result).unwrap();
+        let markdown = made(vec![path], true, false);
+        for expected in ["--count 20 --workers 1", latencies, rate] {
+            assert!(markdown.contains(expected), "{expected} in {markdown}");
+        }
     }
 }

@@ -1,3 +1,3 @@
 //! What earlier versions stored opens whole. `daemon/tests/stored/README.md` describes the fixtures.
 
-mod f283558;
+mod releases;

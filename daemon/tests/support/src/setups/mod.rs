@@ -17,6 +17,7 @@ pub mod own_reply;
 pub mod policy_form;
 pub mod protect;
 pub mod quota;
+pub mod releases;
 pub mod remote;
 pub mod renewed_sessions;
 pub mod room;

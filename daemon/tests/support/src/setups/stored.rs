@@ -18,13 +18,6 @@ impl Home {
         Self(copy_of(fixture))
     }
 
-    pub fn of_gateway() -> Self {
-        let home = Self::of("gateway-f283558");
-        home.pad("data/journal", 65_536);
-        home.pad("data/log/0000000000000001.raftlog", 2_101_018);
-        home
-    }
-
     /// Appends the zeros at the end of a preallocated file, which the repository does not keep.
     pub fn pad(&self, name: &str, bytes: u64) {
         let file = fs::File::options().write(true).open(self.path(name));
