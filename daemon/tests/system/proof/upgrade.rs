@@ -22,6 +22,7 @@ fn replace(fleet: &mut Fleet, node: usize, program: &str) {
 fn a_rolling_upgrade_admits_nothing_beyond_max_and_can_be_taken_back() {
     upgrade_from("e27973f");
     upgrade_from("f283558");
+    upgrade_from("e75d3df");
 }
 
 /// As the book tells it: one node after the other, and back as long as one voter has the previous version.
