@@ -391,8 +391,8 @@ bounds:
   # Most counters of limits that this node remembers; changes with a restart. Beyond: code `overloaded` for calls that
   # need a new one. Default: `1000000`; from `1000` to `100000000`.
   counters: 1000000
-  # Longest time that a call waits for quota from the ledger; changes with a restart. It waits for 200 ms, ten round trips
-  # to the leader and four commits. Beyond: code `unreachable`. Default: `2s`; from `10ms` to `2s`.
+  # Longest time that a call waits for quota from the ledger, also through an election; changes with a restart. Beyond:
+  # code `unreachable`. Default: `2s`; from `10ms` to `2s`.
   quota_wait: 2s
   # How long a full audit queue may delay a call. Beyond: code `audit`. Default: `100ms`; from `0ms` to `10s`.
   audit_wait: 100ms

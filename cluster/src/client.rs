@@ -89,6 +89,8 @@ pub struct Client {
     voter_index: usize,
     /// The voter that is believed to lead.
     target: Option<NodeId>,
+    /// The leader that this node's own voter has last named.
+    followed: Option<NodeId>,
     /// Boot clock, nanoseconds.
     target_since_ns: u64,
     target_response_ns: Option<u64>,
@@ -139,6 +141,7 @@ impl Client {
             voters: Vec::new(),
             voter_index: 0,
             target: None,
+            followed: None,
             target_since_ns: 0,
             target_response_ns: None,
             times: ResponseTimes::default(),
@@ -177,6 +180,20 @@ impl Client {
         }
     }
 
+    /// This node's own voter knows a leader. If that is news, requests go there at once, without
+    /// waiting for the silence of the former leader or for the end of a pause.
+    pub fn follow(&mut self, leader: Option<NodeId>, now: Now) {
+        let is_news = std::mem::replace(&mut self.followed, leader) != leader;
+        if is_news && leader.is_some_and(|leader| self.voters.contains(&leader)) {
+            self.resume_ns = now.boot_ns;
+            self.failures = 0;
+            if self.target != leader {
+                self.times.leader_lost();
+            }
+            self.set_target(leader, now);
+        }
+    }
+
     /// The open session.
     pub fn session(&self) -> Option<NodeSession> {
         self.session
@@ -195,10 +212,6 @@ impl Client {
 
     /// The time between a request and its response, with and without a commit.
     pub fn round_trip(&self) -> RoundTrip {
-        #[cfg(feature = "faults")]
-        if self.faults.has(Fault::DistanceIgnored) {
-            return RoundTrip::default();
-        }
         self.times.round_trip
     }
 
@@ -290,8 +303,10 @@ impl Client {
             self.times.still_committing(age_ns, now);
         }
         let is_ours = match push {
-            Push::Recall { session, .. } => self.session == Some(session),
-            Push::Renewed { .. } | Push::Control { .. } => true,
+            Push::Recall { session, .. } | Push::RecallOf { session, .. } => {
+                self.session == Some(session)
+            }
+            Push::Renewed { .. } | Push::Lowered { .. } | Push::Control { .. } => true,
         };
         if is_ours && self.actions.len() < self.settings.outstanding_max.saturating_mul(2) {
             self.actions.push_back(Action::Push(push));
@@ -366,9 +381,6 @@ impl Client {
         let was_sent = pending.sent.is_some();
         if pending.deadline_ns <= now.boot_ns || (was_sent && !self.may_repeat(&pending.request)) {
             let unknown = (is_write && was_sent).then_some(Response::Unknown);
-            if pending.is_lease() {
-                self.times.lease_timed_out();
-            }
             self.pending.remove(&ticket);
             return self.finish(ticket, unknown);
         }

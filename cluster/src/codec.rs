@@ -16,7 +16,7 @@ pub use frames::Frames;
 
 use crate::{
     error::Newer,
-    wire::{DEFINITIONS_MAX, Extra, Push, REPORTS_MAX, RETURNS_MAX, ROWS_MAX, Request, Response},
+    wire::{Extra, Push, ROWS_MAX, Request, Response},
 };
 use ::raft::eraftpb::Message;
 use bincode::{
@@ -172,11 +172,8 @@ pub fn put_request(buffer: &mut BytesMut, id: u64, request: &Request) -> Result<
 pub fn take_request(frame: &[u8]) -> Result<(u64, Request), CodecError> {
     let (id, request): (u64, Request) = take(frame)?;
     let within = match &request {
-        Request::Return { returns, .. } => returns.len() <= RETURNS_MAX,
-        Request::Define { definitions, .. } => definitions.len() <= DEFINITIONS_MAX,
         Request::Counters(counters) => counters.most <= ROWS_MAX,
-        Request::ReportSpent { reports, .. } => reports.len() <= REPORTS_MAX,
-        _ => true,
+        request => request.is_within_bounds(),
     };
     within.then_some((id, request)).ok_or(CodecError::TooLarge)
 }

@@ -324,6 +324,9 @@ impl Driver {
     }
 
     fn pump_client(&mut self, now: Now) -> bool {
+        if let Some(voter) = &self.voter {
+            self.client.follow(voter.replica.leader(), now);
+        }
         let mut any = false;
         for _ in 0..BURST {
             let Some(action) = self.client.poll(now) else {
@@ -400,14 +403,13 @@ impl Driver {
             self.waiting.insert(ticket, Waiter::Freshness(now));
         }
         self.refresh_members(now);
-        let is_alone = self.voter.as_ref().is_some_and(|voter| voter.leads_alone());
         let local = LocalStatus {
             leader: match &self.voter {
                 Some(voter) => voter.replica.leader(),
                 None => self.client.leader(),
             },
             outstanding: self.client.outstanding(),
-            round_trip: self.client.round_trip().alone(is_alone),
+            round_trip: self.client.round_trip(),
             slow_commit: self.client.slow_commit_ns(now).map(Duration::from_nanos),
             refusal: self.refusals.report(self.client.refusal(), now),
             ..self.local.clone()
@@ -704,9 +706,11 @@ fn must_accept_clock(local: &LocalStatus) -> bool {
 /// The position of a response whose command was committed.
 fn stamped(response: &Response) -> Option<LogPosition> {
     match response {
-        Response::Session { at, .. } | Response::Done { at } | Response::Lease { at, .. } => {
-            Some(*at)
-        }
+        Response::Session { at, .. }
+        | Response::Done { at }
+        | Response::Lease { at, .. }
+        | Response::LeaseBatch { at, .. }
+        | Response::Allowed { at, .. } => Some(*at),
         _ => None,
     }
 }

@@ -3,6 +3,7 @@
 //! A [`Handle`] sends requests to the leader, whoever leads. Each request has a timeout and may end as
 //! [`Error::Unreachable`]. Requests are idempotent, so one without a response can be sent again.
 
+mod leases;
 mod locations;
 mod results;
 mod shared;
@@ -16,6 +17,7 @@ pub use crate::{
     settings::{Clock, Settings, SyncObserver, Timing},
     transport::{RelayStream, Relayed},
 };
+pub use leases::{lease_reply, lease_requests};
 pub use results::{ControlFreshness, Failure, KnownMember, LeaseReply, LocalStatus, OperateResult};
 pub(crate) use shared::{DriverRequest, NodeInfo, Shared};
 pub use time::LedgerClock;
@@ -432,6 +434,15 @@ impl Handle {
     }
 
     async fn send_request(&self, request: Request, deadline_ns: u64) -> Result<Response, Error> {
+        self.begin_request(request, deadline_ns).await?.await
+    }
+
+    /// Hands a request to the driver, so that several can be on their way at once.
+    async fn begin_request(
+        &self,
+        request: Request,
+        deadline_ns: u64,
+    ) -> Result<impl Future<Output = Result<Response, Error>> + use<>, Error> {
         let driver = self.driver.as_ref().ok_or(Error::Unreachable)?;
         let (reply, response) = oneshot::channel();
         let message = DriverRequest::Send {
@@ -440,10 +451,7 @@ impl Handle {
             reply,
         };
         driver.send(message).await.map_err(|_| Error::Unreachable)?;
-        match response.await {
-            Ok(Some(response)) => Ok(response),
-            _ => Err(Error::Unreachable),
-        }
+        Ok(async { response.await.ok().flatten().ok_or(Error::Unreachable) })
     }
 }
 

@@ -128,8 +128,8 @@ impl Machine {
     }
 
     /// The state of a cluster that still applies earlier rules.
-    #[cfg(test)]
-    pub(crate) fn with_rules(mut self, version: u32) -> Self {
+    #[cfg(any(test, feature = "faults"))]
+    pub fn with_rules(mut self, version: u32) -> Self {
         self.rules_version = version;
         self
     }
@@ -250,6 +250,12 @@ impl Machine {
                 session,
                 lease_return: back,
             } => done(self.ledger.return_lease(*session, back)),
+            Command::LeaseBatch { session, batch } => (self.ledger.lease_batch(*session, batch))
+                .map_or_else(Reply::Refused, Reply::LeaseBatch),
+            Command::Allow { session, windows } => {
+                (self.ledger.allow(*session, windows)).map_or_else(Reply::Refused, Reply::Allowed)
+            }
+            Command::Release { session, windows } => done(self.ledger.release(*session, windows)),
             Command::CloseSession { session } => {
                 let has_it = |node: &NodeId| self.ledger.session_of(*node) == Some(*session);
                 let node = self.members.iter().map(|(node, _)| node).find(has_it);

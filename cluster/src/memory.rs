@@ -9,11 +9,14 @@ use crate::{
     wire::{LogPosition, Push, Request, Response},
 };
 use proto::{
-    command::{NodeId, Role},
+    command::{NodeId, RULES_VERSION, Role},
     limit::{
         HashKey, Window,
         lease::LeaseReturn,
-        ledger::{Bounds, LeaseStatus, Ledger, NodeSession, Refusal},
+        ledger::{
+            Bounds, Breakdown, LeaseBatchReply, LeaseOrder, LeaseOutcome, LeaseStatus, Ledger,
+            NodeSession, Refusal,
+        },
     },
     time::Now,
 };
@@ -84,6 +87,7 @@ pub fn open(bounds: Bounds, clock: Clock) -> io::Result<(Handle, InMemoryLedger)
         })),
         leases: Arc::default(),
     };
+    (memory.shared.rules_version).store(RULES_VERSION, Ordering::Release);
     memory.renew_session();
     let (driver, mut requests) = mpsc::channel(REQUESTS_MAX);
     let handle = Handle::new(memory.shared.clone(), driver);
@@ -111,7 +115,10 @@ impl InMemoryLedger {
             state.nonce += 1;
             let (nonce, start_ms) = (state.nonce, state.start.unix_ms);
             state.ledger.advance(start_ms);
-            state.ledger.open_session(NODE, nonce, 0, 1).ok()
+            state
+                .ledger
+                .open_session(NODE, nonce, 0, RULES_VERSION)
+                .ok()
         };
         self.shared.session.send_replace(session);
     }
@@ -128,18 +135,23 @@ impl InMemoryLedger {
 
     /// Reads the ledger at the present time.
     pub fn read<T>(&self, read: impl FnOnce(&Ledger) -> T) -> T {
+        self.change(|ledger| read(ledger))
+    }
+
+    /// Changes the ledger at the present time, as the commands of another node would.
+    pub fn change<T>(&self, change: impl FnOnce(&mut Ledger) -> T) -> T {
         let now = (self.shared.clock)();
         let mut state = lock(&self.state);
         state.advance(now);
-        read(&state.ledger)
+        change(&mut state.ledger)
     }
 
     fn handle(&self, message: DriverRequest) {
         let DriverRequest::Send { request, reply, .. } = message else {
             return;
         };
-        if matches!(request, Request::Lease { .. }) {
-            self.leases.fetch_add(1, Ordering::AcqRel);
+        if let Request::LeaseBatch { batch, .. } = &request {
+            (self.leases).fetch_add(batch.orders.len() as u64, Ordering::AcqRel);
         }
         let now = (self.shared.clock)();
         let mut state = lock(&self.state);
@@ -168,27 +180,35 @@ impl InMemoryLedger {
 /// Grants every request.
 fn grant_all(request: &Request, window: Window, now_ms: u64) -> Response {
     let at = LogPosition { now_ms, term: 1 };
-    let Request::Lease { request: lease, .. } = request else {
+    let Request::LeaseBatch { batch, .. } = request else {
         return Response::Done { at };
     };
     let id = window.id(now_ms);
-    let is_known = lease.window_hint == id;
-    let seen = if is_known { lease.seen_granted } else { 0 };
-    let granted_total = seen + u128::from(lease.want.max(lease.min));
-    let status = LeaseStatus {
-        window: id,
-        end_ms: window.bounds_ms(id).1,
-        granted_total,
-        returned_total: if is_known { lease.returned_total } else { 0 },
-        used: granted_total,
-        remaining: u64::MAX,
-        ttl_ms: 5_000,
-        generation: 0,
+    let grant = |order: &LeaseOrder| {
+        let lease = order.request;
+        let is_known = lease.window_hint == id;
+        let seen = if is_known { lease.seen_granted } else { 0 };
+        let granted_total = seen + u128::from(lease.want.max(lease.min));
+        let status = LeaseStatus {
+            window: id,
+            end_ms: window.bounds_ms(id).1,
+            granted_total,
+            returned_total: if is_known { lease.returned_total } else { 0 },
+            used: granted_total,
+            remaining: u64::MAX,
+            ttl_ms: 5_000,
+            generation: 0,
+        };
+        LeaseOutcome {
+            verdict: Ok(status),
+            breakdown: Some(Breakdown::default()),
+        }
     };
-    Response::Lease {
-        verdict: Ok(status),
-        at,
-    }
+    let reply = LeaseBatchReply {
+        recorded: vec![true; batch.balances.len()],
+        leases: batch.orders.iter().map(grant).collect(),
+    };
+    Response::LeaseBatch { reply, at }
 }
 
 impl State {
@@ -214,13 +234,14 @@ impl State {
                 definitions,
                 last,
             } => done(self.ledger.define(session, revision, &definitions, last)),
-            Request::Lease {
-                session,
-                request: lease,
-            } => Response::Lease {
-                verdict: self.ledger.lease(session, &lease),
-                at,
-            },
+            Request::LeaseBatch { session, batch } => {
+                (self.ledger.lease_batch(session, &batch)).map_or_else(Response::Refused, |reply| {
+                    Response::LeaseBatch { reply, at }
+                })
+            }
+            Request::Allow { session, windows } => (self.ledger.allow(session, &windows))
+                .map_or_else(Response::Refused, |units| Response::Allowed { units, at }),
+            Request::Release { session, windows } => done(self.ledger.release(session, &windows)),
             Request::Return {
                 session,
                 returns,

@@ -806,6 +806,11 @@ impl Replica {
                     now.boot_ns,
                     pushes,
                 );
+                #[cfg(feature = "faults")]
+                if (self.settings.faults).has(proto::faults::Fault::LoweredMaxNotRecalled) {
+                    continue;
+                }
+                recalls::lowered(command, self.machine.ledger(), pushes);
             }
         }
         self.complete_removals(at);

@@ -4,7 +4,10 @@
 //! voter identifies the node by its certificate and refuses requests under another node's session. Responses arrive in
 //! any order, matched by id. Pushes may be lost.
 
-pub use proto::limit::ledger::{Conflict, Counters, Holding, REPORTS_MAX, ROWS_MAX, Row, UsedUp};
+pub use proto::limit::ledger::{
+    ALLOWANCE_RULES, ALLOWANCES_MAX, Conflict, Counters, Holding, Loss, REPORTS_MAX, ROWS_MAX, Row,
+    UsedUp,
+};
 use proto::{
     approval::{self, Approval},
     command::{MemberRefusal, NodeId, Role},
@@ -12,7 +15,9 @@ use proto::{
     limit::{
         CounterKey, Identity,
         lease::{LeaseRequest, LeaseReturn, SpentReport},
-        ledger::{Definition, LeaseStatus, NodeSession, Refusal},
+        ledger::{
+            Definition, LeaseBatch, LeaseBatchReply, LeaseStatus, LimitWindow, NodeSession, Refusal,
+        },
     },
     location::{Locate, LocationKey},
     marks, vault,
@@ -115,6 +120,26 @@ pub enum Request {
     Mark(marks::Change),
     /// Reads marks; linearizable.
     Marks(marks::Query),
+    /// Does the work of [`Request::Lease`], [`Request::Return`] and [`Request::ReportSpent`] for many
+    /// counters.
+    LeaseBatch {
+        session: NodeSession,
+        batch: LeaseBatch,
+    },
+    /// Asks for allowances.
+    Allow {
+        session: NodeSession,
+        /// At most [`ALLOWANCES_MAX`].
+        windows: Vec<LimitWindow>,
+    },
+    /// Gives up allowances. The ledger must have recorded every counter that has drawn on them.
+    Release {
+        session: NodeSession,
+        /// At most [`ALLOWANCES_MAX`].
+        windows: Vec<LimitWindow>,
+    },
+    /// Reads what ended nodes have taken with them, and what silent ones hold; linearizable.
+    Losses,
 }
 
 impl Request {
@@ -124,6 +149,10 @@ impl Request {
             Request::ReportSpent { .. }
             | Request::UsedUp
             | Request::Operate(Operate::OpenWindows { .. }) => SPENT_RULES,
+            Request::LeaseBatch { .. }
+            | Request::Allow { .. }
+            | Request::Release { .. }
+            | Request::Losses => ALLOWANCE_RULES,
             Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
             Request::Approval(change) if change.has_details() => DETAILS_RULES,
             Request::DetailedApprovals(_)
@@ -140,6 +169,20 @@ impl Request {
             | Request::History { .. } => CONSOLE_RULES,
             Request::Operate(Operate::Control(change)) => change.kind.rules_min(),
             _ => 1,
+        }
+    }
+
+    /// Whether none of its lists is longer than it may be.
+    pub fn is_within_bounds(&self) -> bool {
+        match self {
+            Request::Return { returns, .. } => returns.len() <= RETURNS_MAX,
+            Request::Define { definitions, .. } => definitions.len() <= DEFINITIONS_MAX,
+            Request::ReportSpent { reports, .. } => reports.len() <= REPORTS_MAX,
+            Request::LeaseBatch { batch, .. } => batch.is_within_bounds(),
+            Request::Allow { windows, .. } | Request::Release { windows, .. } => {
+                windows.len() <= ALLOWANCES_MAX
+            }
+            _ => true,
         }
     }
 }
@@ -355,6 +398,18 @@ pub enum Response {
     Marked(Result<(), marks::Refusal>),
     /// To [`Request::Marks`].
     Marks(marks::Page),
+    /// To [`Request::LeaseBatch`].
+    LeaseBatch {
+        reply: LeaseBatchReply,
+        at: LogPosition,
+    },
+    /// To [`Request::Allow`]: the units of each allowance.
+    Allowed {
+        units: Vec<u64>,
+        at: LogPosition,
+    },
+    /// To [`Request::Losses`].
+    Losses(Vec<Loss>),
 }
 
 /// What voters send each other outside Raft; may be lost.
@@ -395,6 +450,18 @@ pub enum Push {
     Renewed { key: CounterKey, generation: u64 },
     /// The control plane has a newer version.
     Control { version: u64 },
+    /// A [`Push::Recall`] for nodes that know [`ALLOWANCE_RULES`]. It names the limit, because the
+    /// receiver may have an allowance of a counter that it has never seen.
+    RecallOf {
+        session: NodeSession,
+        identity: Identity,
+        key: CounterKey,
+        window: u64,
+        granted_total: u128,
+    },
+    /// Another voter defines this limit with a smaller `max`, which now applies: give up what is
+    /// held of it. Only for nodes that know [`ALLOWANCE_RULES`].
+    Lowered { identity: Identity },
 }
 
 /// Entries between two comparisons of hashes.

@@ -342,6 +342,9 @@ pub struct Status {
     /// Windows that count as used up, if the leader replied.
     #[serde(default)]
     pub used_up: Option<UsedUp>,
+    /// Quota that nodes have taken with them or hold in silence, if the leader replied.
+    #[serde(default)]
+    pub lost: Vec<LostQuota>,
     /// The bounds that have refused a caller since this node started.
     #[serde(default)]
     pub bounds_reached: Vec<ReachedBound>,
@@ -513,6 +516,20 @@ pub struct UsedUp {
     pub end: String,
 }
 
+/// Quota that one node had when it ended or fell silent, and had not reported as spent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LostQuota {
+    pub node: String,
+    /// The node has ended. Otherwise it does not answer, and can still return the quota.
+    pub ended: bool,
+    /// Counters of which it had a lease.
+    pub counters: u64,
+    /// Limits of which it had an allowance, which is a part of each of their counters.
+    pub limits: u64,
+    /// When the last of these windows ends (RFC 3339).
+    pub end: String,
+}
+
 /// One counter in its present window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Counter {
@@ -531,13 +548,13 @@ pub struct Counter {
     pub window: String,
     /// Milliseconds until the window ends; none for concurrency.
     pub ends_ms: Option<u64>,
-    /// Used, as a decimal number: what was charged, and what other nodes hold leased and may not have spent yet.
+    /// What was spent, as a decimal number. Other nodes report their part every two seconds.
     pub used: String,
     /// At most, as a decimal number.
     pub max: String,
     /// Used of max, in tenths of a percent; may exceed 1,000 when `max` was lowered.
     pub used_permille: u64,
-    /// Of what is used: what dead nodes held unspent when they last reported. It is gone until the window ends, unless it is
+    /// What dead nodes held unspent when they last reported. It is gone until the window ends, unless it is
     /// credited.
     pub lost: String,
     /// Who leased how much, for limits that the ledger holds.

@@ -8,7 +8,8 @@ use crate::{
     limit::{
         CounterKey, Identity,
         ledger::{
-            Definition, LeaseRequest, LeaseReturn, LeaseStatus, NodeSession, Refusal, SpentReport,
+            Definition, LeaseBatch, LeaseBatchReply, LeaseRequest, LeaseReturn, LeaseStatus,
+            LimitWindow, NodeSession, Refusal, SpentReport,
         },
     },
     location::Locate,
@@ -30,7 +31,9 @@ pub use crate::id::NodeId;
 ///    [`control::Kind::Server`]. The ids of removed nodes make room for later ones.
 /// 6. The [details](approval::Details) of approvals, [`Command::ControlAll`], the record of nodes that have left, and
 ///    [`Command::Mark`].
-pub const RULES_VERSION: u32 = 6;
+/// 7. Allowances, and the leases of many counters in one command: [`Command::Allow`],
+///    [`Command::Release`] and [`Command::LeaseBatch`].
+pub const RULES_VERSION: u32 = 7;
 /// Most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
 /// Most bytes of one encoded batch. A command of the control plane is a batch of its own and may be as large as its
@@ -158,6 +161,22 @@ pub enum Command {
     },
     /// Changes the marks of a caller. Since version 6 of the rules.
     Mark(marks::Change),
+    /// Records what a node has returned and spent, and leases quota. Since version 7 of the rules.
+    LeaseBatch {
+        session: NodeSession,
+        batch: LeaseBatch,
+    },
+    /// Grants a node allowances for windows that are about to begin. Since version 7 of the rules.
+    Allow {
+        session: NodeSession,
+        windows: Vec<LimitWindow>,
+    },
+    /// Ends a node's allowances for all counters of which it has told the ledger nothing. Since
+    /// version 7 of the rules.
+    Release {
+        session: NodeSession,
+        windows: Vec<LimitWindow>,
+    },
 }
 
 /// A change of the cluster's members.
@@ -217,6 +236,9 @@ pub enum Reply {
     /// `Approval`, for a change that has details: the approval afterwards.
     DetailedApproval(Box<(Approval, approval::Details)>),
     Marked(Result<(), marks::Refusal>),
+    LeaseBatch(LeaseBatchReply),
+    /// `Allow`: the units of each allowance, which may be 0.
+    Allowed(Vec<u64>),
 }
 
 /// Why a change of the cluster's members was refused.

@@ -43,11 +43,12 @@ pub enum Fault {
     /// Client: a removal whose leader is replaced meanwhile, perhaps because it is removed itself, is not requested again.
     /// Caught by: a removal is confirmed.
     RemovalNotRepeated,
-    /// Client: calls wait for quota as if the leader were near, however far it is. Caught by: a healthy cluster is reachable.
-    DistanceIgnored,
+    /// Holder: a call that waits is denied after 200 ms. Caught by: an election denies nobody.
+    ElectionNotAwaited,
     /// Holder: the units in the bucket do not count when a call needs more. Caught by: a call that fits is admitted.
     LeftoverIgnored,
-    /// Replica: nodes hear nothing from the leader while a commit is slow. Caught by: slow disks deny nobody.
+    /// Replica: nodes hear nothing from the leader while a commit is slow. Caught by: a slow leader is
+    /// not taken for lost.
     SilentWhileCommitting,
     /// Approvals: a yes that is spent admits another attempt. Caught by: one yes is at most one execution.
     YesUsedTwice,
@@ -71,10 +72,49 @@ pub enum Fault {
     MarkKeepsItsNumber,
     /// Marks: a clear does not wait until no node takes a mark for fresh. Caught by: no call misses a mark.
     ClearDoesNotWait,
+    /// Holder: an allowance is released before the ledger knows all counters that drew on it.
+    /// Caught by: only what was returned is credited.
+    ReleasedUnrecorded,
+    /// Ledger: the balance of a counter that it has not seen is confirmed and dropped. Caught by: a
+    /// confirmed balance is recorded.
+    UnknownBalanceDropped,
+    /// Holder: a counter that was first seen in a recall is forgotten. Caught by: only what was
+    /// returned is credited.
+    RecallForgotten,
+    /// Node: an allowance outlives the memory of its counters. Caught by: spent + returned + bucket
+    /// <= granted.
+    AllowanceOutlivesCounters,
+    /// Node: it spends a quarter of its own `max` instead of the units that the ledger has fixed.
+    /// Caught by: spent + returned + bucket <= granted.
+    OwnShareSpent,
+    /// Node: an allowance is spent as soon as it arrives. Caught by: nothing is spent before its
+    /// window.
+    AllowanceSpentEarly,
+    /// Ledger: an allowance is granted for a window that has begun. Caught by: an allowance
+    /// precedes its window.
+    AllowanceForBegunWindow,
+    /// Ledger: each session of a node gets an allowance. Caught by: a node has one allowance.
+    AllowanceForEachSession,
+    /// Ledger: allowances are not bounded in all. Caught by: allowances are at most half of max.
+    AllowancesBeyondHalf,
+    /// Replica: a lowered `max` recalls nothing. Caught by: a lowered max takes effect.
+    LoweredMaxNotRecalled,
+    /// Ledger: the window after a recovery is whole, although its allowances are forgotten. Caught
+    /// by: forgotten allowances count as used.
+    ForgottenAllowancesIgnored,
+    /// Holder: quota that a silent node holds is taken for a silent ledger. Caught by: a denial
+    /// tells the truth.
+    SilentHolderTakenForLedger,
+    /// Holder: quota that a silent node holds is taken for spent. Caught by: a denial tells the
+    /// truth.
+    SilentHolderTakenForSpent,
+    /// Ledger: each session of a node may hold as much as the first. Caught by: crashes lose no
+    /// more than the bound.
+    LossesIgnored,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 30] = [
+    pub const ALL: [Fault; 44] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -91,7 +131,7 @@ impl Fault {
         Fault::LetGoEarly,
         Fault::InvitationDropped,
         Fault::RemovalNotRepeated,
-        Fault::DistanceIgnored,
+        Fault::ElectionNotAwaited,
         Fault::LeftoverIgnored,
         Fault::SilentWhileCommitting,
         Fault::YesUsedTwice,
@@ -105,11 +145,25 @@ impl Fault {
         Fault::ClearTakesLaterMarks,
         Fault::MarkKeepsItsNumber,
         Fault::ClearDoesNotWait,
+        Fault::ReleasedUnrecorded,
+        Fault::UnknownBalanceDropped,
+        Fault::RecallForgotten,
+        Fault::AllowanceOutlivesCounters,
+        Fault::OwnShareSpent,
+        Fault::AllowanceSpentEarly,
+        Fault::AllowanceForBegunWindow,
+        Fault::AllowanceForEachSession,
+        Fault::AllowancesBeyondHalf,
+        Fault::LoweredMaxNotRecalled,
+        Fault::ForgottenAllowancesIgnored,
+        Fault::SilentHolderTakenForLedger,
+        Fault::SilentHolderTakenForSpent,
+        Fault::LossesIgnored,
     ];
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Faults(u32);
+pub struct Faults(u64);
 
 impl Faults {
     pub fn with(self, fault: Fault) -> Self {

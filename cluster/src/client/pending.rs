@@ -48,7 +48,10 @@ impl PendingRequest {
     }
 
     pub(super) fn is_lease(&self) -> bool {
-        matches!(self.request, Request::Lease { .. })
+        matches!(
+            self.request,
+            Request::Lease { .. } | Request::LeaseBatch { .. }
+        )
     }
 }
 
@@ -58,6 +61,9 @@ pub(super) fn session_of(request: &Request) -> Option<NodeSession> {
         Request::Define { session, .. }
         | Request::Lease { session, .. }
         | Request::Return { session, .. }
+        | Request::LeaseBatch { session, .. }
+        | Request::Allow { session, .. }
+        | Request::Release { session, .. }
         | Request::ReportSpent { session, .. } => Some(*session),
         _ => None,
     }

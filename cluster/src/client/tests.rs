@@ -435,32 +435,28 @@ fn lease() -> Request {
 }
 
 #[test]
-fn calls_wait_longer_while_the_leader_is_alive_and_commits_but_not_once_it_is_lost() {
+fn a_slow_commit_is_measured_while_the_leader_is_alive_and_forgotten_once_it_is_lost() {
     let mut client = greeted(&[A]);
-    let wait_ms = |client: &Client| client.round_trip().wait_ns() / MS;
     client.send_request(lease(), 2_000 * MS, at(0));
     let (_, id, _) = sent(&mut client, 0);
-    client.receive_push(A, Push::Control { version: 0 }, at(50));
-    assert_eq!(wait_ms(&client), 400);
+    client.receive_push(A, Push::Control { version: 0 }, at(300));
+    assert_eq!(client.slow_commit_ns(at(300)), Some(300 * MS));
     // It is sent again, and its time still counts from the first.
     drain(&mut client, 500);
     client.receive(A, id, Response::Done { at: AT }, at(700));
-    assert_eq!(wait_ms(&client), 2_000);
     assert_eq!(client.slow_commit_ns(at(700)), Some(700 * MS));
     assert_eq!(client.slow_commit_ns(at(60_000)), None);
     client.connection_lost(A, at(800));
-    assert_eq!(wait_ms(&client), 200);
+    assert_eq!(client.slow_commit_ns(at(800)), None);
 }
 
 #[test]
-fn calls_do_not_wait_for_a_leader_that_is_alive_and_commits_nothing() {
+fn a_request_goes_to_a_new_leader_as_soon_as_the_own_voter_knows_it() {
     let mut client = greeted(&[A]);
-    for from_ms in [0, 2_000] {
-        client.send_request(lease(), (from_ms + 2_000) * MS, at(from_ms));
-        drain(&mut client, from_ms);
-        client.receive_push(A, Push::Control { version: 0 }, at(from_ms + 450));
-        let wait_ms = if from_ms == 0 { 2_000 } else { 200 };
-        assert_eq!(client.round_trip().wait_ns(), wait_ms * MS);
-        drain(&mut client, from_ms + 2_000);
-    }
+    client.set_voters(vec![A, B, C], at(0));
+    client.follow(Some(A), at(0));
+    client.send_request(lease(), 2_000 * MS, at(0));
+    assert_eq!(sent(&mut client, 0).0, A);
+    client.follow(Some(C), at(100));
+    assert_eq!(sent(&mut client, 100).0, C);
 }

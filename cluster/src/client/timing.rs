@@ -14,8 +14,6 @@ pub(super) struct ResponseTimes {
     pub(super) round_trip: RoundTrip,
     /// When a commit was last measured, boot clock nanoseconds.
     measured_ns: u64,
-    /// A lease was not committed in time, and nothing since: it is useless to wait for this leader's commits.
-    is_stuck: bool,
 }
 
 impl ResponseTimes {
@@ -28,12 +26,14 @@ impl ResponseTimes {
             | Request::Define { .. }
             | Request::Lease { .. }
             | Request::Return { .. }
+            | Request::LeaseBatch { .. }
+            | Request::Allow { .. }
+            | Request::Release { .. }
             | Request::ReportSpent { .. }
             | Request::Locate(_)
             | Request::Approval(_)
             | Request::Mark(_)
             | Request::Store(_) => {
-                self.is_stuck = false;
                 if let Some(ns) = request.age_ns(from, now) {
                     self.round_trip = self.round_trip.committed(ns);
                     self.measured_ns = now.boot_ns;
@@ -50,19 +50,13 @@ impl ResponseTimes {
 
     /// The leader is alive, and has not committed a lease that it was sent this long ago.
     pub(super) fn still_committing(&mut self, age_ns: u64, now: Now) {
-        if !self.is_stuck && age_ns > self.round_trip.commit_ns() {
+        if age_ns > self.round_trip.commit_ns() {
             self.round_trip = self.round_trip.committed(age_ns);
             self.measured_ns = now.boot_ns;
         }
     }
 
-    /// A lease request had no response until its deadline.
-    pub(super) fn lease_timed_out(&mut self) {
-        self.is_stuck = true;
-        self.leader_lost();
-    }
-
-    /// Calls do not wait for the commits of a leader that is gone.
+    /// What the commits of a leader took says nothing about the next one.
     pub(super) fn leader_lost(&mut self) {
         self.round_trip = self.round_trip.without_commits();
     }

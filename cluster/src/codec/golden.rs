@@ -14,7 +14,10 @@ use proto::{
     limit::{
         CounterKey, Identity, Window,
         lease::{LeaseRequest, LeaseReturn, SpentReport},
-        ledger::{Definition, Group, LeaseStatus, NodeSession, Refusal},
+        ledger::{
+            Balance, Breakdown, Definition, Group, LeaseBatch, LeaseBatchReply, LeaseOrder,
+            LeaseOutcome, LeaseStatus, LimitWindow, Loss, NodeSession, Refusal,
+        },
     },
     location::{Locate, LocationKey},
     marks,
@@ -546,6 +549,97 @@ fn exchanges_of_rules_6() -> Vec<(Request, Response)> {
     all
 }
 
+fn lease_batch() -> LeaseBatch {
+    let balance = Balance {
+        identity: IDENTITY,
+        key: KEY,
+        window: 29_753_840,
+        returned_total: 4,
+        spent_total: 50,
+    };
+    let order = LeaseOrder {
+        request: lease_request(),
+        spent_total: 50,
+    };
+    LeaseBatch {
+        balances: vec![balance],
+        orders: vec![order],
+    }
+}
+
+const WINDOW: LimitWindow = LimitWindow {
+    identity: IDENTITY,
+    window: 29_753_841,
+};
+
+fn commands_of_rules_7() -> Vec<Command> {
+    let session = SESSION;
+    vec![
+        Command::LeaseBatch {
+            session,
+            batch: lease_batch(),
+        },
+        Command::Allow {
+            session,
+            windows: vec![WINDOW],
+        },
+        Command::Release {
+            session,
+            windows: vec![WINDOW],
+        },
+    ]
+}
+
+fn exchanges_of_rules_7() -> Vec<(Request, Response)> {
+    let session = SESSION;
+    let outcome = LeaseOutcome {
+        verdict: Ok(STANDING),
+        breakdown: Some(Breakdown {
+            spent_total: 50,
+            held: 7,
+            lost: 5,
+        }),
+    };
+    let reply = LeaseBatchReply {
+        recorded: vec![true],
+        leases: vec![outcome],
+    };
+    let loss = Loss {
+        node: NodeId(2),
+        is_final: true,
+        counters: 3,
+        limits: 1,
+        end_ms: STANDING.end_ms,
+    };
+    vec![
+        (
+            Request::LeaseBatch {
+                session,
+                batch: lease_batch(),
+            },
+            Response::LeaseBatch { reply, at: AT },
+        ),
+        (
+            Request::Allow {
+                session,
+                windows: vec![WINDOW],
+            },
+            Response::Allowed {
+                units: vec![5],
+                at: AT,
+            },
+        ),
+        (
+            Request::Release {
+                session,
+                windows: vec![WINDOW],
+            },
+            Response::Done { at: AT },
+        ),
+        (Request::Losses, Response::Losses(vec![loss])),
+    ]
+}
+
 fn changes_of_marks() -> [marks::Change; 3] {
     let call = marks::MarkingCall {
         who: "w".into(),
@@ -604,6 +698,19 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
     add("answer push".to_owned(), &|b| {
         put_response(b, &ToRequester::Push(&push))
     });
+    let recall = Push::RecallOf {
+        session: SESSION,
+        identity: IDENTITY,
+        key: KEY,
+        window: 29_753_840,
+        granted_total: 100,
+    };
+    let lowered = Push::Lowered { identity: IDENTITY };
+    for (name, push) in [("recall", recall), ("lowered", lowered)] {
+        add(format!("answer push {name} of rules 7"), &|b| {
+            put_response(b, &ToRequester::Push(&push))
+        });
+    }
     for (name, request) in [
         ("location", Request::Location(locate().key)),
         ("locate", Request::Locate(locate())),
@@ -618,7 +725,11 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
             &ToRequester::Response(300, &Response::Location(locate().expected)),
         )
     });
-    for (rules, exchanges) in [(5, exchanges_of_rules_5()), (6, exchanges_of_rules_6())] {
+    for (rules, exchanges) in [
+        (5, exchanges_of_rules_5()),
+        (6, exchanges_of_rules_6()),
+        (7, exchanges_of_rules_7()),
+    ] {
         for (number, (request, response)) in exchanges.iter().enumerate() {
             add(format!("request {number} of rules {rules}"), &|b| {
                 put_request(b, 300, request)
@@ -634,6 +745,7 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         ("batch of rules 4", 4, vec![Command::Locate(locate())]),
         ("batch of rules 5", 5, commands_of_rules_5()),
         ("batch of rules 6", 6, commands_of_rules_6()),
+        ("batch of rules 7", 7, commands_of_rules_7()),
     ] {
         let batch = Batch {
             now_ms: AT.now_ms,
@@ -680,7 +792,8 @@ fn what_version_1_wrote_is_read() {
                 3 => batch.commands == commands_of_rules_3(),
                 4 => batch.commands == [Command::Locate(locate())],
                 5 => batch.commands == commands_of_rules_5(),
-                _ => batch.commands == commands_of_rules_6(),
+                6 => batch.commands == commands_of_rules_6(),
+                _ => batch.commands == commands_of_rules_7(),
             }),
         };
         assert!(read, "{name}");

@@ -1,4 +1,5 @@
 use super::{golden::samples, *};
+use crate::wire::RETURNS_MAX;
 use ::raft::eraftpb::{
     ConfChange, ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType,
     MessageType, Snapshot, SnapshotMetadata,

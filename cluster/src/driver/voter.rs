@@ -69,7 +69,7 @@ impl Voter {
     }
 
     /// Whether it is the leader and the only member.
-    pub(crate) fn leads_alone(&self) -> bool {
+    fn leads_alone(&self) -> bool {
         self.replica.machine().members().nth(1).is_none() && self.replica.leader().is_some()
     }
 

@@ -84,7 +84,7 @@ impl LocalStatus {
         });
         let found = own.or(any)?;
         Some(format!(
-            "{found}. The first call of a counter waits for a commit, and is denied after `bounds.quota_wait`"
+            "{found}. A call for which this node has no quota waits for a commit, and is denied after `bounds.quota_wait`"
         ))
     }
 }

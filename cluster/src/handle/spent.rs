@@ -1,37 +1,27 @@
-//! What nodes have spent, and windows for which that is not known. Voters understand these requests since rules
-//! [`SPENT_RULES`].
+//! Quota of which it is not known whether it was spent: what nodes have taken with them, and whole
+//! windows after a recovery.
 
-use super::{Handle, LEASE_TIMEOUT, REQUEST_TIMEOUT, error_of, expect_done};
+use super::{Handle, REQUEST_TIMEOUT, error_of};
 use crate::{
     error::Error,
-    wire::{Operate, Request, Response, SPENT_RULES, UsedUp},
+    wire::{ALLOWANCE_RULES, Loss, Operate, Request, Response, SPENT_RULES, UsedUp},
 };
-use proto::{
-    command::MemberRefusal,
-    limit::{Identity, lease::SpentReport, ledger::NodeSession},
-};
+use proto::{command::MemberRefusal, limit::Identity};
 use std::sync::atomic::Ordering;
 
 impl Handle {
+    /// The newest rules that the cluster is known to apply, without a request; 0 at first.
+    pub fn known_rules(&self) -> u32 {
+        self.shared.rules_version.load(Ordering::Acquire)
+    }
+
     /// Whether the cluster applies at least this version of the rules. While it does not, a leader may run an earlier
     /// build, which cannot read the requests that are new in this version.
     pub async fn applies_rules(&self, version: u32) -> Result<bool, Error> {
-        if self.shared.rules_version.load(Ordering::Acquire) >= version {
+        if self.known_rules() >= version {
             return Ok(true);
         }
         Ok(self.status().await?.rules_version >= version)
-    }
-
-    /// Reports what this node has spent under a session, at most [`REPORTS_MAX`](crate::wire::REPORTS_MAX) counters. Call
-    /// it only if the cluster applies [`SPENT_RULES`].
-    pub async fn report_spent(
-        &self,
-        session: NodeSession,
-        reports: Vec<SpentReport>,
-    ) -> Result<(), Error> {
-        let request = Request::ReportSpent { session, reports };
-        let until_ns = self.deadline_ns(LEASE_TIMEOUT);
-        expect_done(self.send_request(request, until_ns).await?)
     }
 
     /// The windows that count as used up, because what was charged in them is not known.
@@ -42,6 +32,18 @@ impl Handle {
         let until_ns = self.deadline_ns(REQUEST_TIMEOUT);
         match self.send_request(Request::UsedUp, until_ns).await? {
             Response::UsedUp(used_up) => Ok(used_up),
+            other => Err(error_of(other)),
+        }
+    }
+
+    /// What ended nodes have taken with them, and what silent ones hold.
+    pub async fn losses(&self) -> Result<Vec<Loss>, Error> {
+        if !self.applies_rules(ALLOWANCE_RULES).await? {
+            return Ok(Vec::new());
+        }
+        let until_ns = self.deadline_ns(REQUEST_TIMEOUT);
+        match self.send_request(Request::Losses, until_ns).await? {
+            Response::Losses(losses) => Ok(losses),
             other => Err(error_of(other)),
         }
     }

@@ -11,7 +11,7 @@ use crate::{
     codec,
     machine::MemberEntry,
     membership::{self, MembershipView, Step},
-    wire::{DEFINITIONS_MAX, Operate, REPORTS_MAX, RETURNS_MAX, ROWS_MAX, Request, Response},
+    wire::{Operate, ROWS_MAX, Request, Response},
 };
 #[cfg(feature = "faults")]
 use proto::faults::Fault;
@@ -100,6 +100,9 @@ impl Replica {
             // A voter of an earlier build could not read its command.
             return self.respond(requester, Response::Member(MemberRefusal::Rules));
         }
+        if !request.is_within_bounds() {
+            return self.respond(requester, Response::Forbidden);
+        }
         let read = |kind| PendingRead { requester, kind };
         let one = |command| PendingProposal::new(Some(requester), vec![command]);
         match request {
@@ -115,6 +118,7 @@ impl Replica {
             }
             Request::Status => self.proposals.reads.push(read(ReadKind::Status)),
             Request::UsedUp => self.proposals.reads.push(read(ReadKind::UsedUp)),
+            Request::Losses => self.proposals.reads.push(read(ReadKind::Losses)),
             Request::Location(key) => self.proposals.reads.push(read(ReadKind::Location(key))),
             Request::Approvals(query) => {
                 self.proposals.reads.push(read(ReadKind::Approvals(query)))
@@ -173,9 +177,6 @@ impl Replica {
                 definitions,
                 last,
             } => {
-                if definitions.len() > DEFINITIONS_MAX {
-                    return self.respond(requester, Response::Forbidden);
-                }
                 let define = Command::Define {
                     session,
                     revision,
@@ -193,9 +194,6 @@ impl Replica {
                 returns,
                 close_session,
             } => {
-                if returns.len() > RETURNS_MAX {
-                    return self.respond(requester, Response::Forbidden);
-                }
                 let returns = returns.into_iter().map(|lease_return| Command::Return {
                     session,
                     lease_return,
@@ -204,10 +202,19 @@ impl Replica {
                 let commands = returns.chain(close).collect();
                 self.enqueue_for_session(session, requester, commands, now);
             }
+            Request::LeaseBatch { session, batch } => {
+                let leases = Command::LeaseBatch { session, batch };
+                self.enqueue_for_session(session, requester, vec![leases], now);
+            }
+            Request::Allow { session, windows } => {
+                let allow = Command::Allow { session, windows };
+                self.enqueue_for_session(session, requester, vec![allow], now);
+            }
+            Request::Release { session, windows } => {
+                let release = Command::Release { session, windows };
+                self.enqueue_for_session(session, requester, vec![release], now);
+            }
             Request::ReportSpent { session, reports } => {
-                if reports.len() > REPORTS_MAX {
-                    return self.respond(requester, Response::Forbidden);
-                }
                 let report = Command::ReportSpent { session, reports };
                 self.enqueue_for_session(session, requester, vec![report], now);
             }
@@ -309,7 +316,7 @@ impl Replica {
         let rate = self.settings.node_commands_per_s;
         let is_in_pace =
             self.proposals
-                .take_rate(requester.node, proposal.commands.len(), rate, now.boot_ns);
+                .take_rate(requester.node, proposal.weight(), rate, now.boot_ns);
         let is_timed = proposal.unstamped || self.clock.stamp(self.machine.now_ms(), now).is_ok();
         if !is_in_pace || !is_timed {
             self.rejected += 1;
@@ -410,7 +417,10 @@ impl Replica {
         };
         for part in &mut proposed.parts {
             let mine: Vec<_> = replies.drain(..part.commands.min(replies.len())).collect();
-            let is_lease = matches!(mine.as_slice(), [proto::command::Reply::Lease(_)]);
+            let is_lease = matches!(
+                mine.as_slice(),
+                [proto::command::Reply::Lease(_) | proto::command::Reply::LeaseBatch(_)]
+            );
             if is_lease && let Some(requester) = part.requester.take() {
                 self.proposals.waiting = self.proposals.waiting.saturating_sub(1);
                 let response = super::proposals::response(&mine, at);

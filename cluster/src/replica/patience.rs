@@ -1,5 +1,6 @@
 //! Tells nodes whose requests wait for a commit that their leader is alive. Without that they could not tell slow disks
-//! from a lost leader, and would deny the calls that wait for quota.
+//! from a lost leader, and would turn to other voters. Nodes of earlier releases would also deny the
+//! calls that wait for quota.
 
 use super::Replica;
 use crate::wire::Push;

@@ -84,6 +84,7 @@ pub(super) enum ReadKind {
     Counters(Counters),
     Status,
     UsedUp,
+    Losses,
     Location(LocationKey),
     Approvals(approval::Query),
     DetailedApprovals(approval::Query),
@@ -142,6 +143,19 @@ impl PendingProposal {
             unstamped: false,
             removes: Vec::new(),
         }
+    }
+
+    /// What it counts towards its node's rate: a command for many counters counts once for each.
+    pub(super) fn weight(&self) -> usize {
+        let weight = |command: &Command| match command {
+            Command::LeaseBatch { batch, .. } => batch.balances.len() + batch.orders.len(),
+            Command::Allow { windows, .. } | Command::Release { windows, .. } => windows.len(),
+            _ => 1,
+        };
+        self.commands
+            .iter()
+            .map(|command| weight(command).max(1))
+            .sum()
     }
 
     /// Whether the commands fit into one entry.
@@ -329,6 +343,14 @@ pub(super) fn response(replies: &[Reply], at: LogPosition) -> Response {
         },
         Some(Reply::Lease(verdict)) => Response::Lease {
             verdict: *verdict,
+            at,
+        },
+        Some(Reply::LeaseBatch(reply)) => Response::LeaseBatch {
+            reply: reply.clone(),
+            at,
+        },
+        Some(Reply::Allowed(units)) => Response::Allowed {
+            units: units.clone(),
             at,
         },
         Some(Reply::Credited(units)) => Response::Credited(*units),

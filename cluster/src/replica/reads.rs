@@ -51,6 +51,12 @@ impl Replica {
                 }
                 ReadKind::Status => Response::Status(Box::new(self.status(now))),
                 ReadKind::UsedUp => Response::UsedUp(self.machine.ledger().used_up()),
+                ReadKind::Losses => {
+                    let members = self.machine.members().map(|(node, _)| node);
+                    let silent = members.filter(|node| !self.is_reachable(*node, now));
+                    let present_ms = self.clock.present_ms(self.machine.now_ms(), now);
+                    Response::Losses(self.machine.ledger().losses(present_ms, &silent.collect()))
+                }
                 ReadKind::Location(key) => {
                     Response::Location(self.machine.locations().get(key, self.machine.now_ms()))
                 }

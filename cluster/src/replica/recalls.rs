@@ -3,13 +3,13 @@
 //! leadership ends.
 
 use super::proposals::QueuedRequest;
-use crate::wire::{Push, Request};
+use crate::wire::{ALLOWANCE_RULES, Push, Request};
 use proto::{
     command::{Command, NodeId, Reply},
     limit::{
-        CounterKey,
+        CounterKey, Identity,
         lease::LeaseRequest,
-        ledger::{self, Ledger, Refusal},
+        ledger::{self, CounterHolder, LeaseOutcome, Ledger, Refusal},
     },
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -62,10 +62,15 @@ struct Pause {
 impl LeaseRecalls {
     /// Delays a request if its counter is paused for another node. Returns the request if it is not.
     pub(super) fn delay(&mut self, queued: QueuedRequest, now_ns: u64) -> Option<QueuedRequest> {
-        let Request::Lease { request, .. } = &queued.request else {
-            return Some(queued);
+        let key = match &queued.request {
+            Request::Lease { request, .. } => request.key,
+            // Other counters must not wait with it.
+            Request::LeaseBatch { batch, .. } => match (&batch.balances[..], &batch.orders[..]) {
+                ([], [order]) => order.request.key,
+                _ => return Some(queued),
+            },
+            _ => return Some(queued),
         };
-        let key = request.key;
         let until_ns = match self.paused.get(&key) {
             Some(pause) if pause.node != queued.requester.node => pause.until_ns,
             _ => 0,
@@ -134,29 +139,23 @@ impl LeaseRecalls {
     ) {
         match (command, reply) {
             (Command::Lease { session, request }, Reply::Lease(verdict)) => {
+                let outcome = LeaseOutcome {
+                    verdict: *verdict,
+                    breakdown: None,
+                };
+                if let Some(node) = ledger.node_of(*session) {
+                    self.lease_applied(node, request, &outcome, ledger, now_ns, pushes);
+                }
+            }
+            (Command::LeaseBatch { session, batch }, Reply::LeaseBatch(reply)) => {
                 let Some(node) = ledger.node_of(*session) else {
                     return;
                 };
-                // A request contains its node's returns, and no other message announces those.
-                if let Ok(status) | Err(Refusal::Exhausted(status)) = verdict
-                    && let Some(refused) = self.refused.get(&request.key)
-                    && refused.generation < status.generation
-                {
-                    self.notify_renewed(request.key, ledger, pushes);
+                for balance in batch.balances.iter().filter(|one| one.returned_total > 0) {
+                    self.notify_renewed(balance.key, ledger, pushes);
                 }
-                match verdict {
-                    Err(Refusal::Exhausted(status)) => {
-                        self.record_refusal(node, request.key, status.generation);
-                        // A lease client's own, smaller `max` can be used up while there is quota left: others need not
-                        // return theirs for it.
-                        let left = ledger.available(request.key).map(|(left, _)| left);
-                        let is_used_up = left.is_none_or(|left| left < request.min);
-                        if request.waiting && is_used_up {
-                            self.pause(node, request, now_ns);
-                            self.recall(node, request.key, ledger, now_ns, pushes);
-                        }
-                    }
-                    _ => self.end_pause(node, request.key),
+                for (order, outcome) in batch.orders.iter().zip(&reply.leases) {
+                    self.lease_applied(node, &order.request, outcome, ledger, now_ns, pushes);
                 }
             }
             (Command::Return { lease_return, .. }, Reply::Done) => {
@@ -167,15 +166,55 @@ impl LeaseRecalls {
             }
             (Command::Reset { key }, Reply::Done) => {
                 // The counter has forgotten what nodes hold, so they would spend that uncounted.
-                pushes.extend(recalls_of(*key, ledger).into_iter().flatten());
+                if let Some(identity) = ledger.identity_of(*key) {
+                    pushes.extend(recalls_of(identity, *key, ledger).into_iter().flatten());
+                }
                 self.notify_renewed(*key, ledger, pushes);
             }
-            (Command::Define { last: true, .. } | Command::OpenWindows { .. }, Reply::Done) => {
+            (
+                Command::Define { last: true, .. }
+                | Command::OpenWindows { .. }
+                | Command::Release { .. }
+                | Command::CloseSession { .. },
+                Reply::Done,
+            ) => {
                 let keys: Vec<CounterKey> = self.refused.keys().copied().collect();
                 keys.into_iter()
                     .for_each(|key| self.notify_renewed(key, ledger, pushes));
             }
             _ => {}
+        }
+    }
+
+    /// Adds the pushes that follow from one request for quota.
+    fn lease_applied(
+        &mut self,
+        node: NodeId,
+        request: &LeaseRequest,
+        outcome: &LeaseOutcome,
+        ledger: &Ledger,
+        now_ns: u64,
+        pushes: &mut Vec<(NodeId, Push)>,
+    ) {
+        // A request contains its node's returns, and no other message announces those.
+        if let Some(status) = outcome.status()
+            && let Some(refused) = self.refused.get(&request.key)
+            && refused.generation < status.generation
+        {
+            self.notify_renewed(request.key, ledger, pushes);
+        }
+        let Err(Refusal::Exhausted(status)) = outcome.verdict else {
+            return self.end_pause(node, request.key);
+        };
+        self.record_refusal(node, request.key, status.generation);
+        // A lease client's own, smaller `max` can be used up while there is quota left. Others need
+        // not return theirs for it, unless what they hold is the reason.
+        let left = ledger.available(request.key).map(|(left, _)| left);
+        let is_used_up = left.is_none_or(|left| left < request.min);
+        let would_help = (outcome.breakdown).is_some_and(|breakdown| breakdown.held > 0);
+        if request.waiting && (is_used_up || would_help) {
+            self.pause(node, request, now_ns);
+            self.recall(node, request, ledger, now_ns, pushes);
         }
     }
 
@@ -206,16 +245,17 @@ impl LeaseRecalls {
     fn recall(
         &mut self,
         requester: NodeId,
-        key: CounterKey,
+        request: &LeaseRequest,
         ledger: &Ledger,
         now_ns: u64,
         pushes: &mut Vec<(NodeId, Push)>,
     ) {
+        let key = request.key;
         let is_recent = |at: &u64| at.saturating_add(RECALL_NS) > now_ns;
         if self.recalled.get(&key).is_some_and(is_recent) || self.recalled.len() >= COUNTERS_MAX {
             return;
         }
-        let Some(recalls) = recalls_of(key, ledger) else {
+        let Some(recalls) = recalls_of(request.identity, key, ledger) else {
             return;
         };
         pushes.extend(recalls.filter(|(node, _)| *node != requester));
@@ -282,16 +322,54 @@ impl LeaseRecalls {
     }
 }
 
-/// A recall for each node that holds quota of a counter. `None`: the counter is unknown.
-fn recalls_of(key: CounterKey, ledger: &Ledger) -> Option<impl Iterator<Item = (NodeId, Push)>> {
-    let (window, holders) = ledger.holders(key)?;
+/// Tells the nodes whose `max` a definition has overruled to give up what they hold of the limit.
+/// A node does that by itself when its own definition changes.
+pub(super) fn lowered(command: &Command, ledger: &Ledger, pushes: &mut Vec<(NodeId, Push)>) {
+    let Command::Define { definitions, .. } = command else {
+        return;
+    };
+    for definition in definitions {
+        let identity = definition.identity;
+        let nodes = ledger.overruled_by(definition).into_iter();
+        let nodes = nodes.filter(|node| knows_allowances(*node, ledger));
+        pushes.extend(nodes.map(|node| (node, Push::Lowered { identity })));
+    }
+}
+
+fn knows_allowances(node: NodeId, ledger: &Ledger) -> bool {
+    ledger.rules_max_of(node) >= Some(ALLOWANCE_RULES)
+}
+
+/// A recall for each node that holds quota of a counter. `None`: the limit is unknown.
+fn recalls_of(
+    identity: Identity,
+    key: CounterKey,
+    ledger: &Ledger,
+) -> Option<impl Iterator<Item = (NodeId, Push)>> {
+    let (window, holders) = ledger.holders(identity, key)?;
     Some(holders.into_iter().map(move |holder| {
-        let recall = Push::Recall {
-            session: holder.session,
-            key,
-            window,
-            granted_total: holder.granted_total,
+        let CounterHolder {
+            node,
+            session,
+            granted_total,
+            ..
+        } = holder;
+        let recall = if knows_allowances(node, ledger) {
+            Push::RecallOf {
+                session,
+                identity,
+                key,
+                window,
+                granted_total,
+            }
+        } else {
+            Push::Recall {
+                session,
+                key,
+                window,
+                granted_total,
+            }
         };
-        (holder.node, recall)
+        (node, recall)
     }))
 }

@@ -1,15 +1,14 @@
 //! A cluster of one node.
 
-use crate::harness::{LIMIT, Node, back, begin, eventually, lease, now, open, run, settings};
+use crate::harness::{LIMIT, back, begin, lease, now, open, run, settings};
 use cluster::{
     handle::{Error, OpenError},
     wire::{Counters, Operate},
 };
 use platform::clock;
 use proto::{
-    command::Role,
     control::{self, Kind},
-    limit::{CounterKey, lease::WAIT_MAX_NS, ledger::Refusal},
+    limit::{CounterKey, ledger::Refusal},
 };
 use std::fs;
 
@@ -29,18 +28,6 @@ fn an_empty_directory_becomes_a_cluster_of_one_at_once() {
         handle.shutdown().await;
         let handle = open(dir.path()).unwrap();
         begin(&handle).await;
-    });
-}
-
-#[test]
-fn calls_wait_for_as_long_as_they_may_until_a_second_member_joins() {
-    run(async {
-        let first = Node::first();
-        // Without the commits, a slow disk cannot be the reason for a long wait.
-        let wait_ns = || first.handle().round_trip().without_commits().wait_ns();
-        eventually(async || (wait_ns() == WAIT_MAX_NS).then_some(())).await;
-        let _second = Node::join("n2", Role::Voter, &first).await;
-        eventually(async || (wait_ns() < WAIT_MAX_NS).then_some(())).await;
     });
 }
 

@@ -3,6 +3,8 @@
 //!
 //! Nothing here reads usage from the ledger, because that is what is being checked.
 
+pub mod allowances;
+
 use super::{
     check::Broken,
     plan::Plan,
@@ -42,6 +44,10 @@ struct Line {
     reported: u128,
     /// Units that an operator credited after the session had died.
     credited: u128,
+    /// The session has an allowance, and has told the ledger nothing about this counter.
+    is_implied: bool,
+    /// The ledger has confirmed a message about the line, so it must know the counter.
+    is_confirmed: bool,
 }
 
 impl Line {
@@ -64,6 +70,10 @@ struct Book {
     lines: BTreeMap<NodeSession, Line>,
     /// Greatest delay of replicated time behind true time for an entry in this window, milliseconds.
     behind_ms: i64,
+    /// The same for replicated time that is ahead.
+    ahead_ms: i64,
+    /// Allowances that the ledger has forgotten.
+    forgotten: u128,
     /// Whether it was ever used up.
     was_full: bool,
     /// When it was last used up, true time.
@@ -79,7 +89,7 @@ impl Book {
     }
     /// An operator forgets what was used.
     fn reset(&mut self) {
-        self.forgiven += self.out();
+        self.forgiven += self.out() + std::mem::take(&mut self.forgotten);
         self.was_reset = true;
     }
     fn is_full(&self) -> bool {
@@ -97,6 +107,7 @@ pub struct QuotaAccounts {
     client_sessions: BTreeSet<NodeSession>,
     /// The newest session of each node.
     sessions: BTreeMap<NodeId, NodeSession>,
+    nodes: BTreeMap<NodeSession, NodeId>,
     live: BTreeSet<NodeSession>,
     /// Closed sessions. Quota that they did not return counts as spent, not as lost.
     closed: BTreeSet<NodeSession>,
@@ -107,6 +118,10 @@ pub struct QuotaAccounts {
     /// Limits that live sessions define differently.
     differing: BTreeSet<Identity>,
     now_ms: u64,
+    /// The delay and the rules of the batch that is being applied.
+    lag_ms: i64,
+    rules: u32,
+    allowances: allowances::Granted,
     /// The newest view of each session. Parts of older views are ignored.
     revisions: BTreeMap<NodeSession, u64>,
     /// Windows that began before this replicated time count as used up.
@@ -130,6 +145,7 @@ impl QuotaAccounts {
             clients,
             client_sessions: BTreeSet::new(),
             sessions: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             live: BTreeSet::new(),
             closed: BTreeSet::new(),
             defined: BTreeMap::new(),
@@ -137,6 +153,9 @@ impl QuotaAccounts {
             strictest: BTreeMap::new(),
             differing: BTreeSet::new(),
             now_ms: 0,
+            lag_ms: 0,
+            rules: 0,
+            allowances: BTreeMap::new(),
             revisions: BTreeMap::new(),
             used_up_ms: 0,
             opened: BTreeSet::new(),
@@ -180,6 +199,7 @@ impl QuotaAccounts {
                 {
                     self.end(former);
                 }
+                self.nodes.insert(*session, *node);
                 self.live.insert(*session);
                 if self.clients.contains(node) {
                     self.client_sessions.insert(*session);
@@ -196,6 +216,7 @@ impl QuotaAccounts {
                 self.clients.insert(*node);
             }
             (Command::CloseSession { session }, Reply::Done) => {
+                self.released(*session, |_| true);
                 self.closed.insert(*session);
                 self.live.remove(session);
                 self.end(*session);
@@ -253,10 +274,23 @@ impl QuotaAccounts {
             ) => {
                 self.returned(*session, back, now_ms)?;
             }
+            (Command::LeaseBatch { session, batch }, Reply::LeaseBatch(reply)) => {
+                self.lease_batch(*session, batch, reply, now_ms)?;
+            }
+            (Command::Allow { session, windows }, Reply::Allowed(units)) => {
+                for (window, units) in windows.iter().zip(units) {
+                    self.allowed(*session, *window, *units, now_ms)?;
+                }
+            }
+            (Command::Release { session, windows }, Reply::Done) => {
+                self.released(*session, |window| windows.contains(&window));
+            }
             (Command::Credit { key }, Reply::Credited(units)) => {
+                self.store_implied(*key, now_ms);
                 self.credited(*key, *units, now_ms)?
             }
             (Command::Reset { key }, Reply::Done) => {
+                self.store_implied(*key, now_ms);
                 let mut out = 0;
                 if let Some(book) = self.present(*key, now_ms) {
                     out = book.out();
@@ -281,6 +315,7 @@ impl QuotaAccounts {
     pub fn set_back(&mut self, former_ms: u64) {
         self.used_up_ms = self.used_up_ms.max(former_ms);
         self.opened.clear();
+        self.forget_allowances();
         let live = std::mem::take(&mut self.live);
         live.into_iter().for_each(|session| self.end(session));
     }
@@ -299,7 +334,7 @@ impl QuotaAccounts {
         let used_up: Vec<(CounterKey, u64)> = self
             .accounts
             .keys()
-            .filter(|(key, window)| self.is_used_up(*key, *window))
+            .filter(|(key, window)| self.is_used_up(*key, *window) || self.is_halved(*key, *window))
             .copied()
             .collect();
         let fits = |key: CounterKey| {
@@ -349,9 +384,12 @@ impl QuotaAccounts {
         let in_force = self.in_force.get(&ask.identity).copied().unwrap_or(0);
         let in_force = in_force.min(own);
         let used_up = self.is_used_up(ask.key, standing.window);
+        let half = self.half(ask.key, standing.window);
         let book = self.accounts.entry((ask.key, standing.window)).or_default();
         let line = book.lines.entry(session).or_default();
         let before = *line;
+        line.is_implied = false;
+        line.is_confirmed = true;
         let missed = ask.window_hint != u64::MAX && ask.window_hint != standing.window;
         if verdict.is_err() {
             self.scenes.note(Scene::Exhausted);
@@ -405,6 +443,10 @@ impl QuotaAccounts {
                 let how = format!("{out} are out of {in_force}");
                 return Err(("nothing is leased past max", how));
             }
+            if out + half > u128::from(in_force) + book.forgiven {
+                let how = format!("{out} are out of {in_force}");
+                return Err((allowances::FORGOTTEN_COUNT, how));
+            }
         }
         Ok(())
     }
@@ -428,13 +470,14 @@ impl QuotaAccounts {
             return Ok(());
         };
         if back.returned_total > line.granted {
-            // The ledger does not know the session, so there is nothing to credit.
-            return match checked && line.granted > 0 {
+            // The ledger has no row of the session, so there is nothing to credit.
+            return match checked && line.granted > 0 && !line.is_implied {
                 true => Err(("returned <= granted", format!("{back:?} {line:?}"))),
                 false => Ok(()),
             };
         }
         if line.returned < back.returned_total {
+            line.is_implied = false;
             line.returned = back.returned_total;
             line.reported = line.reported.min(line.out());
             self.scenes.note(Scene::Returned);
@@ -540,14 +583,21 @@ impl QuotaAccounts {
         })
     }
 
+    pub fn begin_batch(&mut self, now_ms: u64, lag_ms: i64, rules: u32) {
+        self.lag_ms = lag_ms;
+        self.rules = rules;
+        self.observe(now_ms, lag_ms);
+    }
+
     /// Records this `max` and this delay for all current windows.
-    pub fn observe(&mut self, now_ms: u64, lag_ms: i64) {
+    fn observe(&mut self, now_ms: u64, lag_ms: i64) {
         self.now_ms = now_ms;
         for (key, identity, window) in &self.keys {
             let max = self.in_force.get(identity).copied().unwrap_or(0);
             let strictest = self.strictest.get(identity).copied().unwrap_or(0);
             let book = self.accounts.entry((*key, window.id(now_ms))).or_default();
             book.behind_ms = book.behind_ms.max(lag_ms);
+            book.ahead_ms = book.ahead_ms.max(-lag_ms);
             book.max = book.max.max(max);
             book.least = Some(book.least.map_or(strictest, |least| least.min(strictest)));
         }
@@ -561,6 +611,16 @@ impl QuotaAccounts {
                 continue;
             };
             if self.is_used_up(*key, window) || book.was_reset {
+                continue;
+            }
+            if ledger.identity_of(*key).is_none() {
+                let is_known = |line: &Line| line.is_confirmed && line.out() > 0;
+                if book.lines.values().any(is_known) {
+                    return Err((allowances::RECORDED, format!("{key:?}: {book:?}")));
+                }
+                continue;
+            }
+            if self.is_halved(*key, window) {
                 continue;
             }
             let (used, out) = (ledger.used(*key), book.out());
@@ -582,7 +642,10 @@ impl QuotaAccounts {
         if taken.amount > WIDE {
             self.scenes.note(Scene::Wide);
         }
-        book.lines.entry(taken.session).or_default().taken += u128::from(taken.amount);
+        let line = book.lines.entry(taken.session).or_default();
+        line.taken += u128::from(taken.amount);
+        self.scenes
+            .note_many(Scene::SpentUnseen, line.is_implied.into());
         let most = u128::from(book.max) + book.forgiven + book.credited;
         if book.charged() > most {
             let how = format!("charged {} > {most}: {taken:?} {book:?}", book.charged());
@@ -653,6 +716,12 @@ impl QuotaAccounts {
         (start_ms, end_ms, behind_ms.unwrap_or(0))
     }
 
+    /// How far replicated time may have been ahead of true time for a window, milliseconds.
+    pub fn ahead_ms(&self, taken: &Taken) -> i64 {
+        let book = self.accounts.get(&(self.keys[taken.index].0, taken.window));
+        book.map_or(0, |book| book.ahead_ms)
+    }
+
     /// The newest recorded window.
     pub fn newest(&self, index: usize) -> Option<u64> {
         let key = self.keys[index].0;
@@ -664,6 +733,7 @@ impl QuotaAccounts {
     pub fn standing(&self, index: usize, window: u64) -> (u128, u128, u64) {
         match self.accounts.get(&(self.keys[index].0, window)) {
             Some(_) if self.is_used_up(self.keys[index].0, window) => (0, 0, u64::MAX),
+            Some(_) if self.is_halved(self.keys[index].0, window) => (0, 0, u64::MAX),
             Some(book) => (
                 book.charged(),
                 u128::from(book.least.unwrap_or(0)) + book.forgiven,
@@ -679,6 +749,7 @@ fn session_of(command: &Command) -> Option<NodeSession> {
     match command {
         Command::Define { session, .. }
         | Command::Lease { session, .. }
+        | Command::LeaseBatch { session, .. }
         | Command::Return { session, .. } => Some(*session),
         _ => None,
     }

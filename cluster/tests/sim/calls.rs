@@ -37,13 +37,17 @@ struct Call {
     read_true_ns: u64,
     /// It is repeated until this true time.
     retry_until_ns: Option<u64>,
-    /// What it waits for, and since when (boot clock).
-    waits: Option<(usize, lease::WaitingCall, u64)>,
+    has_waited: bool,
 }
 
 impl Calls {
     pub fn is_empty(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// How many calls wait for quota.
+    pub fn waiting(&self) -> u64 {
+        self.waiting.len() as u64
     }
 }
 
@@ -73,7 +77,7 @@ impl World {
             read,
             read_true_ns,
             retry_until_ns,
-            waits: None,
+            has_waited: false,
         };
         calls.running.insert(id, call);
         let think_ns = 5_000 + self.rng.below(200_000);
@@ -115,8 +119,8 @@ impl World {
     fn call_takes_more(&mut self, host: usize, id: u64) {
         loop {
             let now = self.now(host);
-            let gives_up = self.rng.below(100) == 0 && !self.plan.is_calm;
-            let limits = Vec::from_iter(self.plan.keys.iter().map(|key| key.limit));
+            let gives_up = self.rng.below(100) == 0 && self.plan.is_stormy();
+            let plan = std::rc::Rc::clone(&self.plan);
             let Some(gateway) = self.gateway(host) else {
                 return;
             };
@@ -136,7 +140,14 @@ impl World {
                 None => {
                     let until_ns = now.boot_ns + WAIT_MAX_NS;
                     counter.holder.set_round_trip(round_trip);
-                    counter.holder.set_max(gateway.wanted[limits[index]]);
+                    let subject = plan.subject(index, &gateway.wanted);
+                    counter.holder.set_subject(subject);
+                    let ledger_ms = gateway.clock.ledger_ms(now);
+                    if plan.limits[plan.keys[index].limit].takes_allowances()
+                        && let Some(allowance) = gateway.allowances.serve(&subject, ledger_ms, now)
+                    {
+                        (counter.holder).adopt_allowance(&counter.bucket, &allowance, amount, now);
+                    }
                     match counter.holder.wait(&counter.bucket, amount, until_ns, now) {
                         Wait::Admitted(ticket) => ticket,
                         Wait::Denied(denial) => return self.call_refused(host, id, Some(denial)),
@@ -146,36 +157,15 @@ impl World {
                             return self.call_refused(host, id, None);
                         }
                         Wait::Pending(waiting) => {
-                            call.waits = Some((index, waiting, now.boot_ns));
+                            call.has_waited = true;
                             gateway.calls.waiting.insert((index, waiting), id);
-                            self.note(Scene::Waited);
-                            return self.call_is_impatient(host, id);
+                            return self.note(Scene::Waited);
                         }
                     }
                 }
             };
             self.call_took(host, id, index, ticket);
         }
-    }
-
-    /// Ends a call's wait, unless slow commits have made the node more patient meanwhile.
-    pub fn call_is_impatient(&mut self, host: usize, id: u64) {
-        let (now, run) = (self.now(host), self.hosts[host].run);
-        let Some(gateway) = self.gateway(host) else {
-            return;
-        };
-        let Some((index, call, since_ns)) = gateway.calls.running.get(&id).and_then(|c| c.waits)
-        else {
-            return;
-        };
-        let until_ns = since_ns + gateway.client.round_trip().wait_ns();
-        if now.boot_ns < until_ns {
-            return self.later(until_ns - now.boot_ns, Event::Impatient { host, run, id });
-        }
-        gateway.calls.waiting.remove(&(index, call));
-        let counter = &mut gateway.counters[index];
-        let refused = counter.holder.cancel(&counter.bucket, call, now);
-        self.call_refused(host, id, refused.or(Some(QuotaDenial::Unreachable)));
     }
 
     fn call_took(&mut self, host: usize, id: u64, index: usize, ticket: Ticket) {
@@ -193,7 +183,6 @@ impl World {
             amount: ticket.amount(),
         };
         let number = gateway.counters[index].bucket_number;
-        call.waits = None;
         call.tickets.push((index, number, session, ticket));
         let read_true_ns = call.read_true_ns;
         let paused = self.hosts[host].resumed_ns >= read_true_ns && self.hosts[host].resumed_ns > 0;
@@ -217,6 +206,12 @@ impl World {
         match answer {
             Ok(ticket) => {
                 self.call_took(host, id, index, ticket);
+                // The window of the call's next limit may have ended during the wait.
+                let now = self.now(host);
+                if let Some(call) = (self.gateway(host)).and_then(|g| g.calls.running.get_mut(&id))
+                {
+                    call.read = now;
+                }
                 self.call_takes_more(host, id);
             }
             Err(denial) => self.call_refused(host, id, Some(denial)),
@@ -233,7 +228,9 @@ impl World {
             return;
         };
         self.note(match denial {
-            Some(QuotaDenial::Limit { .. }) => Scene::Limited,
+            Some(QuotaDenial::Limit { lost: 0, .. }) => Scene::Limited,
+            Some(QuotaDenial::Limit { .. }) => Scene::LimitedByLoss,
+            Some(QuotaDenial::Held) => Scene::Held,
             _ => Scene::Unreachable,
         });
         if !call.tickets.is_empty() {
@@ -242,6 +239,9 @@ impl World {
         self.trace(|| format!("node {host} call {id} refused {denial:?}"));
         if self.plan.is_calm {
             return self.calm_refused(call.charges[0].1, denial);
+        }
+        if self.plan.incident.is_some() {
+            return self.paced_refused(call.charges[0], denial, call.read_true_ns);
         }
         if call.retry_until_ns.is_some() && denial == Some(QuotaDenial::Unreachable) {
             let how = format!("node {} denies call {id}", self.hosts[host].id.0);
@@ -270,7 +270,9 @@ impl World {
         let work_ns = (1 + self.rng.below(if long { 4_000 } else { 100 })) * MS;
         let run = self.hosts[host].run;
         let call = self.gateway(host).and_then(|g| g.calls.running.get(&id));
+        let has_waited = call.is_some_and(|call| call.has_waited);
         match call.map(|call| (call.charges[0], call.retry_until_ns)) {
+            Some(_) if self.plan.incident.is_some() => self.paced_admitted(has_waited),
             Some(((index, _), Some(_))) => self.probe_admitted(index),
             Some(((_, amount), None)) if self.plan.is_calm => self.calm_admitted(amount),
             _ => {}

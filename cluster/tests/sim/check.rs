@@ -64,6 +64,9 @@ pub struct Check {
     roles: BTreeMap<NodeId, Role>,
     /// Delay of replicated time behind true time at the newest entry, milliseconds.
     pub lag_ms: i64,
+    /// True time at which the first entry of the newest term was applied, and that term.
+    pub elected_ns: u64,
+    term: u64,
     /// Greatest permitted delay if no clock jumps.
     lag_max_ms: Option<i64>,
     /// Changes of the control plane: the name at each version, and whether it exists since then.
@@ -103,6 +106,8 @@ impl Check {
             leaders: BTreeMap::new(),
             roles,
             lag_ms: 0,
+            elected_ns: 0,
+            term: 0,
             lag_max_ms: jumps.then_some(plan.skew_ms + TRUE_MS + drift_ms),
             control: BTreeMap::new(),
             acknowledged: Vec::new(),
@@ -201,6 +206,9 @@ impl Check {
         if index == self.oracle_index + 1 {
             self.oracle_index = index;
             self.scenes.note(Scene::Committed);
+            if std::mem::replace(&mut self.term, term) != term {
+                self.elected_ns = true_ns;
+            }
             match what {
                 What::Batch(batch) => self.apply(index, &batch, true_ns, lag_ms),
                 What::Nothing => self.oracle.apply_empty(index),
@@ -250,7 +258,8 @@ impl Check {
             self.fail("each command has one reply", format!("index {index}"));
         }
         let now_ms = self.oracle.now_ms();
-        self.accounts.observe(now_ms, lag_ms);
+        self.accounts
+            .begin_batch(now_ms, lag_ms, batch.rules_version);
         for (command, reply) in batch.commands.iter().zip(&replies) {
             if self.trace {
                 println!("{:>9}  {index}: {command:?} -> {reply:?}", true_ns / MS);
@@ -409,6 +418,11 @@ impl Check {
         }
         if end_ms as i64 - at_ms < NEAR_MS {
             self.scenes.note(Scene::AtEnd);
+        }
+        let early_ms = start_ms as i64 - true_ms as i64 - self.accounts.ahead_ms(taken);
+        if early_ms > TRUE_MS {
+            let how = format!("{taken:?} {early_ms} ms early");
+            self.fail("nothing is spent before its window", how);
         }
         let late_ms = true_ms as i64 - end_ms as i64 - behind_ms.max(0);
         if !paused && late_ms > 500 {

@@ -11,7 +11,7 @@ use super::{
 };
 use cluster::wire::{Operate, Response};
 use proto::{
-    command::{NodeId, RULES_VERSION, Role},
+    command::{NodeId, Role},
     control::{Change, Kind},
 };
 use std::sync::Arc;
@@ -21,8 +21,6 @@ const HEALING_NS: u64 = 9 * SECOND;
 /// How long a stopping leader waits for its successor, and how often it looks.
 const STOP_NS: u64 = 2 * SECOND;
 const LOOK_NS: u64 = 10 * MS;
-/// The rules version after an upgrade.
-const NEXT_RULES: u32 = RULES_VERSION + 1;
 
 impl World {
     /// Performs one disturbance or action, and schedules the next one.
@@ -100,7 +98,7 @@ impl World {
     }
 
     /// Logarithmic, so that short times are as likely as long ones.
-    fn between(&mut self, least_ns: u64, most_ns: u64) -> u64 {
+    pub fn between(&mut self, least_ns: u64, most_ns: u64) -> u64 {
         let doublings = (most_ns / least_ns).ilog2() + 1;
         let least_ns = least_ns << self.rng.below(doublings.into());
         (least_ns + self.rng.below(least_ns)).min(most_ns)
@@ -213,7 +211,9 @@ impl World {
         self.note(Scene::ClockJumped);
         // Mostly the same clock is wrong.
         let host = if self.rng.below(8) == 0 { host } else { 0 };
-        let size_ms = self.between(100 * MS, 20_000 * SECOND) / MS;
+        // A small jump ends a window early, and leaves the next one to be served.
+        let longest_ns = if self.rng.below(3) == 0 { 3 } else { 20_000 } * SECOND;
+        let size_ms = self.between(100 * MS, longest_ns) / MS;
         let sign = if self.rng.below(2) == 0 { 1 } else { -1 };
         self.hosts[host].clock.offset_ms = match self.rng.below(3) {
             0 => 0,
@@ -335,7 +335,7 @@ impl World {
         self.next_node += 1;
         let host = self.add_host(id, votes, Disk::default());
         if self.plan.disturbances.contains(&Disturbance::Rules) {
-            self.hosts[host].rules_max = NEXT_RULES;
+            self.hosts[host].rules_max = self.plan.rules + 1;
         }
         self.operate(Operate::Token {
             hash: token(id),
@@ -346,12 +346,12 @@ impl World {
 
     /// Restarts a node with a newer build. When every voter has it, the rules version is raised.
     fn upgrade(&mut self, host: usize) {
-        if self.hosts[host].rules_max < NEXT_RULES {
-            self.hosts[host].rules_max = NEXT_RULES;
+        if self.hosts[host].rules_max < self.plan.rules + 1 {
+            self.hosts[host].rules_max = self.plan.rules + 1;
             self.begin_stop(host);
         } else {
             self.operate(Operate::Rules {
-                version: NEXT_RULES,
+                version: self.plan.rules + 1,
             });
         }
     }

@@ -51,12 +51,16 @@ pub enum Event {
         to: NodeId,
         ok: bool,
     },
-    /// A call that waits for quota may have waited long enough.
-    Impatient {
-        host: usize,
-        run: u32,
-        id: u64,
+    /// The next call of a paced caller of this key arrives.
+    PacedCall {
+        index: usize,
     },
+    /// The next step of a paced run's incident.
+    Incident {
+        step: u64,
+    },
+    /// The next call that uses up the limit of a paced run.
+    Drain,
     /// The next call of a calm run arrives.
     CalmCall,
     /// The next call of the workload arrives.
@@ -142,7 +146,6 @@ impl Event {
             | Event::SnapshotSent { host, run, .. }
             | Event::Call { host, run }
             | Event::Take { host, run, .. }
-            | Event::Impatient { host, run, .. }
             | Event::Settle { host, run, .. }
             | Event::Retry { host, run, .. }
             | Event::Leave { host, run, .. }

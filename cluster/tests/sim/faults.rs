@@ -2,9 +2,14 @@
 //! incomplete.
 
 use super::{
+    accounts::allowances::{
+        AT_MOST_HALF, BEFORE_ITS_WINDOW, FORGOTTEN_COUNT, ONE_FOR_A_NODE, RECORDED,
+    },
+    calm::{FITTING_IS_ADMITTED, SLOW_LEADER_IS_KEPT},
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     idle::NOT_SHOWN,
     marks::NO_MARK_MISSED,
+    paced::{BOUNDED_LOSS, ELECTION_DENIES_NOBODY, Incident, LOWERED, TRUE_DENIAL},
     plan::{Disturbance, Plan},
     seeds::run_with,
     tables::{ONE_ACCOUNT, ONE_EXECUTION, ONE_RENEWAL, REFUSAL_IS_FINAL},
@@ -14,8 +19,11 @@ use proto::faults::Fault;
 /// Most seeds that a fault may stay undetected. The rarest, `LetGoEarly`, does harm in one of several hundred.
 const SEEDS: u64 = 4_000;
 
+const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
+const ONLY_RETURNS: &str = "only what was returned is credited";
+
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 30] = [
+const TABLE: [(Fault, &[Disturbance], &str); 44] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -88,13 +96,9 @@ const TABLE: [(Fault, &[Disturbance], &str); 30] = [
         "a leader that stops is succeeded",
     ),
     (Fault::RemovalNotRepeated, &[], "a removal is confirmed"),
-    (
-        Fault::DistanceIgnored,
-        &[],
-        "a healthy cluster is reachable",
-    ),
-    (Fault::LeftoverIgnored, &[], "a call that fits is admitted"),
-    (Fault::SilentWhileCommitting, &[], "slow disks deny nobody"),
+    (Fault::ElectionNotAwaited, &[], ELECTION_DENIES_NOBODY),
+    (Fault::LeftoverIgnored, &[], FITTING_IS_ADMITTED),
+    (Fault::SilentWhileCommitting, &[], SLOW_LEADER_IS_KEPT),
     (Fault::YesUsedTwice, &[], ONE_EXECUTION),
     (Fault::ReleaseByAnyAttempt, &[], ONE_EXECUTION),
     (Fault::StaleWriteAccepted, &[], ONE_RENEWAL),
@@ -114,19 +118,82 @@ const TABLE: [(Fault, &[Disturbance], &str); 30] = [
     (Fault::ClearTakesLaterMarks, &[], NO_MARK_MISSED),
     (Fault::MarkKeepsItsNumber, &[], NO_MARK_MISSED),
     (Fault::ClearDoesNotWait, &[], NO_MARK_MISSED),
+    (
+        Fault::ReleasedUnrecorded,
+        &[Disturbance::Redefine],
+        ONLY_RETURNS,
+    ),
+    (Fault::UnknownBalanceDropped, &[], RECORDED),
+    (Fault::RecallForgotten, &[], ONLY_RETURNS),
+    (
+        Fault::AllowanceOutlivesCounters,
+        &[Disturbance::ClockJump, Disturbance::Restart],
+        NOTHING_TWICE,
+    ),
+    (Fault::OwnShareSpent, &[], NOTHING_TWICE),
+    (
+        Fault::AllowanceSpentEarly,
+        &[],
+        "nothing is spent before its window",
+    ),
+    (
+        Fault::AllowanceForBegunWindow,
+        &[Disturbance::Partition],
+        BEFORE_ITS_WINDOW,
+    ),
+    (
+        Fault::AllowanceForEachSession,
+        &[Disturbance::Kill],
+        ONE_FOR_A_NODE,
+    ),
+    (Fault::AllowancesBeyondHalf, &[], AT_MOST_HALF),
+    (Fault::LoweredMaxNotRecalled, &[], LOWERED),
+    (
+        Fault::ForgottenAllowancesIgnored,
+        &[Disturbance::ClockJump],
+        FORGOTTEN_COUNT,
+    ),
+    (Fault::SilentHolderTakenForLedger, &[], TRUE_DENIAL),
+    (Fault::SilentHolderTakenForSpent, &[], TRUE_DENIAL),
+    (Fault::LossesIgnored, &[], BOUNDED_LOSS),
 ];
+
+/// Some invariants are checked in one kind of run only, so the other seeds need not be run.
+fn can_show(plan: &Plan, invariant: &str) -> bool {
+    match invariant {
+        ELECTION_DENIES_NOBODY | TRUE_DENIAL => plan.incident == Some(Incident::LeaderKilled),
+        BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
+        LOWERED => plan.incident == Some(Incident::Lowered),
+        FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT => plan.is_calm,
+        _ => true,
+    }
+}
 
 #[test]
 fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
     assert_eq!(TABLE.len(), Fault::ALL.len());
-    for fault in Fault::ALL {
+    let first = super::number("TOLLGATE_SIM_FIRST").unwrap_or(1);
+    let mut missed = Vec::new();
+    let only = std::env::var("TOLLGATE_SIM_FAULT").ok();
+    let is_chosen = |fault: &Fault| {
+        only.as_ref()
+            .is_none_or(|only| *only == format!("{fault:?}"))
+    };
+    assert!(
+        Fault::ALL.iter().any(is_chosen),
+        "no fault is named {only:?}"
+    );
+    for fault in Fault::ALL.into_iter().filter(is_chosen) {
         let (_, disturbances, invariant) = TABLE
             .iter()
             .find(|(planted, _, _)| *planted == fault)
             .unwrap_or_else(|| panic!("{fault:?} is not in the table"));
-        let mut others = Vec::new();
-        let caught = (1..=SEEDS).find_map(|seed| {
+        let mut others = std::collections::BTreeSet::new();
+        let caught = (first..=SEEDS).find_map(|seed| {
             let mut plan = Plan::new(seed);
+            if !can_show(&plan, invariant) {
+                return None;
+            }
             plan.need(disturbances);
             let outcome = run_with(plan.clone(), false, |world| {
                 world.faults = fault.into();
@@ -134,7 +201,8 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
             });
             match outcome.invariant {
                 Some(name) if name == *invariant => {
-                    let without = run_with(plan, false, |_| {}).failure;
+                    let trace = std::env::var_os("TOLLGATE_SIM_TRACE").is_some();
+                    let without = run_with(plan, trace, |_| {}).failure;
                     assert_eq!(without, None, "this fails without {fault:?} too");
                     outcome.failure
                 }
@@ -144,9 +212,12 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
                 }
             }
         });
-        let caught = caught.unwrap_or_else(|| {
-            panic!("{fault:?} was not caught by: {invariant}; others: {others:?}")
-        });
-        println!("{fault:?}: {caught}");
+        match caught {
+            Some(failure) => println!("{fault:?}: {failure}"),
+            None => missed.push(format!(
+                "{fault:?} was not caught by: {invariant}; others: {others:?}"
+            )),
+        }
     }
+    assert!(missed.is_empty(), "{}", missed.join("\n"));
 }

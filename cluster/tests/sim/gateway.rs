@@ -2,7 +2,8 @@
 //! replaces the limiter and the handle, but uses the real cores.
 
 use super::{
-    calls::Calls, clock::SECOND, marks::MarkPurpose, plan::Plan, scenes::Scene, world::World,
+    calls::Calls, clock::SECOND, leases::Exchange, marks::MarkPurpose, plan::Plan, scenes::Scene,
+    world::World,
 };
 use cluster::{
     client::{Action, Client, ClientSettings, NONCE_SPARE_BITS},
@@ -15,15 +16,15 @@ use proto::{
     control::Control,
     limit::{
         bucket::Bucket,
-        lease::{Effect, Holder, LeaseResponse, LeaseReturn, PendingRequest, SpentReport, Subject},
-        ledger::{Definition, NodeSession, Refusal},
+        lease::{AllowanceRequest, Allowances, Holder, LeaseReturn},
+        ledger::{Definition, LimitWindow, NodeSession, Refusal},
     },
     time::Now,
 };
 use std::{collections::BTreeMap, rc::Rc};
 
 /// How long a lease or return is retried, and everything else.
-const LEASE_TIMEOUT_NS: u64 = 2 * SECOND;
+pub const LEASE_TIMEOUT_NS: u64 = 2 * SECOND;
 const TIMEOUT_NS: u64 = 4 * SECOND;
 /// More than was ever granted.
 const FORGED: u128 = 1 << 60;
@@ -40,10 +41,11 @@ pub struct Counter {
 
 /// What a response is for.
 #[derive(Debug)]
-enum SentRequest {
-    Lease(usize, PendingRequest),
-    GiveBack(NodeSession, LeaseReturn, usize),
-    ReportSpent(NodeSession, Vec<SpentReport>),
+pub enum SentRequest {
+    /// A part of an exchange: its number, and the place of the request in it.
+    Leases(u64, usize),
+    Allow(AllowanceRequest),
+    Release(NodeSession, Vec<LimitWindow>),
     Define {
         revision: u64,
         max: Vec<u64>,
@@ -80,14 +82,22 @@ pub struct Gateway {
     noted: Option<Vec<NodeId>>,
     /// It is about to stop and admits no more calls.
     pub stopping: bool,
+    /// Until when it waits for the ledger to confirm its returns, once it has begun to close.
+    pub closing_until_ns: Option<u64>,
     /// It has asked to close its session.
-    pub is_closing: bool,
-    /// Reports without a response.
-    unreported: Vec<SpentReport>,
-    /// The newest replicated time in a response, and the estimate of the present one.
-    ledger_ms_known: u64,
-    clock: LedgerClock,
-    faults: proto::faults::Faults,
+    pub is_closed: bool,
+    pub allowances: Allowances,
+    /// Until when the task that asks for allowances sleeps; boot clock.
+    pub allowances_due_ns: Option<u64>,
+    pub is_releasing: bool,
+    /// Batches of leases that wait for their responses.
+    pub exchanges: BTreeMap<u64, Exchange>,
+    /// The rules that its build knows, and those that it knows the cluster to apply.
+    pub rules_max: u32,
+    pub rules: u32,
+    /// The estimate of the replicated time.
+    pub clock: LedgerClock,
+    pub faults: proto::faults::Faults,
 }
 
 impl Gateway {
@@ -108,14 +118,7 @@ impl Gateway {
             seed,
         };
         let counter = |index: usize| {
-            let key = plan.keys[index];
-            let limit = plan.limits[key.limit];
-            let subject = Subject {
-                identity: limit.identity,
-                key: key.key,
-                window: limit.window(),
-                group: None,
-            };
+            let subject = plan.subject(index, &wanted);
             Counter {
                 bucket: Bucket::default(),
                 holder: Holder::new(subject, None, seed ^ index as u64),
@@ -139,9 +142,14 @@ impl Gateway {
             members_due_ns: 0,
             noted: None,
             stopping: false,
-            is_closing: false,
-            unreported: Vec::new(),
-            ledger_ms_known: 0,
+            closing_until_ns: None,
+            is_closed: false,
+            allowances: Allowances::default(),
+            allowances_due_ns: None,
+            is_releasing: false,
+            exchanges: BTreeMap::new(),
+            rules_max,
+            rules: 0,
             clock: LedgerClock::new(now),
             faults: Default::default(),
         }
@@ -150,13 +158,20 @@ impl Gateway {
     pub fn with_faults(mut self, faults: proto::faults::Faults) -> Self {
         self.faults = faults;
         self.client.set_faults(faults);
+        self.allowances.set_faults(faults);
         self.counters
             .iter_mut()
             .for_each(|c| c.holder.set_faults(faults));
         self
     }
 
-    fn send_request(&mut self, request: Request, patience_ns: u64, pending: SentRequest, now: Now) {
+    pub fn send_request(
+        &mut self,
+        request: Request,
+        patience_ns: u64,
+        pending: SentRequest,
+        now: Now,
+    ) {
         let ticket =
             self.client
                 .send_request(request, now.boot_ns.saturating_add(patience_ns), now);
@@ -214,23 +229,6 @@ impl Gateway {
         self.send_request(request, TIMEOUT_NS, pending, now);
     }
 
-    /// Reports what was spent since the last report.
-    fn report_spent(&mut self, now: Now) {
-        let changed = self.counters.iter_mut();
-        let changed = changed.filter_map(|c| c.holder.take_report(&c.bucket));
-        self.unreported.extend(changed.map(|(_, report)| report));
-        let Some(session) = self.session.filter(|_| !self.unreported.is_empty()) else {
-            return;
-        };
-        let reports = std::mem::take(&mut self.unreported);
-        let request = Request::ReportSpent {
-            session,
-            reports: reports.clone(),
-        };
-        let pending = SentRequest::ReportSpent(session, reports);
-        self.send_request(request, LEASE_TIMEOUT_NS, pending, now);
-    }
-
     /// Returns quota that was never granted.
     pub fn forge(&mut self, index: usize, now: Now) {
         let Some((session, window, granted, _)) = self.counters[index].holder.totals() else {
@@ -247,64 +245,6 @@ impl Gateway {
             close_session: false,
         };
         self.send_request(request, LEASE_TIMEOUT_NS, SentRequest::Forge, now);
-    }
-
-    /// Closes the session of a process that stops cleanly.
-    fn bye(&mut self, now: Now) -> bool {
-        let Some(session) = self.session else {
-            return false;
-        };
-        let mut returns = Vec::new();
-        for counter in &mut self.counters {
-            counter.holder.recall(&counter.bucket, None, now);
-            if let Some((_, window, _, returned_total)) = counter.holder.totals() {
-                let key = counter.holder.subject().key;
-                returns.push(LeaseReturn {
-                    key,
-                    window,
-                    returned_total,
-                });
-            }
-        }
-        let request = Request::Return {
-            session,
-            returns,
-            close_session: true,
-        };
-        self.send_request(request, LEASE_TIMEOUT_NS, SentRequest::Bye, now);
-        true
-    }
-
-    /// Replaces unused holders by what must be remembered of them, and recreates them. Returns how many had something
-    /// to remember.
-    pub fn rest(&mut self, now: Now) -> u64 {
-        self.report_spent(now);
-        let mut rested = 0;
-        for c in &mut self.counters {
-            let subject = *c.holder.subject();
-            let bucket = Bucket::default();
-            let fresh = if c.holder.is_expired(self.ledger_ms_known) {
-                Holder::new(subject, self.session, now.boot_ns)
-            } else if let Some(rest) = c.holder.idle_state(&c.bucket, now) {
-                let end_ns = self.clock.boot_ns(rest.end_ms);
-                rested += 1;
-                Holder::from_idle(subject, self.session, &bucket, (&rest, end_ns), now.boot_ns)
-            } else {
-                continue;
-            };
-            c.holder = fresh;
-            c.holder.set_faults(self.faults);
-            c.bucket = bucket;
-            c.bucket_number += 1;
-        }
-        rested
-    }
-
-    fn poll_holders(&mut self, now: Now) -> Option<(usize, Effect)> {
-        self.counters
-            .iter_mut()
-            .enumerate()
-            .find_map(|(index, c)| Some((index, c.holder.poll(&c.bucket, now)?)))
     }
 
     /// Describes what is due.
@@ -330,6 +270,7 @@ impl Gateway {
         holders
             .chain(self.client.deadline_ns())
             .chain([self.fresh_due_ns])
+            .chain(self.leases_due_ns())
             .min()
             .unwrap_or(u64::MAX)
     }
@@ -349,58 +290,28 @@ impl World {
             if gateway.fresh_due_ns <= now.boot_ns {
                 gateway.fresh_due_ns = now.boot_ns + FRESH_EVERY_NS;
                 gateway.refresh(now);
-                gateway.report_spent(now);
             }
             gateway.refresh_members(machine, now);
+            if let Some(voter) = &process.voter {
+                gateway.client.follow(voter.replica.leader(), now);
+            }
             if let Some(voters) = gateway.noted.take() {
                 self.hosts[host].voters = voters;
                 continue;
             }
-            if gateway.stopping && !gateway.is_closing && gateway.calls.is_empty() {
-                gateway.is_closing = true;
-                if !gateway.bye(now) {
-                    self.stop(host);
-                    return true;
-                }
+            if gateway.stopping && gateway.calls.is_empty() && !gateway.close(now) {
+                self.stop(host);
+                return true;
             }
             if let Some(action) = gateway.client.poll(now) {
                 self.act(host, action, now);
-            } else if let Some((index, todo)) = gateway.poll_holders(now) {
-                self.perform_holder_effect(host, index, todo, now);
-            } else {
+            } else if !self.drive_leases(host, now) {
                 return moved;
             }
             moved = true;
         }
         self.fail("a node comes to rest", "its gateway".into());
         false
-    }
-
-    fn perform_holder_effect(&mut self, host: usize, index: usize, effect: Effect, now: Now) {
-        let Some(gateway) = self.gateway(host) else {
-            return;
-        };
-        match effect {
-            Effect::SendRequest(lease) => {
-                let request = Request::Lease {
-                    session: lease.session,
-                    request: lease.request,
-                };
-                let pending = SentRequest::Lease(index, lease);
-                gateway.send_request(request, LEASE_TIMEOUT_NS, pending, now);
-            }
-            Effect::SendReturn(session, back) => {
-                let request = Request::Return {
-                    session,
-                    returns: vec![back],
-                    close_session: false,
-                };
-                let pending = SentRequest::GiveBack(session, back, index);
-                gateway.send_request(request, LEASE_TIMEOUT_NS, pending, now);
-            }
-            Effect::Admit(call, ticket) => self.call_continues(host, index, call, Ok(ticket)),
-            Effect::Deny(call, denial) => self.call_continues(host, index, call, Err(denial)),
-        }
     }
 
     fn act(&mut self, host: usize, action: Action, now: Now) {
@@ -423,10 +334,10 @@ impl World {
         let plan = Rc::clone(&self.plan);
         if let Some(gateway) = self.gateway(host) {
             gateway.session = Some(session);
-            // Time may have been set back.
-            gateway.ledger_ms_known = 0;
+            gateway.allowances.set_session(session);
+            let short = plan.limits.iter().filter(|limit| limit.takes_allowances());
+            (gateway.allowances).define(short.map(|limit| (limit.identity, limit.window())));
             gateway.in_force = None;
-            gateway.unreported.clear();
             for counter in &mut gateway.counters {
                 counter.holder.set_session(&counter.bucket, session);
             }
@@ -435,41 +346,19 @@ impl World {
     }
 
     fn pushed(&mut self, host: usize, push: Push, now: Now) {
-        match push {
-            Push::Recall { .. } => self.note(Scene::Recalled),
-            Push::Renewed { .. } => self.note(Scene::Renewed),
-            Push::Control { .. } => {}
-        }
-        let Some(gateway) = self.gateway(host) else {
-            return;
-        };
-        match push {
-            Push::Recall {
-                session,
-                key,
-                window,
-                granted_total,
-            } => {
-                for c in gateway.counters_of(key) {
-                    let recall = Some((session, window, granted_total));
-                    c.holder.recall(&c.bucket, recall, now);
-                }
-            }
-            Push::Renewed { key, generation } => {
-                for c in gateway.counters_of(key) {
-                    c.holder.update_generation(generation);
-                }
-            }
-            Push::Control { version } => {
+        match (push, self.gateway(host)) {
+            (Push::Control { version }, Some(gateway)) => {
                 if gateway.control.position().upto < version {
                     gateway.refresh(now);
                 }
             }
+            (push, _) => self.leases_pushed(host, push, now),
         }
     }
 
     fn answered(&mut self, host: usize, ticket: u64, response: Option<Response>, now: Now) {
         let plan = Rc::clone(&self.plan);
+        let rules = self.check.oracle().rules_version();
         let (trace, at_ms) = (self.trace, self.true_ns / super::clock::MS);
         let Some(gateway) = self.gateway(host) else {
             return;
@@ -481,40 +370,31 @@ impl World {
             println!("{at_ms:>9} node {host}: {pending:?} -> {response:?}");
         }
         match (pending, response) {
-            (SentRequest::Lease(index, request), response) => {
-                let c = &mut gateway.counters[index];
-                match response {
-                    Some(Response::Lease { verdict, at }) => {
-                        gateway.ledger_ms_known = gateway.ledger_ms_known.max(at.now_ms);
-                        gateway.clock.update(at, now);
-                        let response = LeaseResponse {
-                            session: request.session,
-                            at,
-                            result: verdict,
-                        };
-                        c.holder
-                            .handle_response(&c.bucket, &request, &response, now);
-                    }
-                    _ => c.holder.request_failed(&request, now),
-                }
+            (SentRequest::Leases(number, part), response) => {
+                gateway.exchange_answered(number, part, response, now);
             }
-            (SentRequest::GiveBack(session, back, index), Some(Response::Done { .. })) => {
-                gateway.counters[index]
-                    .holder
-                    .return_acknowledged(session, &back);
+            (SentRequest::Allow(request), Some(Response::Allowed { units, at })) => {
+                gateway.allowances_due_ns = None;
+                gateway.clock.update(at, now);
+                gateway
+                    .allowances
+                    .handle_response(&request, &units, at, now);
             }
-            (SentRequest::ReportSpent(session, reports), response) => {
-                if response.is_none() && gateway.session == Some(session) {
-                    gateway.unreported.extend(reports);
+            (SentRequest::Allow(_), _) => {
+                gateway.allowances_due_ns = None;
+                gateway.allowances.request_failed(now);
+            }
+            (SentRequest::Release(session, windows), response) => {
+                gateway.is_releasing = false;
+                if matches!(response, Some(Response::Done { .. })) {
+                    gateway.allowances.released(session, &windows);
                 }
             }
             (SentRequest::Define { revision, max }, Some(Response::Done { .. })) => {
                 if revision == gateway.revision {
-                    gateway.in_force = Some(max);
-                    gateway
-                        .counters
-                        .iter_mut()
-                        .for_each(|c| c.holder.definition_changed());
+                    // The limiter reads the rules with each definition.
+                    gateway.rules = rules.min(gateway.rules_max);
+                    gateway.activate(&plan, max, now);
                 }
             }
             (SentRequest::Define { revision, .. }, response) => {
@@ -531,6 +411,7 @@ impl World {
                     ..
                 }),
             ) => {
+                gateway.rules = rules.min(gateway.rules_max);
                 gateway.freshened(asked_ns, page, members_version, now);
             }
             (
@@ -569,13 +450,7 @@ impl World {
                     self.fail("a forged return is refused", format!("{response:?}"));
                 }
             }
-            (
-                SentRequest::GiveBack(..)
-                | SentRequest::Fresh(_)
-                | SentRequest::Members
-                | SentRequest::Forge,
-                _,
-            ) => {}
+            (SentRequest::Fresh(_) | SentRequest::Members | SentRequest::Forge, _) => {}
         }
     }
 }

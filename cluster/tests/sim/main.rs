@@ -1,16 +1,19 @@
 //! Simulates a whole cluster in one thread from one seed. The cores of voters, clients, holders and buckets are the
 //! real ones; network, disks, clocks and callers are simulated. The invariants are checked after every event
 //! (`check.rs`, `accounts.rs` for quota, `tables.rs` for approvals and credentials, `marks.rs`). At the end all disturbances stop and the cluster must work again
-//! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`). In others no
+//! (`workload.rs`). Every tenth seed has no failures, and judges each denial instead (`calm.rs`), and
+//! as many have paced callers and one incident (`paced.rs`). In others no
 //! call arrives for a while (`idle.rs`).
 //!
 //! ```text
 //! cargo test -p tollgate-cluster --profile sim --features faults --test sim   5,000 seeds, and every planted fault
 //! TOLLGATE_SIM_SEED=0x51f3 cargo test … --test sim replay                     repeats one seed
+//! TOLLGATE_SIM_FAULT=UncappedGrant cargo test … planted                       plants one fault
 //! TOLLGATE_SIM_SEEDS=200000 TOLLGATE_SIM_FIRST=1000000 cargo test … promise   a long run
 //! TOLLGATE_SIM_SECONDS=3600 …                                                 as many seeds as possible in this time
 //! ```
-//! `TOLLGATE_SIM_TRACE=1` prints the events of a replay, `-- --nocapture` a summary of the run.
+//! `TOLLGATE_SIM_TRACE=1` prints the events of a replay or of a fault's seed without the fault,
+//! `-- --nocapture` a summary of the run.
 
 #![expect(
     clippy::disallowed_methods,
@@ -28,8 +31,10 @@ mod event;
 mod faults;
 mod gateway;
 mod idle;
+mod leases;
 mod marks;
 mod net;
+mod paced;
 mod plan;
 mod scale;
 mod scenes;

@@ -3,9 +3,13 @@
 use super::{
     clock::{MS, SECOND},
     net::Weather,
+    paced::{self, Incident},
 };
 use cluster::{clock::MARK_INTERVAL_MS, rng::Rng};
-use proto::limit::{CounterKey, Identity, Window, ledger::Bounds};
+use proto::{
+    command::RULES_VERSION,
+    limit::{CounterKey, Identity, Window, lease::Subject, ledger::Bounds},
+};
 use std::ops::Range;
 
 /// Disturbances and operators' actions. Each seed uses only some of them, because rare faults would otherwise be hidden
@@ -61,9 +65,11 @@ const DEEDS: [Disturbance; 15] = [
 ];
 
 /// Mostly short windows, because mistakes occur at their borders.
-const WINDOWS_MS: [u64; 10] = [
-    1_000, 1_000, 2_000, 2_000, 2_000, 2_000, 3_000, 3_000, 5_000, 10_000,
+const WINDOWS_MS: [u64; 11] = [
+    1_000, 1_000, 2_000, 2_000, 2_000, 2_000, 3_000, 3_000, 5_000, 10_000, LONG_MS,
 ];
+/// A window that is too long for allowances, and whose end a run often sees.
+pub const LONG_MS: u64 = 61_000;
 
 #[derive(Clone, Copy, Debug)]
 pub struct LimitPlan {
@@ -72,9 +78,15 @@ pub struct LimitPlan {
     pub max: u64,
     /// Largest amount of a usual call.
     pub amount: u64,
+    /// A condition reads it.
+    pub is_read: bool,
 }
 
 impl LimitPlan {
+    pub fn takes_allowances(&self) -> bool {
+        self.window().is_short() && !self.is_read
+    }
+
     pub fn window(&self) -> Window {
         Window::Duration(self.window_ms)
     }
@@ -115,6 +127,10 @@ pub struct Plan {
     pub far_ns: u64,
     /// Nothing fails, and calls come one after the other.
     pub is_calm: bool,
+    /// Callers pause between their calls, and this is the only thing that fails.
+    pub incident: Option<Incident>,
+    /// The version of the rules at the start. An upgrade brings the next one.
+    pub rules: u32,
     /// No call arrives during this part of the disturbances.
     pub lull_ns: Range<u64>,
     /// No call arrives for this long once the cluster has healed.
@@ -145,6 +161,7 @@ impl Plan {
                 window_ms,
                 max,
                 amount: (max * 4 / calls.max(1)).max(1),
+                is_read: rng.below(6) == 0,
             });
             for key in 0..keyed {
                 keys.push(KeyPlan {
@@ -187,6 +204,7 @@ impl Plan {
         } else {
             0
         };
+        let upgrades = disturbances.contains(&Disturbance::Rules);
         let plan = Self {
             seed,
             voters,
@@ -206,11 +224,14 @@ impl Plan {
             tick_ms: pick(&mut rng, &[100, 150, 250]),
             far_ns: pick(&mut rng, &[0, 0, 10, 100]) * MS,
             is_calm: false,
+            incident: None,
+            rules: RULES_VERSION - u32::from(upgrades && rng.below(3) > 0),
             lull_ns: 0..0,
             sleep_ns: 0,
         };
         match seed % 10 {
             9 => plan.calm(&mut rng),
+            7 => plan.paced(&mut rng),
             3 | 6 => plan.idle(&mut rng),
             _ => plan,
         }
@@ -235,10 +256,12 @@ impl Plan {
     /// The same cluster without failures, and with one limit whose window outlasts the run.
     fn calm(mut self, rng: &mut Rng) -> Self {
         self.keys.truncate(1);
+        // Of a larger limit, nodes keep a part after the smallest calls.
+        let scale = 1 + 99 * rng.below(2);
         let limit = LimitPlan {
             window_ms: 3_600_000,
-            max: 10 + rng.below(50),
-            amount: 2 + rng.below(8),
+            max: scale * (10 + rng.below(50)),
+            amount: scale * (2 + rng.below(8)),
             ..self.limits[0]
         };
         Self {
@@ -247,7 +270,61 @@ impl Plan {
             chaos_ns: 0,
             refunds: 0,
             is_calm: true,
+            rules: RULES_VERSION,
             ..self
+        }
+    }
+
+    /// A cluster that can lose its leader, with the product's time for an election, and one limit
+    /// of which each caller uses a part.
+    fn paced(self, rng: &mut Rng) -> Self {
+        let (window_ms, maxima) = match rng.below(3) {
+            0 => (86_400_000, [40, 1_000, 20_000]),
+            _ => (paced::WINDOW_MS, [30, 30, 200]),
+        };
+        let limit = LimitPlan {
+            window_ms,
+            max: maxima[rng.below(3) as usize],
+            amount: 1,
+            is_read: false,
+            ..self.limits[0]
+        };
+        let key = |key: u128| KeyPlan {
+            key: CounterKey(1_000 + key),
+            limit: 0,
+        };
+        Self {
+            voters: self.voters.max(3),
+            clients: self.clients.min(1),
+            limits: vec![limit],
+            keys: (0..8).map(key).collect(),
+            disturbances: Vec::new(),
+            chaos_ns: 0,
+            refunds: 0,
+            tick_ms: 100,
+            far_ns: 0,
+            incident: Some(Incident::ALL[rng.below(Incident::ALL.len() as u64) as usize]),
+            rules: RULES_VERSION,
+            ..self
+        }
+    }
+
+    /// Whether callers give up, and many things fail at once.
+    pub fn is_stormy(&self) -> bool {
+        !self.is_calm && self.incident.is_none()
+    }
+
+    /// What the holder of a key leases from, on a node that has these maxima.
+    pub fn subject(&self, index: usize, maxima: &[u64]) -> Subject {
+        let key = self.keys[index];
+        let limit = self.limits[key.limit];
+        Subject {
+            identity: limit.identity,
+            key: key.key,
+            window: limit.window(),
+            group: None,
+            max: maxima[key.limit],
+            is_read: limit.is_read,
         }
     }
 

@@ -5,6 +5,7 @@ use super::{
     clock::{MS, SECOND},
     event::Event,
     idle::Sleep,
+    plan::{Disturbance, LONG_MS},
     scenes::Scene,
     world::{Departure, World},
 };
@@ -24,10 +25,11 @@ const DEPARTED_NS: u64 = 12 * SECOND;
 /// Grants stored in the cluster.
 pub const GRANTS: [&str; 2] = ["g0", "g1"];
 
-/// The number of windows of this length in which calls must succeed; none if the windows are too short.
+/// The number of windows of this length in which calls must succeed; none if the windows are too short, or
+/// too long for a run.
 fn demanded(length_ms: u64) -> u64 {
     match length_ms {
-        ..2_000 => 0,
+        ..2_000 | LONG_MS.. => 0,
         _ => (DEMANDED_MS / length_ms).clamp(1, DEMANDED),
     }
 }
@@ -35,7 +37,7 @@ fn demanded(length_ms: u64) -> u64 {
 impl World {
     /// The next call of a gateway arrives.
     pub fn call_of_workload(&mut self, host: usize) {
-        if self.plan.is_calm {
+        if !self.plan.is_stormy() {
             return;
         }
         let pause_ns = self.pause_ns();
@@ -47,7 +49,9 @@ impl World {
         self.call_of_tables(host);
         self.call_of_marks(host);
         let now = self.now(host);
-        let rests = self.rng.below(16) == 0;
+        // After a jump of the ledger's time, only a quick sweep finds counters of the earlier window.
+        let clocks_jump = self.plan.disturbances.contains(&Disturbance::ClockJump);
+        let rests = self.rng.below(if clocks_jump { 2 } else { 16 }) == 0;
         if let Some(gateway) = self.gateway(host)
             && rests
         {
@@ -113,6 +117,9 @@ impl World {
         if self.plan.is_calm {
             return self.begin_calm();
         }
+        if self.plan.incident.is_some() {
+            return self.begin_paced();
+        }
         if self.sleep == Sleep::Before && self.plan.sleep_ns > 0 {
             return self.begin_sleep();
         }
@@ -133,14 +140,16 @@ impl World {
         }
         let longest_ms = self.plan.keys.iter().map(|key| {
             let length_ms = self.plan.limits[key.limit].window_ms;
-            length_ms * (demanded(length_ms) + 1)
+            // The next window may still have allowances from the disturbances.
+            let windows = demanded(length_ms);
+            length_ms * (windows + windows.min(1) * 2)
         });
         let all_ns = longest_ms.max().unwrap_or(0) * MS;
         self.later(all_ns, Event::Done);
     }
 
     /// The host whose voter leads others.
-    fn leading_host(&self) -> Option<usize> {
+    pub fn leading_host(&self) -> Option<usize> {
         let leads = |host: &usize| {
             let voter = self.hosts[*host].process.as_ref()?.voter.as_ref()?;
             let figures = voter.replica.figures(self.now(*host));

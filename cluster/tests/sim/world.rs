@@ -11,6 +11,7 @@ use super::{
     idle::Sleep,
     marks::MarkHistory,
     net::{Net, Packet},
+    paced::Paced,
     plan::Plan,
     scenes::{Counts, Scene, Scenes},
     tables::Tables,
@@ -22,7 +23,7 @@ use cluster::{
     wire::{Push, Request, Response},
 };
 use proto::{
-    command::{NodeId, RULES_VERSION, Role},
+    command::{NodeId, Role},
     time::Now,
 };
 use std::{
@@ -100,6 +101,7 @@ pub struct World {
     /// How the leader went after that, if it did.
     pub departure: Option<Departure>,
     pub calm: Calm,
+    pub paced: Paced,
     pub sleep: Sleep,
     pub tables: Tables,
     pub marks: MarkHistory,
@@ -136,6 +138,7 @@ impl World {
             heal_until_ns: 0,
             departure: None,
             calm: Calm::default(),
+            paced: Paced::default(),
             sleep: Sleep::Before,
             tables: Tables::default(),
             marks: MarkHistory::default(),
@@ -241,7 +244,7 @@ impl World {
             slow_until_ns: 0,
             removed: false,
             rejecting: BTreeSet::new(),
-            rules_max: RULES_VERSION,
+            rules_max: self.plan.rules,
             voters: self.voters(),
             wanted: self.plan.limits.iter().map(|limit| limit.max).collect(),
             wake_ns: u64::MAX,
@@ -372,6 +375,9 @@ impl World {
     pub fn send_request(&mut self, host: usize, to: NodeId, id: u64, request: Request) {
         let (from, run) = (self.hosts[host].id, self.hosts[host].run);
         self.trace(|| format!("node {host} asks {}: {id} {request:?}", to.0));
+        if matches!(request, Request::LeaseBatch { .. }) {
+            self.calm_asked(host, to);
+        }
         if from == to {
             return self.request_voter(host, from, run, id, request);
         }
@@ -488,7 +494,6 @@ impl World {
             Event::SnapshotSent { to, ok, .. } => self.report_snapshot_sent(host, to, ok),
             Event::Call { .. } => self.call_of_workload(host),
             Event::Take { id, .. } => self.call_takes(host, id),
-            Event::Impatient { id, .. } => self.call_is_impatient(host, id),
             Event::Settle { id, .. } => self.call_settles(host, id),
             Event::Retry {
                 charges, until_ns, ..
@@ -524,6 +529,9 @@ impl World {
             Event::Probed { index, window } => self.probed(index, window),
             Event::Retire { host } => self.end(host, false),
             Event::CalmCall => self.calm_call(),
+            Event::PacedCall { index } => self.paced_call(index),
+            Event::Incident { step } => self.incident(step),
+            Event::Drain => self.drain(),
             Event::Done => self.done = true,
             _ => {}
         }
@@ -579,6 +587,10 @@ impl World {
         let mut rounds = 0;
         while self.drive_voter(host) | self.drive_gateway(host) {
             rounds += 1;
+            if rounds % 16 == 0 {
+                self.inspect_voter(host);
+                self.inspect_gateway(host);
+            }
             if rounds > 1_000 {
                 self.fail("a node comes to rest", String::new());
             }

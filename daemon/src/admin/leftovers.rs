@@ -142,6 +142,7 @@ async fn reset_counters(state: &AdminState, view: &View, id: &str) -> Result<(),
         most: ROWS_MAX,
         ..Counters::default()
     };
+    super::limits::report(&state.limiter).await;
     let (rows, ..) = state.cluster.counters(all).await?;
     let limits = rows
         .iter()

@@ -1,7 +1,7 @@
 //! Counters: the ledger's numbers under this node's names.
 //!
 //! The ledger knows hashes and totals. A node knows the names of the counters that it charged, and computes the keys of
-//! all others that belong to a grant, a server or the whole cluster. Of its own leases it knows exactly what is unspent.
+//! all others that belong to a grant, a server or the whole cluster. It reports what it has spent before it reads.
 
 pub(super) mod change;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 use ::cluster::{handle::Handle, wire::SPENT_RULES};
 use proto::{
-    admin::{COUNTERS_MAX, Counter, GetLimits, Limits, UsedUp, members::Holder},
+    admin::{COUNTERS_MAX, Counter, GetLimits, Limits, LostQuota, UsedUp, members::Holder},
     limit::{
         CounterKey, Kind, Limit, Scale,
         ledger::{Counters, ROWS_MAX, Row},
@@ -75,6 +75,7 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
     let problem = quorum::problem(&status);
     let of_leader = async {
         let status = status.ok()?;
+        report(from.limiter).await;
         Some((
             find(from, query, &local.states, &known, LedgerCopy::Leader).await?,
             status,
@@ -116,11 +117,10 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
         .as_ref()
         .is_some_and(|status| status.rules_version < SPENT_RULES)
     {
-        // See `Holding`: no node reports what it spent.
+        // See `Holding`: no node reports what it spent, so all that is leased counts as spent.
         for holding in found.rows.iter_mut().flat_map(|row| &mut row.holders) {
-            holding.leased = holding
-                .leased
-                .saturating_sub(std::mem::take(&mut holding.spent));
+            holding.leased = holding.leased.saturating_sub(holding.spent);
+            holding.spent = holding.leased;
         }
     }
     let gates = local.states.iter().filter(|state| is_gate(state));
@@ -141,6 +141,32 @@ pub(super) async fn shown(from: &Sources<'_>, query: &GetLimits, now: Now) -> Li
         used_up,
         incomplete: found.incomplete,
     }
+}
+
+/// Tells the ledger what this node has spent since its last report, if the leader replies in time.
+pub(super) async fn report(limiter: &Limiter) {
+    let _ = timeout(LEADER_WAIT, limiter.report_now()).await;
+}
+
+/// Quota that nodes have taken with them or hold in silence, if the leader replies in time.
+pub(super) async fn losses(handle: &Handle) -> Vec<LostQuota> {
+    let read = async {
+        handle.local().leader?;
+        let losses = timeout(LEADER_WAIT, handle.losses()).await.ok()?.ok()?;
+        Some(losses).filter(|losses| !losses.is_empty())
+    };
+    let Some(losses) = read.await else {
+        return Vec::new();
+    };
+    let nodes = Nodes::known(handle.members().await);
+    let shown = losses.into_iter().map(|loss| LostQuota {
+        node: nodes.name(loss.node),
+        ended: loss.is_final,
+        counters: loss.counters,
+        limits: loss.limits,
+        end: rfc3339(loss.end_ms),
+    });
+    shown.collect()
 }
 
 /// The windows that count as used up, if the leader replies in time.
@@ -335,9 +361,7 @@ fn joined(
         scale = Some(limit.scale);
     }
     let show = |units: u128| shown_units(scale.unwrap_or(Scale::Integer), units);
-    let same_window = |state: &&LimitState| state.window == Some(row.window);
-    let unspent = state.filter(same_window).map_or(0, |state| state.unspent);
-    let used = row.used.saturating_sub(u128::from(unspent));
+    let used = row.spent();
     let (max, used_permille) = match limit.is_some_and(|limit| limit.counts_only) {
         true => ("unlimited".to_owned(), 0),
         false => (show(u128::from(row.max)), permille(used, row.max)),
@@ -447,6 +471,7 @@ mod tests {
                 refund_max: max,
                 counts_only: false,
                 has_key: false,
+                is_read: false,
             });
             let charge = Charge {
                 limit: &limit,
@@ -515,12 +540,10 @@ mod tests {
     }
 
     #[test]
-    fn a_row_of_the_ledger_gets_this_nodes_names_and_what_is_unspent_here_is_not_used() {
+    fn a_row_of_the_ledger_gets_this_nodes_names_and_only_what_is_spent_is_used() {
         let (limiter, now) = sample();
         let states = limiter.find(&Filter::default(), now).states;
         let state = states.iter().find(|state| !is_gate(state)).unwrap();
-        let mut state = state.clone();
-        state.unspent = 1_500_000;
         let row = Row {
             key: state.key,
             identity: state.identity,
@@ -536,21 +559,17 @@ mod tests {
                 lost: 500_000,
             }],
         };
-        let shown = joined(&row, Some(&state), None, &Nodes::default(), 60_000);
-        assert_eq!((&*shown.used, &*shown.lost), ("7.5", "0.5"));
-        assert_eq!((shown.used_permille, shown.ends_ms), (750, Some(30_000)));
+        let shown = joined(&row, Some(state), None, &Nodes::default(), 60_000);
+        assert_eq!((&*shown.used, &*shown.lost), ("7", "0.5"));
+        assert_eq!((shown.used_permille, shown.ends_ms), (700, Some(30_000)));
         assert_eq!(&*shown.holders[0].node, "0000000000000007");
         assert_eq!(counter_key(&shown.counter), Some(state.key));
-        // A bucket of an older window does not count for this one.
-        state.window = Some(row.window - 1);
-        let later = joined(&row, Some(&state), None, &Nodes::default(), 60_000);
-        assert_eq!(later.used, "9");
         let unknown = Row {
             identity: Identity(9),
             ..row
         };
         let shown = joined(&unknown, None, None, &Nodes::default(), 60_000);
-        assert_eq!((&*shown.limit, &*shown.used), ("", "9000000"));
+        assert_eq!((&*shown.limit, &*shown.used), ("", "7000000"));
         assert_eq!(window_name(Kind::Rate(Window::Week)), "week");
     }
 

@@ -25,7 +25,11 @@ const UNRESOLVED_MAX: usize = 20;
 const HASH_CHARS: usize = "sha256:".len() + 8;
 
 pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) -> Status {
-    let (used_up, node) = tokio::join!(limits::used_up(&state.cluster), node(state));
+    let (used_up, lost, node) = tokio::join!(
+        limits::used_up(&state.cluster),
+        limits::losses(&state.cluster),
+        node(state)
+    );
     let view = state.views.load();
     let (shown, catalog) = (view.clone(), state.catalog.clone());
     // Revocations run on this thread, and a server's list can be long.
@@ -67,6 +71,7 @@ pub(super) async fn status(state: &AdminState, stops: Vec<admin::stop::Stop>) ->
         control: view.as_deref().map(|view| cluster_view(state, view)),
         node,
         used_up,
+        lost,
         bounds_reached: state.metrics.bounds.reached(),
         audit: audit.status(),
     }

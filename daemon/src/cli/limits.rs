@@ -5,7 +5,7 @@ use crate::admin::ClientError;
 use anyhow::bail;
 use proto::{
     admin::{
-        AdminCall, Counter, Form, GetLimits, Limits, UsedUp,
+        AdminCall, Counter, Form, GetLimits, Limits, LostQuota, UsedUp,
         members::{Credit, Credited, Holder, OpenWindows, Reset},
     },
     time::span,
@@ -252,6 +252,34 @@ pub(super) fn used_up_text(used_up: &UsedUp) -> String {
         "USED UP: what was charged before {until} is not known, so the windows of {limits} limits that had begun by then \
          count as used up, the last until {end}; `tollgate limits reset --all` opens them"
     )
+}
+
+/// One line on quota that a node has taken with it.
+pub(super) fn lost_text(lost: &LostQuota) -> String {
+    let parts = [
+        (lost.counters, "a lease of", "counter"),
+        (lost.limits, "an allowance of", "limit"),
+    ];
+    let parts = parts.into_iter().filter(|(count, ..)| *count > 0);
+    let parts: Vec<String> = parts
+        .map(|(count, what, noun)| {
+            let plural = if count == 1 { "" } else { "s" };
+            format!("{what} {count} {noun}{plural}")
+        })
+        .collect();
+    let LostQuota { node, end, .. } = lost;
+    let parts = parts.join(" and ");
+    if lost.ended {
+        format!(
+            "LOST: {node} has ended with {parts}, which no call can use until {end} at the latest; \
+             `tollgate limits show` has the amounts"
+        )
+    } else {
+        format!(
+            "HELD: {node} does not answer and has {parts}, which no call can use until it is back, \
+             or until {end} at the latest"
+        )
+    }
 }
 
 fn text(limits: &Limits) -> String {

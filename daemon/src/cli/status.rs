@@ -3,7 +3,7 @@
 pub use super::admin_client::Gateway;
 pub(super) use super::admin_client::{print, print_json};
 use super::{
-    limits::used_up_text,
+    limits::{lost_text, used_up_text},
     server::health::{self, WithHealth},
     table::{plain, table},
 };
@@ -149,8 +149,10 @@ fn status_text(status: &Status) -> String {
         Some(why) => format!("limits    NO QUOTA CAN BE LEASED: {why}\n"),
         None => String::new(),
     };
-    let used_up = status.used_up.as_ref();
-    let used_up = used_up.map(|used_up| format!("limits    {}\n", used_up_text(used_up)));
+    let limits: String = (status.used_up.iter().map(used_up_text))
+        .chain(status.lost.iter().map(lost_text))
+        .map(|line| format!("limits    {line}\n"))
+        .collect();
     let mut reload = status
         .reload_error
         .as_deref()
@@ -171,7 +173,7 @@ fn status_text(status: &Status) -> String {
          sessions  {}\n\
          audit     {recorded}; {} of {} lines waiting; {} calls refused; {} rejections suppressed\n",
         cluster.unwrap_or_default(),
-        used_up.unwrap_or_default(),
+        limits,
         status.sessions,
         audit.queued,
         audit.places,
@@ -341,6 +343,7 @@ mod tests {
                 counters: 7,
             },
             used_up: None,
+            lost: Vec::new(),
             bounds_reached: Vec::new(),
             audit: AuditStatus {
                 ready: true,

@@ -125,6 +125,10 @@ fn problems(visit: &Visit, state: &Cluster, status: &Status) -> Markup {
                 }) }
             }
         }
+        @for lost in &status.lost {
+            @let title = if lost.ended { "Quota was lost with a node:" } else { "A silent node holds quota:" };
+            (problem(Tone::Warn, title, &format!("no call can use what {} had, until {} at the latest.", lost.node, lost.end)))
+        }
         @if let Some(used_up) = &status.used_up {
             (problem(Tone::Warn, "Windows count as used up:", &format!("{} limits deny calls until {} at the latest.", used_up.limits, used_up.end)))
             @if visit.may::<OpenWindows>() {

@@ -87,6 +87,7 @@ fn a_million_calls_of_one_unit_on_three_nodes_are_admitted_exactly() {
         refund_max: MAX,
         counts_only: false,
         has_key: false,
+        is_read: false,
     });
     let window = Window::Duration(366 * 86_400_000);
     let runtime = || {

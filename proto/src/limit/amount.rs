@@ -34,6 +34,16 @@ pub const UNITS_MAX: u64 = 1_000_000_000_000_000;
 /// Micro units in one.
 pub const MICRO: u64 = 1_000_000;
 
+/// Rounds a part of `whole` down to a whole number if `whole` is one, for code that does not know
+/// the scale. Calls that cost whole numbers could not spend the fraction.
+pub(super) fn whole_like(part: u64, whole: u64) -> u64 {
+    if whole.is_multiple_of(MICRO) && part >= MICRO {
+        part - part % MICRO
+    } else {
+        part
+    }
+}
+
 impl Scale {
     /// Reads a JSON number as units of this scale, exactly: `1e3` and `1000.0` are 1000, `-0` is 0.
     ///

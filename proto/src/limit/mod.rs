@@ -121,9 +121,19 @@ pub struct Limit {
     pub counts_only: bool,
     /// Each value of an argument has a counter of its own.
     pub has_key: bool,
+    /// The count decides more than whether this limit denies: a condition reads it, or shadow mode
+    /// does. Nodes then keep little of it, because others take what they hold for spent.
+    pub is_read: bool,
 }
 
 impl Limit {
+    /// Whether a node may have an allowance of this limit. The ledger must see each new value of a
+    /// `key` to count it.
+    pub fn takes_allowances(&self) -> bool {
+        let is_short = matches!(self.kind, Kind::Rate(window) if window.is_short());
+        is_short && !self.has_key && !self.is_read
+    }
+
     /// Whether the limit refunds a call with this outcome.
     #[inline]
     pub fn refunds(&self, outcome: Outcome) -> bool {

@@ -110,6 +110,17 @@ impl Window {
         }
     }
 
+    /// Whether the window lasts a minute or less. Only such windows have allowances.
+    pub fn is_short(self) -> bool {
+        matches!(self, Window::Duration(ms) if ms <= MINUTE_MS)
+    }
+
+    /// The most that one node may hold of a counter before a call needs it, and so the most that a
+    /// crash can cost: a quarter of `max` in a short window, and a hundredth in a longer one.
+    pub fn ahead_max(self, max: u64) -> u64 {
+        if self.is_short() { max / 4 } else { max / 100 }
+    }
+
     /// Canonical name, part of a limit's identity: `minute`, `90s`, `week` … Equal windows have equal names.
     pub fn name(self) -> String {
         let ms = match self {

@@ -189,6 +189,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         site,
         limits: Vec::new(),
         counters: HashMap::new(),
+        read: policy.read_counters().collect(),
     };
     let takes: Vec<Vec<LimitCharge>> = policy
         .steps()
@@ -357,6 +358,8 @@ struct Compiler<'p> {
     site: Site<'p>,
     limits: Vec<Arc<Limit>>,
     counters: HashMap<CounterName<'p>, (Arc<Limit>, CounterKey)>,
+    /// The counters that conditions read.
+    read: std::collections::HashSet<CounterName<'p>>,
 }
 
 impl<'p> Compiler<'p> {
@@ -379,6 +382,7 @@ impl<'p> Compiler<'p> {
 
     fn charge(&mut self, tool: Option<&str>, step: &ir::Step, limit: &ir::Limit) -> LimitCharge {
         let site = &self.site;
+        let is_read = self.read.contains(&(tool, limit.counter.as_str()));
         let tool = &match (self.policy.kind, tool.unwrap_or("*")) {
             (TargetKind::Tool, name) => name.to_owned(),
             (kind @ (TargetKind::Resource | TargetKind::Prompt), name) => {
@@ -419,6 +423,7 @@ impl<'p> Compiler<'p> {
             refund_max: limit.refund_max.unwrap_or(max),
             counts_only: self.policy.shadow || limit.max.is_none(),
             has_key: limit.key.is_some(),
+            is_read: self.policy.shadow || is_read,
         });
         self.limits.push(shared.clone());
         let value = match limit.scope {

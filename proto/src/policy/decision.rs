@@ -153,6 +153,15 @@ impl Denial<'_> {
         )
     }
 
+    /// The ledger has too little left, and a node that may have more does not answer.
+    pub fn held_elsewhere(limit: &Limit) -> Denial<'_> {
+        Denial::new(
+            Code::Unreachable,
+            &*limit.rule,
+            "The rest of the quota is with a node of the gateway that does not answer",
+        )
+    }
+
     /// The denial of a call that asks for a task, if one of its charges could not count that.
     pub fn of_task<'a>(charges: &[Charge<'a>]) -> Option<Denial<'a>> {
         let mut limits = charges.iter().map(|charge| charge.limit);

@@ -12,7 +12,7 @@ use super::{
     value::{self, ValueRefusal},
 };
 use crate::{
-    limit::{Charge, CounterKey, Kind, Limit, Scope, identity::counter_key},
+    limit::{Charge, Kind, Limit, Scope, identity::counter_key},
     scan::value::Type,
 };
 use smallvec::SmallVec;
@@ -31,6 +31,12 @@ impl Policy {
         let mut charges = Charges::new();
         if let Err(denial) = self.check_call(call, usage, &mut charges) {
             return self.held_or_denied(denial, charges, call, usage);
+        }
+        // In shadow mode no charge is ever refused later, so the denial to record is determined here.
+        if self.shadow
+            && let Some(denial) = self.known_denial(&charges, usage, call.unix_ms)
+        {
+            return self.denied(denial);
         }
         if !charges.is_sorted_by_key(narrowness) {
             charges.sort_by_key(narrowness);
@@ -52,6 +58,10 @@ impl Policy {
         call: &ToolCall<'a>,
         usage: &dyn Usage,
     ) -> Verdict<'a> {
+        // A limit that stands before the rule in the policy denies first.
+        let is_ordered = self.limits_in_place || self.shadow;
+        let earlier = is_ordered.then(|| self.known_denial(&charges, usage, call.unix_ms));
+        let denial = earlier.flatten().unwrap_or(denial);
         let verdict = if denial.code == Code::Approval {
             match self.hold(call, usage, charges) {
                 Ok(hold) if self.shadow => Verdict::Admit {
@@ -92,18 +102,11 @@ impl Policy {
         mut charges: Charges<'a>,
     ) -> Result<Box<Hold<'a>>, Denial<'a>> {
         charges.sort_by_key(narrowness);
-        for charge in charges.iter().filter(|charge| charge.amount > 0) {
-            let (limit, key) = (charge.limit, charge.key);
-            // Calls that are in flight now may have ended when the answer comes.
-            if !limit.counts_only
-                && limit.kind != Kind::InFlight
-                && let Some(hint) = usage.known_refusal(limit, key, charge.amount, call.unix_ms)
-            {
-                let remaining = limit
-                    .max
-                    .saturating_sub(usage.used(limit, key, call.unix_ms));
-                return Err(self.limit_denial(limit, remaining, hint));
-            }
+        // Calls that are in flight now may have ended when the answer comes.
+        let lasting = (charges.iter())
+            .filter(|charge| !charge.limit.counts_only && charge.limit.kind != Kind::InFlight);
+        if let Some(denial) = self.known_denial(lasting, usage, call.unix_ms) {
+            return Err(denial);
         }
         let mut hold = Box::new(Hold {
             charges,
@@ -234,6 +237,11 @@ impl Policy {
         }
     }
 
+    /// Adds to a limit's denial that some of its units were lost rather than spent.
+    pub fn note_lost(&self, denial: &mut Denial<'_>, limit: &Limit, lost: u64) {
+        denial.message = text::join(&denial.message, &text::lost(limit, lost, self.terse)).into();
+    }
+
     /// The denial for a limit whose `key` already has `Charge::keys_max` distinct values.
     pub fn keys_denial<'a>(&'a self, limit: &'a Limit) -> Denial<'a> {
         let why = "the limit has reached its number of different keys in this window";
@@ -354,8 +362,9 @@ impl Policy {
             let key = key_value.as_deref();
             counter_key(&self.secret, limit.identity, scope_value, key)
         });
-        if take.bounded {
-            self.check_limit(limit, key, amount, usage, call.unix_ms)?;
+        if take.bounded && amount > limit.max {
+            let used = usage.used(limit, key, call.unix_ms);
+            return Err(self.limit_denial(limit, limit.max.saturating_sub(used), None));
         }
         Ok(Charge {
             limit,
@@ -374,30 +383,23 @@ impl Policy {
         })
     }
 
-    /// Denies if the limit is known to be used up, without a request to the cluster.
-    fn check_limit<'a>(
+    /// The denial by the limit that ends last, of those that are known to be used up without a
+    /// request to the cluster.
+    #[cold]
+    fn known_denial<'a: 'c, 'c>(
         &'a self,
-        limit: &'a Limit,
-        key: CounterKey,
-        amount: u64,
+        charges: impl IntoIterator<Item = &'c Charge<'a>>,
         usage: &dyn Usage,
         unix_ms: u64,
-    ) -> Result<(), Denial<'a>> {
-        if amount == 0 {
-            return Ok(());
-        }
-        let remaining = || limit.max.saturating_sub(usage.used(limit, key, unix_ms));
-        if amount > limit.max {
-            return Err(self.limit_denial(limit, remaining(), None));
-        }
-        // In shadow mode no charge is ever refused later, so the denial to record is determined here.
-        if !self.limits_in_place && !self.shadow {
-            return Ok(());
-        }
-        match usage.known_refusal(limit, key, amount, unix_ms) {
-            Some(hint) => Err(self.limit_denial(limit, remaining(), hint)),
-            None => Ok(()),
-        }
+    ) -> Option<Denial<'a>> {
+        let refused = charges.into_iter().filter_map(|charge| {
+            let amount = Some(charge.amount).filter(|amount| *amount > 0)?;
+            let hint = usage.known_refusal(charge.limit, charge.key, amount, unix_ms)?;
+            Some((charge, hint))
+        });
+        let (charge, hint) = refused.min_by_key(|(_, hint)| std::cmp::Reverse(*hint))?;
+        let used = usage.used(charge.limit, charge.key, unix_ms);
+        Some(self.limit_denial(charge.limit, charge.limit.max.saturating_sub(used), hint))
     }
 }
 

@@ -603,6 +603,15 @@ impl Policy {
         names
     }
 
+    /// The tool and the name of each counter that a condition reads.
+    pub(super) fn read_counters(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
+        let conditions = self.steps().flat_map(|(_, step)| step.what.conditions());
+        conditions.filter_map(|condition| match &condition.subject {
+            Subject::Counter { tool, counter } => Some((tool.as_deref(), counter.as_str())),
+            Subject::Args(_) => None,
+        })
+    }
+
     /// All steps with their tool; `None` = for every tool.
     pub fn steps(&self) -> impl Iterator<Item = (Option<&str>, &Step)> {
         let tools = self

@@ -144,6 +144,18 @@ pub(super) fn limit_reached(limit: &Limit, terse: bool) -> Cow<'_, str> {
     }
 }
 
+/// The message for units that no call is known to have spent.
+pub(super) fn lost(limit: &Limit, lost: u64, terse: bool) -> String {
+    let part = if terse {
+        "A part".to_owned()
+    } else {
+        format!("Up to {}", limit.scale.show(lost))
+    };
+    format!(
+        "{part} of the limit was not spent, but lost with a node of the gateway that has ended."
+    )
+}
+
 /// The message for an amount that is larger than the limit.
 pub(super) fn never_fits(limit: &Limit, terse: bool) -> String {
     match terse {

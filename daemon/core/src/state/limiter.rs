@@ -2,26 +2,31 @@
 //!
 //! ```text
 //! reserve ──► counter ──try_take──► bucket            the usual way: no lock, no wait
+//!               └──► the node's allowance             a counter's first call in a short window: no wait
 //!               └──► Holder::wait                     the only place where a request waits, for a bounded time
 //! settle  ──► refund: within its window, once, at most refund_max  ·  in-flight permits are always released
-//! run     ──► timers ──► Holder::poll ──► Handle       in the background: lease requests, returns, pushes, sessions
+//! run     ──► timers ──► Holder::poll ──► outbox       in the background: refills, balances, allowances, pushes, sessions
 //! ```
 //!
-//! A counter is *active* (with a bucket and a holder) while it has quota or something to send. Then it is *idle*: a few
-//! dozen bytes that are kept until the ledger has passed the counter's window.
+//! A counter is *active* (with a bucket and a holder) while it is called or has something to send. Then it is *idle*: a few
+//! dozen bytes, with the quota that the node keeps, which stay until the ledger has passed the counter's window.
 //!
 //! `tollgate wrap` has no ledger. Its limiter takes quota from a `directory` instead.
 
+mod allowances;
 mod counter;
 mod counter_file;
 mod directory;
 mod idle;
+mod latest;
 mod metrics;
+mod outbox;
 mod rate;
+mod recalls;
 mod reservation;
 mod show;
-mod spent;
 mod state;
+mod taking;
 #[cfg(test)]
 pub(crate) mod tests;
 mod timers;
@@ -33,25 +38,25 @@ pub use reservation::{Charged, Reservation};
 pub use show::{Filter, FoundCounters, LimitState, SHOW_MAX};
 
 use crate::{
-    base::{clock, heap::rarely, metrics::Ledger},
+    base::{heap::rarely, metrics::Ledger},
     lock,
 };
 use cluster::handle::{Clock, Error, Handle};
 use counter::{ChargeError, State};
 use directory::DirectoryQuota;
 use proto::{
-    limit::{Charge, CounterKey, Kind, Limit, OnUnreachable},
+    limit::{Charge, CounterKey, Kind, Limit},
     policy::{Code, Policy, Usage},
     time::Now,
 };
-use reservation::{HeldCharge, PartialReservation, Terms};
+use reservation::PartialReservation;
 use state::LimiterState;
 use std::{
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 const LOG: &str = "daemon::limiter";
 
@@ -75,15 +80,37 @@ pub struct ReserveError {
     pub remaining: u64,
     /// When a retry may succeed; `None`: never (amount over `max`), or not known (in flight).
     pub retry_after_ms: Option<u64>,
+    pub unspent: Unspent,
+}
+
+/// Quota that a refused call could not get although no call is known to have spent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unspent {
+    None,
+    /// Another node may have enough, and has not returned it in time.
+    Held,
+    /// This many units were lost with nodes that have ended.
+    Lost(u64),
 }
 
 impl ReserveError {
+    fn at(index: usize, short: ChargeError) -> Self {
+        Self {
+            index,
+            code: short.code,
+            remaining: short.remaining,
+            retry_after_ms: short.retry_after_ms,
+            unspent: short.unspent,
+        }
+    }
+
     fn of(code: Code) -> Self {
         Self {
             index: usize::MAX,
             code,
             remaining: 0,
             retry_after_ms: None,
+            unspent: Unspent::None,
         }
     }
 }
@@ -124,14 +151,14 @@ impl Limiter {
         self.shared.wait_max_ns.store(wait_ns, Ordering::Release);
     }
 
-    /// The background work: lease requests, returns and the leader's pushes. Must run as a task while the node serves;
-    /// without it calls still get quota, but none is returned.
+    /// The background work: refills, balances, allowances and the leader's pushes. Must run as a task while the node
+    /// serves; without it calls still get quota, but none is returned.
     pub fn run(&self) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.shared.clone();
         async move {
             tokio::select! {
                 () = shared.run() => {}
-                () = shared.report_spent() => {}
+                () = shared.keep_allowances() => {}
             }
         }
     }
@@ -169,6 +196,11 @@ impl Limiter {
         self.shared.sweep(now);
     }
 
+    /// Tells the ledger now what this node has spent, so that a read that follows shows it.
+    pub async fn report_now(&self) {
+        self.shared.report_now().await;
+    }
+
     /// Returns all leased quota and ends the node's session, for a graceful stop. Calls that need quota are refused as
     /// unreachable from now on. Takes a few seconds at most.
     pub async fn close(&self, now: Now) {
@@ -201,104 +233,11 @@ impl Limiter {
             tickets: Reservation::default(),
             now,
         };
-        let mut since = None;
-        for (index, charge) in charges.iter().enumerate() {
-            match self.take(charge, now, &mut since).await {
-                Ok(Some(held)) => taking.tickets.held.push(held),
-                Ok(None) => {}
-                Err(short) => {
-                    return Err(ReserveError {
-                        index,
-                        code: short.code,
-                        remaining: short.remaining,
-                        retry_after_ms: short.retry_after_ms,
-                    });
-                }
-            }
+        match self.shared.take_at_once(charges, 0, &mut taking) {
+            Ok(()) => Ok(std::mem::take(&mut taking.tickets)),
+            // Boxed, so that it does not enlarge the future of a call that finds quota.
+            Err(stopped) => rarely(|| self.shared.take_rest(charges, stopped, taking)).await,
         }
-        Ok(std::mem::take(&mut taking.tickets))
-    }
-
-    /// Takes one charge; `None` if there is nothing to take.
-    async fn take(
-        &self,
-        charge: &Charge<'_>,
-        now: Now,
-        since: &mut Option<Instant>,
-    ) -> Result<Option<HeldCharge>, ChargeError> {
-        let shared = &self.shared;
-        let limit = charge.limit;
-        if charge.amount == 0 {
-            return Ok(None);
-        }
-        if charge.amount > limit.max && !limit.counts_only {
-            let remaining = if limit.kind == Kind::InFlight {
-                limit.max
-            } else {
-                let at_ms = shared.handle.ledger_ms(now);
-                limit.max.saturating_sub(shared.charged(charge.key, at_ms))
-            };
-            return Err(ChargeError::limit(remaining, None));
-        }
-        let counter = match shared.counter(charge, now) {
-            Err(_) if limit.counts_only => return Ok(None),
-            found => found?,
-        };
-        let rate = match (&counter.state, limit.kind) {
-            (State::InFlight { .. }, Kind::InFlight) => {
-                return counter
-                    .acquire(charge.amount, limit)
-                    .map(|permit| Some(HeldCharge::Permit(permit)));
-            }
-            (State::Rate(rate), Kind::Rate(_)) => rate,
-            // Two limits have the same hash. A charge must never be skipped, so the call is refused.
-            _ => return Err(ChargeError::UNREACHABLE),
-        };
-        let units = |counter, ticket| HeldCharge::Units {
-            counter,
-            limit: Terms::from(&**limit),
-            ticket,
-        };
-        if let Some(ticket) = rate.bucket.try_take(charge.amount, now) {
-            if rate.bucket.take_low() {
-                counter.timers.set_sooner(&counter, now.boot_ns);
-            }
-            return Ok(Some(units(counter, ticket)));
-        }
-        let since = *since.get_or_insert_with(clock::tokio_instant);
-        // Boxed, so that it does not enlarge the future of a call that finds quota.
-        let wait = rarely(|| waiting::wait_for_quota(shared, &counter, rate, charge, since));
-        let waited = wait.await;
-        let short = match waited {
-            Ok(ticket) => return Ok(Some(units(counter, ticket))),
-            Err(short) => short,
-        };
-        if matches!(short.code, Code::Rule | Code::Overloaded) {
-            // The counter may exist only because of a key that the caller invented.
-            shared.deactivate(&counter, now);
-        }
-        if limit.counts_only {
-            return Ok(None);
-        }
-        if short.code == Code::Unreachable && limit.on_unreachable == OnUnreachable::Allow {
-            let outage = rate
-                .take_outage(charge.amount, limit.max, &shared.handle, now)
-                .ok_or(short);
-            shared.metrics.unreachable(match outage {
-                Ok(_) => "allowed",
-                Err(_) => shared.why_unreachable(),
-            });
-            let outage = outage?;
-            return Ok(Some(HeldCharge::Outage {
-                counter: counter.clone(),
-                limit: Terms::from(&**limit),
-                outage,
-            }));
-        }
-        if short.code == Code::Unreachable {
-            shared.metrics.unreachable(shared.why_unreachable());
-        }
-        Err(short)
     }
 }
 
@@ -335,7 +274,9 @@ impl Usage for Limiter {
             }
             State::Rate(rate) => {
                 let denial = rate.lock().holder.refusal(amount, now)?;
-                Some(ChargeError::of(denial, at_ms).retry_after_ms)
+                let short = ChargeError::of(denial, at_ms);
+                // Any other denial has words of its own, which `reserve` finds.
+                (short.unspent == Unspent::None).then_some(short.retry_after_ms)
             }
         }
     }

@@ -1,6 +1,6 @@
 //! What operators change about counters: lost quota, windows.
 
-use super::{counter_key, shown_units};
+use super::{counter_key, report, shown_units};
 use crate::admin::{
     AdminState,
     error::{AdminError, bad},
@@ -18,7 +18,12 @@ use proto::{
     admin::members::{Credit, Credited, Done, OpenWindows, Reset},
     limit::{CounterKey, Identity, Scale, ledger::Counters},
 };
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
+/// How long a reset waits for nodes to return what they hold, and how often it looks.
+const RECALL_WAIT: Duration = Duration::from_secs(1);
+const RECALL_PAUSE: Duration = Duration::from_millis(10);
 /// Most limits whose windows are opened by name at once.
 const OPENED_MAX: usize = 1_000;
 
@@ -63,10 +68,28 @@ pub(in crate::admin) async fn reset(
     row(state, key).await?;
     let change = quorum::change(&state.cluster, async {
         state.cluster.operate(Operate::Reset { key }).await?;
+        let _ = timeout(RECALL_WAIT, recalled(state, key)).await;
         Ok(ChangeResult::plain(Done {}))
     });
     let (action, target) = ("limits.reset", Some(&*request.counter));
     audited(state, caller, action, target, change).await
+}
+
+/// Ends when no node holds quota of a counter that was reset. Such quota is not counted any more,
+/// so calls that follow the command should not find it.
+async fn recalled(state: &AdminState, key: CounterKey) {
+    let holds = |row: &Row| row.holders.iter().any(|node| node.leased > node.spent);
+    while (state.cluster.counters(one(key)).await).is_ok_and(|(rows, ..)| rows.iter().any(holds)) {
+        sleep(RECALL_PAUSE).await;
+    }
+}
+
+fn one(key: CounterKey) -> Counters {
+    Counters {
+        key: Some(key),
+        most: 1,
+        ..Counters::default()
+    }
 }
 
 /// Opens the windows that count as used up.
@@ -109,13 +132,9 @@ fn key(counter: &str) -> Result<CounterKey, AdminError> {
 
 /// A counter of the ledger, and the scale of its units as far as this node knows it.
 async fn row(state: &AdminState, key: CounterKey) -> Result<(Row, Scale), AdminError> {
-    let query = Counters {
-        key: Some(key),
-        most: 1,
-        ..Counters::default()
-    };
     let read = quorum::change(&state.cluster, async {
-        Ok(state.cluster.counters(query).await?)
+        report(&state.limiter).await;
+        Ok(state.cluster.counters(one(key)).await?)
     });
     let (rows, ..) = read.await.map_err(|failed| failed.error)?;
     let row = rows.into_iter().next().ok_or_else(|| {

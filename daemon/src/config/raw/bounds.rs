@@ -193,8 +193,8 @@ bounds! {
     /// Most counters of limits that this node remembers; changes with a restart. Beyond: code `overloaded` for calls
     /// that need a new one.
     counters: u64 = "1000000", "1000"..="100000000";
-    /// Longest time that a call waits for quota from the ledger; changes with a restart. In a cluster it waits for 200 ms,
-    /// ten round trips to the leader and four commits. Beyond: code `unreachable`.
+    /// Longest time that a call waits for quota from the ledger, also through an election; changes
+    /// with a restart. Beyond: code `unreachable`.
     quota_wait: HumanDuration = "2s", "10ms"..="2s";
     /// How long a full audit queue may delay a call. Beyond: code `audit`.
     audit_wait: HumanDuration = "100ms", "0ms"..="10s";

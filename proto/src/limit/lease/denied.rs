@@ -1,6 +1,10 @@
 //! Remembered refusals: a used-up limit must not cause a request for every call.
+//!
+//! A refusal makes the leader recall what other nodes hold. It is *final* once nobody holds enough
+//! for the call, or once the holder has had as long as a call may wait. Until then calls wait, and
+//! the node asks again at growing intervals.
 
-use super::{MS, QuotaDenial};
+use super::{MS, QuotaDenial, RETRY_MS, WAIT_MAX_NS};
 
 /// A refusal counts for the first time span, then for twice as long with every repetition, up to the second or a tenth
 /// of the window.
@@ -11,53 +15,83 @@ const VALID_NS: (u64, u64) = (250 * MS, 5_000 * MS);
 pub(super) struct RememberedDenial {
     /// The smallest amount that was refused.
     amount_min: u64,
-    /// Units that were left.
-    pub(super) remaining: u64,
+    /// What calls are told, as far as is known.
+    limit: QuotaDenial,
+    /// Calls up to this amount may fit once other nodes have returned what they hold.
+    reach: u64,
     /// The counter's generation then.
     pub(super) generation: u64,
     /// Until when no new request is sent, boot clock nanoseconds, and how long that is.
     until_ns: u64,
     valid_ns: u64,
-    /// When the newest refused request was sent, boot clock nanoseconds.
-    asked_ns: u64,
-    /// What the first refusal of `amount_min` has recalled from other nodes.
-    pub(super) recall: Recall,
+    /// When the first refusal of `amount_min` arrived, and with it the recall.
+    recalled_ns: u64,
+    is_final: bool,
 }
 
-/// A refusal makes the leader recall the unused quota of other nodes. It is final only if a later request is refused too.
+/// One refusal of a waiting call.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Recall {
-    /// When their returns have reached the leader, boot clock nanoseconds.
-    pub(super) until_ns: u64,
-    /// When they will be committed, replicated milliseconds since 1970.
-    pub(super) committed_ms: u64,
+pub(super) struct Refused {
+    pub(super) amount: u64,
+    /// What the ledger and this node have together.
+    pub(super) remaining: u64,
+    /// What other nodes may return. `None`: they have units, and the ledger cannot tell whether
+    /// those are spent, because its rules are older than version 7.
+    pub(super) held: Option<u64>,
+    pub(super) lost: u64,
+    pub(super) generation: u64,
+    pub(super) end_ms: u64,
+    pub(super) window_ns: u64,
+    /// When the request was sent, and how long a recall takes to be answered.
+    pub(super) sent_ns: u64,
+    pub(super) linger_ns: u64,
 }
 
 impl RememberedDenial {
-    /// Remembers that this amount was refused. Repeated refusals are remembered for longer each time.
-    pub(super) fn remember(
-        former: Option<Self>,
-        (amount, remaining, generation): (u64, u64, u64),
-        window_ns: u64,
-        (asked_ns, recall): (u64, Recall),
-        (now_ns, dice): (u64, u64),
-    ) -> Self {
-        let longest = VALID_NS.1.min((window_ns / 10).max(MS));
-        let valid_ns = former
+    /// Remembers a refusal. Repeated ones are remembered for longer each time.
+    pub(super) fn remember(former: Option<Self>, refused: Refused, now_ns: u64, dice: u64) -> Self {
+        let same = former.filter(|former| former.covers(refused.amount));
+        let recalled_ns = same.map_or(now_ns, |former| former.recalled_ns);
+        let follows_recall = refused.sent_ns >= recalled_ns.saturating_add(refused.linger_ns);
+        let reach = match refused.held {
+            Some(held) => refused.remaining.saturating_add(held),
+            None if follows_recall => refused.remaining,
+            None => u64::MAX,
+        };
+        let may_fit = reach >= refused.amount;
+        let recall_ns = now_ns.saturating_sub(recalled_ns);
+        // Even if the call cannot fit, the answers to the recall tell how much is left.
+        let is_final = if may_fit {
+            recall_ns >= WAIT_MAX_NS
+        } else {
+            refused.held == Some(0) || follows_recall
+        };
+        let mut longest_ns = VALID_NS.1.min((refused.window_ns / 10).max(MS));
+        if may_fit {
+            longest_ns = longest_ns.min(RETRY_MS * MS);
+        }
+        let valid_ns = (former.filter(|former| former.is_final))
             .map_or(VALID_NS.0, |former| former.valid_ns.saturating_mul(2))
-            .min(longest);
-        // Up to a quarter is random, so that nodes that were refused together do not retry together.
-        let jitter = dice.checked_rem(valid_ns / 4).unwrap_or(0);
+            .min(longest_ns);
+        let pause_ns = if is_final {
+            // Up to a quarter is random, so that nodes that were refused together do not retry together.
+            valid_ns - dice.checked_rem(valid_ns / 4).unwrap_or(0)
+        } else {
+            recall_ns.min(2 * VALID_NS.0).max(refused.linger_ns)
+        };
         Self {
-            amount_min: former.map_or(amount, |former| former.amount_min.min(amount)),
-            remaining,
-            generation,
-            until_ns: now_ns.saturating_add(valid_ns - jitter),
+            amount_min: same.map_or(refused.amount, |former| former.amount_min),
+            limit: QuotaDenial::Limit {
+                remaining: refused.remaining,
+                lost: refused.lost,
+                end_ms: refused.end_ms,
+            },
+            reach,
+            generation: refused.generation,
+            until_ns: now_ns.saturating_add(pause_ns),
             valid_ns,
-            asked_ns,
-            recall: former
-                .filter(|former| former.covers(amount))
-                .map_or(recall, |former| former.recall),
+            recalled_ns,
+            is_final,
         }
     }
 
@@ -75,18 +109,15 @@ impl RememberedDenial {
     }
 
     pub(super) fn is_final(&self) -> bool {
-        self.asked_ns >= self.recall.until_ns
+        self.is_final
     }
 
-    /// Only a final refusal sends a call away until the window's end.
-    pub(super) fn denial(&self, end_ms: u64) -> QuotaDenial {
-        let end_ms = match self.is_final() {
-            true => end_ms,
-            false => end_ms.min(self.recall.committed_ms),
-        };
-        QuotaDenial::Limit {
-            remaining: self.remaining,
-            end_ms,
+    /// A call is sent away until the window's end only if nothing that nodes hold could admit it.
+    pub(super) fn denial(&self, amount: u64) -> QuotaDenial {
+        if amount <= self.reach {
+            QuotaDenial::Held
+        } else {
+            self.limit
         }
     }
 }

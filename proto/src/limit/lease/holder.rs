@@ -1,11 +1,16 @@
 //! The holder: what calls, responses of the ledger and time do to the lease of one counter.
+//!
+//! This file has the state and the calls. `requests` decides when to ask for quota, `balances` what
+//! to give back and to report, and `responses` takes in what the ledger says.
 
+mod balances;
+mod requests;
 mod responses;
 
 use super::{
-    CounterView, Effect, FAILURES_PATIENT, IdleState, LeaseRequest, LeaseReturn, MS,
-    PendingRequest, QuotaDenial, RENEW_NS, RESEND_NS, RESERVE_NS, RESERVE_REST_NS, RoundTrip,
-    Subject, WAITING_MAX, Wait, WaitingCall, denied::RememberedDenial, size::Demand,
+    CounterView, Effect, IdleState, MS, QuotaDenial, RESEND_NS, RESERVE_NS, RESERVE_REST_NS,
+    RoundTrip, Subject, WAIT_MAX_NS, WAITING_MAX, Wait, WaitingCall, denied::RememberedDenial,
+    size::Demand, units,
 };
 #[cfg(feature = "faults")]
 use crate::faults::Faults;
@@ -14,7 +19,7 @@ use crate::{
     limit::{
         Settled,
         bucket::{Bucket, Ticket},
-        ledger::{Group, NodeSession, SpentReport},
+        ledger::NodeSession,
     },
     time::Now,
 };
@@ -31,16 +36,21 @@ pub struct Holder {
     denied: Option<RememberedDenial>,
     /// The request that was sent and has no response yet.
     in_flight: Option<InFlightRequest>,
-    /// A request had no response: it may have granted something.
-    unsettled: bool,
+    /// When the first request was sent of those that have no response: it may have granted something.
+    unanswered_since_ns: Option<u64>,
     failures: u32,
-    /// Why calls are denied while the ledger sends no usable response.
+    /// Why calls are denied until the next request may be sent.
     ledger_problem: Option<QuotaDenial>,
     request_after_ns: u64,
     prefetch_after_ns: u64,
-    /// When the return is sent again, and the pause after that.
-    return_after_ns: (u64, u64),
-    pub(super) demand: Demand,
+    /// When a bucket that has become low is refilled.
+    refill_ns: Option<u64>,
+    /// When a balance is sent if one is owed, and the pause before it is sent again.
+    balance_after_ns: u64,
+    balance_pause_ns: u64,
+    /// Units that came too late for their call stay until then, for its retry.
+    retry_until_ns: u64,
+    demand: Demand,
     /// In order of arrival.
     waiting: VecDeque<Waiter>,
     /// Results for calls, not yet polled.
@@ -58,7 +68,7 @@ pub struct Holder {
 /// The lease of the present window.
 #[derive(Clone, Copy, Debug, Default)]
 struct LeaseTotals {
-    /// `None` before the first response.
+    /// `None` before the first response, allowance or recall.
     window: Option<u64>,
     end_ms: u64,
     /// The window's end on the boot clock: never too late, perhaps a little early.
@@ -68,8 +78,11 @@ struct LeaseTotals {
     returned: u128,
     /// The part of `returned` that the ledger has confirmed.
     acknowledged: u128,
-    /// The most that the ledger was told to be spent.
+    /// The ledger takes at least `reported` units for spent, and at most `claimed`.
     reported: u64,
+    claimed: u64,
+    /// The units come from an allowance, and the ledger has not confirmed that it knows the counter.
+    is_unrecorded: bool,
     /// Taken out of the bucket and kept for a large call.
     reserved: u64,
     refunded: u64,
@@ -83,7 +96,6 @@ struct LeaseTotals {
 #[derive(Clone, Copy, Debug)]
 struct InFlightRequest {
     number: u64,
-    sent_ns: u64,
     /// The `returned_total` that it contains.
     returned: u128,
     reason: RequestReason,
@@ -106,9 +118,9 @@ struct Waiter {
     call: WaitingCall,
     amount: u64,
     until_ns: u64,
-    /// The ledger refused it, and it waits for quota that other nodes return: its denial if it cannot wait that long,
-    /// and when it asks for the last time.
-    refused: Option<(QuotaDenial, u64)>,
+    /// The ledger has refused it, and it waits for quota that other nodes return. This is its denial
+    /// if it cannot wait that long.
+    refused: Option<QuotaDenial>,
 }
 
 impl Holder {
@@ -121,12 +133,15 @@ impl Holder {
             totals: LeaseTotals::default(),
             denied: None,
             in_flight: None,
-            unsettled: false,
+            unanswered_since_ns: None,
             failures: 0,
             ledger_problem: None,
             request_after_ns: 0,
             prefetch_after_ns: 0,
-            return_after_ns: (0, RESEND_NS.0),
+            refill_ns: None,
+            balance_after_ns: 0,
+            balance_pause_ns: RESEND_NS.0,
+            retry_until_ns: 0,
             demand: Demand::default(),
             waiting: VecDeque::new(),
             ready: VecDeque::new(),
@@ -142,42 +157,37 @@ impl Holder {
         }
     }
 
-    /// Continues from [`Holder::idle_state`] with an empty bucket. `end_ns` is the approximate end of the window on the
-    /// boot clock. With another session the totals are void, and the holder starts from nothing.
-    pub fn from_idle(
-        subject: Subject,
-        session: Option<NodeSession>,
-        bucket: &Bucket,
-        (rest, end_ns): (&IdleState, u64),
-        seed: u64,
-    ) -> Self {
-        let mut holder = Self::new(subject, session, seed);
-        if session == Some(rest.session) {
-            holder.totals = LeaseTotals {
-                window: Some(rest.window),
-                end_ms: rest.end_ms,
-                end_ns,
-                granted: rest.granted_total,
-                returned: rest.returned_total,
-                acknowledged: rest.returned_total,
-                reported: units(rest.granted_total.saturating_sub(rest.returned_total)),
-                others: rest.others,
-                refunded: rest.refunded,
-                ..LeaseTotals::default()
-            };
-            bucket.install(holder.span(), 0);
+    /// Continues from [`Holder::idle_state`] for a call of this amount, and puts the units that were
+    /// kept into the new bucket. The totals of another session are void.
+    pub fn resume(&mut self, bucket: &Bucket, rest: &IdleState, amount: u64, now: Now) {
+        if self.session != Some(rest.session) {
+            return;
         }
-        holder
+        self.totals = LeaseTotals {
+            window: Some(rest.window),
+            end_ms: rest.end_ms,
+            end_ns: rest.end_ns,
+            deadline_ns: if rest.held > 0 { rest.end_ns } else { 0 },
+            granted: rest.granted_total,
+            returned: rest.returned_total,
+            acknowledged: rest.returned_total,
+            reported: rest.spent(),
+            claimed: rest.spent(),
+            others: rest.others,
+            refunded: rest.refunded,
+            ..LeaseTotals::default()
+        };
+        self.demand = Demand::resume(amount, rest.size, rest.held, rest.spent());
+        self.defer_report(now);
+        bucket.install(self.span(), rest.held);
+        if rest.held > 0 {
+            bucket.set_low(self.demand.fill(rest.held, now.boot_ns));
+        }
     }
 
-    /// Sets the group to which the counter's key belongs, as the newest charge has it.
-    pub fn set_group(&mut self, group: Option<Group>) {
-        self.subject.group = group;
-    }
-
-    /// Sets the limit's `max`, as the newest charge has it. It only guides the size of leases.
-    pub fn set_max(&mut self, max: u64) {
-        self.demand.max = max;
+    /// Sets what the newest charge says of the counter. Its identity, key and window never change.
+    pub fn set_subject(&mut self, subject: Subject) {
+        self.subject = subject;
     }
 
     /// Sets the distance to the ledger, as last measured on this node.
@@ -192,26 +202,21 @@ impl Holder {
     /// Queues a call that found too little in the bucket, until `until_ns` (boot clock) at the latest.
     pub fn wait(&mut self, bucket: &Bucket, amount: u64, until_ns: u64, now: Now) -> Wait {
         self.advance(bucket, now);
+        self.demand.amount = amount;
         // The bucket may have been filled since the call last tried.
-        if let Some(ticket) = self.take(bucket, amount, now) {
+        if let Some(ticket) = bucket.try_take(amount, now) {
+            self.demand.touch(now.boot_ns);
             return Wait::Admitted(ticket);
         }
         if let Some(denial) = self.refusal(amount, now) {
             return Wait::Denied(denial);
         }
-        let refused = self.remembered(amount, now);
-        let refused =
-            refused.map(|denied| (denied.denial(self.totals.end_ms), denied.recall.until_ns));
-        let known = refused.map(|(denial, _)| denial);
-        if self.is_stalled(now) {
-            return Wait::Denied(
-                known
-                    .or(self.ledger_problem)
-                    .unwrap_or(QuotaDenial::Unreachable),
-            );
+        let refused = (self.remembered(amount, now)).map(|denied| denied.denial(amount));
+        if let Some(problem) = self.problem(now) {
+            return Wait::Denied(refused.unwrap_or(problem));
         }
         if self.waiting.len() >= WAITING_MAX {
-            return Wait::Denied(known.unwrap_or(QuotaDenial::Full));
+            return Wait::Denied(refused.unwrap_or(QuotaDenial::Full));
         }
         self.demand.touch(now.boot_ns);
         self.calls += 1;
@@ -219,16 +224,14 @@ impl Holder {
         self.waiting.push_back(Waiter {
             call,
             amount,
-            until_ns,
+            until_ns: if planted!(self, ElectionNotAwaited) {
+                now.boot_ns + 200 * MS
+            } else {
+                until_ns
+            },
             refused,
         });
         Wait::Pending(call)
-    }
-
-    fn take(&mut self, bucket: &Bucket, amount: u64, now: Now) -> Option<Ticket> {
-        let ticket = bucket.try_take(amount, now)?;
-        self.demand.touch(now.boot_ns);
-        Some(ticket)
     }
 
     /// Removes a waiting call. Units that it was given meanwhile go back into the bucket. Returns why the ledger
@@ -243,14 +246,24 @@ impl Holder {
                 None
             }
             Some((_, Err(denial))) => Some(denial),
-            _ => waiter?.refused.map(|(denial, _)| denial),
+            _ => waiter?.refused,
         }
     }
 
     /// Why a call of this amount would be denied, if that is known without a request.
     pub fn refusal(&self, amount: u64, now: Now) -> Option<QuotaDenial> {
         let denied = self.remembered(amount, now)?;
-        denied.is_final().then(|| denied.denial(self.totals.end_ms))
+        denied.is_final().then(|| self.told(denied.denial(amount)))
+    }
+
+    /// The denial that a call gets, which differs only if a fault is planted.
+    fn told(&self, denial: QuotaDenial) -> QuotaDenial {
+        match denial {
+            QuotaDenial::Held if planted!(self, SilentHolderTakenForLedger) => {
+                QuotaDenial::Unreachable
+            }
+            denial => denial,
+        }
     }
 
     /// The refusal that makes a request for this amount useless.
@@ -262,12 +275,14 @@ impl Holder {
         (is_valid && now.boot_ns < self.totals.end_ns).then_some(denied)
     }
 
-    /// Whether calls are denied at once because the ledger does not respond.
-    fn is_stalled(&self, now: Now) -> bool {
-        let wait_ns = self.round_trip.wait_ns();
-        let slow = |sent: InFlightRequest| now.boot_ns.saturating_sub(sent.sent_ns) > wait_ns;
-        self.in_flight.is_some_and(slow)
-            || (self.failures >= FAILURES_PATIENT && now.boot_ns < self.request_after_ns)
+    /// Why a call is denied without a wait: the ledger has just rejected a request, or has been
+    /// silent for longer than an election takes.
+    fn problem(&self, now: Now) -> Option<QuotaDenial> {
+        let is_long = |since_ns: u64| now.boot_ns.saturating_sub(since_ns) > WAIT_MAX_NS;
+        if self.unanswered_since_ns.is_some_and(is_long) {
+            return Some(QuotaDenial::Unreachable);
+        }
+        (self.ledger_problem).filter(|_| now.boot_ns < self.request_after_ns)
     }
 
     /// Refunds an admitted call within its window, up to `refund_max` units in all.
@@ -316,7 +331,7 @@ impl Holder {
         }
         let back = bucket.refund(ticket, now);
         if back {
-            // The units are available at once. If the lease is over, the next poll returns them.
+            // The units are available at once. If they may not stay, the next poll returns them.
             self.denied = None;
         }
         back
@@ -328,6 +343,7 @@ impl Holder {
             window: totals.window.unwrap_or_default(),
             end_ms: totals.end_ms,
             charged: units(self.spent(bucket)).saturating_add(totals.others),
+            unreported: units(self.spent(bucket)).saturating_sub(totals.reported),
             refunded: totals.refunded,
         }
     }
@@ -340,23 +356,6 @@ impl Holder {
             .granted
             .saturating_sub(totals.returned)
             .saturating_sub(in_hand)
-    }
-
-    /// What the session has spent in the window, if it is more than was last reported. Send it to the ledger: it counts
-    /// as reported from now on.
-    pub fn take_report(&mut self, bucket: &Bucket) -> Option<(NodeSession, SpentReport)> {
-        let spent_total = units(self.spent(bucket));
-        let (session, window) = (self.session?, self.totals.window?);
-        if spent_total <= self.totals.reported {
-            return None;
-        }
-        self.totals.reported = spent_total;
-        let report = SpentReport {
-            key: self.subject.key,
-            window,
-            spent_total,
-        };
-        Some((session, report))
     }
 
     /// Session, window, granted and returned units, for tests.
@@ -375,41 +374,37 @@ impl Holder {
         self.totals.reserved
     }
 
-    /// Whether nothing happens without a new call: no call waits, no request is on its way, no units are left.
-    fn is_quiet(&self, bucket: &Bucket) -> bool {
+    /// Whether no call waits, and the ledger has answered every request.
+    fn is_quiet(&self) -> bool {
         self.waiting.is_empty()
             && self.ready.is_empty()
             && self.in_flight.is_none()
-            && !self.unsettled
+            && self.unanswered_since_ns.is_none()
             && self.totals.reserved == 0
-            && bucket.remaining() == 0
     }
 
-    /// The last return, if the ledger has not confirmed it: it is sent with the end of the session.
-    pub fn unacknowledged_return(&self) -> Option<LeaseReturn> {
-        let totals = &self.totals;
-        (totals.returned > totals.acknowledged).then_some(LeaseReturn {
-            key: self.subject.key,
-            window: totals.window?,
-            returned_total: totals.returned,
-        })
+    /// Whether the node could end its session without losing anything of this counter.
+    pub fn is_settled(&self, bucket: &Bucket) -> bool {
+        self.is_quiet() && bucket.remaining() == 0 && !self.owes_balance(bucket)
     }
 
-    /// The state to keep for a holder that is not used, or `None` while it still has units or something to send. Keep
+    /// The state to keep for a holder that is not used, or `None` while it has something to do. Keep
     /// it until the ledger has reported a time after `end_ms`: if it were forgotten earlier, its units could be granted
     /// twice.
     pub fn idle_state(&self, bucket: &Bucket, now: Now) -> Option<IdleState> {
         let totals = &self.totals;
-        let is_confirmed = totals.returned == totals.acknowledged || now.boot_ns >= totals.end_ns;
         let is_valid = |denied: RememberedDenial| denied.is_valid(now.boot_ns);
-        let used = now.boot_ns < self.idle_at_ns();
-        if !self.is_quiet(bucket) || !is_confirmed || used || self.denied.is_some_and(is_valid) {
+        let is_in_use = now.boot_ns < self.idle_at_ns() || self.denied.is_some_and(is_valid);
+        if !self.is_quiet() || is_in_use || self.due_ns(bucket).is_some() {
             return None;
         }
         Some(IdleState {
             session: self.session?,
             window: totals.window?,
             end_ms: totals.end_ms,
+            end_ns: totals.end_ns,
+            held: bucket.remaining(),
+            size: self.demand.size(),
             granted_total: totals.granted,
             returned_total: totals.returned,
             others: totals.others,
@@ -420,19 +415,15 @@ impl Holder {
     /// Whether the holder may be dropped: nothing was ever granted, or the ledger has reported a time after the
     /// window's end.
     pub fn is_expired(&self, heard_ms: u64) -> bool {
+        let is_recalled_only = self.totals.end_ns == 0 && planted!(self, RecallForgotten);
         let past = self.totals.window.is_none() || self.totals.end_ms <= heard_ms;
-        let silent = self.in_flight.is_none() && !self.unsettled;
-        past && silent && self.waiting.is_empty() && self.ready.is_empty()
+        (past || is_recalled_only) && self.is_quiet()
     }
 
     #[cfg(feature = "faults")]
     pub fn set_faults(&mut self, faults: Faults) {
         self.faults = faults;
     }
-}
-
-fn units(total: u128) -> u64 {
-    u64::try_from(total).unwrap_or(u64::MAX)
 }
 
 /// What the driver must do next, and when.
@@ -443,7 +434,7 @@ impl Holder {
         if let Some((call, answer)) = self.ready.pop_front() {
             return Some(match answer {
                 Ok(ticket) => Effect::Admit(call, ticket),
-                Err(denial) => Effect::Deny(call, denial),
+                Err(denial) => Effect::Deny(call, self.told(denial)),
             });
         }
         if let Some(request) = self.next_request(bucket, now) {
@@ -454,46 +445,40 @@ impl Holder {
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();
         }
-        self.next_return(bucket, now)
+        self.next_balance(bucket, now)
     }
 
-    /// When to poll again at the latest, boot clock nanoseconds. Calls take units from the bucket without the holder;
-    /// [`Bucket::take_low`] reports when an earlier poll is needed.
+    /// When to poll again at the latest, boot clock nanoseconds. Calls take units from the bucket
+    /// without the holder, so poll also when [`Bucket::take_low`] says so, and at each
+    /// [`REPORT_TICK_NS`](super::REPORT_TICK_NS) until the holder is idle.
     pub fn due_ns(&self, bucket: &Bucket) -> Option<u64> {
         if !self.ready.is_empty() {
             return Some(0);
         }
-        let holds = self.totals.reserved > 0 || bucket.remaining() > 0;
-        let is_kept = self.demand.is_idle() && self.may_keep(bucket);
-        let idle_ns = (self.waiting.is_empty() && !is_kept).then(|| self.idle_at_ns());
-        let held = holds.then(|| {
-            idle_ns.map_or(self.totals.deadline_ns, |idle| {
-                idle.min(self.totals.deadline_ns)
-            })
-        });
         let reserved = (self.totals.reserved > 0).then_some(self.reserve_ns.0);
         self.waiting
             .iter()
             .map(|waiter| waiter.until_ns)
-            .chain(held)
             .chain(reserved)
+            .chain(self.return_due_ns(bucket))
             .chain(self.request_due_ns(bucket).map(|(at_ns, _)| at_ns))
-            .chain(self.return_due_ns())
+            .chain(self.balance_due_ns(bucket))
             .min()
     }
 
     /// Removes what has expired, and denies calls that waited too long.
     fn advance(&mut self, bucket: &Bucket, now: Now) {
         self.demand.observe(self.spent(bucket), now.boot_ns);
-        let holds = self.totals.reserved > 0 || bucket.remaining() > 0;
-        if holds && self.is_over(now) {
-            self.return_unused(bucket, now);
-        } else if holds && self.waiting.is_empty() && now.boot_ns >= self.idle_at_ns() {
-            if !self.may_keep(bucket) {
-                self.return_unused(bucket, now);
-            }
-            self.demand.reset();
+        if !self.owes_balance(bucket) {
+            self.defer_report(now);
         }
+        if (self.return_due_ns(bucket)).is_some_and(|due_ns| now.boot_ns >= due_ns) {
+            if self.subject.is_read && now.boot_ns >= self.idle_at_ns() {
+                self.demand.lower(0);
+            }
+            self.return_unused(bucket, now);
+        }
+        self.plan_refill(bucket, now);
         if !self.waiting.is_empty() || self.totals.reserved > 0 {
             if !self.is_over(now) {
                 self.distribute(bucket, 0, now);
@@ -502,13 +487,11 @@ impl Holder {
         }
     }
 
-    /// Whether an idle lease stays until it expires. Agents pause between calls, a new lease costs
-    /// two commits, and other nodes can recall the units.
-    fn may_keep(&self, bucket: &Bucket) -> bool {
-        self.totals.reserved == 0 && bucket.remaining() <= self.demand.spare_max()
+    fn is_over(&self, now: Now) -> bool {
+        now.boot_ns >= self.totals.deadline_ns
     }
 
-    /// When unused quota is returned: a tenth of a window has passed since the last call, or less.
+    /// When the counter counts as unused: a tenth of a window has passed since the last call, or less.
     fn idle_at_ns(&self) -> u64 {
         let idle_ns = self.round_trip.idle_ns().min(self.window_ns() / 10);
         self.demand.changed_ns().saturating_add(idle_ns)
@@ -528,9 +511,7 @@ impl Holder {
         self.waiting.retain(|waiter| {
             let waits = now.boot_ns < waiter.until_ns;
             if !waits {
-                let denial = waiter
-                    .refused
-                    .map_or(QuotaDenial::Unreachable, |(denial, _)| denial);
+                let denial = waiter.refused.unwrap_or(QuotaDenial::Unreachable);
                 ready.push_back((waiter.call, Err(denial)));
             }
             waits
@@ -570,204 +551,5 @@ impl Holder {
         } else if left > 0 {
             bucket.top_up(left);
         }
-    }
-
-    /// Takes out all unspent units, first out of the bucket and then into the returned total: a unit is never in both.
-    fn return_unused(&mut self, bucket: &Bucket, now: Now) {
-        if planted!(self, ReturnWithoutTaking) {
-            self.totals.returned += u128::from(bucket.remaining());
-            self.return_after_ns = (now.boot_ns, RESEND_NS.0);
-            return;
-        }
-        // The bucket is empty on purpose: it must not cause a request.
-        bucket.set_low(0);
-        let kept = std::mem::take(&mut self.totals.reserved);
-        let taken = u128::from(bucket.drain()) + u128::from(kept);
-        if taken > 0 {
-            let totals = &mut self.totals;
-            totals.returned = totals.returned.saturating_add(taken);
-            // Units that were refunded after the last report are among them.
-            let spent = units(totals.granted.saturating_sub(totals.returned));
-            totals.reported = totals.reported.min(spent);
-            self.return_after_ns = (now.boot_ns, RESEND_NS.0);
-        }
-    }
-
-    /// The first call for which a request may succeed.
-    fn first_waiting(&self) -> Option<&Waiter> {
-        let covered = |amount| self.denied.is_some_and(|denied| denied.covers(amount));
-        self.waiting
-            .iter()
-            .find(|waiter| waiter.refused.is_none() || !covered(waiter.amount))
-    }
-
-    /// When the next request is due, and why. At most one request is on its way.
-    fn request_due_ns(&self, bucket: &Bucket) -> Option<(u64, RequestReason)> {
-        if self.in_flight.is_some() || self.session.is_none() {
-            return None;
-        }
-        if let Some(head) = self.first_waiting() {
-            return Some((self.request_after_ns, RequestReason::Call(head.amount)));
-        }
-        let refused = self
-            .waiting
-            .iter()
-            .filter_map(|waiter| Some((waiter.refused?.1, waiter.amount)));
-        if let Some((at_ns, amount)) = refused.min() {
-            return Some((
-                at_ns.max(self.request_after_ns),
-                RequestReason::Call(amount),
-            ));
-        }
-        if self.unsettled {
-            return Some((self.request_after_ns, RequestReason::Reconcile));
-        }
-        let left = bucket.remaining();
-        let totals = &self.totals;
-        if !self.demand.is_used() || totals.window.is_none() {
-            return None;
-        }
-        let lease_ns = totals.deadline_ns.saturating_sub(self.demand.sized_ns());
-        let renew_ns = totals.deadline_ns - RENEW_NS.min(lease_ns / 4).min(totals.deadline_ns);
-        let at_ns = if bucket.is_low(left) {
-            0
-        } else if left > 0 {
-            renew_ns
-        } else {
-            return None;
-        };
-        let scarce_ns = self.denied.map_or(0, |denied| denied.until_ns());
-        let at_ns = at_ns
-            .max(self.request_after_ns)
-            .max(self.prefetch_after_ns)
-            .max(scarce_ns);
-        // An expired lease is not renewed: the next call causes a new request.
-        (at_ns < totals.deadline_ns).then_some((at_ns, RequestReason::Prefetch))
-    }
-
-    fn next_request(&mut self, bucket: &Bucket, now: Now) -> Option<PendingRequest> {
-        let (at_ns, why) = self.request_due_ns(bucket)?;
-        if now.boot_ns < at_ns {
-            return None;
-        }
-        if why == RequestReason::Prefetch && self.is_over(now) {
-            // The next call causes a request; an empty bucket alone no longer does.
-            bucket.set_low(0);
-            return None;
-        }
-        if why == RequestReason::Prefetch && self.demand.is_idle() {
-            // A lease that was kept through a pause is not renewed while the pause lasts.
-            self.prefetch_after_ns = self.totals.deadline_ns;
-            return None;
-        }
-        let session = self.session?;
-        let (want, min) = self.amounts(bucket, why, now);
-        bucket.set_low(0);
-        self.requests = self.requests.wrapping_add(1);
-        self.unsettled = true;
-        self.in_flight = Some(InFlightRequest {
-            number: self.requests,
-            sent_ns: now.boot_ns,
-            returned: self.totals.returned,
-            reason: why,
-        });
-        Some(PendingRequest {
-            number: self.requests,
-            sent_ns: now.boot_ns,
-            session,
-            request: LeaseRequest {
-                identity: self.subject.identity,
-                key: self.subject.key,
-                // Before the first response there is no window to which a return could be credited.
-                window_hint: self.totals.window.unwrap_or(u64::MAX),
-                want,
-                min,
-                seen_granted: self.totals.granted,
-                returned_total: self.totals.returned,
-                group: self.subject.group,
-                waiting: matches!(why, RequestReason::Call(_)),
-            },
-        })
-    }
-
-    /// How many units to request: those that are wanted, and those that are needed at least.
-    fn amounts(&mut self, bucket: &Bucket, why: RequestReason, now: Now) -> (u64, u64) {
-        let hold_ns = self.window_ns() / 5;
-        let withheld = std::mem::take(&mut self.totals.withheld);
-        match why {
-            RequestReason::Reconcile => (0, 0),
-            RequestReason::Prefetch => {
-                let size = self.demand.next_size(1, hold_ns, now.boot_ns);
-                (size.saturating_sub(bucket.remaining()), 0)
-            }
-            RequestReason::Call(amount) => {
-                let size = self.demand.next_size(amount, hold_ns, now.boot_ns);
-                let needed = self
-                    .waiting
-                    .iter()
-                    .fold(0u64, |sum, waiter| sum.saturating_add(waiter.amount));
-                let kept = self.in_hand(bucket);
-                // Near the end of a limit the ledger grants little more than the minimum. One call for each round trip
-                // would be too slow for a distant node.
-                let min = amount.max(self.needed_within(withheld.saturating_add(kept)));
-                let want = size.max(needed);
-                (want.saturating_sub(kept), min.saturating_sub(kept))
-            }
-        }
-    }
-
-    /// The units that are here for a waiting call.
-    fn in_hand(&self, bucket: &Bucket) -> u64 {
-        match planted!(self, LeftoverIgnored) {
-            true => self.totals.reserved,
-            false => self.totals.reserved.saturating_add(bucket.remaining()),
-        }
-    }
-
-    /// The units for as many waiting calls, in order of arrival, as fit into `available`.
-    fn needed_within(&self, available: u64) -> u64 {
-        let sums = self.waiting.iter().scan(0u64, |sum, waiter| {
-            *sum = sum.saturating_add(waiter.amount);
-            Some(*sum)
-        });
-        sums.take_while(|sum| *sum <= available).last().unwrap_or(0)
-    }
-
-    /// When the return is due: until it is confirmed or the window is over. A request on its way that contains the same
-    /// total makes it unnecessary.
-    fn return_due_ns(&self) -> Option<u64> {
-        let totals = &self.totals;
-        let contains_it = |sent: InFlightRequest| sent.returned == totals.returned;
-        let owes =
-            totals.returned > totals.acknowledged && !self.in_flight.is_some_and(contains_it);
-        (owes && self.session.is_some() && self.return_after_ns.0 < totals.end_ns)
-            .then_some(self.return_after_ns.0)
-    }
-
-    fn next_return(&mut self, bucket: &Bucket, now: Now) -> Option<Effect> {
-        let at_ns = self.return_due_ns()?;
-        if now.boot_ns < at_ns {
-            return None;
-        }
-        if now.boot_ns >= self.totals.end_ns {
-            // It is too late for a credit, unless the ledger reports a later end of the window.
-            self.return_after_ns.0 = self.totals.end_ns;
-            return None;
-        }
-        let pause_ns = self.return_after_ns.1;
-        let next_ns = pause_ns.saturating_mul(2).min(RESEND_NS.1);
-        self.return_after_ns = (now.boot_ns.saturating_add(pause_ns), next_ns);
-        if planted!(self, PutBackAfterSend) {
-            let sent = self.totals.returned - self.totals.acknowledged;
-            bucket.top_up(u64::try_from(sent).unwrap_or(u64::MAX));
-        }
-        Some(Effect::SendReturn(
-            self.session?,
-            LeaseReturn {
-                key: self.subject.key,
-                window: self.totals.window?,
-                returned_total: self.totals.returned,
-            },
-        ))
     }
 }

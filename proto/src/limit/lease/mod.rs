@@ -5,19 +5,25 @@
 //! bucket without a lock; the holder is a state machine without sockets or clock that fills and empties it:
 //!
 //! ```text
-//!   bucket.try_take ──None──► Holder::wait ──► Admitted | Denied | Pending(call)
+//!   bucket.try_take ──None──► Allowances::serve ► Holder::adopt_allowance
+//!                        └──► Holder::wait ──► Admitted | Denied | Pending(call)
 //!
 //!   driver ◄── Effect ◄── Holder::poll                      (until it returns None; due_ns: when to poll again)
 //!      ├ SendRequest ► ledger ► Holder::handle_response     (without a response: Holder::request_failed)
-//!      ├ SendReturn ─► ledger ► Holder::return_acknowledged (without one, poll returns the effect again)
+//!      ├ SendBalance ► ledger ► Holder::balance_recorded    (without one, poll returns the effect again)
 //!      ├ Admit, Deny ► the waiting call
 //!      └ recalls, new generations and sessions ► Holder::{recall, update_generation, set_session}
 //! ```
 //!
 //! Only the ledger writes `granted_total`, and only the holder writes `returned_total`. Both are absolute and only grow
 //! within a window. Messages may therefore be lost, repeated, delayed or reordered, and this always holds: *spent +
-//! returned + reserved + bucket ≤ granted*.
+//! returned + reserved + bucket ≤ granted*. An allowance is no exception: it is the first part of
+//! `granted_total`, which the node learns for all counters of a limit at once.
+//!
+//! Work for which no call waits is due at ticks that all holders of a node share, so that the driver
+//! can send it in one message.
 
+mod allowances;
 mod denied;
 mod holder;
 mod round_trip;
@@ -25,14 +31,15 @@ mod size;
 #[cfg(test)]
 mod tests;
 
-pub use super::ledger::{LeaseRequest, LeaseReturn, SpentReport};
+pub use super::ledger::{Balance, LeaseRequest, LeaseReturn, SpentReport};
+pub use allowances::{Allowance, AllowanceRequest, Allowances};
 pub use holder::Holder;
-pub use round_trip::{RoundTrip, WAIT_MAX_NS};
+pub use round_trip::RoundTrip;
 
 use super::{
     CounterKey, Identity, Window,
     bucket::Ticket,
-    ledger::{Group, LeaseStatus, NodeSession, Refusal},
+    ledger::{Group, LeaseOrder, LeaseOutcome, NodeSession},
 };
 use serde::{Deserialize, Serialize};
 
@@ -50,8 +57,7 @@ pub struct LeaseResponse {
     /// The session that sent the request.
     pub session: NodeSession,
     pub at: LogPosition,
-    /// The state of the lease, or why nothing was granted.
-    pub result: Result<LeaseStatus, Refusal>,
+    pub outcome: LeaseOutcome,
 }
 
 /// The counter that a holder leases from.
@@ -62,6 +68,11 @@ pub struct Subject {
     pub window: Window,
     /// The bound of distinct keys, where the limit has one.
     pub group: Option<Group>,
+    /// The limit's `max` on this node. It bounds what the holder keeps ahead of calls.
+    pub max: u64,
+    /// See [`Limit::is_read`](super::Limit::is_read). A lease then lasts for seconds instead of the
+    /// whole window, and goes back after a pause.
+    pub is_read: bool,
 }
 
 /// A request to the ledger. Pass it to [`Holder::handle_response`] with the response, or to [`Holder::request_failed`]
@@ -74,6 +85,17 @@ pub struct PendingRequest {
     pub sent_ns: u64,
     pub session: NodeSession,
     pub request: LeaseRequest,
+    /// What was spent in the request's window when it was sent.
+    pub spent_total: u64,
+}
+
+impl PendingRequest {
+    pub fn order(&self) -> LeaseOrder {
+        LeaseOrder {
+            request: self.request,
+            spent_total: self.spent_total,
+        }
+    }
 }
 
 /// A call that waits for quota.
@@ -97,10 +119,14 @@ pub enum QuotaDenial {
     Limit {
         /// Units that were left, according to the last response.
         remaining: u64,
-        /// When to try again, replicated milliseconds since 1970: the window's end or, if the call could not wait for
-        /// what other nodes return, the time by which that is back.
+        /// Units that were not spent, as far as is known, but lost with a node that has ended.
+        lost: u64,
+        /// The window's end, replicated milliseconds since 1970.
         end_ms: u64,
     },
+    /// The ledger answers, but the units that the call needs may be with another node, which has not
+    /// returned them in time.
+    Held,
     /// The limit already has `keys_max` distinct keys in this window.
     Keys {
         /// The window's end, replicated milliseconds since 1970.
@@ -115,8 +141,8 @@ pub enum QuotaDenial {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Effect {
     SendRequest(PendingRequest),
-    /// Send this to the ledger for this session, and call [`Holder::return_acknowledged`] once it has replied.
-    SendReturn(NodeSession, LeaseReturn),
+    /// Send this to the ledger for this session, and call [`Holder::balance_recorded`] once it says so.
+    SendBalance(NodeSession, Balance),
     Admit(WaitingCall, Ticket),
     Deny(WaitingCall, QuotaDenial),
 }
@@ -130,6 +156,8 @@ pub struct CounterView {
     /// Units charged in the window as far as this node knows: spent here, plus those that others used when the ledger
     /// last reported.
     pub charged: u64,
+    /// Units spent here that the ledger may not know of yet.
+    pub unreported: u64,
     /// Units refunded on this node in the window, as far as they count towards `refund_max`.
     pub refunded: u64,
 }
@@ -142,6 +170,12 @@ pub struct IdleState {
     pub window: u64,
     /// Its end, replicated milliseconds since 1970.
     pub end_ms: u64,
+    /// The same on the boot clock, nanoseconds; never too late.
+    pub end_ns: u64,
+    /// Units that the node keeps until then.
+    pub held: u64,
+    /// How many it asked to keep with its last request.
+    pub size: u64,
     /// Everything granted in the window.
     pub granted_total: u128,
     /// Everything returned in the window.
@@ -155,10 +189,11 @@ pub struct IdleState {
 impl IdleState {
     /// Units charged in the window as far as this node knows.
     pub fn charged(&self) -> u64 {
-        let spent = self.granted_total.saturating_sub(self.returned_total);
-        u64::try_from(spent)
-            .unwrap_or(u64::MAX)
-            .saturating_add(self.others)
+        self.spent().saturating_add(self.others)
+    }
+
+    fn spent(&self) -> u64 {
+        units(self.granted_total.saturating_sub(self.returned_total)).saturating_sub(self.held)
     }
 }
 
@@ -167,21 +202,27 @@ const MS: u64 = 1_000_000;
 /// second time.
 const RESERVE_NS: u64 = 50 * MS;
 const RESERVE_REST_NS: u64 = 500 * MS;
-/// A call that is denied as [`QuotaDenial::Unreachable`] is told to try again after this long.
+/// The longest time that a call waits for quota. It is longer than an election takes.
+pub const WAIT_MAX_NS: u64 = 2_000 * MS;
+/// A call that is denied as [`QuotaDenial::Unreachable`] or [`QuotaDenial::Held`] is told to try
+/// again after this long.
 pub const RETRY_MS: u64 = 1_000;
 /// Most calls that wait at one holder.
 pub const WAITING_MAX: usize = 4_096;
 /// Pause after a request without a response: it doubles from the first value to the second.
 const FAILED_NS: (u64, u64) = (10 * MS, 500 * MS);
-/// After this many failures in a row, calls are refused at once until the pause is over.
-const FAILURES_PATIENT: u32 = 3;
+/// The tick at which nodes report what they have spent.
+pub const REPORT_TICK_NS: u64 = 2_000 * MS;
+/// The tick at which a bucket is refilled, unless it could run empty before.
+const REFILL_TICK_NS: u64 = 250 * MS;
 /// Pause after a lease that arrived too late to be used because its window was ending.
 const USELESS_NS: u64 = 5 * MS;
-/// Pause before a return is sent again: it doubles from the first value to the second.
+/// Pause before a balance is sent again: it doubles from the first value to the second.
 const RESEND_NS: (u64, u64) = (500 * MS, 5_000 * MS);
 /// No quota is prefetched for this long after a recall, or after a response that granted nothing.
 const SCARCE_NS: u64 = 250 * MS;
-/// A lease in use is renewed this long before its end, or in the last quarter of its time.
+/// A lease that ends before its window is renewed, if it is in use, this long before its end, or in
+/// the last quarter of its time.
 const RENEW_NS: u64 = 1_000 * MS;
 /// Subtracted from every deadline: the clocks of two machines may differ by a thousandth, and a call that took its
 /// units in time must also be sent in time.
@@ -191,4 +232,13 @@ const MARGIN_NS: u64 = 5 * MS;
 fn until_ns(from_ns: u64, ms: u64) -> u64 {
     let ns = ms.saturating_mul(MS / 1_000 * 999);
     from_ns.saturating_add(ns).saturating_sub(MARGIN_NS)
+}
+
+/// The next tick of this length after `now_ns`.
+pub fn next_tick_ns(now_ns: u64, tick_ns: u64) -> u64 {
+    (now_ns / tick_ns + 1).saturating_mul(tick_ns)
+}
+
+fn units(total: u128) -> u64 {
+    u64::try_from(total).unwrap_or(u64::MAX)
 }

@@ -1,16 +1,9 @@
-//! The distance between a node and the ledger, and how patient a node is because of it.
+//! The distance between a node and the ledger, and the pauses that depend on it.
 
 use super::MS;
 
-/// A call waits for this many round trips: enough to send a lost packet again, twice if need be …
-const WAIT_ROUND_TRIPS: u64 = 10;
-/// … for this many commits: the one that is under way, its own, and two for quota that another node returns …
-const WAIT_COMMITS: u64 = 4;
-/// … and for this long in addition, because of busy processors …
-const WAIT_EXTRA_NS: u64 = 200 * MS;
-/// … but for this long at most.
-pub const WAIT_MAX_NS: u64 = 2_000 * MS;
-/// An unused lease is kept for this many round trips, because the next call would have to wait for another one …
+/// An unused lease of a counter that is read is kept for this many round trips, because the next
+/// call would have to wait for another one …
 const IDLE_ROUND_TRIPS: u64 = 50;
 /// … but for this long at least and at most.
 const IDLE_NS: (u64, u64) = (1_000 * MS, 5_000 * MS);
@@ -25,8 +18,6 @@ pub struct RoundTrip {
     ns: u64,
     /// Of those that need one.
     commit_ns: u64,
-    /// The node is the cluster's only member.
-    is_alone: bool,
 }
 
 impl RoundTrip {
@@ -41,8 +32,8 @@ impl RoundTrip {
         Self { ns, ..self }
     }
 
-    /// Takes the time of a request with a commit into account. A longer one counts at once, because a call must not be
-    /// denied for it. A shorter one counts for a quarter, because the syncs of a slow disk vary widely.
+    /// Takes the time of a request with a commit into account. A longer one counts at once, so that the status
+    /// shows it. A shorter one counts for a quarter, because the syncs of a slow disk vary widely.
     pub fn committed(self, ns: u64) -> Self {
         let commit_ns = ns.saturating_add(self.commit_ns.saturating_sub(ns) / 4 * 3);
         Self { commit_ns, ..self }
@@ -56,12 +47,6 @@ impl RoundTrip {
         }
     }
 
-    /// A node that is alone has no leader that it could lose. If its ledger is silent, the machine is busy, so calls wait for as
-    /// long as they may.
-    pub fn alone(self, is_alone: bool) -> Self {
-        Self { is_alone, ..self }
-    }
-
     pub fn commit_ns(self) -> u64 {
         self.commit_ns
     }
@@ -73,17 +58,6 @@ impl RoundTrip {
 
     pub fn ns(self) -> u64 {
         self.ns
-    }
-
-    /// How long a call waits for quota. If a response takes longer, the ledger counts as unreachable for new calls.
-    pub fn wait_ns(self) -> u64 {
-        if self.is_alone {
-            return WAIT_MAX_NS;
-        }
-        let way_ns = self.ns.saturating_mul(WAIT_ROUND_TRIPS);
-        let disk_ns = self.disk_ns().saturating_mul(WAIT_COMMITS);
-        let all_ns = way_ns.saturating_add(disk_ns).saturating_add(WAIT_EXTRA_NS);
-        all_ns.min(WAIT_MAX_NS)
     }
 
     /// When an unused lease is returned.
@@ -104,20 +78,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_far_node_waits_longer_and_nobody_waits_for_ever() {
-        let waits = |ms: u64| RoundTrip::default().measured(ms * MS).wait_ns() / MS;
-        assert_eq!(RoundTrip::default().wait_ns() / MS, 200);
-        assert_eq!([1, 20, 90, 200].map(waits), [210, 400, 1_100, 2_000]);
-        assert_eq!(waits(u64::MAX / MS), 2_000);
-    }
-
-    #[test]
     fn a_slow_commit_counts_at_once_and_quick_reads_do_not_hide_it() {
         let slow = RoundTrip::default().measured(MS).committed(301 * MS);
-        assert_eq!(slow.wait_ns() / MS, 1_410);
+        assert_eq!(slow.disk_ns(), 300 * MS);
         assert_eq!(slow.measured(MS), slow);
         assert_eq!(slow.committed(MS).disk_ns(), 225 * MS);
-        assert_eq!(slow.without_commits().wait_ns() / MS, 210);
+        assert_eq!(slow.without_commits().disk_ns(), 0);
     }
 
     #[test]
@@ -126,7 +92,5 @@ mod tests {
         let disturbed = near.measured(81 * MS);
         assert_eq!(disturbed.ns(), 11 * MS);
         assert_eq!(disturbed.measured(MS).ns(), MS);
-        // Another leader is far away: the first response already makes calls wait for long enough.
-        assert!(near.measured(200 * MS).wait_ns() > 200 * MS);
     }
 }

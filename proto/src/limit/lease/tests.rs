@@ -1,6 +1,10 @@
 use super::*;
 use crate::{
-    limit::{Settled, bucket::Bucket},
+    limit::{
+        Settled,
+        bucket::Bucket,
+        ledger::{Breakdown, LeaseStatus, Refusal},
+    },
     time::Now,
 };
 
@@ -10,6 +14,8 @@ const SUBJECT: Subject = Subject {
     key: CounterKey(2),
     window: Window::Duration(10_000),
     group: None,
+    max: 100,
+    is_read: false,
 };
 /// The ledger's time and the boot clock at the start: 1 s into window 100.
 const LEDGER_MS: u64 = 1_001_000;
@@ -22,10 +28,12 @@ fn at(ms: u64) -> Now {
     }
 }
 
-/// A holder and its bucket, last_grant at which moment things happen.
+/// A holder and its bucket.
 struct Node {
     holder: Holder,
     bucket: Bucket,
+    /// What the ledger says with each status; `None` is a ledger with the rules of earlier releases.
+    breakdown: Option<Breakdown>,
 }
 
 /// A status in window 100 of a ledger that has granted so much to this node alone.
@@ -44,9 +52,14 @@ fn status(granted: u128, returned: u128, remaining: u64) -> LeaseStatus {
 
 impl Node {
     fn new() -> Self {
+        Self::of(SUBJECT)
+    }
+
+    fn of(subject: Subject) -> Self {
         Self {
-            holder: Holder::new(SUBJECT, Some(SESSION), 7),
+            holder: Holder::new(subject, Some(SESSION), 7),
             bucket: Bucket::default(),
+            breakdown: Some(Breakdown::default()),
         }
     }
 
@@ -55,7 +68,7 @@ impl Node {
     }
 
     fn wait(&mut self, amount: u64, ms: u64) -> Wait {
-        let until_ns = at(ms + 100).boot_ns;
+        let until_ns = at(ms).boot_ns + WAIT_MAX_NS;
         self.holder.wait(&self.bucket, amount, until_ns, at(ms))
     }
 
@@ -74,7 +87,10 @@ impl Node {
                 now_ms: LEDGER_MS + ms,
                 term: 1,
             },
-            result,
+            outcome: LeaseOutcome {
+                verdict: result,
+                breakdown: self.breakdown,
+            },
         };
         self.holder
             .handle_response(&self.bucket, request, &response, at(ms));
@@ -94,30 +110,72 @@ impl Node {
         }
     }
 
-    fn gives_back(&mut self, ms: u64) -> u128 {
+    fn balance(&mut self, ms: u64) -> Balance {
         match self.poll(ms) {
-            Some(Effect::SendReturn(SESSION, back)) => {
-                assert_eq!((back.key, back.window), (SUBJECT.key, 100));
-                back.returned_total
+            Some(Effect::SendBalance(SESSION, balance)) => {
+                assert_eq!((balance.key, balance.window), (SUBJECT.key, 100));
+                balance
             }
             other => panic!("{other:?}"),
         }
     }
 
+    fn gives_back(&mut self, ms: u64) -> u128 {
+        self.balance(ms).returned_total
+    }
+
+    /// Sends the balance that is due, and has it recorded.
+    fn settles(&mut self, ms: u64) -> (u128, u64) {
+        let balance = self.balance(ms);
+        self.holder.balance_recorded(SESSION, &balance);
+        (balance.returned_total, balance.spent_total)
+    }
+
     /// A first lease of `granted` for a call of 1, at 0 ms.
     fn leased(granted: u128) -> Self {
-        let mut node = Self::new();
-        assert!(matches!(node.wait(1, 0), Wait::Pending(_)));
-        let request = node.next_request(0);
-        node.receive(&request, Ok(status(granted, 0, 100)), 2);
-        drop(node.admitted(2));
-        node
+        Self::new().with_lease(granted)
+    }
+
+    fn with_lease(mut self, granted: u128) -> Self {
+        assert!(matches!(self.wait(1, 0), Wait::Pending(_)));
+        let request = self.next_request(0);
+        self.receive(&request, Ok(status(granted, 0, 100)), 2);
+        drop(self.admitted(2));
+        self
+    }
+
+    /// The ledger has nothing left, and other nodes have not reported `held` of their units as spent.
+    fn refuse(&mut self, held: u64, ms: u64) {
+        let request = self.next_request(ms);
+        self.breakdown = self.breakdown.map(|known| Breakdown { held, ..known });
+        let full = LeaseStatus {
+            used: 100,
+            ..status(0, 0, 0)
+        };
+        self.receive(&request, Err(Refusal::Exhausted(full)), ms + 2);
+    }
+
+    fn adopt(&mut self, units: u64, ms: u64) {
+        let allowance = Allowance {
+            session: SESSION,
+            window: 100,
+            units,
+            start_ns: 0,
+            end_ns: at(9_000).boot_ns,
+        };
+        self.holder
+            .adopt_allowance(&self.bucket, &allowance, 1, at(ms));
     }
 }
 
 const LIMIT: QuotaDenial = QuotaDenial::Limit {
     remaining: 0,
+    lost: 0,
     end_ms: 1_010_000,
+};
+const READ: Subject = Subject {
+    is_read: true,
+    ..SUBJECT
 };
 
 #[test]
@@ -141,38 +199,58 @@ fn a_first_lease_is_four_times_the_calls_amount_and_one_question_is_on_its_way_a
 }
 
 #[test]
-fn an_unused_lease_is_returned_and_the_return_repeated_until_it_is_acknowledged() {
+fn where_nothing_may_be_held_a_call_asks_for_its_amount_and_nothing_follows() {
+    let mut node = Node::of(Subject { max: 3, ..SUBJECT });
+    node.wait(2, 0);
+    let request = node.next_request(0);
+    assert_eq!((request.request.want, request.request.min), (2, 2));
+    node.breakdown = Some(Breakdown {
+        spent_total: 2,
+        ..Breakdown::default()
+    });
+    node.receive(&request, Ok(status(2, 0, 1)), 2);
+    assert_eq!(node.admitted(2).amount(), 2);
+    assert_eq!(
+        (node.poll(2), node.holder.due_ns(&node.bucket)),
+        (None, None)
+    );
+}
+
+#[test]
+fn a_lease_is_kept_through_a_pause_and_by_an_idle_holder_until_the_window_ends() {
     let mut node = Node::leased(4);
-    let due_ns = node.holder.due_ns(&node.bucket).unwrap();
-    assert_eq!(due_ns, at(1_002).boot_ns);
-    assert_eq!(node.poll(1_001), None);
-    assert_eq!(node.gives_back(1_002), 3);
-    assert_eq!(node.poll(1_003), None);
-    assert_eq!(node.holder.due_ns(&node.bucket), Some(at(1_502).boot_ns));
-    assert_eq!(node.gives_back(1_502), 3);
-    let back = LeaseReturn {
-        key: SUBJECT.key,
-        window: 100,
-        returned_total: 3,
-    };
-    node.holder.return_acknowledged(NodeSession(2), &back);
-    assert!(node.holder.idle_state(&node.bucket, at(2_000)).is_none());
-    node.holder.return_acknowledged(SESSION, &back);
+    assert_eq!(node.poll(1_999), None);
+    assert_eq!(node.holder.idle_state(&node.bucket, at(1_999)), None);
+    assert_eq!(node.settles(2_000), (0, 1));
     assert_eq!(node.holder.due_ns(&node.bucket), None);
+    let rest = node.holder.idle_state(&node.bucket, at(4_000)).unwrap();
+    assert_eq!((rest.held, rest.charged()), (3, 1));
+
+    let mut node = Node::new();
+    node.holder.resume(&node.bucket, &rest, 1, at(7_000));
+    assert!(node.bucket.try_take(1, at(8_980)).is_some());
+    assert!(node.bucket.try_take(1, at(8_990)).is_none());
+    assert_eq!(node.settles(8_990), (0, 2));
+    assert_eq!(node.poll(10_000), None);
+}
+
+#[test]
+fn the_lease_of_a_counter_that_is_read_goes_back_and_the_return_is_repeated_until_it_is_recorded() {
+    let mut node = Node::of(READ).with_lease(4);
+    assert_eq!(node.poll(2), None);
+    assert_eq!(node.holder.due_ns(&node.bucket), Some(at(1_002).boot_ns));
+    assert_eq!(node.gives_back(1_002), 3);
+    assert_eq!(node.holder.due_ns(&node.bucket), Some(at(1_502).boot_ns));
+    let balance = node.balance(1_502);
+    node.holder.balance_recorded(NodeSession(2), &balance);
+    assert!(node.holder.idle_state(&node.bucket, at(2_000)).is_none());
+    node.holder.balance_recorded(SESSION, &balance);
     let rest = node.holder.idle_state(&node.bucket, at(2_000)).unwrap();
-    assert_eq!((rest.granted_total, rest.returned_total), (4, 3));
     // Awake again it asks from where it was.
-    let bucket = Bucket::default();
-    let end_ns = at(9_000).boot_ns;
-    let mut holder = Holder::from_idle(SUBJECT, Some(SESSION), &bucket, (&rest, end_ns), 1);
-    assert!(matches!(
-        holder.wait(&bucket, 1, end_ns, at(2_000)),
-        Wait::Pending(_)
-    ));
-    let Some(Effect::SendRequest(request)) = holder.poll(&bucket, at(2_000)) else {
-        panic!()
-    };
-    let lease = request.request;
+    let mut node = Node::of(READ);
+    node.holder.resume(&node.bucket, &rest, 1, at(2_000));
+    node.wait(1, 2_000);
+    let lease = node.next_request(2_000).request;
     assert_eq!(
         (lease.window_hint, lease.seen_granted, lease.returned_total),
         (100, 4, 3)
@@ -180,72 +258,92 @@ fn an_unused_lease_is_returned_and_the_return_repeated_until_it_is_acknowledged(
 }
 
 #[test]
-fn at_the_leases_end_nothing_is_spent_and_a_late_refund_is_returned() {
-    let mut node = Node::leased(4);
+fn a_lease_under_earlier_rules_ends_after_its_time_and_a_late_refund_is_returned() {
+    let mut node = Node::new();
+    node.breakdown = None;
+    let mut node = node.with_lease(4);
     let ticket = node.bucket.try_take(1, at(900)).unwrap();
-    node.poll(900);
+    assert_eq!(node.settles(2_000), (0, 2));
+    assert_eq!(node.poll(4_500), None, "an unused lease is not renewed");
     // 5 s from before the request, less a thousandth and a margin.
-    for ms in [1_800, 2_700, 3_600, 4_500] {
-        node.holder.demand.touch(at(ms).boot_ns);
-        node.poll(ms);
-    }
     assert!(node.bucket.try_take(1, at(4_989)).is_some());
     assert!(node.bucket.try_take(1, at(4_990)).is_none());
-    assert_eq!(node.gives_back(4_990), 1);
+    assert_eq!(node.settles(4_990), (1, 3));
     let settled = node.holder.refund(&node.bucket, ticket, 10, at(5_100));
     assert_eq!(settled, Settled::Refunded);
     assert!(node.bucket.try_take(1, at(5_100)).is_none());
-    assert_eq!(node.gives_back(5_100), 2);
-    // Window over: nothing is said any more.
+    assert_eq!(node.settles(5_100), (2, 2));
     assert_eq!(node.poll(9_000), None);
 }
 
 #[test]
-fn a_lease_in_use_is_renewed_before_its_end_and_topped_up_when_it_is_low() {
-    let mut node = Node::leased(10);
-    for ms in 3..9 {
+fn a_short_lease_in_use_is_renewed_before_its_end() {
+    let mut node = Node::of(READ).with_lease(25);
+    for ms in (500..4_000).step_by(500) {
         assert!(node.bucket.try_take(1, at(ms)).is_some());
+        assert!(!matches!(node.poll(ms), Some(Effect::SendRequest(_))));
     }
-    assert!(!node.bucket.take_low());
-    assert!(node.bucket.try_take(1, at(9)).is_some());
-    assert!(node.bucket.take_low() && !node.bucket.take_low());
-    let request = node.next_request(9);
-    let lease = request.request;
-    assert_eq!(
-        (lease.min, lease.waiting, lease.seen_granted),
-        (0, false, 10)
-    );
-    // Used up within 200 ms: twice as much.
-    assert_eq!(lease.want, 8 - 2);
-    node.receive(&request, Ok(status(16, 0, 84)), 10);
-    assert_eq!(node.bucket.remaining(), 8);
-    let mut ms = 10;
-    let renewal = loop {
-        ms += 500;
-        if ms % 1_500 == 10 {
-            assert!(node.bucket.try_take(1, at(ms)).is_some());
-        }
-        node.holder.demand.touch(at(ms).boot_ns);
-        if let Some(todo) = node.poll(ms) {
-            break todo;
-        }
-    };
-    assert!(
-        matches!(renewal, Effect::SendRequest(request) if request.request.min == 0),
-        "{renewal:?}"
-    );
-    assert!((4_000..5_000).contains(&ms), "{ms}");
+    assert!(!node.next_request(3_990).request.waiting);
 }
 
 #[test]
-fn an_empty_lease_whose_end_was_slept_through_leaves_nothing_due() {
+fn a_fast_caller_is_refilled_at_once_and_a_slow_one_at_the_next_tick() {
+    let mut node = Node::leased(11);
+    for ms in 3..10 {
+        assert!(node.bucket.try_take(1, at(ms)).is_some());
+    }
+    assert!(!node.bucket.take_low());
+    assert!(node.bucket.try_take(1, at(10)).is_some());
+    assert!(node.bucket.take_low() && !node.bucket.take_low());
+    let lease = node.next_request(10).request;
+    assert_eq!((lease.min, lease.waiting), (0, false));
+    assert_eq!(lease.want, 6 - 2, "twice as much as before");
+
+    let mut node = Node::leased(2);
+    node.settles(2_000);
+    assert_eq!(node.poll(4_000), None);
+    assert!(node.bucket.try_take(1, at(4_100)).is_some());
+    assert!(node.bucket.take_low());
+    assert_eq!(node.poll(4_100), None);
+    let request = node.next_request(4_250);
+    assert_eq!((request.request.min, request.spent_total), (0, 2));
+}
+
+#[test]
+fn an_empty_lease_whose_end_was_slept_through_is_not_refilled() {
     let mut node = Node::leased(4);
     assert!(node.bucket.try_take(3, at(10)).is_some());
-    // The process stood still from here until after the lease's end.
-    assert_eq!(node.poll(6_000), None);
+    // The process stood still from here until after the window's end.
+    assert_eq!(node.settles(10_000), (0, 4));
     assert_eq!(node.holder.due_ns(&node.bucket), None);
-    assert!(matches!(node.wait(1, 6_001), Wait::Pending(_)));
-    assert_eq!(node.next_request(6_001).request.min, 1);
+}
+
+#[test]
+fn an_allowance_counts_once_and_holds_back_its_release_until_the_ledger_knows_the_counter() {
+    let mut node = Node::new();
+    node.adopt(5, 0);
+    assert!(matches!(node.wait(2, 0), Wait::Admitted(_)));
+    node.adopt(5, 1);
+    assert_eq!(node.bucket.remaining(), 3);
+    assert!(!node.holder.is_recorded());
+    assert_eq!(node.settles(2_000), (0, 2));
+    assert!(node.holder.is_recorded());
+
+    // A response has contained it already.
+    let mut node = Node::leased(5);
+    node.adopt(5, 10);
+    assert_eq!(node.bucket.remaining(), 4);
+}
+
+#[test]
+fn an_allowance_that_was_recalled_before_the_first_call_is_not_spent() {
+    let mut node = Node::new();
+    node.holder
+        .recall(&node.bucket, Some((SESSION, 100, 5)), at(0));
+    assert_eq!(node.settles(0), (5, 0));
+    assert!(!node.holder.is_expired(1_009_999));
+    node.adopt(5, 10);
+    assert!(matches!(node.wait(1, 10), Wait::Pending(_)));
 }
 
 #[test]
@@ -260,6 +358,7 @@ fn a_refusal_is_believed_for_a_while_for_calls_as_large_and_dropped_by_a_newer_g
     node.receive(&request, Err(Refusal::Exhausted(full)), 2);
     let denial = QuotaDenial::Limit {
         remaining: 3,
+        lost: 0,
         end_ms: 1_010_000,
     };
     assert_eq!(node.denied(2), denial);
@@ -282,59 +381,53 @@ fn a_refusal_is_believed_for_a_while_for_calls_as_large_and_dropped_by_a_newer_g
 fn a_call_that_is_refused_while_others_hold_waits_for_what_they_return() {
     let mut node = Node::new();
     node.wait(1, 0);
-    let request = node.next_request(0);
-    let full = LeaseStatus {
-        used: 10,
-        ..status(0, 0, 0)
-    };
-    node.receive(&request, Err(Refusal::Exhausted(full)), 2);
+    node.refuse(5, 0);
     assert_eq!(node.poll(2), None);
     node.holder.update_generation(2);
     let request = node.next_request(10);
-    let one = LeaseStatus {
-        used: 10,
-        generation: 2,
-        ..status(1, 0, 0)
-    };
-    node.receive(&request, Ok(one), 12);
+    node.receive(&request, Ok(status(1, 0, 0)), 12);
     assert_eq!(node.admitted(12).amount(), 1);
-    // Nobody returns anything: refused as the ledger said, not as unreachable.
-    node.wait(1, 20);
-    let request = node.next_request(20);
-    let full = LeaseStatus {
-        used: 10,
-        generation: 2,
-        ..status(1, 0, 0)
-    };
-    node.receive(&request, Err(Refusal::Exhausted(full)), 22);
-    assert_eq!(node.poll(71), None);
-    let last = node.next_request(72);
-    node.receive(&last, Err(Refusal::Exhausted(full)), 74);
-    assert_eq!(node.denied(74), LIMIT);
-    assert_eq!(node.wait(1, 75), Wait::Denied(LIMIT));
 }
 
 #[test]
-fn nobody_is_sent_away_until_the_windows_end_while_recalled_quota_may_come_back() {
+fn a_limit_is_reached_only_when_the_others_have_reported_their_units_as_spent() {
     let mut node = Node::new();
     node.wait(1, 0);
-    let request = node.next_request(0);
-    let full = LeaseStatus {
-        used: 10,
-        ..status(0, 0, 0)
-    };
-    node.receive(&request, Err(Refusal::Exhausted(full)), 40);
-    assert_eq!(node.holder.refusal(1, at(41)), None);
-    assert!(matches!(node.wait(1, 80), Wait::Pending(_)));
-    let last = node.next_request(90);
-    // The first call cannot wait for the response.
-    let soon = QuotaDenial::Limit {
-        remaining: 0,
-        end_ms: LEDGER_MS + 170,
-    };
-    assert_eq!(node.denied(100), soon);
-    node.receive(&last, Ok(status(1, 0, 0)), 130);
-    assert_eq!(node.admitted(130).amount(), 1);
+    node.refuse(5, 0);
+    assert_eq!(node.poll(51), None);
+    node.refuse(5, 52);
+    assert_eq!(node.holder.refusal(1, at(55)), None);
+    node.refuse(0, 106);
+    assert_eq!(node.denied(108), LIMIT);
+    assert_eq!(node.wait(1, 109), Wait::Denied(LIMIT));
+}
+
+#[test]
+fn a_silent_holder_makes_calls_wait_once_and_then_tells_them_to_try_again() {
+    let mut node = Node::new();
+    node.wait(1, 0);
+    let mut ms = 0;
+    while ms < 2_000 {
+        node.refuse(5, ms);
+        ms = (node.holder.due_ns(&node.bucket).unwrap() - BOOT_NS) / MS;
+    }
+    assert_eq!(node.denied(2_000), QuotaDenial::Held);
+    node.wait(1, 3_000);
+    node.refuse(5, 3_000);
+    assert_eq!(node.denied(3_002), QuotaDenial::Held);
+    assert_eq!(node.wait(5, 3_003), Wait::Denied(QuotaDenial::Held));
+    assert_eq!(node.wait(6, 3_003), Wait::Denied(LIMIT));
+}
+
+#[test]
+fn under_earlier_rules_a_refusal_is_final_when_it_follows_a_recall() {
+    let mut node = Node::new();
+    node.breakdown = None;
+    node.wait(1, 0);
+    node.refuse(0, 0);
+    assert_eq!(node.poll(51), None);
+    node.refuse(0, 52);
+    assert_eq!(node.denied(54), LIMIT);
 }
 
 #[test]
@@ -370,12 +463,12 @@ fn units_that_were_recalled_during_a_request_still_count_for_its_call() {
 
 #[test]
 fn a_lease_that_came_too_late_for_its_call_is_kept_for_the_retry() {
-    let mut node = Node::new();
+    let mut node = Node::of(Subject { max: 3, ..SUBJECT });
     node.wait(1, 0);
     let request = node.next_request(0);
-    assert_eq!(node.denied(100), QuotaDenial::Unreachable);
-    node.receive(&request, Ok(status(4, 0, 96)), 150);
-    let retry_ms = 100 + RETRY_MS + 500;
+    assert_eq!(node.denied(2_000), QuotaDenial::Unreachable);
+    node.receive(&request, Ok(status(1, 0, 2)), 2_050);
+    let retry_ms = 2_000 + RETRY_MS + 500;
     assert_eq!(node.poll(retry_ms), None);
     assert!(matches!(node.wait(1, retry_ms), Wait::Admitted(_)));
 }
@@ -407,7 +500,7 @@ fn what_an_unheard_answer_granted_is_asked_for_and_returned() {
     node.wait(1, 0);
     let request = node.next_request(0);
     node.holder.request_failed(&request, at(90));
-    assert_eq!(node.denied(100), QuotaDenial::Unreachable);
+    node.holder.cancel(&node.bucket, WaitingCall(1), at(90));
     assert!(!node.holder.is_expired(u64::MAX));
     let settle = node.next_request(100);
     assert_eq!(
@@ -470,15 +563,16 @@ fn a_new_session_voids_what_was_held_and_older_windows_are_not_heard() {
 }
 
 #[test]
-fn a_silent_ledger_makes_calls_wait_once_and_then_fail_at_once() {
+fn calls_wait_through_an_election_and_fail_at_once_only_after_a_longer_silence() {
     let mut node = Node::new();
     assert!(matches!(node.wait(1, 0), Wait::Pending(_)));
     let request = node.next_request(0);
-    assert_eq!(node.denied(100), QuotaDenial::Unreachable);
-    assert!(matches!(node.wait(1, 150), Wait::Pending(_)));
-    assert_eq!(node.wait(1, 201), Wait::Denied(QuotaDenial::Unreachable));
-    node.receive(&request, Ok(status(4, 0, 96)), 220);
-    assert_eq!(node.admitted(220).amount(), 1);
+    assert!(matches!(node.wait(1, 1_500), Wait::Pending(_)));
+    assert_eq!(node.poll(1_999), None);
+    assert_eq!(node.denied(2_000), QuotaDenial::Unreachable);
+    assert_eq!(node.wait(1, 2_001), Wait::Denied(QuotaDenial::Unreachable));
+    node.receive(&request, Ok(status(4, 0, 96)), 2_200);
+    assert_eq!(node.admitted(2_200).amount(), 1);
 }
 
 #[test]
@@ -506,32 +600,26 @@ fn refunds_are_bounded_and_cancelled_calls_leave_nothing() {
 }
 
 #[test]
-fn what_is_spent_is_reported_once_and_again_after_a_refund_was_returned() {
-    let mut node = Node::leased(10);
-    let report = |node: &mut Node| {
-        let report = node.holder.take_report(&node.bucket);
-        report.map(|(_, report)| (report.window, report.spent_total))
+fn a_refund_stays_unless_it_was_reported_as_spent_or_exceeds_the_bound() {
+    let refund = |node: &mut Node, ticket, ms| {
+        let settled = node.holder.refund(&node.bucket, ticket, 100, at(ms));
+        assert_eq!(settled, Settled::Refunded);
     };
-    assert_eq!(report(&mut node), Some((100, 1)));
-    assert_eq!(report(&mut node), None);
-    let ticket = node.bucket.try_take(4, at(10)).unwrap();
-    assert_eq!(report(&mut node), Some((100, 5)));
-    let settled = node.holder.refund(&node.bucket, ticket, 10, at(20));
-    assert_eq!(settled, Settled::Refunded);
-    assert!(node.bucket.try_take(2, at(30)).is_some());
-    assert_eq!(
-        report(&mut node),
-        None,
-        "three are spent, five are reported"
-    );
-    assert_eq!(node.poll(30), None);
-    // Once the rest is returned, the ledger knows that no more than three can be spent.
-    assert_eq!(node.gives_back(1_100), 7);
-    node.wait(1, 1_200);
-    let request = node.next_request(1_200);
-    node.receive(&request, Ok(status(14, 7, 50)), 1_201);
-    drop(node.admitted(1_201));
-    assert_eq!(report(&mut node), Some((100, 4)));
+    let mut node = Node::leased(20);
+    let [first, second] = [4, 4].map(|n| node.bucket.try_take(n, at(10)).unwrap());
+    refund(&mut node, first, 20);
+    assert_eq!(node.poll(20), None);
+    assert_eq!(node.settles(2_000), (0, 5));
+    refund(&mut node, second, 2_100);
+    assert_eq!(node.settles(2_100), (19, 1));
+
+    let mut node = Node::new();
+    node.wait(30, 0);
+    let request = node.next_request(0);
+    node.receive(&request, Ok(status(30, 0, 70)), 2);
+    let ticket = node.admitted(2);
+    refund(&mut node, ticket, 10);
+    assert_eq!(node.settles(10), (30, 0));
 }
 
 #[test]
@@ -549,38 +637,4 @@ fn calls_that_a_small_grant_left_waiting_are_requested_together() {
     // Another node was quicker. Nobody is denied while something is left.
     node.receive(&request, Err(Refusal::Exhausted(status(1, 0, 4))), 4);
     assert_eq!(node.next_request(4).request.min, 1);
-}
-
-/// Has made one call at 2 ms, and has paused for two seconds with 63 units left.
-fn paused_under(max: u64) -> (Node, Option<Effect>) {
-    let mut node = Node::leased(64);
-    node.holder.set_max(max);
-    let effect = node.poll(2_000);
-    (node, effect)
-}
-
-#[test]
-fn a_small_part_of_a_limit_outlasts_a_pause_and_is_renewed_if_calls_go_on() {
-    let (_, effect) = paused_under(63 * 1_024 - 1);
-    assert!(matches!(effect, Some(Effect::SendReturn(..))));
-
-    let (mut node, effect) = paused_under(63 * 1_024);
-    assert_eq!(effect, None);
-    assert!(node.holder.due_ns(&node.bucket) > Some(at(3_900).boot_ns));
-    assert!(node.bucket.try_take(1, at(2_500)).is_some());
-    assert!(!node.next_request(4_000).request.waiting);
-}
-
-#[test]
-fn an_idle_lease_is_not_renewed_and_goes_back_when_it_expires_or_is_recalled() {
-    let (mut node, _) = paused_under(1 << 40);
-    assert_eq!(node.poll(4_000), None);
-    let due_ns = node.holder.due_ns(&node.bucket).unwrap();
-    assert!((at(4_900).boot_ns..at(5_000).boot_ns).contains(&due_ns));
-    assert_eq!(node.gives_back(5_000), 63);
-
-    let (mut node, _) = paused_under(1 << 40);
-    let last_grant = Some((SESSION, 100, 64));
-    node.holder.recall(&node.bucket, last_grant, at(2_100));
-    assert_eq!(node.gives_back(2_100), 63);
 }

@@ -2,7 +2,9 @@
 
 use super::{
     Bounds, Ledger, NodeSession,
+    allowances::{AllowanceTable, GrantedAllowance, WindowKey},
     counter::{Counter, HolderTotals},
+    deductions::Deductions,
     limits::{LedgerLimit, LedgerLimits, NodeSet},
     nodes::{Node, Nodes},
     table::{FrozenTable, Keys, Table, Wide},
@@ -40,6 +42,8 @@ enum Piece {
     Spent(CounterPiece, Vec<u64>),
     /// A limit whose windows were opened. It follows that limit. Version 2 of the rules has none.
     Opened(Identity),
+    /// Version 6 of the rules has none.
+    Allowance(WindowKey, GrantedAllowance),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,9 +81,11 @@ struct RowPiece {
 #[derive(Clone, Debug)]
 pub struct Frozen {
     now_ms: u64,
-    pub(super) used_up_ms: Option<u64>,
-    pub(super) nodes: Nodes,
-    pub(super) limits: Arc<LedgerLimits>,
+    rules: u32,
+    used_up_ms: Option<u64>,
+    nodes: Nodes,
+    limits: Arc<LedgerLimits>,
+    allowances: Arc<AllowanceTable>,
     pub(super) counters: FrozenTable<Counter>,
     groups: FrozenTable<Keys>,
 }
@@ -94,6 +100,8 @@ impl Ledger {
         Frozen {
             now_ms: self.now_ms,
             used_up_ms: self.used_up_ms,
+            rules: self.rules,
+            allowances: self.allowances.clone(),
             nodes: self.nodes.clone(),
             limits: self.limits.clone(),
             counters: self.counters.freeze(),
@@ -147,6 +155,14 @@ impl Ledger {
                     limits.restore_opened(identity),
                     "an unknown limit was opened",
                 )?,
+                Piece::Allowance(key, allowance) => {
+                    let allowances = Arc::make_mut(&mut ledger.allowances);
+                    let fits = key.0 > now_ms && allowances.len() < bounds.counters_max;
+                    ensure(
+                        fits && allowances.put(key, allowance).is_none(),
+                        "an allowance is over, comes twice or is one too many",
+                    )?;
+                }
                 Piece::Counter(piece) => ledger.restore_counter(piece, &[])?,
                 Piece::Spent(piece, spent) => ledger.restore_counter(piece, &spent)?,
             }
@@ -170,6 +186,16 @@ impl Ledger {
 }
 
 impl Frozen {
+    pub(super) fn deductions(&self) -> Deductions<'_> {
+        Deductions {
+            rules: self.rules,
+            used_up_ms: self.used_up_ms,
+            nodes: &self.nodes,
+            limits: &self.limits,
+            allowances: &self.allowances,
+        }
+    }
+
     /// The whole state in pieces.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let meta = Piece::Meta {
@@ -197,11 +223,14 @@ impl Frozen {
             .counters
             .iter()
             .map(|(key, end_ms, counter)| CounterPiece::of(key, end_ms, counter));
+        let allowances = self.allowances.iter();
+        let allowances = allowances.map(|(key, allowance)| Piece::Allowance(key, allowance));
         std::iter::once(meta)
             .chain(nodes)
             .chain(lost)
             .chain(clients)
             .chain(limits)
+            .chain(allowances)
             .chain(groups)
             .chain(counters)
             .map(Record)

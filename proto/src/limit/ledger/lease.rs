@@ -1,27 +1,51 @@
 //! Granting quota and taking it back.
 
 use super::{
-    LeaseRequest, LeaseReturn, LeaseStatus, Ledger, NodeSession, Refusal, SWEPT_PER_COUNTER,
-    SpentReport, USED_UP,
+    Balance, Group, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseRequest, LeaseReturn,
+    LeaseStatus, Ledger, NodeSession, Refusal, SWEPT_PER_COUNTER, SpentReport, USED_UP,
     counter::{Counter, HolderTotals},
+    deductions::Tally,
     nodes::SessionState,
     table::{EntryIndex, Keys, Wide},
 };
 use crate::{
     faulty::planted,
     id::NodeId,
-    limit::{CounterKey, amount::MICRO},
+    limit::{CounterKey, Identity, amount::MICRO},
 };
 
-/// The state that a command finds: the requester's row, and the counter around it.
-struct CounterState {
+/// A session's row of a counter while a command changes it. [`Ledger::store`] writes it back.
+struct OpenRow {
+    identity: Identity,
+    key: CounterKey,
+    window: u64,
+    end_ms: u64,
     /// `None`: the key has no counter in its present window.
     place: Option<EntryIndex>,
-    used: u64,
-    generation: u64,
     row: HolderTotals,
-    /// How many live sessions of other nodes hold units.
-    others: u64,
+    /// The sums of the counter when the row was opened.
+    tally: Tally,
+    /// The counter's stored total with this row, and the rest of what is used.
+    stored: u64,
+    implied: u64,
+    generation: u64,
+    /// The row says something that the counter does not store yet.
+    is_changed: bool,
+}
+
+impl OpenRow {
+    fn used(&self) -> u64 {
+        self.stored.saturating_add(self.implied)
+    }
+
+    /// Totals only grow, except that a return shows that nothing else is left.
+    fn note_spent(&mut self, spent_total: u64) {
+        let spent = spent_total.min(self.row.out);
+        if spent > self.row.spent {
+            self.row.spent = spent;
+            self.is_changed = true;
+        }
+    }
 }
 
 /// The result of merging a total that a holder sent.
@@ -33,11 +57,46 @@ enum Merged {
 }
 
 impl Ledger {
+    /// Records a node's balances, and then answers its orders.
+    pub fn lease_batch(
+        &mut self,
+        session: NodeSession,
+        batch: &LeaseBatch,
+    ) -> Result<LeaseBatchReply, Refusal> {
+        self.nodes.check_session(session)?;
+        let mut reply = LeaseBatchReply::default();
+        for balance in &batch.balances {
+            reply.recorded.push(self.record(session, balance).is_ok());
+        }
+        for order in &batch.orders {
+            let outcome = self.grant(session, &order.request, Some(order.spent_total));
+            reply
+                .leases
+                .push(outcome.unwrap_or_else(|refusal| LeaseOutcome {
+                    verdict: Err(refusal),
+                    breakdown: None,
+                }));
+        }
+        // A forged total has ended the session.
+        self.nodes.check_session(session)?;
+        Ok(reply)
+    }
+
+    /// Answers the request of a node that reports what it has spent apart from it.
     pub fn lease(
         &mut self,
         session: NodeSession,
         request: &LeaseRequest,
     ) -> Result<LeaseStatus, Refusal> {
+        self.grant(session, request, None)?.verdict
+    }
+
+    fn grant(
+        &mut self,
+        session: NodeSession,
+        request: &LeaseRequest,
+        spent_total: Option<u64>,
+    ) -> Result<LeaseOutcome, Refusal> {
         let node = self.nodes.check_session(session)?;
         let limit = self
             .limits
@@ -45,37 +104,57 @@ impl Ledger {
             .ok_or(Refusal::Undefined)?;
         let slot = self.nodes.node(node).map(|node| node.slot);
         let max = slot.map_or(limit.active_max, |slot| limit.max_for(slot));
+        let ahead_max = limit.window.ahead_max(max);
         let limit_generation = limit.generation;
-        let window = limit.window.id(self.now_ms);
-        let end_ms = limit.window.bounds_ms(window).1;
-        let is_unknown = limit.counts_as_used_up(window, self.used_up_ms);
-        let is_used_up = limit.active_max != u64::MAX && is_unknown;
-        let found = self.find_counter(session, node, request, window, is_used_up)?;
+        let mut open = self.open_row(session, node, request.identity, request.key)?;
+        if open.window != limit.window.id(self.now_ms) {
+            return Err(Refusal::Conflict);
+        }
 
         let (mut seen, mut returned) = (0, 0);
-        if request.window_hint == window || planted!(self, MergeWithoutWindowCheck) {
+        let is_present = request.window_hint == open.window;
+        if is_present || planted!(self, MergeWithoutWindowCheck) {
             (seen, returned) = (request.seen_granted, request.returned_total);
         }
-        let Merged::Row(mut row, credited) = self.merge(found.row, returned) else {
-            self.quarantine(session);
-            return Err(Refusal::Quarantined);
-        };
-        let mut used = found.used.saturating_sub(credited);
-        let generation = found.generation.saturating_add(u64::from(credited > 0));
+        // What a node has spent can shrink with a refund, so an overtaken message says nothing.
+        let is_newest = returned >= open.row.returned.0;
+        self.credit_return(&mut open, returned)?;
+        let spent = spent_total.filter(|_| is_present && is_newest).unwrap_or(0);
+        open.note_spent(spent);
 
-        let mut unseen = row.granted().saturating_sub(seen);
+        let mut unseen = open.row.granted().saturating_sub(seen);
         if planted!(self, RetryGrantsTwice) {
             unseen = 0;
         }
-        let unseen = u64::try_from(unseen).unwrap_or(u64::MAX);
-        let want = request.want.saturating_sub(unseen);
-        let min = request.min.saturating_sub(unseen);
-        let mut available = max.saturating_sub(used);
+        let unseen = units(unseen);
+        let mut want = request.want.saturating_sub(unseen);
+        let mut min = request.min.saturating_sub(unseen);
+        // What the node will have spent once the waiting call has its units.
+        let needed = units(seen.saturating_sub(returned)).saturating_add(request.min);
+        if spent_total.is_some() {
+            let lost = if planted!(self, LossesIgnored) {
+                0
+            } else {
+                open.row.lost
+            };
+            let spent = if request.waiting { needed } else { spent };
+            let ahead = open.row.out.saturating_add(min).saturating_sub(spent);
+            let room = ahead_max.saturating_sub(lost).saturating_sub(ahead);
+            let is_whole = want.is_multiple_of(MICRO) && min.is_multiple_of(MICRO);
+            let room = if is_whole { room - room % MICRO } else { room };
+            want = want.min(min.saturating_add(room));
+            if request.window_hint > open.window && request.window_hint != u64::MAX {
+                // The node's allowance has begun before the ledger's clock has reached its window.
+                (want, min) = (0, 0);
+            }
+        }
+        let mut available = max.saturating_sub(open.used());
         if planted!(self, UncappedGrant) {
             available = available.max(request.want).max(request.min);
         }
-        let mut share = want.min(available / found.others.saturating_add(1).saturating_mul(2));
-        if self.leases_whole && want.is_multiple_of(MICRO) && min.is_multiple_of(MICRO) {
+        let sharers = open.tally.others.saturating_add(1);
+        let mut share = want.min(available / sharers.saturating_mul(2));
+        if self.rules >= 3 && want.is_multiple_of(MICRO) && min.is_multiple_of(MICRO) {
             // Where fractions can be counted but none is wanted, a fraction of a lease could not be spent.
             share = share.div_ceil(MICRO).saturating_mul(MICRO);
         }
@@ -84,45 +163,59 @@ impl Ledger {
         } else {
             available.min(min.max(share))
         };
-        row.out = row.out.checked_add(grant).ok_or(Refusal::Overflow)?;
-        used = used.checked_add(grant).ok_or(Refusal::Overflow)?;
+        open.row.out = open.row.out.checked_add(grant).ok_or(Refusal::Overflow)?;
+        open.stored = open.stored.checked_add(grant).ok_or(Refusal::Overflow)?;
+        open.is_changed |= grant > 0;
+        let is_exact = request.waiting && grant > 0 && open.row.out == needed;
+        if is_exact && is_newest && spent_total.is_some() {
+            // The call takes all that the node has, so no report has to follow.
+            open.note_spent(needed);
+        }
+        self.store(&open, request.group)?;
 
-        match found.place {
-            None if grant > 0 || is_used_up => {
-                if end_ms <= self.now_ms {
-                    return Err(Refusal::Overflow);
-                }
-                self.reserve_room(request, end_ms)?;
-                let mut counter = Counter::new(request.identity, window, used);
-                if grant > 0 {
-                    counter.put(row);
-                }
-                if !self.counters.insert(request.key, end_ms, counter) {
-                    // What is not recorded must not be granted.
-                    return Err(Refusal::Overflow);
-                }
-            }
-            Some(place) if grant > 0 || credited > 0 => self.counters.edit(place, |counter| {
-                (counter.used, counter.generation) = (used, generation);
-                counter.put(row);
-            }),
-            _ => {}
-        }
         let status = LeaseStatus {
-            window,
-            end_ms,
-            granted_total: row.granted(),
-            returned_total: row.returned.0,
-            used: used_shown(used, max).into(),
+            window: open.window,
+            end_ms: open.end_ms,
+            granted_total: open.row.granted(),
+            returned_total: open.row.returned.0,
+            used: used_shown(open.used(), max).into(),
             remaining: available.saturating_sub(grant),
-            ttl_ms: end_ms.saturating_sub(self.now_ms).min(self.bounds.hold_ms),
-            generation: generation.saturating_add(limit_generation),
+            ttl_ms: (open.end_ms.saturating_sub(self.now_ms)).min(self.bounds.hold_ms),
+            generation: open.generation.saturating_add(limit_generation),
         };
-        if available < min {
-            Err(Refusal::Exhausted(status))
-        } else {
-            Ok(status)
+        let mut breakdown = open.tally.breakdown(open.used(), max, open.row.spent);
+        if open.used() > USED_UP / 2 {
+            breakdown.lost = max;
         }
+        Ok(LeaseOutcome {
+            verdict: if available < min {
+                Err(Refusal::Exhausted(status))
+            } else {
+                Ok(status)
+            },
+            breakdown: Some(breakdown),
+        })
+    }
+
+    /// Records a balance. An error means that the node must send it again.
+    fn record(&mut self, session: NodeSession, balance: &Balance) -> Result<(), Refusal> {
+        let node = self.nodes.check_session(session)?;
+        let mut open = self.open_row(session, node, balance.identity, balance.key)?;
+        if balance.window > open.window {
+            return Err(Refusal::UnknownCounter);
+        }
+        let is_over = balance.window < open.window && !planted!(self, MergeWithoutWindowCheck);
+        let is_unknown = open.place.is_none()
+            && (open.row.granted() == 0 || planted!(self, UnknownBalanceDropped));
+        if is_over || is_unknown {
+            return Ok(());
+        }
+        let is_newest = balance.returned_total >= open.row.returned.0;
+        self.credit_return(&mut open, balance.returned_total)?;
+        if is_newest {
+            open.note_spent(balance.spent_total);
+        }
+        self.store(&open, None)
     }
 
     /// Credits returned units to the window in which they were granted.
@@ -133,33 +226,19 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         let node = self.nodes.check_session(session)?;
         // Nothing is credited to a window that is over, whether or not its counter was already replaced.
-        let Some(place) = self.counters.find(returned.key) else {
+        let Some((counter, _)) = self.counters.get(returned.key) else {
             return Ok(());
         };
-        let (counter, _) = self.counters.at(place);
         if counter.window != returned.window && !planted!(self, MergeWithoutWindowCheck) {
             return Ok(());
         }
-        let row = match counter.row(node) {
-            Some(row) if row.session == session => *row,
-            _ => HolderTotals::new(node, session),
-        };
-        match self.merge(row, returned.returned_total) {
-            Merged::Forged => {
-                self.quarantine(session);
-                Err(Refusal::Quarantined)
-            }
-            Merged::Row(_, 0) => Ok(()),
-            Merged::Row(row, credited) => {
-                self.counters.edit(place, |counter| {
-                    // `used` can be less than the credit only if the counter was reset meanwhile.
-                    counter.used = counter.used.saturating_sub(credited);
-                    counter.generation = counter.generation.saturating_add(1);
-                    counter.put(row);
-                });
-                Ok(())
-            }
+        let mut open = self.open_row(session, node, counter.identity(), returned.key)?;
+        let before = open.generation;
+        self.credit_return(&mut open, returned.returned_total)?;
+        if open.generation == before {
+            return Ok(());
         }
+        self.store(&open, None)
     }
 
     /// Records what a session has spent. Totals only grow, except that a return shows that nothing else is left.
@@ -188,49 +267,92 @@ impl Ledger {
         Ok(())
     }
 
-    /// Reads the requester's row of a counter, and the counter's totals.
-    fn find_counter(
+    /// Reads a session's row of a counter in its present window. The counter need not exist.
+    fn open_row(
         &self,
         session: NodeSession,
         node: NodeId,
-        request: &LeaseRequest,
-        window: u64,
-        is_used_up: bool,
-    ) -> Result<CounterState, Refusal> {
-        let fresh = HolderTotals::new(node, session);
-        let Some(place) = self.counters.find(request.key) else {
-            return Ok(CounterState {
-                place: None,
-                used: if is_used_up { USED_UP } else { 0 },
-                generation: 0,
-                row: fresh,
-                others: 0,
-            });
+        identity: Identity,
+        key: CounterKey,
+    ) -> Result<OpenRow, Refusal> {
+        let place = self.counters.find(key);
+        let unseen;
+        let (counter, end_ms) = match place {
+            Some(place) => self.counters.at(place),
+            None => {
+                let limit = self.limits.get(identity).ok_or(Refusal::Undefined)?;
+                let window = limit.window.id(self.now_ms);
+                let is_used_up = limit.active_max != u64::MAX
+                    && limit.counts_as_used_up(window, self.used_up_ms);
+                unseen = Counter::new(identity, window, if is_used_up { USED_UP } else { 0 });
+                (&unseen, limit.window.bounds_ms(window).1)
+            }
         };
-        let (counter, _) = self.counters.at(place);
-        if counter.identity() != request.identity || counter.window != window {
+        if counter.identity() != identity {
             return Err(Refusal::Conflict);
         }
-        let row = match counter.row(node) {
-            Some(row) if row.session == session => *row,
-            // The row of the node's former session: what it held is lost if it ended without returning it, otherwise
-            // everything was spent.
-            Some(former) => HolderTotals {
-                lost: former.lost.saturating_add(former.lost_with(&self.nodes)),
-                ..fresh
-            },
-            None => fresh,
-        };
-        let holds = |row: &&HolderTotals| {
-            row.node != node && row.out > 0 && self.nodes.is_live(row.session)
-        };
-        Ok(CounterState {
-            place: Some(place),
-            used: self.limits.used(counter, self.used_up_ms),
-            generation: counter.generation,
+        let deductions = self.deductions();
+        let tally = deductions.tally(counter, end_ms, Some(node));
+        let (row, allowance) = deductions.own_row(counter, end_ms, node, session);
+        let stored = (deductions.stored(counter)).saturating_add(allowance.unwrap_or(0));
+        Ok(OpenRow {
+            identity,
+            key,
+            window: counter.window,
+            end_ms,
+            place,
             row,
-            others: counter.rows().filter(holds).count() as u64,
+            tally,
+            stored,
+            implied: tally.used.saturating_sub(stored),
+            generation: counter.generation,
+            // A reply that contains an allowance lets the node spend it, so it must survive a release.
+            is_changed: allowance.is_some(),
         })
+    }
+
+    /// Credits what a session has returned beyond what the ledger knew.
+    fn credit_return(&mut self, open: &mut OpenRow, returned_total: u128) -> Result<(), Refusal> {
+        let Merged::Row(row, credited) = self.merge(open.row, returned_total) else {
+            self.quarantine(open.row.session);
+            return Err(Refusal::Quarantined);
+        };
+        open.row = row;
+        if credited > 0 {
+            // The total can be less than the credit only if the counter was reset meanwhile.
+            open.stored = open.stored.saturating_sub(credited);
+            open.generation = open.generation.saturating_add(1);
+            open.is_changed = true;
+        }
+        Ok(())
+    }
+
+    /// Writes a row back, and creates its counter if there is something to store.
+    fn store(&mut self, open: &OpenRow, group: Option<Group>) -> Result<(), Refusal> {
+        let write = |counter: &mut Counter| {
+            counter.used = open.stored;
+            counter.generation = open.generation;
+            counter.put(open.row);
+        };
+        match open.place {
+            Some(place) if open.is_changed => self.counters.edit(place, write),
+            None if open.is_changed || open.stored == USED_UP => {
+                if open.end_ms <= self.now_ms {
+                    return Err(Refusal::Overflow);
+                }
+                self.reserve_room(group, open.end_ms)?;
+                let mut counter = Counter::new(open.identity, open.window, open.stored);
+                if open.is_changed {
+                    write(&mut counter);
+                }
+                if !self.counters.insert(open.key, open.end_ms, counter) {
+                    // What is not recorded must not be granted.
+                    return Err(Refusal::Overflow);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Merges a session's absolute total into its row. Repeating it changes nothing.
@@ -256,12 +378,12 @@ impl Ledger {
     }
 
     /// Checks that there is room for one more counter, and counts it in its group.
-    fn reserve_room(&mut self, request: &LeaseRequest, end_ms: u64) -> Result<(), Refusal> {
+    fn reserve_room(&mut self, group: Option<Group>, end_ms: u64) -> Result<(), Refusal> {
         if self.counters.len() >= self.bounds.counters_max {
             return Err(Refusal::CountersFull);
         }
         self.sweep(SWEPT_PER_COUNTER);
-        let Some(group) = request.group else {
+        let Some(group) = group else {
             return Ok(());
         };
         // Each window has its own entry, so that keys of the last window do not count in this one.
@@ -295,6 +417,10 @@ impl Merged {
         };
         Self::Row(row, credit)
     }
+}
+
+fn units(total: u128) -> u64 {
+    u64::try_from(total).unwrap_or(u64::MAX)
 }
 
 /// The units to show as used: `max` if the whole window counts as used up.

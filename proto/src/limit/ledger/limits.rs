@@ -266,6 +266,15 @@ impl LedgerLimits {
         Ok(())
     }
 
+    /// All counters of a limit have more left, so refusals that nodes remember are out of date.
+    pub(super) fn renew(&mut self, identity: Identity) {
+        if let Some(limit) = self.limits.get_mut(&identity) {
+            self.sum = self.sum.wrapping_sub(limit.digest(identity));
+            limit.generation = limit.generation.saturating_add(1);
+            self.sum = self.sum.wrapping_add(limit.digest(identity));
+        }
+    }
+
     /// Removes limits that no node has defined for [`RETIRED_MS`].
     fn forget_retired(&mut self, now_ms: u64) {
         let sum = &mut self.sum;
@@ -358,7 +367,7 @@ impl LedgerLimit {
         own.map_or(self.active_max, |(own, _)| self.active_max.min(*own))
     }
 
-    fn has(&self, slot: u16) -> bool {
+    pub(super) fn has(&self, slot: u16) -> bool {
         self.sources.iter().any(|(_, nodes)| nodes.has(slot))
     }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! OpenSession ► nodes ── session ──┐        Define ► limits (the smallest `max` of the voters is active)
-//! Lease, Return, ReportSpent ► lease.rs ─► counters: used units, and what each node holds
+//! LeaseBatch, Lease, Return ► lease.rs ─► counters: used units, and what each node holds
+//! Allow, Release ► allowances ─────┤        deductions.rs adds the two up
 //! CloseSession, ExpireSession ─────┘        Credit, Reset, OpenWindows, SetClock ► operate.rs
 //! ```
 //!
@@ -12,7 +13,9 @@
 //! and only grow within a window. Commands may therefore be lost, repeated and reordered, and no table of seen commands
 //! is needed.
 
+mod allowances;
 mod counter;
+mod deductions;
 mod dump;
 mod lease;
 mod limits;
@@ -27,6 +30,7 @@ pub use types::*;
 
 use super::CounterKey;
 use crate::{digest::Digest, id::NodeId};
+use allowances::AllowanceTable;
 use counter::Counter;
 use limits::LedgerLimits;
 use nodes::{Nodes, OpenedSession, SessionState};
@@ -59,8 +63,9 @@ pub struct Ledger {
     limits: Arc<LedgerLimits>,
     counters: Table<Counter>,
     groups: Table<Keys>,
-    /// Not part of the state: each batch sets it.
-    leases_whole: bool,
+    allowances: Arc<AllowanceTable>,
+    /// The version of the rules. It is not part of the state: each batch sets it.
+    rules: u32,
     #[cfg(feature = "faults")]
     faults: crate::faults::Faults,
 }
@@ -75,7 +80,8 @@ impl Ledger {
             limits: Arc::default(),
             counters: Table::new(0),
             groups: Table::new(0),
-            leases_whole: true,
+            allowances: Arc::default(),
+            rules: ALLOWANCE_RULES,
             #[cfg(feature = "faults")]
             faults: crate::faults::Faults::default(),
         }
@@ -90,7 +96,7 @@ impl Ledger {
 
     /// Applies the following commands by this version of the rules.
     pub fn set_rules(&mut self, version: u32) {
-        self.leases_whole = version >= 3;
+        self.rules = version;
     }
 
     /// Advances the time, as each batch does; it never goes back.
@@ -98,6 +104,7 @@ impl Ledger {
         self.now_ms = self.now_ms.max(now_ms);
         self.counters.expire(self.now_ms);
         self.groups.expire(self.now_ms);
+        AllowanceTable::expire(&mut self.allowances, self.now_ms);
         self.sweep(SWEPT_PER_BATCH);
     }
 
@@ -203,9 +210,11 @@ impl Ledger {
         Ok(())
     }
 
-    /// Closes a session that has returned everything that it did not spend.
+    /// Closes a session that has returned everything that it did not spend. That includes the
+    /// counters that have drawn on its allowances, so these are released.
     pub fn close_session(&mut self, session: NodeSession) -> Result<(), Refusal> {
         self.nodes.check_session(session)?;
+        self.release_all(session);
         self.end(session, SessionState::Ended, false);
         Ok(())
     }
@@ -248,9 +257,9 @@ impl Ledger {
 
     /// Units used in a counter's present window: spent, or held by nodes.
     pub fn used(&self, key: CounterKey) -> u128 {
-        self.counters
-            .get(key)
-            .map_or(0, |(counter, _)| counter.used.into())
+        self.counters.get(key).map_or(0, |(counter, end_ms)| {
+            self.deductions().tally(counter, end_ms, None).used.into()
+        })
     }
 
     /// Equal for equal states, however they were reached. It does not read every counter.
@@ -262,7 +271,7 @@ impl Ledger {
             .word(self.nodes.last_session())
             .word(self.nodes.digest())
             .word(self.limits.sum())
-            .word(self.counters.sum())
+            .word(self.counters.sum().wrapping_add(self.allowances.sum()))
             .word(self.groups.sum())
             .finish()
     }

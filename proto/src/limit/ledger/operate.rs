@@ -1,8 +1,13 @@
 //! Commands of operators: counters and the clock.
 
-use super::{Ledger, Refusal, SESSIONS_SKIPPED, UsedUp, table::Table};
+use super::{
+    Ledger, Refusal, SESSIONS_SKIPPED, UsedUp,
+    counter::HolderTotals,
+    table::{EntryIndex, Table},
+};
 use crate::{
     faulty::planted,
+    id::NodeId,
     limit::{CounterKey, Identity},
 };
 use std::sync::Arc;
@@ -12,7 +17,7 @@ impl Ledger {
     /// the number of units. The nodes may have spent them after their last report: up to that much more than `max` may
     /// then be charged.
     pub fn credit(&mut self, key: CounterKey) -> Result<u128, Refusal> {
-        let place = self.counters.find(key).ok_or(Refusal::UnknownCounter)?;
+        let (place, allowed) = self.store_implied(key)?;
         let nodes = &self.nodes;
         let credits_spent = planted!(self, CreditOfSpent);
         let lost = self.counters.edit(place, |counter| {
@@ -26,7 +31,7 @@ impl Ledger {
                 lost = lost
                     .saturating_add(std::mem::take(&mut row.lost))
                     .saturating_add(units);
-                !is_lost
+                !is_lost || clear_if_allowed(row, &allowed)
             });
             if lost > 0 {
                 counter.used = counter.used.saturating_sub(lost);
@@ -40,17 +45,34 @@ impl Ledger {
     /// Sets a counter to zero. Live sessions keep what they hold, so that their totals stay valid: unless it is
     /// recalled, up to that much more than `max` may be charged.
     pub fn reset(&mut self, key: CounterKey) -> Result<(), Refusal> {
-        let place = self.counters.find(key).ok_or(Refusal::UnknownCounter)?;
+        let (place, allowed) = self.store_implied(key)?;
         let nodes = &self.nodes;
         self.counters.edit(place, |counter| {
             counter.retain(|row| {
                 row.lost = 0;
-                nodes.is_live(row.session)
+                nodes.is_live(row.session) || clear_if_allowed(row, &allowed)
             });
             counter.used = 0;
             counter.generation = counter.generation.saturating_add(1);
         });
         Ok(())
+    }
+
+    /// Stores the rows that allowances imply, so that an operator's change covers them. Returns the
+    /// counter and the nodes that have an allowance of it.
+    fn store_implied(&mut self, key: CounterKey) -> Result<(EntryIndex, Vec<NodeId>), Refusal> {
+        let place = self.counters.find(key).ok_or(Refusal::UnknownCounter)?;
+        let (counter, end_ms) = self.counters.at(place);
+        let allowances = self.allowances.of((end_ms, counter.identity()));
+        let allowed = allowances.iter().map(|allowance| allowance.node).collect();
+        let implied: Vec<HolderTotals> = self.deductions().implied(counter, end_ms).collect();
+        self.counters.edit(place, |counter| {
+            for row in implied {
+                counter.used = counter.used.saturating_add(row.out);
+                counter.put(row);
+            }
+        });
+        Ok((place, allowed))
     }
 
     /// Opens the windows that count as used up: of these limits, or of all. What was charged in them stays unknown, so up
@@ -114,5 +136,13 @@ impl Ledger {
         Arc::make_mut(&mut self.limits).undefine_all(self.now_ms);
         self.counters = Table::new(self.now_ms);
         self.groups = Table::new(self.now_ms);
+        self.allowances = Arc::default();
     }
+}
+
+/// Empties the row of an ended session, and returns whether it must stay: without a row, its node's
+/// allowance would be implied again.
+fn clear_if_allowed(row: &mut HolderTotals, allowed: &[NodeId]) -> bool {
+    *row = HolderTotals::new(row.node, row.session);
+    allowed.contains(&row.node)
 }

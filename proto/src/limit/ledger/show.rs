@@ -1,11 +1,17 @@
 //! The ledger's counters for operators and for recalls.
 
 use super::{
-    Conflict, CounterHolder, Counters, Frozen, Holding, Ledger, ROWS_MAX, Row, counter::Counter,
-    lease::used_shown, limits::LedgerLimits, nodes::Nodes,
+    Conflict, CounterHolder, Counters, Definition, Frozen, Holding, Ledger, Loss, NodeSession,
+    ROWS_MAX, Row, counter::Counter, deductions::Deductions, lease::used_shown,
 };
-use crate::limit::CounterKey;
-use std::{cmp::Reverse, collections::BinaryHeap};
+use crate::{
+    id::NodeId,
+    limit::{CounterKey, Identity},
+};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
+};
 
 impl Ledger {
     /// Counters in their present windows, and the number of all that match. Unless a key is given this reads every
@@ -21,8 +27,7 @@ impl Ledger {
         };
         match self.counters.get(key) {
             Some((counter, end_ms)) if fits(counter) && counters.most > 0 => {
-                let used = used_and_max(&self.limits, self.used_up_ms, counter);
-                (vec![row(&self.nodes, used, key, counter, end_ms)], 1)
+                (vec![row(self.deductions(), key, counter, end_ms)], 1)
             }
             Some((counter, _)) if fits(counter) => (Vec::new(), 1),
             _ => (Vec::new(), 0),
@@ -31,21 +36,37 @@ impl Ledger {
 
     /// What can still be leased of a counter in its present window, and the generation that a lease would report.
     pub fn available(&self, key: CounterKey) -> Option<(u64, u64)> {
-        let (counter, _) = self.counters.get(key)?;
+        let (counter, end_ms) = self.counters.get(key)?;
         let limit = self.limits.get(counter.identity())?;
+        let used = self.deductions().tally(counter, end_ms, None).used;
         Some((
-            limit
-                .active_max
-                .saturating_sub(self.limits.used(counter, self.used_up_ms)),
+            limit.active_max.saturating_sub(used),
             counter.generation.saturating_add(limit.generation),
         ))
     }
 
-    /// The present window of a counter, and the live sessions that hold units of it.
-    pub fn holders(&self, key: CounterKey) -> Option<(u64, Vec<CounterHolder>)> {
-        let (counter, _) = self.counters.get(key)?;
-        let holders = counter
-            .rows()
+    /// The limit of a counter that the ledger has seen in its present window.
+    pub fn identity_of(&self, key: CounterKey) -> Option<Identity> {
+        Some(self.counters.get(key)?.0.identity())
+    }
+
+    /// The present window of a counter, and the live sessions that hold units of it. Of a counter
+    /// that the ledger has not seen, these are the sessions with an allowance.
+    pub fn holders(
+        &self,
+        identity: Identity,
+        key: CounterKey,
+    ) -> Option<(u64, Vec<CounterHolder>)> {
+        let unseen;
+        let (counter, end_ms) = match self.counters.get(key) {
+            Some(known) => known,
+            None => {
+                let window = self.limits.get(identity)?.window;
+                unseen = Counter::new(identity, window.id(self.now_ms), 0);
+                (&unseen, window.bounds_ms(unseen.window).1)
+            }
+        };
+        let holders = (self.deductions().rows(counter, end_ms))
             .filter(|row| row.out > 0 && self.nodes.is_live(row.session))
             .map(|row| CounterHolder {
                 node: row.node,
@@ -54,6 +75,67 @@ impl Ledger {
                 out: row.out,
             });
         Some((counter.window, holders.collect()))
+    }
+
+    /// If this definition has the active `max`, the nodes that define a larger one.
+    pub fn overruled_by(&self, definition: &Definition) -> Vec<NodeId> {
+        let limit = self.limits.get(definition.identity);
+        let Some(limit) = limit.filter(|limit| limit.active_max == definition.max) else {
+            return Vec::new();
+        };
+        let larger = (limit.sources.iter()).filter(|(max, _)| *max > limit.active_max);
+        larger
+            .flat_map(|(_, slots)| self.nodes.iter().filter(|node| slots.has(node.slot)))
+            .map(|node| node.id)
+            .collect()
+    }
+
+    /// What ended sessions have taken with them of windows that last beyond `present_ms`, and what
+    /// the sessions of silent nodes hold. If there are such sessions, this reads every counter.
+    pub fn losses(&self, present_ms: u64, silent: &BTreeSet<NodeId>) -> Vec<Loss> {
+        if silent.is_empty() && self.nodes.lost().next().is_none() {
+            return Vec::new();
+        }
+        let is_final = |node: NodeId, session: NodeSession| {
+            let is_silent = silent.contains(&node) && self.nodes.is_live(session);
+            (is_silent || self.nodes.is_lost(session)).then_some(!is_silent)
+        };
+        let mut losses = BTreeMap::new();
+        let mut add = |node: NodeId, is_final: bool, end_ms: u64, counters: u64, limits: u64| {
+            let loss = losses.entry((node, is_final)).or_insert(Loss {
+                node,
+                is_final,
+                counters: 0,
+                limits: 0,
+                end_ms,
+            });
+            loss.counters += counters;
+            loss.limits += limits;
+            loss.end_ms = loss.end_ms.max(end_ms);
+        };
+        let mut limits = BTreeSet::new();
+        for ((end_ms, identity), allowance) in self.allowances.iter() {
+            if end_ms > present_ms
+                && allowance.as_row().out > 0
+                && let Some(is_final) = is_final(allowance.node, allowance.session)
+            {
+                let is_new = limits.insert((allowance.node, is_final, identity));
+                add(allowance.node, is_final, end_ms, 0, is_new.into());
+            }
+        }
+        let counters = self.counters.freeze();
+        for (_, end_ms, counter) in counters.iter().filter(|(_, end, _)| *end > present_ms) {
+            for row in counter.rows() {
+                let held = is_final(row.node, row.session).filter(|_| row.out > row.spent);
+                if held == Some(false) {
+                    add(row.node, false, end_ms, 1, 0);
+                }
+                if held == Some(true) || row.lost > 0 {
+                    add(row.node, true, end_ms, 1, 0);
+                }
+            }
+        }
+        losses.into_values().collect()
     }
 
     /// Limits that live sessions define differently, at most [`super::CONFLICTS_MAX`].
@@ -82,7 +164,7 @@ impl Frozen {
         let most = counters.most.min(ROWS_MAX);
         let mut first: BinaryHeap<Rank> = BinaryHeap::with_capacity(most.saturating_add(1));
         let mut total = 0u64;
-        for (key, _, counter) in self.counters.iter() {
+        for (key, end_ms, counter) in self.counters.iter() {
             let fits = counters.key.is_none_or(|wanted| wanted == key)
                 && counters
                     .identity
@@ -92,7 +174,7 @@ impl Frozen {
             }
             total = total.saturating_add(1);
             let fullness = if counters.fullest {
-                self.permille(counter)
+                self.permille(counter, end_ms)
             } else {
                 0
             };
@@ -110,54 +192,59 @@ impl Frozen {
             .collect();
         for (key, end_ms, counter) in self.counters.iter() {
             if let Some(at) = places.get(&key) {
-                let used = used_and_max(&self.limits, self.used_up_ms, counter);
-                rows[*at] = Some(row(&self.nodes, used, key, counter, end_ms));
+                rows[*at] = Some(row(self.deductions(), key, counter, end_ms));
             }
         }
         (rows.into_iter().flatten().collect(), total)
     }
 
-    fn permille(&self, counter: &Counter) -> u64 {
-        let (used, max) = used_and_max(&self.limits, self.used_up_ms, counter);
-        u64::try_from(u128::from(used) * 1_000 / u128::from(max.max(1))).unwrap_or(u64::MAX)
+    /// How much of its `max` a counter has spent.
+    fn permille(&self, counter: &Counter, end_ms: u64) -> u64 {
+        let deductions = self.deductions();
+        let max = max_of(deductions, counter);
+        let tally = deductions.tally(counter, end_ms, None);
+        let unspent = tally.held.saturating_add(tally.lost);
+        let spent = used_shown(tally.used, max).saturating_sub(unspent);
+        u64::try_from(u128::from(spent) * 1_000 / u128::from(max.max(1))).unwrap_or(u64::MAX)
     }
 }
 
-/// The units to show as used, and the active `max` of the counter's limit: 0 if no node defines the limit any more.
-fn used_and_max(limits: &LedgerLimits, used_up_ms: Option<u64>, counter: &Counter) -> (u64, u64) {
-    let limit = limits.get(counter.identity());
-    let max = limit.map_or(0, |limit| limit.active_max);
-    (used_shown(limits.used(counter, used_up_ms), max), max)
+/// The active `max` of a counter's limit: 0 if no node defines the limit any more.
+fn max_of(deductions: Deductions<'_>, counter: &Counter) -> u64 {
+    let limit = deductions.limits.get(counter.identity());
+    limit.map_or(0, |limit| limit.active_max)
 }
 
-fn row(
-    nodes: &Nodes,
-    (used, max): (u64, u64),
-    key: CounterKey,
-    counter: &Counter,
-    end_ms: u64,
-) -> Row {
-    let mut holders: Vec<Holding> = counter
-        .rows()
+fn row(deductions: Deductions<'_>, key: CounterKey, counter: &Counter, end_ms: u64) -> Row {
+    let nodes = deductions.nodes;
+    let mut holders: Vec<Holding> = (deductions.rows(counter, end_ms))
         .map(|row| {
             let lost = row.lost_with(nodes);
+            let leased = row.out.saturating_sub(lost);
             Holding {
                 node: row.node,
-                leased: row.out.saturating_sub(lost).into(),
-                spent: row.spent.into(),
+                leased: leased.into(),
+                // A session that has closed has spent all that it did not return.
+                spent: if nodes.is_live(row.session) {
+                    row.spent.into()
+                } else {
+                    leased.into()
+                },
                 lost: row.lost.saturating_add(lost),
             }
         })
         .collect();
     holders.sort_unstable_by_key(|holding| holding.node);
+    let max = max_of(deductions, counter);
+    let tally = deductions.tally(counter, end_ms, None);
     Row {
         key,
         identity: counter.identity(),
         window: counter.window,
         end_ms,
         max,
-        used: used.into(),
-        lost: holders.iter().map(|holding| u128::from(holding.lost)).sum(),
+        used: used_shown(tally.used, max).into(),
+        lost: tally.lost.into(),
         holders,
     }
 }

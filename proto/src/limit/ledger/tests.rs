@@ -23,6 +23,11 @@ enum Answer {
     Done,
     Session(NodeSession),
     Lease(LeaseStatus),
+    /// To a batch with one order.
+    Ordered(LeaseOutcome),
+    /// To a batch with one balance.
+    Recorded(bool),
+    Allowed(u64),
     Credited(u128),
     Refused(Refusal),
 }
@@ -56,6 +61,20 @@ fn apply(ledger: &mut Ledger, command: &Command) -> Answer {
             session,
             lease_return: back,
         } => ledger.return_lease(*session, back).map(|()| Answer::Done),
+        Command::LeaseBatch { session, batch } => {
+            ledger
+                .lease_batch(*session, batch)
+                .map(|reply| match reply.leases.first() {
+                    Some(outcome) => Answer::Ordered(*outcome),
+                    None => Answer::Recorded(reply.recorded[0]),
+                })
+        }
+        Command::Allow { session, windows } => {
+            (ledger.allow(*session, windows)).map(|units| Answer::Allowed(units[0]))
+        }
+        Command::Release { session, windows } => {
+            ledger.release(*session, windows).map(|()| Answer::Done)
+        }
         Command::CloseSession { session } => ledger.close_session(*session).map(|()| Answer::Done),
         Command::Credit { key } => ledger.credit(*key).map(Answer::Credited),
         Command::Reset { key } => ledger.reset(*key).map(|()| Answer::Done),

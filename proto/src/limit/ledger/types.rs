@@ -14,7 +14,7 @@ pub struct Bounds {
     pub limits_max: usize,
     /// Most nodes; beyond it [`Refusal::NodesFull`].
     pub nodes_max: usize,
-    /// Longest duration of a lease, milliseconds.
+    /// Longest duration of a lease that is not kept until the window ends, milliseconds.
     pub hold_ms: u64,
 }
 
@@ -96,6 +96,110 @@ pub struct SpentReport {
 
 /// Most reports in one command.
 pub const REPORTS_MAX: usize = 512;
+
+/// The version of the rules since which there are allowances and [`LeaseBatch`].
+pub const ALLOWANCE_RULES: u32 = 7;
+/// An allowance is granted at most this long before its window begins, milliseconds.
+pub const ALLOWANCE_LEAD_MS_MAX: u64 = 10_000;
+/// Most windows in one command about allowances.
+pub const ALLOWANCES_MAX: usize = 1_024;
+/// Most balances in one [`LeaseBatch`], and most orders.
+pub const LEASE_BATCH_MAX: usize = 256;
+
+/// One window of one limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LimitWindow {
+    pub identity: Identity,
+    pub window: u64,
+}
+
+/// What a node has done with its quota of a counter. The totals are absolute, so repeating a
+/// balance changes nothing. It names the limit, because a counter that has drawn only on an
+/// allowance is new to the ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Balance {
+    pub identity: Identity,
+    pub key: CounterKey,
+    /// The window to which the totals belong.
+    pub window: u64,
+    /// Units returned in the window so far.
+    pub returned_total: u128,
+    /// Units charged in the window so far, less those refunded.
+    pub spent_total: u64,
+}
+
+/// A request for quota that also says how much the node has spent in the request's window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseOrder {
+    pub request: LeaseRequest,
+    pub spent_total: u64,
+}
+
+/// What a node has to tell the ledger and to ask of it, about any number of counters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseBatch {
+    pub balances: Vec<Balance>,
+    pub orders: Vec<LeaseOrder>,
+}
+
+impl LeaseBatch {
+    pub fn is_within_bounds(&self) -> bool {
+        self.balances.len().max(self.orders.len()) <= LEASE_BATCH_MAX
+    }
+}
+
+/// The results of a [`LeaseBatch`], in its order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseBatchReply {
+    /// For each balance, whether the ledger needs to hear no more of it.
+    pub recorded: Vec<bool>,
+    pub leases: Vec<LeaseOutcome>,
+}
+
+/// The result of a request for quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseOutcome {
+    /// The state of the lease, or why nothing was granted.
+    pub verdict: Result<LeaseStatus, Refusal>,
+    /// `None` if the verdict has no status, and before version 7 of the rules.
+    pub breakdown: Option<Breakdown>,
+}
+
+impl LeaseOutcome {
+    /// The state of the lease, also if too little was left for the request.
+    pub fn status(&self) -> Option<LeaseStatus> {
+        match self.verdict {
+            Ok(status) | Err(Refusal::Exhausted(status)) => Some(status),
+            Err(_) => None,
+        }
+    }
+}
+
+/// What has become of the units that a [`LeaseStatus`] counts as used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Breakdown {
+    /// What the ledger takes the requester to have spent.
+    pub spent_total: u64,
+    /// How much more could be leased if other live nodes returned all that they have not reported
+    /// as spent.
+    pub held: u64,
+    /// What nodes held, and had not reported as spent, when they ended.
+    pub lost: u64,
+}
+
+/// Quota that a node has taken with it, or holds while it is silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    pub node: NodeId,
+    /// Its session has ended. Otherwise the node can still come back and return the quota.
+    pub is_final: bool,
+    /// Counters of which it had a lease.
+    pub counters: u64,
+    /// Limits of which it had an allowance, which is a part of each of their counters.
+    pub limits: u64,
+    /// The end of the last of these windows, replicated milliseconds since 1970.
+    pub end_ms: u64,
+}
 
 /// The state of a node's lease after a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,6 +295,15 @@ pub struct Row {
     pub lost: u128,
     /// What each node has, sorted by node.
     pub holders: Vec<Holding>,
+}
+
+impl Row {
+    /// The part of `used` that nodes have reported as spent, or that counts as spent.
+    pub fn spent(&self) -> u128 {
+        let unspent = |holding: &Holding| holding.leased.saturating_sub(holding.spent);
+        let held: u128 = self.holders.iter().map(unspent).sum();
+        self.used.saturating_sub(held).saturating_sub(self.lost)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

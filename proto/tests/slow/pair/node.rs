@@ -132,5 +132,7 @@ pub fn subject(key: Key, window: Window) -> Subject {
         key: counter_of(key),
         window,
         group: None,
+        max: 0,
+        is_read: false,
     }
 }

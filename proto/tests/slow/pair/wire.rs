@@ -5,8 +5,8 @@ use proto::{
     command::NodeId,
     limit::{
         CounterKey,
-        lease::{LeaseRequest, LeaseResponse, LeaseReturn, LogPosition, PendingRequest},
-        ledger::{Definition, LeaseStatus, Ledger, NodeSession, Refusal},
+        lease::{Balance, LeaseRequest, LeaseResponse, LogPosition, PendingRequest},
+        ledger::{Definition, LeaseBatch, LeaseOutcome, LeaseStatus, Ledger, NodeSession, Refusal},
     },
 };
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const RECALL_MS: u64 = 20;
 #[derive(Clone, Copy, Debug)]
 pub enum Message {
     Lease(PendingRequest),
-    Return(NodeSession, LeaseReturn),
+    Balance(NodeSession, Balance),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ pub enum Message {
 )]
 pub enum Reply {
     Heard(PendingRequest, LeaseResponse),
-    Acknowledged(NodeSession, LeaseReturn),
+    Acknowledged(NodeSession, Balance),
     Recall {
         session: NodeSession,
         key: CounterKey,
@@ -147,7 +147,18 @@ impl Leader {
         let mut said = Vec::new();
         match message {
             Message::Lease(question) => {
-                let verdict = self.ledger.lease(question.session, &question.request);
+                let batch = LeaseBatch {
+                    balances: Vec::new(),
+                    orders: vec![question.order()],
+                };
+                let outcome = match self.ledger.lease_batch(question.session, &batch) {
+                    Ok(reply) => reply.leases[0],
+                    Err(refusal) => LeaseOutcome {
+                        verdict: Err(refusal),
+                        breakdown: None,
+                    },
+                };
+                let verdict = outcome.verdict;
                 if let Ok(standing) | Err(Refusal::Exhausted(standing)) = verdict {
                     self.note(question.session, &question.request, &standing, book);
                 }
@@ -164,12 +175,17 @@ impl Leader {
                 let heard = LeaseResponse {
                     session: question.session,
                     at: self.at(),
-                    result: verdict,
+                    outcome,
                 };
                 said.push((from, Reply::Heard(question, heard)));
             }
-            Message::Return(session, back) => {
-                if self.ledger.return_lease(session, &back).is_ok() {
+            Message::Balance(session, back) => {
+                let batch = LeaseBatch {
+                    balances: vec![back],
+                    orders: Vec::new(),
+                };
+                let reply = self.ledger.lease_batch(session, &batch);
+                if reply.is_ok_and(|reply| reply.recorded[0]) {
                     said.push((from, Reply::Acknowledged(session, back)));
                 }
                 let ask = LeaseRequest {

@@ -4,7 +4,7 @@ use super::{
     Faults,
     book::{Book, Key, LIVE},
     chance::Chance,
-    node::{Holding, Node, Settling, identity_of, key_of, subject},
+    node::{Holding, Node, Settling, identity_of, key_of},
     wire::{Leader, Message, Reply, Weather},
 };
 use proto::{
@@ -12,7 +12,7 @@ use proto::{
     limit::{
         Settled, Window,
         bucket::Bucket,
-        lease::{Effect, Holder, PendingRequest, QuotaDenial, Wait},
+        lease::{Effect, Holder, PendingRequest, QuotaDenial, Subject, Wait},
         ledger::{Bounds, Definition, Ledger},
     },
 };
@@ -379,7 +379,7 @@ impl World {
         let Holding { holder, bucket, .. } = &mut self.nodes[node].holdings[key];
         match reply {
             Reply::Heard(question, heard) => holder.handle_response(bucket, &question, &heard, now),
-            Reply::Acknowledged(session, back) => holder.return_acknowledged(session, &back),
+            Reply::Acknowledged(session, back) => holder.balance_recorded(session, &back),
             Reply::Recall {
                 session,
                 window,
@@ -406,8 +406,10 @@ impl World {
                     self.after(PATIENCE_NS, Event::Late(node, nonce, question));
                     self.send(node, Message::Lease(question));
                 }
-                Some(Effect::SendReturn(session, back)) => {
-                    self.send(node, Message::Return(session, back));
+                Some(Effect::SendBalance(session, back)) => {
+                    self.send(node, Message::Balance(session, back));
+                    // A faulty holder could send balances for ever.
+                    self.audit(node, key)?;
                 }
                 Some(Effect::Admit(call, ticket)) => {
                     let holding = &mut self.nodes[node].holdings[key];
@@ -444,7 +446,7 @@ impl World {
     fn call(&mut self, node: usize, key: Key, amount: u64) -> Result<bool, String> {
         let now = self.nodes[node].now(self.now_ns);
         let round_trip = self.nodes[node].round_trip();
-        let until_ns = now.boot_ns + round_trip.wait_ns();
+        let until_ns = now.boot_ns + 200 * MS + 10 * round_trip.ns();
         let Holding {
             holder,
             bucket,
@@ -461,6 +463,12 @@ impl World {
             return Ok(true);
         }
         holder.set_round_trip(round_trip);
+        holder.set_subject(Subject {
+            max: self.limits[key].max,
+            // The second counter has the short leases of one that a condition reads.
+            is_read: key == 1,
+            ..*holder.subject()
+        });
         match holder.wait(bucket, amount, until_ns, now) {
             Wait::Admitted(ticket) => {
                 self.admitted(node, key, ticket)?;
@@ -644,7 +652,6 @@ impl World {
         let seed = self.chance.roll();
         for key in 0..self.limits.len() {
             let session = self.nodes[node].session;
-            let window = self.limits[key].window;
             let holding = &mut self.nodes[node].holdings[key];
             let Some(rest) = holding
                 .holder
@@ -653,15 +660,9 @@ impl World {
             else {
                 continue;
             };
-            let end_ns = now.boot_ns + rest.end_ms.saturating_sub(START_MS + self.now_ns / MS) * MS;
             holding.bucket = Bucket::default();
-            holding.holder = Holder::from_idle(
-                subject(key, window),
-                Some(session),
-                &holding.bucket,
-                (&rest, end_ns),
-                seed,
-            );
+            holding.holder = Holder::new(*holding.holder.subject(), Some(session), seed);
+            holding.holder.resume(&holding.bucket, &rest, 1, now);
             holding.polls += 1;
             self.outcome.rests += 1;
         }

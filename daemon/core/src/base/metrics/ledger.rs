@@ -20,7 +20,7 @@ const LEASE_RESULTS: [&str; 7] = [
     "quarantined",
     "other",
 ];
-const UNREACHABLE_REASONS: [&str; 4] = ["no_session", "no_answer", "stopping", "allowed"];
+const UNREACHABLE_REASONS: [&str; 5] = ["no_session", "no_answer", "stopping", "allowed", "held"];
 
 /// The state of the ledger as this node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

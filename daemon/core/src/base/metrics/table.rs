@@ -131,7 +131,7 @@ metrics! {
     LEASE_WAIT: Histogram "tollgate_lease_wait_seconds" []
         "Seconds that calls waited for quota, those that were then denied among them.";
     UNREACHABLE: Counter "tollgate_unreachable_total" ["reason"]
-        "Charges for which quota could not be obtained: no_session (no leader since the start), no_answer, stopping; allowed: admitted because of on_unreachable: allow.";
+        "Charges for which quota could not be obtained: no_session (no leader since the start), no_answer, stopping, held (a node that may have the rest does not answer); allowed: admitted because of on_unreachable: allow.";
     AUDIT_QUEUE: Gauge "tollgate_audit_queue" []
         "Places of the audit queue that are taken.";
     AUDIT_READY: Gauge "tollgate_audit_ready" []

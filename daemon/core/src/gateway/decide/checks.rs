@@ -19,12 +19,13 @@ use crate::{
         route,
     },
     servers::sessions::{Claims, Session},
+    state::limiter::{ReserveError, Unspent},
 };
 use futures_util::future::join_all;
 use proto::{
     admit::{Caller, PaidCall, Subject, admit, counts_in_flight, named_tasks},
     held::{HeldCall, Setting},
-    limit::Outcome,
+    limit::{Limit, Outcome},
     mcp::{self, Era},
     policy::{Code, Denial, Hold, Policy, Target, Verdict},
     scan::Envelope,
@@ -305,7 +306,7 @@ impl<'a> Checks<'a> {
                 let charge = charges
                     .get(refused.index)
                     .filter(|_| refused.code == Code::Limit)?;
-                Some(policy.limit_denial(charge.limit, refused.remaining, refused.retry_after_ms))
+                Some(limit_denial(&refused, charge.limit, policy))
             }
         }
     }
@@ -377,11 +378,20 @@ impl<'a> Checks<'a> {
     }
 }
 
+/// The denial by a limit that is reached. It says so if a part was lost rather than spent.
+fn limit_denial<'a>(refused: &ReserveError, limit: &'a Limit, policy: &'a Policy) -> Denial<'a> {
+    let mut denial = policy.limit_denial(limit, refused.remaining, refused.retry_after_ms);
+    if let Unspent::Lost(lost) = refused.unspent {
+        policy.note_lost(&mut denial, limit, lost);
+    }
+    denial
+}
+
 /// The reply to a call for which one of its charges was refused.
 #[cold]
 #[inline(never)]
 fn without_quota(
-    refused: crate::state::limiter::ReserveError,
+    refused: ReserveError,
     charges: &[proto::limit::Charge<'_>],
     policy: &Policy,
     denied: impl FnOnce(&Denial<'_>) -> LocalReply,
@@ -390,8 +400,11 @@ fn without_quota(
         let why = "The call could not be counted; no limit was reached";
         return denied(&Denial::new(refused.code, "(gateway)", why));
     };
-    let denial = match refused.code {
-        Code::Limit => policy.limit_denial(charge.limit, refused.remaining, refused.retry_after_ms),
+    let mut denial = match refused.code {
+        Code::Limit => limit_denial(&refused, charge.limit, policy),
+        Code::Unreachable if refused.unspent == Unspent::Held => {
+            Denial::held_elsewhere(charge.limit)
+        }
         Code::Rule => policy.keys_denial(charge.limit),
         Code::Unreachable => Denial::unreachable(charge.limit),
         other @ (Code::Overloaded
@@ -410,6 +423,7 @@ fn without_quota(
             "The gateway keeps too many counters to begin another",
         ),
     };
+    denial.retry_after_ms = denial.retry_after_ms.or(refused.retry_after_ms);
     let mut reply = denied(&denial);
     reply.bound = (refused.code == Code::Overloaded)
         .then_some(Bound::Counters)

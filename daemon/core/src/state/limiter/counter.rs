@@ -1,6 +1,7 @@
 //! One counter of this node.
 
 use super::{
+    Unspent,
     rate::{Inner, Rate},
     timers::Timers,
 };
@@ -10,7 +11,7 @@ use proto::{
     policy::Code,
 };
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -25,18 +26,21 @@ pub(super) struct ChargeError {
     pub code: Code,
     pub remaining: u64,
     pub retry_after_ms: Option<u64>,
+    pub unspent: Unspent,
 }
 
 impl ChargeError {
     /// No quota was available.
     pub(super) const UNREACHABLE: ChargeError = ChargeError {
         code: Code::Unreachable,
+        unspent: Unspent::None,
         remaining: 0,
         retry_after_ms: Some(UNREACHABLE_RETRY_MS),
     };
     /// A table of counters is full.
     pub(super) const OVERLOADED: ChargeError = ChargeError {
         code: Code::Overloaded,
+        unspent: Unspent::None,
         remaining: 0,
         retry_after_ms: Some(UNREACHABLE_RETRY_MS),
     };
@@ -46,17 +50,32 @@ impl ChargeError {
             code: Code::Limit,
             remaining,
             retry_after_ms,
+            unspent: Unspent::None,
         }
     }
     /// Converts a denial of the lease protocol, at this time of the ledger.
     pub(super) fn of(denial: QuotaDenial, at_ms: u64) -> Self {
         let retry_ms = |end_ms: u64| Some(end_ms.saturating_sub(at_ms).max(1));
         match denial {
-            QuotaDenial::Limit { remaining, end_ms } => Self::limit(remaining, retry_ms(end_ms)),
+            QuotaDenial::Limit {
+                remaining,
+                lost,
+                end_ms,
+            } => Self {
+                unspent: if lost > 0 {
+                    Unspent::Lost(lost)
+                } else {
+                    Unspent::None
+                },
+                ..Self::limit(remaining, retry_ms(end_ms))
+            },
+            QuotaDenial::Held => Self {
+                unspent: Unspent::Held,
+                ..Self::UNREACHABLE
+            },
             QuotaDenial::Keys { end_ms } => Self {
                 code: Code::Rule,
-                remaining: 0,
-                retry_after_ms: retry_ms(end_ms),
+                ..Self::limit(0, retry_ms(end_ms))
             },
             QuotaDenial::Full => Self::OVERLOADED,
             QuotaDenial::Unreachable => Self::UNREACHABLE,
@@ -69,7 +88,8 @@ pub(super) struct Counter {
     pub key: CounterKey,
     /// The limit at the first charge, for names and identity. The current `max` is in the table of definitions.
     pub limit: Arc<Limit>,
-    pub names: CounterLabels,
+    /// Unknown until the first call, if a recall has made the counter.
+    names: OnceLock<CounterLabels>,
     /// Of the grant that began it.
     pub share: Permit,
     pub state: State,
@@ -89,33 +109,32 @@ pub(super) enum State {
 }
 
 impl Counter {
-    pub(super) fn in_flight(charge: &Charge<'_>, share: Permit, timers: Arc<Timers>) -> Self {
-        let state = State::InFlight {
-            current: AtomicU64::new(0),
-            max: AtomicU64::new(charge.limit.max),
-        };
-        Self::new(charge, share, state, timers)
-    }
-
-    pub(super) fn rate(
-        charge: &Charge<'_>,
+    pub(super) fn new(
+        key: CounterKey,
+        limit: Arc<Limit>,
+        names: Option<CounterLabels>,
         share: Permit,
-        rate: Rate,
+        state: State,
         timers: Arc<Timers>,
     ) -> Self {
-        Self::new(charge, share, State::Rate(Box::new(rate)), timers)
-    }
-
-    fn new(charge: &Charge<'_>, share: Permit, state: State, timers: Arc<Timers>) -> Self {
         Self {
-            key: charge.key,
-            limit: charge.limit.clone(),
-            names: CounterLabels::new(charge.scope_value, charge.key_text.as_deref()),
+            key,
+            limit,
+            names: names.map(OnceLock::from).unwrap_or_default(),
             share,
             state,
             timers,
             due_ns: AtomicU64::new(u64::MAX),
         }
+    }
+
+    pub(super) fn names(&self) -> Option<&CounterLabels> {
+        self.names.get()
+    }
+
+    /// Names the counter after a call, unless it has names.
+    pub(super) fn name_after(&self, charge: &Charge<'_>) {
+        self.names.get_or_init(|| CounterLabels::of(charge));
     }
 
     /// The state of a counter of amounts in windows.
@@ -126,7 +145,7 @@ impl Counter {
         }
     }
 
-    /// Units went back into the bucket. Schedules their return, in case they stay unused or the lease ends.
+    /// Units went back into the bucket. Schedules their return, in case they may not stay.
     pub(super) fn schedule_return(&self, rate: &Rate, inner: &Inner) {
         if let Some(due_ns) = inner.holder.due_ns(&rate.bucket) {
             self.timers.set_sooner(self, due_ns);
@@ -170,6 +189,10 @@ pub(super) struct CounterLabels {
 }
 
 impl CounterLabels {
+    pub(super) fn of(charge: &Charge<'_>) -> Self {
+        Self::new(charge.scope_value, charge.key_text.as_deref())
+    }
+
     pub(super) fn new(scope: &str, key: Option<&str>) -> Self {
         let mut text = String::with_capacity(scope.len() + key.map_or(0, str::len));
         shorten(scope, &mut text);

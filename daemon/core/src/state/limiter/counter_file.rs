@@ -104,6 +104,30 @@ impl Counters {
         }))
     }
 
+    /// Replaces a limit's denial by that of a further limit that has no room either and ends later.
+    pub(super) fn latest(
+        &self,
+        charges: &[Charge<'_>],
+        mut refused: ReserveError,
+        unix_ms: u64,
+    ) -> ReserveError {
+        for (index, charge) in charges.iter().enumerate().skip(refused.index + 1) {
+            let hint = self.known_refusal(charge.limit, charge.key, charge.amount, unix_ms);
+            let is_later =
+                refused.retry_after_ms.is_some() && hint.flatten() > refused.retry_after_ms;
+            if is_later && charge.amount > 0 && !charge.limit.counts_only {
+                let used = self.used(charge.limit, charge.key, unix_ms);
+                refused = ReserveError {
+                    index,
+                    remaining: charge.limit.max.saturating_sub(used),
+                    retry_after_ms: hint.flatten(),
+                    ..refused
+                };
+            }
+        }
+        refused
+    }
+
     fn check_room(&self, charge: &Charge<'_>) -> Result<(), Code> {
         if self.0.contains_key(&charge.key.0) {
             return Ok(());

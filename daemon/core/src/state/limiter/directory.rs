@@ -86,7 +86,9 @@ impl DirectoryQuota {
         let permits = reservation.held.len();
         for (index, charge) in charges.iter().enumerate() {
             let taken = counters.take(charge, unix_ms);
-            if let Some(receipt) = taken.map_err(|error| ReserveError { index, ..error })? {
+            let refused =
+                |error| counters.latest(charges, ReserveError { index, ..error }, unix_ms);
+            if let Some(receipt) = taken.map_err(refused)? {
                 let stored = StoredCharge {
                     directory: self.directory.clone(),
                     locked: self.locked.clone(),

@@ -1,11 +1,12 @@
-//! Idle counters: they have no quota and nothing to send, but must be remembered until their window ends.
+//! Idle counters: they have nothing to send, but must be remembered until their window ends. The
+//! quota that the node keeps of them is part of that memory.
 //!
 //! Each takes a few dozen bytes: its totals as variable-length integers, and its names. The number of shards is chosen
 //! so that their hash tables are almost full at the maximum number of counters, which wastes the least memory.
 
 use super::{counter::CounterLabels, lock};
 use crate::base::permit::Permit;
-use proto::limit::{CounterKey, Kind, Limit, lease::IdleState, ledger::NodeSession};
+use proto::limit::{CounterKey, Identity, Kind, Limit, lease::IdleState, ledger::NodeSession};
 use smallvec::SmallVec;
 use std::{
     collections::HashMap,
@@ -18,6 +19,10 @@ use std::{
 
 /// A hash table with 2,048 slots grows when seven eighths are used. This leaves room for an uneven distribution.
 const SHARD_FULL: usize = 1_640;
+
+/// The end of a window is stored in steps of about 17 ms, which saves three bytes. It is rounded
+/// down, so that kept quota is never spent too late.
+const END_SHIFT: u32 = 24;
 
 type Key = [u64; 2];
 type Hasher = foldhash::fast::RandomState;
@@ -49,7 +54,8 @@ struct Record {
 pub(super) struct IdleCounter {
     pub key: CounterKey,
     pub limit: Arc<Limit>,
-    pub names: CounterLabels,
+    /// `None` if no call has reached the counter.
+    pub names: Option<CounterLabels>,
     pub totals: IdleState,
 }
 
@@ -68,7 +74,7 @@ impl IdleCounters {
         &self,
         key: CounterKey,
         limit: &Arc<Limit>,
-        names: &CounterLabels,
+        names: Option<&CounterLabels>,
         share: &Permit,
         rest: &IdleState,
     ) -> bool {
@@ -101,7 +107,7 @@ impl IdleCounters {
         shard.counters.get(&halves(key))?.read(key, shard.session?)
     }
 
-    /// Visits all counters. Slow; only for operators' requests.
+    /// Visits all counters. Slow; only for operators' requests and changes.
     pub(super) fn for_each(&self, mut visit: impl FnMut(IdleCounter)) {
         for shard in &self.shards {
             let shard = lock(shard);
@@ -114,6 +120,17 @@ impl IdleCounters {
                 }
             }
         }
+    }
+
+    /// The counters of these limits of which the node keeps quota.
+    pub(super) fn holding(&self, is_meant: impl Fn(Identity) -> bool) -> Vec<CounterKey> {
+        let mut keys = Vec::new();
+        self.for_each(|known| {
+            if known.totals.held > 0 && is_meant(known.limit.identity) {
+                keys.push(known.key);
+            }
+        });
+        keys
     }
 
     /// Starts another session, in which all totals are void. Returns how many there were.
@@ -131,14 +148,9 @@ impl IdleCounters {
     }
 
     /// Removes counters whose window the ledger has passed, in the next shards until about `most` were checked. Returns
-    /// how many were removed, and the key of one whose window should be over at `about_ms` but is not known to be.
-    pub(super) fn sweep(
-        &self,
-        most: usize,
-        ledger_ms: u64,
-        about_ms: u64,
-    ) -> (usize, Option<CounterKey>) {
-        let (mut seen, mut gone, mut due) = (0, 0, None);
+    /// how many were removed, and whether a window should be over at `about_ms` but is not known to be.
+    pub(super) fn sweep(&self, most: usize, ledger_ms: u64, about_ms: u64) -> (usize, bool) {
+        let (mut seen, mut gone, mut due) = (0, 0, false);
         for _ in 0..self.shards.len() {
             let next = self.next.fetch_add(1, Ordering::Relaxed);
             let Some(shard) = self.shards.get(next % self.shards.len().max(1)) else {
@@ -146,11 +158,9 @@ impl IdleCounters {
             };
             let mut shard = lock(shard);
             let before = shard.counters.len();
-            shard.counters.retain(|halves, record| {
+            shard.counters.retain(|_, record| {
                 let end_ms = record.end_ms();
-                if end_ms > ledger_ms && end_ms <= about_ms {
-                    due = Some(whole(*halves));
-                }
+                due |= end_ms > ledger_ms && end_ms <= about_ms;
                 end_ms > ledger_ms
             });
             gone += before - shard.counters.len();
@@ -188,16 +198,23 @@ impl Record {
         let returned_total = next()?;
         let refunded = u64::try_from(next()?).ok()?;
         let others = u64::try_from(next()?).ok()?;
+        let held = u64::try_from(next()?).ok()?;
+        let size = u64::try_from(next()?).ok()?;
+        let end_ns = u64::try_from(next()? << END_SHIFT).ok()?;
         let scope = u64::try_from(next()?).ok()?;
         let text = std::str::from_utf8(rest).ok()?;
         Some(IdleCounter {
             key,
             limit: self.limit.clone(),
-            names: CounterLabels::from_parts(text, u16::try_from(scope >> 1).ok()?, scope & 1 == 1),
+            names: (scope > 0)
+                .then(|| CounterLabels::from_parts(text, (scope >> 1) as u16, scope & 1 == 1)),
             totals: IdleState {
                 session,
                 window,
                 end_ms: self.end_of(window),
+                end_ns,
+                held,
+                size,
                 granted_total,
                 returned_total,
                 others,
@@ -227,8 +244,8 @@ fn whole(halves: Key) -> CounterKey {
     CounterKey(u128::from(halves[0]) | u128::from(halves[1]) << 64)
 }
 
-fn write(names: &CounterLabels, rest: &IdleState) -> Box<[u8]> {
-    let (text, scope_bytes, has_key) = names.parts();
+fn write(names: Option<&CounterLabels>, rest: &IdleState) -> Box<[u8]> {
+    let (text, scope_bytes, has_key) = names.map(CounterLabels::parts).unwrap_or_default();
     // Built on the stack first, so that there is one allocation of the right size.
     let mut bytes: SmallVec<[u8; 128]> = SmallVec::new();
     for number in [
@@ -237,6 +254,9 @@ fn write(names: &CounterLabels, rest: &IdleState) -> Box<[u8]> {
         rest.returned_total,
         rest.refunded.into(),
         rest.others.into(),
+        rest.held.into(),
+        rest.size.into(),
+        (rest.end_ns >> END_SHIFT).into(),
         u128::from(scope_bytes) << 1 | u128::from(has_key),
     ] {
         let mut number: u128 = number;
@@ -284,23 +304,26 @@ mod tests {
                     session,
                     window,
                     end_ms: limit_end(window),
+                    end_ns: 77 << END_SHIFT,
+                    held: 3,
+                    size: 6,
                     granted_total: total,
                     returned_total: total / 2,
                     others: 7,
                     refunded: 1 << 40,
                 };
                 let key = CounterKey(total << 3 | 1);
-                assert!(idle.put(key, &limit, &names, &share, &rest));
+                assert!(idle.put(key, &limit, Some(&names), &share, &rest));
                 assert_eq!(idle.get(key).unwrap().totals, rest);
                 let (known, _) = idle.take(key).unwrap();
-                assert_eq!((known.totals, &known.names), (rest, &names));
+                assert_eq!((known.totals, known.names), (rest, Some(names)));
                 assert!(idle.take(key).is_none());
                 assert_eq!(shares.in_use(), 1, "it went with the counter");
                 let stale = IdleState {
                     session: other,
                     ..rest
                 };
-                assert!(!idle.put(key, &limit, &known.names, &share, &stale));
+                assert!(!idle.put(key, &limit, None, &share, &stale));
             }
         }
     }

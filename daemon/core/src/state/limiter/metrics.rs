@@ -1,8 +1,8 @@
 //! The limiter's metrics. Calls that are served from a bucket do not touch them.
 
 use crate::base::metrics::Ledger;
-use cluster::{handle::LeaseReply, wire::Push};
-use proto::limit::ledger::Refusal;
+use cluster::wire::Push;
+use proto::limit::ledger::{LeaseOutcome, Refusal};
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
@@ -18,7 +18,7 @@ impl LimiterMetrics {
     }
 
     /// A lease request has its response.
-    pub(super) fn leased(&self, reply: Option<&LeaseReply>) {
+    pub(super) fn leased(&self, reply: Option<&LeaseOutcome>) {
         let Some(ledger) = self.0.get() else {
             return;
         };
@@ -48,7 +48,9 @@ impl LimiterMetrics {
     pub(super) fn pushed(&self, push: &Push) {
         if let Some(ledger) = self.0.get() {
             match push {
-                Push::Recall { .. } => ledger.pushed("recall"),
+                Push::Recall { .. } | Push::RecallOf { .. } | Push::Lowered { .. } => {
+                    ledger.pushed("recall")
+                }
                 Push::Renewed { .. } => ledger.pushed("renewed"),
                 Push::Control { .. } => {}
             }

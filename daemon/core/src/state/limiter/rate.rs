@@ -4,7 +4,7 @@ use super::lock;
 use cluster::handle::Handle;
 use proto::{
     limit::{
-        Charge, HashKey, Kind, Limit, Scope, Settled, Window,
+        Charge, CounterKey, HashKey, Kind, Limit, Scope, Settled, Window,
         bucket::{Bucket, Ticket},
         identity::counter_key,
         lease::{Holder, QuotaDenial, Subject, WaitingCall},
@@ -61,6 +61,10 @@ impl Rate {
         lock(&self.inner)
     }
 
+    pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, Inner>> {
+        self.inner.try_lock().ok()
+    }
+
     /// Refunds units admitted without the ledger, within their window.
     pub(super) fn refund_outage(&self, outage: Outage, now: Now) -> Settled {
         let mut inner = self.lock();
@@ -101,12 +105,21 @@ impl Inner {
     }
 }
 
+/// What the holder of a counter leases quota for. Only a call can tell the group of its key.
+pub(super) fn subject_of(limit: &Limit, key: CounterKey, window: Window) -> Subject {
+    Subject {
+        identity: limit.identity,
+        key,
+        window,
+        group: None,
+        max: limit.max,
+        is_read: limit.is_read,
+    }
+}
+
 /// What a charge's holder leases quota for.
 pub(super) fn subject(charge: &Charge<'_>, window: Window) -> Subject {
     Subject {
-        identity: charge.limit.identity,
-        key: charge.key,
-        window,
         group: charge.keys_max.map(|keys_max| Group {
             // A client opens as many sessions as it likes, so their keys are counted together. The identity is secret and the same on every node, so it can key the hash of the group.
             key: counter_key(
@@ -120,6 +133,7 @@ pub(super) fn subject(charge: &Charge<'_>, window: Window) -> Subject {
             ),
             keys_max,
         }),
+        ..subject_of(charge.limit, charge.key, window)
     }
 }
 

@@ -108,19 +108,19 @@ impl Limiter {
         self.show(&filter, now)
     }
 
-    /// One counter, if this node knows it. Its window is empty if it is over.
+    /// One counter, if this node has served it. Its window is empty if it is over.
     pub fn named(&self, key: CounterKey, now: Now) -> Option<LimitState> {
         let at_ms = self.shared.handle.ledger_ms(now);
         if let Some(counter) = self.shared.counters.get(&key) {
             let counter = counter.value();
+            let names = counter.names()?;
             let shown = self.shared.shown(counter, at_ms);
-            return Some(
-                shown.unwrap_or_else(|| LimitState::of(key, &counter.limit, &counter.names)),
-            );
+            return Some(shown.unwrap_or_else(|| LimitState::of(key, &counter.limit, names)));
         }
         let known = self.shared.idle.get(key)?;
+        let names = known.names.as_ref()?;
         let shown = self.shared.idle_shown(&known, at_ms);
-        Some(shown.unwrap_or_else(|| LimitState::of(key, &known.limit, &known.names)))
+        Some(shown.unwrap_or_else(|| LimitState::of(key, &known.limit, names)))
     }
 
     /// Counters in their current window, and how many there are. Visits all counters; only for operators' requests.
@@ -129,12 +129,12 @@ impl Limiter {
         let at_ms = shared.handle.ledger_ms(now);
         let mut first = TopCounters::new(filter);
         for counter in shared.counters.iter() {
-            if filter.fits(&counter.limit, &counter.names) {
+            if (counter.names()).is_some_and(|names| filter.fits(&counter.limit, names)) {
                 first.push(shared.shown(&counter, at_ms));
             }
         }
         shared.idle.for_each(|known| {
-            if filter.fits(&known.limit, &known.names) {
+            if (known.names.as_ref()).is_some_and(|names| filter.fits(&known.limit, names)) {
                 first.push(shared.idle_shown(&known, at_ms));
             }
         });
@@ -262,7 +262,7 @@ impl LimitState {
 
 impl LimiterState {
     fn shown(&self, counter: &Counter, at_ms: u64) -> Option<LimitState> {
-        let mut shown = LimitState::of(counter.key, &counter.limit, &counter.names);
+        let mut shown = LimitState::of(counter.key, &counter.limit, counter.names()?);
         match &counter.state {
             State::InFlight { current, max } => {
                 shown.in_flight = current.load(Ordering::Acquire);
@@ -282,18 +282,19 @@ impl LimiterState {
             window: known.totals.window,
             end_ms: known.totals.end_ms,
             charged: known.totals.charged(),
+            unreported: 0,
             refunded: known.totals.refunded,
         };
-        LimitState::of(known.key, &known.limit, &known.names).in_window(
-            &view,
-            self.max(&known.limit),
-            at_ms,
-        )
+        let mut shown = LimitState::of(known.key, &known.limit, known.names.as_ref()?);
+        shown.unspent = known.totals.held;
+        shown.in_window(&view, self.max(&known.limit), at_ms)
     }
 
     /// The current `max`, or the last known one; `None` if the limit only counts.
     fn max(&self, limit: &Limit) -> Option<u64> {
-        let defined = lock(&self.defined).get(&limit.identity).copied();
+        let defined = lock(&self.defined)
+            .get(&limit.identity)
+            .map(|defined| defined.max);
         Some(defined.unwrap_or(limit.max)).filter(|_| !limit.counts_only)
     }
 }

@@ -1,23 +1,27 @@
 //! The state shared by all parts of the limiter: counters, definitions and the node's session.
 
 use super::{
-    counter::{ChargeError, Counter, State},
+    counter::{ChargeError, Counter, CounterLabels, State},
     idle::{IdleCounter, IdleCounters},
+    latest::KnownRests,
     lock,
     metrics::LimiterMetrics,
+    outbox::Outbox,
     rate::{self, Rate},
-    spent::Unreported,
     timers::Timers,
     work::IN_FLIGHT_CHECK_NS,
 };
 use crate::base::permit::{Permit, PermitsBy};
-use cluster::handle::{Clock, Error, Handle};
+use cluster::{
+    handle::{Clock, Error, Handle},
+    wire::ALLOWANCE_RULES,
+};
 use dashmap::{DashMap, mapref::entry::Entry};
 use proto::{
     limit::{
         Charge, CounterKey, Identity, Kind, Limit,
         bucket::Bucket,
-        lease::{Holder, LeaseReturn, Subject},
+        lease::{Allowances, Holder, REPORT_TICK_NS, WAIT_MAX_NS, next_tick_ns},
         ledger::{Definition, NodeSession},
     },
     policy::Code,
@@ -53,20 +57,20 @@ pub(super) struct LimiterState {
     pub(super) timers: Arc<Timers>,
     /// The session whose limits are defined; 0 if there is none.
     pub(super) session: AtomicU64,
-    /// The same session, and the latest time of the ledger in its responses.
-    pub(super) ledger_time: Mutex<(NodeSession, u64)>,
+    /// Those of the same session. This is locked after a holder, never before one.
+    pub(super) allowances: Mutex<Allowances>,
+    /// There is something to do about allowances earlier than was planned.
+    pub(super) allowances_changed: tokio::sync::Notify,
     /// Only one view is defined at a time.
     pub(super) defining: tokio::sync::Mutex<()>,
     pub(super) revision: AtomicU64,
     /// The limits of the active view.
     pub(super) definitions: Mutex<Arc<Vec<Definition>>>,
-    /// Their `max`.
-    pub(super) defined: Mutex<HashMap<Identity, u64>>,
-    /// Returns to send; at most one per counter and half second.
-    pub(super) returns: Mutex<Vec<(NodeSession, LeaseReturn)>>,
-    /// Messages with returns in flight.
-    pub(super) returning: AtomicUsize,
-    pub(super) unreported: Mutex<Unreported>,
+    /// The same by their identities.
+    pub(super) defined: Mutex<HashMap<Identity, Arc<Limit>>>,
+    pub(super) outbox: Mutex<Outbox>,
+    pub(super) rests: Mutex<KnownRests>,
+    /// Messages to the ledger that are in flight.
     pub(super) tasks: AtomicUsize,
     /// Groups without room for another key: how long this is assumed (boot clock), and the end of their window.
     full: Mutex<HashMap<CounterKey, (u64, u64)>>,
@@ -97,14 +101,14 @@ impl LimiterState {
             shares: PermitsBy::default(),
             timers: Arc::default(),
             session: AtomicU64::new(0),
-            ledger_time: Mutex::new((NodeSession(0), 0)),
+            allowances: Mutex::default(),
+            allowances_changed: tokio::sync::Notify::new(),
             defining: tokio::sync::Mutex::default(),
             revision: AtomicU64::new(0),
             definitions: Mutex::default(),
             defined: Mutex::default(),
-            returns: Mutex::default(),
-            returning: AtomicUsize::new(0),
-            unreported: Mutex::default(),
+            outbox: Mutex::default(),
+            rests: Mutex::default(),
             tasks: AtomicUsize::new(0),
             full: Mutex::default(),
             closed: AtomicBool::new(false),
@@ -120,15 +124,9 @@ impl LimiterState {
         (session > 0).then_some(NodeSession(session))
     }
 
-    /// How long a call waits for quota now.
+    /// How long a call waits for quota at most.
     pub(super) fn patience(&self) -> Duration {
-        Duration::from_nanos(self.handle.round_trip().wait_ns()).min(self.patience_max())
-    }
-
-    /// How long a call waits for quota at most, however slow commits are.
-    pub(super) fn patience_max(&self) -> Duration {
-        let wait_max_ns = self.wait_max_ns.load(Ordering::Acquire);
-        Duration::from_nanos(wait_max_ns.min(proto::limit::lease::WAIT_MAX_NS))
+        Duration::from_nanos(self.wait_max_ns.load(Ordering::Acquire).min(WAIT_MAX_NS))
     }
 
     /// Why no quota was available, for the metrics.
@@ -146,33 +144,37 @@ impl LimiterState {
         limits: impl IntoIterator<Item = &'a Arc<Limit>>,
         now: Now,
     ) -> Result<(), Error> {
-        let definitions: Vec<Definition> = limits
-            .into_iter()
-            .filter_map(|limit| rate::definition(limit))
-            .collect();
+        let mut definitions = Vec::new();
+        let mut fresh = HashMap::new();
+        for limit in limits {
+            if let Some(definition) = rate::definition(limit) {
+                definitions.push(definition);
+                fresh.insert(limit.identity, limit.clone());
+            }
+        }
         let _defining = self.defining.lock().await;
         let revision = self.revision.fetch_add(1, Ordering::AcqRel) + 1;
-        let session = self.handle.define(revision, &definitions).await?;
-        let fresh: HashMap<Identity, u64> =
-            definitions.iter().map(|d| (d.identity, d.max)).collect();
+        // The first calls should find the rules known. Without them they only get shorter leases.
+        let (session, _) = tokio::join!(
+            self.handle.define(revision, &definitions),
+            self.handle.applies_rules(ALLOWANCE_RULES)
+        );
+        let session = session?;
         *lock(&self.definitions) = Arc::new(definitions);
         let former = std::mem::replace(&mut *lock(&self.defined), fresh.clone());
+        let short = fresh.values().filter(|limit| limit.takes_allowances());
+        lock(&self.allowances).define(short.filter_map(|limit| match limit.kind {
+            Kind::Rate(window) => Some((limit.identity, window)),
+            Kind::InFlight => None,
+        }));
         self.begin_session(session);
-        let changed = |identity: &Identity| fresh.get(identity) != former.get(identity);
+        let terms = |limit: &Arc<Limit>| (limit.max, limit.has_key, limit.is_read);
+        let is_changed = |identity: Identity| {
+            fresh.get(&identity).map(terms) != former.get(&identity).map(terms)
+        };
         // A limit that is new in this view may already have counters, from an earlier view.
-        let touched: Vec<Arc<Counter>> = self
-            .counters
-            .iter()
-            .filter(|counter| changed(&counter.limit.identity))
-            .map(|counter| counter.value().clone())
-            .collect();
-        for counter in touched {
-            if let Some(rate) = counter.as_rate() {
-                let mut inner = rate.lock();
-                inner.holder.recall(&rate.bucket, None, now);
-                inner.holder.definition_changed();
-                self.pump(&counter, rate, &mut inner, now);
-            }
+        if fresh.keys().chain(former.keys()).copied().any(is_changed) {
+            self.give_up(is_changed, now);
         }
         Ok(())
     }
@@ -186,21 +188,60 @@ impl LimiterState {
         if let Some(counter) = self.counters.get(&charge.key) {
             return Ok(counter.value().clone());
         }
-        self.activate(charge.key, || {
+        self.activate(charge.key, Some(charge), now, || {
             if let Some(short) = self.is_full(charge, now) {
                 return Err(short);
             }
-            let share = self.begin_counter(charge.grant)?;
-            let timers = self.timers.clone();
-            Ok(match charge.limit.kind {
-                Kind::Rate(window) => {
-                    let subject = rate::subject(charge, window);
-                    let holder = Holder::new(subject, self.session(), self.seed());
-                    Counter::rate(charge, share, Rate::new(Bucket::default(), holder), timers)
-                }
-                Kind::InFlight => Counter::in_flight(charge, share, timers),
-            })
+            self.new_counter(charge.key, charge.limit, Some(charge))
         })
+    }
+
+    /// The counter of a recall. A node that has never seen it may have an allowance of it, and must
+    /// remember that it has returned this.
+    pub(super) fn recalled_counter(
+        &self,
+        key: CounterKey,
+        identity: Option<Identity>,
+        now: Now,
+    ) -> Result<Arc<Counter>, ChargeError> {
+        let limit = identity.and_then(|identity| lock(&self.defined).get(&identity).cloned());
+        self.activate(key, None, now, || {
+            self.new_counter(key, &limit.ok_or(ChargeError::UNREACHABLE)?, None)
+        })
+    }
+
+    fn new_counter(
+        &self,
+        key: CounterKey,
+        limit: &Arc<Limit>,
+        charge: Option<&Charge<'_>>,
+    ) -> Result<Counter, ChargeError> {
+        let share = self.begin_counter(charge.map_or("", |charge| charge.grant))?;
+        let state = self.new_state(key, limit);
+        let names = charge.map(CounterLabels::of);
+        let timers = self.timers.clone();
+        Ok(Counter::new(
+            key,
+            limit.clone(),
+            names,
+            share,
+            state,
+            timers,
+        ))
+    }
+
+    fn new_state(&self, key: CounterKey, limit: &Limit) -> State {
+        match limit.kind {
+            Kind::Rate(window) => {
+                let subject = rate::subject_of(limit, key, window);
+                let holder = Holder::new(subject, self.session(), self.seed());
+                State::Rate(Box::new(Rate::new(Bucket::default(), holder)))
+            }
+            Kind::InFlight => State::InFlight {
+                current: AtomicU64::new(0),
+                max: AtomicU64::new(limit.max),
+            },
+        }
     }
 
     /// The active counter; otherwise the idle one is activated, or a new one made.
@@ -208,27 +249,29 @@ impl LimiterState {
     fn activate(
         &self,
         key: CounterKey,
+        charge: Option<&Charge<'_>>,
+        now: Now,
         make: impl FnOnce() -> Result<Counter, ChargeError>,
     ) -> Result<Arc<Counter>, ChargeError> {
         let counter = match self.counters.entry(key) {
             Entry::Occupied(known) => return Ok(known.get().clone()),
             Entry::Vacant(entry) => {
-                let known = self.idle.take(key);
-                let counter = match known.and_then(|(known, share)| self.restore(known, share)) {
-                    Some(restored) => restored,
+                let counter = match self.idle.take(key) {
+                    Some((known, share)) => self.restore(known, share, charge, now),
                     None => make()?,
                 };
                 entry.insert(Arc::new(counter)).value().clone()
             }
         };
-        if let State::InFlight { .. } = &counter.state {
-            self.timers.set_sooner(
-                &counter,
-                (self.clock)().boot_ns.saturating_add(IN_FLIGHT_CHECK_NS),
-            );
-        }
+        let Some(rate) = counter.as_rate() else {
+            let due_ns = (self.clock)().boot_ns.saturating_add(IN_FLIGHT_CHECK_NS);
+            self.timers.set_sooner(&counter, due_ns);
+            return Ok(counter);
+        };
+        // Calls that find kept quota in the bucket do not reach the holder, which must report them.
+        (self.timers).set_sooner(&counter, next_tick_ns(now.boot_ns, REPORT_TICK_NS));
         // A session that began in the meantime did not find this counter in the table.
-        if let (Some(rate), Some(session)) = (counter.as_rate(), self.session()) {
+        if let Some(session) = self.session() {
             rate.lock().holder.set_session(&rate.bucket, session);
         }
         Ok(counter)
@@ -253,37 +296,55 @@ impl LimiterState {
             })
     }
 
-    fn restore(&self, known: IdleCounter, share: Permit) -> Option<Counter> {
-        let Kind::Rate(window) = known.limit.kind else {
-            return None;
-        };
-        let subject = Subject {
-            identity: known.limit.identity,
-            key: known.key,
-            window,
-            // Set by the next charge.
-            group: None,
-        };
-        let bucket = Bucket::default();
-        let end_ns = self.handle.boot_ns(known.totals.end_ms);
-        let (session, seed) = (self.session(), self.seed());
-        let holder = Holder::from_idle(subject, session, &bucket, (&known.totals, end_ns), seed);
-        Some(Counter {
-            key: known.key,
-            limit: known.limit,
-            names: known.names,
-            share,
-            state: State::Rate(Box::new(Rate::new(bucket, holder))),
-            timers: self.timers.clone(),
-            due_ns: AtomicU64::new(u64::MAX),
-        })
+    fn restore(
+        &self,
+        known: IdleCounter,
+        share: Permit,
+        charge: Option<&Charge<'_>>,
+        now: Now,
+    ) -> Counter {
+        // The call knows the limit's present `max`.
+        let limit = charge.map_or(known.limit, |charge| charge.limit.clone());
+        let state = self.new_state(known.key, &limit);
+        if let State::Rate(rate) = &state {
+            let amount = charge.map_or(0, |charge| charge.amount);
+            (rate.lock().holder).resume(&rate.bucket, &known.totals, amount, now);
+        }
+        let names = known.names.or_else(|| charge.map(CounterLabels::of));
+        Counter::new(known.key, limit, names, share, state, self.timers.clone())
     }
 
-    /// Activates an idle counter.
-    pub(super) fn reactivate(&self, key: CounterKey) {
-        if self.idle.get(key).is_some() {
-            // Must not create a new counter.
-            let _ = self.activate(key, || Err(ChargeError::UNREACHABLE));
+    /// The active counters that `is_meant` selects. They are collected first, so that no part of the
+    /// table is locked while they are processed.
+    pub(super) fn active(&self, is_meant: impl Fn(&Counter) -> bool) -> Vec<Arc<Counter>> {
+        let meant = self.counters.iter().filter(|counter| is_meant(counter));
+        meant.map(|counter| counter.value().clone()).collect()
+    }
+
+    /// Updates a counter's holder, and carries out what follows. Messages wait in the outbox.
+    pub(super) fn update(
+        &self,
+        counter: &Counter,
+        now: Now,
+        update: impl FnOnce(&mut Holder, &Bucket),
+    ) {
+        if let Some(rate) = counter.as_rate() {
+            let mut inner = rate.lock();
+            update(&mut inner.holder, &rate.bucket);
+            self.pump(counter, rate, &mut inner, now);
+        }
+    }
+
+    /// The same for a key, if its counter is active.
+    pub(super) fn update_active(
+        &self,
+        key: CounterKey,
+        now: Now,
+        update: impl FnOnce(&mut Holder, &Bucket),
+    ) {
+        let counter = self.counters.get(&key).map(|found| found.value().clone());
+        if let Some(counter) = counter {
+            self.update(&counter, now, update);
         }
     }
 
@@ -339,8 +400,7 @@ impl LimiterState {
         let at_ms = self.handle.ledger_ms(now);
         (now.boot_ns < until_ns && at_ms < end_ms).then(|| ChargeError {
             code: Code::Rule,
-            remaining: 0,
-            retry_after_ms: Some(end_ms - at_ms),
+            ..ChargeError::limit(0, Some(end_ms - at_ms))
         })
     }
 }

@@ -1,3 +1,4 @@
+mod allowances;
 mod background;
 mod memory;
 mod share;
@@ -7,7 +8,9 @@ mod threads;
 use super::*;
 use crate::base::clock::{self, simulate as run};
 use cluster::memory::{InMemoryLedger, LedgerMode};
-use proto::limit::{Identity, Outcome, RefundOn, Scale, Scope, Settled, Window, ledger::Bounds};
+use proto::limit::{
+    Identity, OnUnreachable, Outcome, RefundOn, Scale, Scope, Settled, Window, ledger::Bounds,
+};
 use std::{ops::Deref, sync::Mutex};
 
 const MINUTE: Window = Window::Duration(60_000);
@@ -88,8 +91,7 @@ impl Node {
     /// Waits until no message is in flight.
     async fn settled(&self) {
         let shared = &self.shared;
-        let on_the_way =
-            || shared.tasks.load(Ordering::Acquire) + shared.returning.load(Ordering::Acquire) > 0;
+        let on_the_way = || shared.tasks.load(Ordering::Acquire) > 0;
         while on_the_way() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -136,6 +138,7 @@ pub(super) fn plain(identity: u128, max: u64) -> Limit {
         refund_max: max,
         counts_only: false,
         has_key: false,
+        is_read: false,
     }
 }
 
@@ -171,6 +174,7 @@ fn refused(index: usize, remaining: u64, retry_after_ms: Option<u64>) -> Reserve
         code: Code::Limit,
         remaining,
         retry_after_ms,
+        unspent: Unspent::None,
     }
 }
 
@@ -741,6 +745,7 @@ fn a_call_waits_for_the_ledger_a_bounded_time_and_leaves_nothing_behind() {
         admit(&limiter, charge(&first, 1), START).await.unwrap();
         admit(&limiter, charge(&slow, 1), START).await.unwrap();
         limiter.memory().set_mode(LedgerMode::Silent);
+        limiter.set_wait_max(WAIT);
         let began = clock::instant();
         // The first has enough in its bucket. The other needs the ledger, which does not respond.
         let calls = [charge(&first, 1), charge(&slow, 20)];
@@ -752,14 +757,15 @@ fn a_call_waits_for_the_ledger_a_bounded_time_and_leaves_nothing_behind() {
         assert!(gone.is_err());
         assert_eq!(charged(&limiter, &first, START), 1);
         // Calls do not wait for a ledger that has been silent for long.
-        limiter.at(later(1_000));
+        limiter.at(later(3_000));
         let began = clock::instant();
-        let no = limiter.reserve(&calls, later(1_000)).await.unwrap_err();
+        let no = limiter.reserve(&calls, later(3_000)).await.unwrap_err();
         assert_eq!((no.index, no.code), (1, Code::Unreachable));
         assert!(clock::since(began) < WAIT);
         limiter.memory().set_mode(LedgerMode::Answers);
         limiter.settled().await;
-        let now = later(2_000);
+        let now = later(4_000);
+        background::advance(&limiter, now).await;
         assert_eq!(admitted(&limiter, charge(&slow, 1), now).await.0, 29);
         assert_eq!(admitted(&limiter, charge(&first, 1), now).await.0, 29);
     });

@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The slow path: takes quota that the holder has, or waits until it has leased some. The call has waited
+/// The slow path: takes quota that the holder has or an allowance gives, or waits for a lease. The call has waited
 /// `since` then, perhaps for another limit.
 pub(super) async fn wait_for_quota(
     shared: &Arc<LimiterState>,
@@ -33,21 +33,14 @@ pub(super) async fn wait_for_quota(
         return Err(ChargeError::UNREACHABLE);
     }
     let now = (shared.clock)();
-    let latest = since + shared.patience_max();
+    let latest = since + shared.patience();
     let mut waiting = match begin(shared, counter, rate, charge, (latest, now)) {
         Ok(ticket) => return Ok(ticket),
         Err(NotAdmitted::Denied(denial)) => return Err(denied(shared, charge, denial)),
         Err(NotAdmitted::Waits(waiting)) => waiting,
     };
     let begun = clock::tokio_instant();
-    let result = loop {
-        let until = since + shared.patience();
-        let result = timeout_at(until, &mut waiting.reply).await;
-        // Patience grows while the leader is alive and its commit is slow.
-        if result.is_ok() || since + shared.patience() <= until {
-            break result;
-        }
-    };
+    let result = timeout_at(latest, &mut waiting.reply).await;
     shared.metrics.waited(clock::since(begun));
     match result {
         Ok(Ok(Ok(ticket))) => Ok(ticket),
@@ -75,11 +68,17 @@ fn begin(
     let left = until.saturating_duration_since(clock::tokio_instant());
     let until_ns = now.boot_ns.saturating_add(left.as_nanos() as u64);
     let round_trip = shared.handle.round_trip();
+    counter.name_after(charge);
     let mut inner = rate.lock();
     inner.holder.set_round_trip(round_trip);
-    inner.holder.set_max(charge.limit.max);
-    if let (Some(_), Kind::Rate(window)) = (charge.keys_max, charge.limit.kind) {
-        inner.holder.set_group(rate::subject(charge, window).group);
+    if let Kind::Rate(window) = charge.limit.kind {
+        let subject = rate::subject(charge, window);
+        inner.holder.set_subject(subject);
+        if charge.limit.takes_allowances()
+            && let Some(allowance) = shared.allowance(&subject, now)
+        {
+            (inner.holder).adopt_allowance(&rate.bucket, &allowance, charge.amount, now);
+        }
     }
     let started = match inner
         .holder
@@ -98,7 +97,11 @@ fn begin(
             }))
         }
     };
-    shared.pump(counter, rate, &mut inner, now);
+    let has_message = shared.pump(counter, rate, &mut inner, now);
+    drop(inner);
+    if has_message {
+        shared.send_outbox();
+    }
     started
 }
 

@@ -1,17 +1,17 @@
 //! What responses of the ledger and news from the leader do to a holder.
 
-use super::{Holder, LeaseTotals, RequestReason, units};
+use super::{Holder, LeaseTotals, RequestReason};
 use crate::{
     faulty::planted,
     limit::{
         bucket::{Bucket, Span},
         lease::{
-            FAILED_NS, LeaseResponse, LeaseReturn, LogPosition, MS, PendingRequest, QuotaDenial,
+            Allowance, FAILED_NS, LeaseResponse, LogPosition, MS, PendingRequest, QuotaDenial,
             RETRY_MS, SCARCE_NS, USELESS_NS,
-            denied::{Recall, RememberedDenial},
-            until_ns,
+            denied::{Refused, RememberedDenial},
+            units, until_ns,
         },
-        ledger::{LeaseStatus, NodeSession, Refusal},
+        ledger::{Breakdown, LeaseStatus, NodeSession, Refusal},
     },
     rng,
     time::Now,
@@ -35,107 +35,121 @@ impl Holder {
             .take_if(|sent| sent.number == request.number)
             .map(|sent| sent.reason);
         if reason.is_some() {
-            (self.unsettled, self.failures, self.ledger_problem) = (false, 0, None);
+            self.unanswered_since_ns = None;
         }
         if response.at.term > self.term {
             self.term = response.at.term;
             self.denied = None;
         }
-        match response.result {
-            Ok(status) => self.lease_granted(bucket, reason, request, &status, response.at, now),
-            Err(Refusal::Exhausted(status)) => {
-                let is_ours = self.adopt(bucket, request.sent_ns, &status, response.at, now);
-                if let (true, Some(RequestReason::Call(amount))) = (is_ours, reason) {
-                    self.quota_exhausted(
-                        bucket,
-                        amount,
-                        &status,
-                        (request.sent_ns, response.at),
-                        now,
-                    );
-                }
+        let Some(status) = response.outcome.status() else {
+            if let (Err(refusal), Some(_)) = (response.outcome.verdict, reason) {
+                self.request_rejected(refusal, now);
             }
-            Err(refusal) if reason.is_some() => self.request_rejected(refusal, now),
-            Err(_) => {}
+            return;
+        };
+        if reason.is_some() {
+            self.failures = 0;
+            self.ledger_problem = None;
         }
-    }
-
-    fn lease_granted(
-        &mut self,
-        bucket: &Bucket,
-        reason: Option<RequestReason>,
-        request: &PendingRequest,
-        status: &LeaseStatus,
-        at: LogPosition,
-        now: Now,
-    ) {
-        let (before, is_awaited) = (self.totals, !self.waiting.is_empty());
-        if !self.adopt(bucket, request.sent_ns, status, at, now) {
-            // The replicated clock was set back: nothing of that window can be used here any more.
-            self.request_after_ns = now.boot_ns.saturating_add(USELESS_NS);
+        let before = self.totals;
+        let is_awaited = !self.waiting.is_empty();
+        if !self.enter_window(bucket, status.window, status.returned_total) {
+            if reason.is_some() {
+                self.await_window(response.at, now);
+            }
             return;
         }
-        let brought = before.window != self.totals.window || before.granted < self.totals.granted;
-        if reason.is_some() && !self.waiting.is_empty() {
+        self.adopt(bucket, request.sent_ns, &status, response, now);
+        let is_granted = response.outcome.verdict.is_ok();
+        if is_granted && reason.is_some() && !self.waiting.is_empty() {
             self.totals.withheld = status.remaining;
         }
+        let brought = before.window != self.totals.window || before.granted < self.totals.granted;
         match reason {
-            // The earlier refusal is out of date.
-            Some(RequestReason::Call(amount)) => {
+            Some(RequestReason::Call(amount)) if is_granted => {
+                // The earlier refusal is out of date.
                 self.denied = self.denied.filter(|denied| !denied.covers(amount));
                 if !is_awaited {
                     // The call could not wait, and was told to try again: the lease must still be here then.
-                    self.demand.touch(now.boot_ns.saturating_add(RETRY_MS * MS));
+                    self.retry_until_ns = now.boot_ns.saturating_add(2 * RETRY_MS * MS);
                 }
+            }
+            Some(RequestReason::Call(amount)) => {
+                let breakdown = response.outcome.breakdown;
+                self.quota_exhausted(bucket, amount, &status, breakdown, request.sent_ns, now);
             }
             Some(RequestReason::Prefetch) if !brought => {
                 self.prefetch_after_ns = now.boot_ns.saturating_add(SCARCE_NS);
             }
             Some(RequestReason::Reconcile) if self.waiting.is_empty() => {
-                self.return_unused(bucket, now)
+                self.return_unused(bucket, now);
             }
             _ => {}
         }
     }
 
-    /// Adds what the ledger granted, before anything else of a response is read. Returns `false` for an older window.
+    /// Takes the node's allowance for this counter, for a call of this amount. The totals make sure
+    /// that it counts once, however often it is offered and whatever the ledger has said before.
+    pub fn adopt_allowance(
+        &mut self,
+        bucket: &Bucket,
+        allowance: &Allowance,
+        amount: u64,
+        now: Now,
+    ) {
+        if self.session != Some(allowance.session)
+            || !self.enter_window(bucket, allowance.window, 0)
+        {
+            return;
+        }
+        self.demand.amount = amount;
+        if u128::from(allowance.units) > self.totals.granted {
+            if !self.owes_balance(bucket) {
+                self.defer_report(now);
+            }
+            self.totals.is_unrecorded = true;
+            self.demand.raise(allowance.units);
+        }
+        self.extend(bucket, allowance.end_ns, allowance.end_ns);
+        self.receive(bucket, allowance.units.into(), now);
+    }
+
+    /// Adds what the ledger granted, before anything else of a response is read.
     fn adopt(
         &mut self,
         bucket: &Bucket,
         sent_ns: u64,
         status: &LeaseStatus,
-        at: LogPosition,
+        response: &LeaseResponse,
         now: Now,
-    ) -> bool {
-        if self
-            .totals
-            .window
-            .is_some_and(|window| status.window < window)
-        {
-            return false;
-        }
-        if self.totals.window != Some(status.window) {
-            self.start_window(bucket, status);
-        }
-        let totals = &mut self.totals;
-        let left_ms = status.end_ms.saturating_sub(at.now_ms);
-        totals.end_ms = status.end_ms;
-        totals.end_ns = totals.end_ns.max(until_ns(sent_ns, left_ms));
-        totals.deadline_ns = totals
-            .deadline_ns
-            .max(until_ns(sent_ns, status.ttl_ms.min(left_ms)));
-        if planted!(self, SpentPastWindow) {
-            (self.totals.deadline_ns, self.totals.end_ns) = (u64::MAX, u64::MAX);
-        }
-        let totals = &mut self.totals;
-        let fresh = status.granted_total.saturating_sub(totals.granted);
-        let fresh = u64::try_from(fresh).unwrap_or(u64::MAX);
-        totals.granted = totals.granted.max(status.granted_total);
-        totals.acknowledged = totals.acknowledged.max(status.returned_total);
-        let held = status.granted_total.saturating_sub(status.returned_total);
-        totals.others = u64::try_from(status.used.saturating_sub(held)).unwrap_or(u64::MAX);
+    ) {
+        let breakdown = response.outcome.breakdown;
+        let left_ms = status.end_ms.saturating_sub(response.at.now_ms);
+        // A leader of earlier rules does not recall a lease when `max` is lowered.
+        let is_kept = breakdown.is_some() && !self.subject.is_read;
+        let lease_ms = if is_kept {
+            left_ms
+        } else {
+            status.ttl_ms.min(left_ms)
+        };
+        self.extend(
+            bucket,
+            until_ns(sent_ns, lease_ms),
+            until_ns(sent_ns, left_ms),
+        );
+        let own = status.granted_total.saturating_sub(status.returned_total);
+        let breakdown = breakdown.unwrap_or_default();
+        // A rule that reads the counter must not miss what others have spent and not yet reported.
+        let unspent = if is_kept { breakdown.held } else { 0 };
+        self.totals.others = units(status.used.saturating_sub(own)).saturating_sub(unspent);
         self.update_generation(status.generation);
-        self.extend(bucket);
+        self.receive(bucket, status.granted_total, now);
+        self.note_recorded(status.returned_total, breakdown.spent_total);
+    }
+
+    /// Takes the part of a granted total that is new.
+    fn receive(&mut self, bucket: &Bucket, granted_total: u128, now: Now) {
+        let fresh = self.take_fresh(granted_total);
         if self.is_over(now) {
             // The units arrived too late to be spent.
             self.totals.reserved = self.totals.reserved.saturating_add(fresh);
@@ -143,32 +157,55 @@ impl Holder {
             if fresh > 0 {
                 self.request_after_ns = now.boot_ns.saturating_add(USELESS_NS);
             }
-        } else {
-            self.distribute(bucket, fresh, now);
-            if fresh > 0 {
-                // The bucket is low below 30 % of its present units.
-                let left = bucket.remaining();
-                bucket.set_low(left.saturating_mul(3).div_ceil(10));
-            }
+            return;
         }
-        true
+        self.distribute(bucket, fresh, now);
+        if fresh > 0 {
+            self.refill_ns = None;
+            let held = bucket.remaining();
+            // A node that gets nothing ahead has no use for a refill either.
+            let low = self.demand.fill(held, now.boot_ns);
+            bucket.set_low(if held > 0 { low } else { 0 });
+        }
     }
 
-    /// Starts a later window: totals of the former one no longer count.
-    fn start_window(&mut self, bucket: &Bucket, status: &LeaseStatus) {
+    fn take_fresh(&mut self, granted_total: u128) -> u64 {
+        let fresh = units(granted_total.saturating_sub(self.totals.granted));
+        self.totals.granted = self.totals.granted.max(granted_total);
+        fresh
+    }
+
+    /// Moves on to this window if it is a later one. Returns `false` for an older window.
+    fn enter_window(&mut self, bucket: &Bucket, window: u64, returned_total: u128) -> bool {
+        if let Some(known) = self.totals.window.filter(|known| *known >= window) {
+            return known == window;
+        }
         self.totals = LeaseTotals {
-            window: Some(status.window),
-            end_ms: status.end_ms,
+            window: Some(window),
+            end_ms: self.subject.window.bounds_ms(window).1,
             // These units were granted and returned before: they must not be taken for new ones.
-            granted: status.returned_total,
-            returned: status.returned_total,
-            acknowledged: status.returned_total,
+            granted: returned_total,
+            returned: returned_total,
+            acknowledged: returned_total,
             ..LeaseTotals::default()
         };
         bucket.install(self.span(), 0);
         self.denied = None;
         self.prefetch_after_ns = 0;
         self.demand.start_window();
+        true
+    }
+
+    /// The ledger has not reached the holder's window, which an allowance has begun: a new leader's
+    /// clock is behind. Calls wait for it.
+    fn await_window(&mut self, at: LogPosition, now: Now) {
+        let window = self.totals.window.unwrap_or_default();
+        let ahead_ms = (self.subject.window.bounds_ms(window).0).saturating_sub(at.now_ms);
+        let pause_ns = ahead_ms.saturating_mul(MS).clamp(USELESS_NS, FAILED_NS.1);
+        self.request_after_ns = now.boot_ns.saturating_add(pause_ns);
+        for waiter in &mut self.waiting {
+            waiter.refused.get_or_insert(QuotaDenial::Held);
+        }
     }
 
     pub(super) fn span(&self) -> Span {
@@ -180,12 +217,15 @@ impl Holder {
         }
     }
 
-    fn extend(&self, bucket: &Bucket) {
-        bucket.extend(self.totals.deadline_ns, self.totals.end_ns);
-    }
-
-    pub(super) fn is_over(&self, now: Now) -> bool {
-        now.boot_ns >= self.totals.deadline_ns
+    /// Postpones the ends of the lease and of the window, if these are later.
+    fn extend(&mut self, bucket: &Bucket, deadline_ns: u64, end_ns: u64) {
+        let totals = &mut self.totals;
+        totals.end_ns = totals.end_ns.max(end_ns);
+        totals.deadline_ns = totals.deadline_ns.max(deadline_ns);
+        if planted!(self, SpentPastWindow) {
+            (totals.deadline_ns, totals.end_ns) = (u64::MAX, u64::MAX);
+        }
+        bucket.extend(totals.deadline_ns, totals.end_ns);
     }
 
     /// The ledger has less left than was requested for a call.
@@ -194,7 +234,8 @@ impl Holder {
         bucket: &Bucket,
         amount: u64,
         status: &LeaseStatus,
-        (sent_ns, at): (u64, LogPosition),
+        breakdown: Option<Breakdown>,
+        sent_ns: u64,
         now: Now,
     ) {
         if self.totals.generation > status.generation {
@@ -210,39 +251,28 @@ impl Holder {
             // The request was for several calls, or this node's units have changed since. The next one fits.
             return;
         }
-        let linger_ns = self.round_trip.linger_ns();
-        let took_ns = now.boot_ns.saturating_sub(sent_ns);
-        let recall = Recall {
-            // Other nodes can return quota only if they hold some.
-            until_ns: match self.totals.others {
-                0 => 0,
-                _ => now.boot_ns.saturating_add(linger_ns),
-            },
-            committed_ms: at
-                .now_ms
-                .saturating_add(took_ns.saturating_mul(2).saturating_add(linger_ns) / MS),
+        let held = breakdown.filter(|_| !planted!(self, SilentHolderTakenForSpent));
+        let refused = Refused {
+            amount,
+            remaining,
+            held: (held.map(|known| known.held)).or((self.totals.others == 0).then_some(0)),
+            lost: breakdown.map_or(0, |known| known.lost),
+            generation: status.generation,
+            end_ms: status.end_ms,
+            window_ns: self.window_ns(),
+            sent_ns,
+            linger_ns: self.round_trip.linger_ns(),
         };
-        let window = self.subject.window.bounds_ms(status.window);
-        let window_ns = window.1.saturating_sub(window.0).saturating_mul(MS);
-        let denied = RememberedDenial::remember(
-            self.denied,
-            (amount, remaining, status.generation),
-            window_ns,
-            (sent_ns, recall),
-            (now.boot_ns, rng::next(&mut self.random_state)),
-        );
+        let dice = rng::next(&mut self.random_state);
+        let denied = RememberedDenial::remember(self.denied, refused, now.boot_ns, dice);
         self.denied = Some(denied);
-        let denial = denied.denial(status.end_ms);
         for waiter in self
             .waiting
             .iter_mut()
             .filter(|waiter| denied.covers(waiter.amount))
         {
-            let last_ns = waiter.refused.map_or(recall.until_ns, |(_, at_ns)| at_ns);
-            waiter.refused = Some((denial, last_ns));
-            if sent_ns >= last_ns || self.totals.others == 0 {
-                let end_ms = status.end_ms;
-                waiter.refused = Some((QuotaDenial::Limit { remaining, end_ms }, last_ns));
+            waiter.refused = Some(denied.denial(waiter.amount));
+            if denied.is_final() {
                 waiter.until_ns = now.boot_ns;
             }
         }
@@ -288,7 +318,8 @@ impl Holder {
         self.request_after_ns = now.boot_ns.saturating_add(pause_ns);
     }
 
-    /// The leader recalls unused quota. Without totals, the node itself gives up what it holds.
+    /// The leader recalls unused quota, and learns from the answer how much is spent. Without totals,
+    /// the node itself gives up what it holds.
     pub fn recall(
         &mut self,
         bucket: &Bucket,
@@ -296,23 +327,16 @@ impl Holder {
         now: Now,
     ) {
         if let Some((session, window, granted_total)) = last_grant {
-            if self.session != Some(session) {
+            if self.session != Some(session) || !self.enter_window(bucket, window, 0) {
                 return;
             }
-            match self.totals.window {
-                Some(known) if known == window => {
-                    let fresh = granted_total.saturating_sub(self.totals.granted);
-                    self.totals.granted = self.totals.granted.max(granted_total);
-                    let fresh = u64::try_from(fresh).unwrap_or(u64::MAX);
-                    self.totals.reserved = self.totals.reserved.saturating_add(fresh);
-                }
-                Some(known) if known > window => return,
-                // A response was lost or is still on its way: request the totals.
-                _ => self.unsettled = true,
-            }
+            // The total may contain an allowance, or a lease whose response was lost.
+            let fresh = self.take_fresh(granted_total);
+            self.totals.reserved = self.totals.reserved.saturating_add(fresh);
         }
         self.return_unused(bucket, now);
-        self.demand.shrink();
+        self.report_now(now);
+        self.demand.lower(self.demand.size() / 2);
         self.prefetch_after_ns = now.boot_ns.saturating_add(SCARCE_NS);
     }
 
@@ -344,20 +368,9 @@ impl Holder {
             },
             0,
         );
-        (self.in_flight, self.unsettled, self.failures) = (None, false, 0);
+        (self.in_flight, self.unanswered_since_ns, self.failures) = (None, None, 0);
         (self.denied, self.ledger_problem) = (None, None);
         (self.request_after_ns, self.prefetch_after_ns) = (0, 0);
         self.demand.start_window();
-    }
-
-    /// The ledger has received a return.
-    pub fn return_acknowledged(&mut self, session: NodeSession, back: &LeaseReturn) {
-        if self.session == Some(session) && self.totals.window == Some(back.window) {
-            let totals = &mut self.totals;
-            totals.acknowledged = totals
-                .acknowledged
-                .max(back.returned_total)
-                .min(totals.returned);
-        }
     }
 }

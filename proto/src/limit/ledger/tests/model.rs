@@ -1,6 +1,8 @@
 //! The reference for the ledger: slow and simple, with plain maps. It keeps every grant and return of every session and
 //! computes every sum anew.
 
+mod allowances;
+
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,6 +58,8 @@ struct Counter {
     credited: BTreeMap<NodeSession, u128>,
     /// What each session reported as spent.
     spent: BTreeMap<NodeSession, u128>,
+    /// Nodes with an allowance that have told the ledger nothing about this counter.
+    unheard: BTreeSet<NodeId>,
 }
 
 impl Counter {
@@ -76,6 +80,11 @@ impl Counter {
         let out = self.out(session);
         let spent = self.spent.entry(session).or_default();
         *spent = out.min(*spent);
+    }
+    fn note_spent(&mut self, session: NodeSession, claimed: u128) {
+        let claimed = self.out(session).min(claimed);
+        let spent = self.spent.entry(session).or_default();
+        *spent = claimed.max(*spent);
     }
     fn take_off(&mut self, units: u128) {
         if let Used::Counted(used) = &mut self.used {
@@ -100,6 +109,7 @@ pub(super) struct Model {
     excess: BTreeMap<(CounterKey, u64), u128>,
     /// Which windows were opened: of one limit or of all, and until when they had begun.
     opened: Vec<(Option<Identity>, u64)>,
+    allowances: BTreeMap<(LimitWindow, NodeId), allowances::Allowance>,
 }
 
 impl Model {
@@ -117,6 +127,7 @@ impl Model {
             forgiven: BTreeSet::new(),
             excess: BTreeMap::new(),
             opened: Vec::new(),
+            allowances: BTreeMap::new(),
         }
     }
 
@@ -129,7 +140,7 @@ impl Model {
     }
 
     fn used(&self, counter: &Counter, max: u64) -> u128 {
-        match counter.used {
+        let known = match counter.used {
             Used::Summed => {
                 let sessions = counter.granted.keys();
                 sessions.map(|session| counter.out(*session)).sum()
@@ -137,7 +148,8 @@ impl Model {
             Used::Counted(used) => used,
             Used::Up if self.is_unknown(counter.identity, counter.window) => max.into(),
             Used::Up => 0,
-        }
+        };
+        known + self.forgotten(counter)
     }
 
     pub(super) fn apply(&mut self, command: &Command) -> Answer {
@@ -154,14 +166,23 @@ impl Model {
                 definitions,
                 last,
             } => self.define(*session, *revision, definitions, *last),
-            Command::Lease { session, request } => self.lease(*session, request),
+            Command::Lease { session, request } => match self.lease(*session, request, None) {
+                Ok(outcome) => outcome.verdict.map_or_else(Answer::Refused, Answer::Lease),
+                Err(refusal) => Answer::Refused(refusal),
+            },
+            Command::LeaseBatch { session, batch } => self.lease_batch(*session, batch),
+            Command::Allow { session, windows } => self.allow(*session, windows[0]),
+            Command::Release { session, windows } => self.release(*session, Some(windows[0])),
             Command::Return {
                 session,
                 lease_return: back,
             } => self.give_back(*session, back),
             Command::CloseSession { session } => match self.stranger(*session) {
                 Some(refusal) => Answer::Refused(refusal),
-                None => self.end(*session, Ended::Well),
+                None => {
+                    self.release(*session, None);
+                    self.end(*session, Ended::Well)
+                }
             },
             Command::ExpireSession { session } => {
                 if self.stranger(*session).is_none() {
@@ -210,6 +231,7 @@ impl Model {
         }
         self.counters.clear();
         self.groups.clear();
+        self.allowances.clear();
         for limit in self.limits.values_mut() {
             limit.retired_ms = Some(limit.retired_ms.unwrap_or(self.now_ms).min(self.now_ms));
             limit.opened = false;
@@ -372,12 +394,18 @@ impl Model {
             .count()
     }
 
-    fn lease(&mut self, session: NodeSession, request: &LeaseRequest) -> Answer {
+    /// Only the order of a batch says what is spent.
+    fn lease(
+        &mut self,
+        session: NodeSession,
+        request: &LeaseRequest,
+        spent_total: Option<u64>,
+    ) -> Result<LeaseOutcome, Refusal> {
         if let Some(refusal) = self.stranger(session) {
-            return Answer::Refused(refusal);
+            return Err(refusal);
         }
         let Some(limit) = self.limits.get(&request.identity).cloned() else {
-            return Answer::Refused(Refusal::Undefined);
+            return Err(Refusal::Undefined);
         };
         let length = length_ms(request.identity);
         let window = self.now_ms / length;
@@ -389,20 +417,12 @@ impl Model {
         let is_used_up = limit.in_force != u64::MAX && self.is_unknown(request.identity, window);
         let known = self.live(request.key).cloned();
         let is_new = known.is_none();
-        let mut counter = known.unwrap_or(Counter {
-            identity: request.identity,
-            window,
-            end_ms,
-            generation: 0,
-            used: if is_used_up { Used::Up } else { Used::Summed },
-            granted: BTreeMap::new(),
-            returned: BTreeMap::new(),
-            credited: BTreeMap::new(),
-            spent: BTreeMap::new(),
-        });
+        let mut counter = known.unwrap_or_else(|| self.unseen(request.identity, is_used_up));
         if counter.identity != request.identity {
-            return Answer::Refused(Refusal::Conflict);
+            return Err(Refusal::Conflict);
         }
+        let mine = self.sessions[&session].node;
+        let has_allowance = counter.unheard.remove(&mine);
         let (seen, returned) = if request.window_hint == window {
             (request.seen_granted, request.returned_total)
         } else {
@@ -411,8 +431,9 @@ impl Model {
         let granted = Counter::of(&counter.granted, session);
         if returned > granted {
             self.end(session, Ended::Quarantined);
-            return Answer::Refused(Refusal::Quarantined);
+            return Err(Refusal::Quarantined);
         }
+        let is_newest = returned >= Counter::of(&counter.returned, session);
         let credit = returned.saturating_sub(Counter::of(&counter.returned, session));
         if credit > 0 {
             counter.give_back(session, returned);
@@ -420,31 +441,47 @@ impl Model {
             counter.generation += 1;
         }
         let unseen = granted.saturating_sub(seen) as u64;
-        let (want, min) = (
-            request.want.saturating_sub(unseen),
-            request.min.saturating_sub(unseen),
-        );
+        let mut want = request.want.saturating_sub(unseen);
+        let mut min = request.min.saturating_sub(unseen);
+        let needed = seen.saturating_sub(returned) + u128::from(request.min);
+        if let Some(spent) = spent_total {
+            let counts = is_newest && request.window_hint == window;
+            let spent = if counts { spent.into() } else { 0 };
+            counter.note_spent(session, spent);
+            // With what its node has lost, the session has at most a quarter beyond its needs.
+            let lost = self.lost(&counter).into_iter();
+            let lost = lost.filter(|(of, _)| self.sessions[of].node == mine);
+            let lost: u128 = lost.map(|(_, units)| units).sum();
+            let used = if request.waiting { needed } else { spent };
+            let ahead = (counter.out(session) + u128::from(min)).saturating_sub(used);
+            let room = u128::from(max / 4).saturating_sub(lost + ahead);
+            want = want.min(min + room as u64);
+            if request.window_hint > window {
+                (want, min) = (0, 0);
+            }
+        }
         let used = self.used(&counter, max);
         let available = u128::from(max).saturating_sub(used) as u64;
-        let mine = self.sessions[&session].node;
         let others = counter.granted.keys().filter(|other| {
             let found = &self.sessions[other];
             found.node != mine && found.ended.is_none() && counter.out(**other) > 0
         });
+        let held: u128 = others.clone().map(|other| counter.unspent(*other)).sum();
         let holders = others.count() as u64 + 1;
         let grant = if available < min {
             0
         } else {
             available.min(min.max(want.min(available / (2 * holders))))
         };
-        if is_new && (grant > 0 || is_used_up) {
+        let is_stored = !is_new || grant > 0 || is_used_up || has_allowance;
+        if is_new && is_stored {
             if self.live_count() >= BOUNDS.counters_max {
-                return Answer::Refused(Refusal::CountersFull);
+                return Err(Refusal::CountersFull);
             }
             if let Some(group) = request.group {
                 let keys = self.groups.entry((group.key, end_ms)).or_default();
                 if keys.len() >= group.keys_max as usize {
-                    return Answer::Refused(Refusal::KeysFull { end_ms });
+                    return Err(Refusal::KeysFull { end_ms });
                 }
                 keys.insert(request.key);
             }
@@ -457,6 +494,19 @@ impl Model {
                 Used::Summed => {}
             }
         }
+        let is_exact = request.waiting && grant > 0 && counter.out(session) == needed;
+        if is_exact && is_newest && spent_total.is_some() {
+            counter.note_spent(session, needed);
+        }
+        let used = self.used(&counter, max);
+        let left = |used: u128| u128::from(max).saturating_sub(used) as u64;
+        let is_up = matches!(counter.used, Used::Up) && self.is_unknown(request.identity, window);
+        let lost = self.lost(&counter).values().sum::<u128>() + self.forgotten(&counter);
+        let breakdown = Breakdown {
+            spent_total: Counter::of(&counter.spent, session) as u64,
+            held: left(used.saturating_sub(held)) - left(used),
+            lost: if is_up { max } else { max.min(lost as u64) },
+        };
         let status = LeaseStatus {
             window,
             end_ms,
@@ -467,14 +517,17 @@ impl Model {
             ttl_ms: (end_ms - self.now_ms).min(BOUNDS.hold_ms),
             generation: counter.generation + limit.generation,
         };
-        if !is_new || grant > 0 || is_used_up {
+        if is_stored {
             self.counters.insert(request.key, counter);
         }
-        if available < min {
-            Answer::Refused(Refusal::Exhausted(status))
-        } else {
-            Answer::Lease(status)
-        }
+        Ok(LeaseOutcome {
+            verdict: if available < min {
+                Err(Refusal::Exhausted(status))
+            } else {
+                Ok(status)
+            },
+            breakdown: Some(breakdown),
+        })
     }
 
     fn give_back(&mut self, session: NodeSession, back: &LeaseReturn) -> Answer {
@@ -494,6 +547,7 @@ impl Model {
         }
         let before = Counter::of(&counter.returned, session);
         if back.returned_total > before {
+            counter.unheard.remove(&self.sessions[&session].node);
             counter.give_back(session, back.returned_total);
             counter.take_off(back.returned_total - before);
             counter.generation += 1;
@@ -509,10 +563,9 @@ impl Model {
             let now_ms = self.now_ms;
             let counter = self.counters.get_mut(&report.key);
             let counter = counter.filter(|c| c.end_ms > now_ms && c.window == report.window);
-            if let Some(counter) = counter.filter(|c| c.granted.contains_key(&session)) {
-                let claimed = counter.out(session).min(report.spent_total.into());
-                let spent = counter.spent.entry(session).or_default();
-                *spent = claimed.max(*spent);
+            let node = self.sessions[&session].node;
+            if let Some(counter) = counter.filter(|c| !c.unheard.contains(&node)) {
+                counter.note_spent(session, report.spent_total.into());
             }
         }
         Answer::Done
@@ -556,6 +609,7 @@ impl Model {
         let Some(mut counter) = self.live(key).cloned() else {
             return Answer::Refused(Refusal::UnknownCounter);
         };
+        counter.unheard.clear();
         let mut units = 0;
         for (session, lost) in self.lost(&counter) {
             *counter.credited.entry(session).or_default() += lost;
@@ -574,6 +628,7 @@ impl Model {
         let Some(mut counter) = self.live(key).cloned() else {
             return Answer::Refused(Refusal::UnknownCounter);
         };
+        counter.unheard.clear();
         counter.used = Used::Counted(0);
         counter.generation += 1;
         for (session, lost) in self.lost(&counter) {
@@ -588,7 +643,7 @@ impl Model {
     pub(super) fn bound(&self, key: CounterKey, identity: Identity, window: u64) -> Option<u128> {
         let length = length_ms(identity);
         let is_opened = |(of, until_ms): &(Option<Identity>, u64)| {
-            of.is_none_or(|of| of == identity) && window <= until_ms / length
+            of.is_none_or(|of| of == identity) && window <= until_ms / length + 1
         };
         if self.forgiven.contains(&(key, window)) || self.opened.iter().any(is_opened) {
             return None;
@@ -602,7 +657,8 @@ impl Model {
     pub(super) fn shown(&self, key: CounterKey) -> Option<(u128, u128)> {
         let counter = self.live(key)?;
         let max = self.limits.get(&counter.identity).map_or(0, |l| l.in_force);
-        Some((self.used(counter, max), self.lost(counter).values().sum()))
+        let lost = self.lost(counter).values().sum::<u128>() + self.forgotten(counter);
+        Some((self.used(counter, max), lost))
     }
 
     /// Live counters, defined limits.

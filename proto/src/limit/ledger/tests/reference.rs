@@ -26,6 +26,15 @@ enum Step {
     Define(usize, Vec<(usize, u64)>, i64, bool),
     /// Whose, which key, want, min; whether the answer is lost; whether the limit is another's.
     Lease(usize, usize, u64, u64, bool, bool),
+    /// The same as the order of a batch: whose, which key, want, min; whether the answer is lost;
+    /// whether a call waits.
+    Order(usize, usize, u64, u64, bool, bool),
+    /// Whose, which limit, and how many windows after the present one.
+    Allow(usize, usize, u64),
+    /// Whose, and which limit.
+    Release(usize, usize),
+    /// Whose, and which key.
+    Balance(usize, usize),
     Return(usize, usize, u64),
     Forge(usize, usize, u64),
     Spend(usize, usize, u64),
@@ -50,13 +59,19 @@ fn step() -> impl Strategy<Value = Step> {
     let limits = || proptest::collection::vec((0..3usize, max()), 0..4);
     prop_oneof![
         6 => (0..3_000u64).prop_map(Step::Wait),
-        4 => (0..3u64).prop_map(Step::Roll),
+        8 => (0..3u64).prop_map(Step::Roll),
         3 => (who(), prop_oneof![4 => Just(1i64), 1 => Just(0), 1 => Just(-1)], prop::bool::weighted(0.05))
             .prop_map(|(who, by, odd)| Step::OpenSession(who, by, odd)),
         4 => (who(), limits(), prop_oneof![3 => Just(1i64), 2 => Just(0), 1 => Just(-1)], any::<bool>())
             .prop_map(|(who, limits, by, last)| Step::Define(who, limits, by, last)),
         60 => (who(), key(), 0..20u64, 0..12u64, any::<bool>(), prop::bool::weighted(0.02))
             .prop_map(|(who, key, want, min, lost, odd)| Step::Lease(who, key, want, min, lost, odd)),
+        30 => (who(), key(), 0..20u64, 0..6u64, prop::bool::weighted(0.3), any::<bool>())
+            .prop_map(|(who, key, want, min, lost, waits)| Step::Order(who, key, want, min, lost, waits)),
+        25 => (0..3usize, prop_oneof![4 => Just(0usize), 1 => 1..3usize], prop_oneof![6 => Just(1), 1 => 0..3u64])
+            .prop_map(|(who, limit, ahead)| Step::Allow(who, limit, ahead)),
+        3 => (who(), 0..2usize).prop_map(|(who, limit)| Step::Release(who, limit)),
+        15 => (who(), key()).prop_map(|(who, key)| Step::Balance(who, key)),
         20 => (who(), key(), 0..12u64).prop_map(|(who, key, n)| Step::Return(who, key, n)),
         1 => (who(), key(), 1..9u64).prop_map(|(who, key, n)| Step::Forge(who, key, n)),
         20 => (who(), key(), 0..12u64).prop_map(|(who, key, n)| Step::Spend(who, key, n)),
@@ -93,6 +108,8 @@ struct Holder {
     revision: u64,
     nonces: u64,
     held: BTreeMap<usize, Held>,
+    /// The units of its allowances, which are 0 once it has given them up.
+    allowances: BTreeMap<LimitWindow, u64>,
 }
 
 struct World {
@@ -102,6 +119,7 @@ struct World {
     log: Vec<Entry>,
     /// What was charged, by key and window.
     charged: BTreeMap<(usize, u64), u128>,
+    /// How often each refusal, and each other rare case, was reached.
     refusals: BTreeMap<&'static str, u64>,
     /// Whose each session is, and with which nonce it was opened.
     nonces: BTreeMap<NodeSession, (usize, u64)>,
@@ -167,7 +185,7 @@ impl World {
             node: node(who),
             nonce,
             secret_check: u64::from(odd),
-            rules_max: 1,
+            rules_max: ALLOWANCE_RULES,
         };
         if let Answer::Session(session) = self.apply(command)? {
             let first = *self.nonces.entry(session).or_insert((who, nonce));
@@ -209,21 +227,77 @@ impl World {
 
     /// Takes in what an answer says, unless it is lost on the way.
     fn adopt(&mut self, who: usize, key: usize, answer: Answer) {
-        let (Answer::Lease(status) | Answer::Refused(Refusal::Exhausted(status))) = answer else {
-            return;
+        let status = match answer {
+            Answer::Lease(status) | Answer::Refused(Refusal::Exhausted(status)) => Some(status),
+            Answer::Ordered(outcome) => outcome.status(),
+            _ => None,
         };
+        if let Some(status) = status {
+            self.receive(
+                who,
+                key,
+                status.window,
+                status.granted_total,
+                status.returned_total,
+            );
+        }
+    }
+
+    fn receive(&mut self, who: usize, key: usize, window: u64, granted: u128, returned: u128) {
         let held = self.holders[who].held.entry(key).or_default();
-        if status.window < held.window {
+        if window < held.window {
             return;
         }
-        if status.window > held.window {
+        if window > held.window {
             *held = Held {
-                window: status.window,
-                ..Held::default()
+                window,
+                seen: returned,
+                returned,
+                bucket: 0,
             };
         }
-        held.bucket += status.granted_total.saturating_sub(held.seen);
-        held.seen = held.seen.max(status.granted_total);
+        held.bucket += granted.saturating_sub(held.seen);
+        held.seen = held.seen.max(granted);
+    }
+
+    /// A window of a limit, counted from the present one.
+    fn window(&self, limit: usize, ahead: u64) -> LimitWindow {
+        LimitWindow {
+            identity: identity(limit),
+            window: self.model.now_ms / length_ms(identity(limit)) + ahead,
+        }
+    }
+
+    /// Tells the ledger what a node has done with a counter. Returns whether that is recorded.
+    fn balance(&mut self, who: usize, key: usize) -> Result<bool, String> {
+        let Some(held) = self.holders[who]
+            .held
+            .get(&key)
+            .filter(|held| held.seen > 0)
+        else {
+            return Ok(true);
+        };
+        let balance = Balance {
+            identity: identity(limit_of(key)),
+            key: counter(key),
+            window: held.window,
+            returned_total: held.returned,
+            spent_total: (held.seen - held.returned - held.bucket) as u64,
+        };
+        let batch = LeaseBatch {
+            balances: vec![balance],
+            orders: Vec::new(),
+        };
+        let session = self.session(who);
+        Ok(self.apply(Command::LeaseBatch { session, batch })? == Answer::Recorded(true))
+    }
+
+    /// Stops drawing on these allowances. Returns whether they may be released.
+    fn give_up(&mut self, who: usize, windows: &[LimitWindow]) -> Result<bool, String> {
+        self.holders[who]
+            .allowances
+            .extend(windows.iter().map(|window| (*window, 0)));
+        (0..KEYS).try_fold(true, |all, key| Ok(self.balance(who, key)? && all))
     }
 
     fn run(&mut self, step: &Step) -> Result<(), String> {
@@ -266,6 +340,46 @@ impl World {
                     self.adopt(who, key, answer);
                 }
             }
+            Step::Order(who, key, want, min, lost, waiting) => {
+                let held = self.holders[who].held.entry(key).or_default().clone();
+                let order = LeaseOrder {
+                    request: LeaseRequest {
+                        window_hint: held.window,
+                        seen_granted: held.seen,
+                        returned_total: held.returned,
+                        waiting,
+                        ..request(key, want, min)
+                    },
+                    spent_total: (held.seen - held.returned - held.bucket) as u64,
+                };
+                let batch = LeaseBatch {
+                    balances: Vec::new(),
+                    orders: vec![order],
+                };
+                let session = self.session(who);
+                let answer = self.apply(Command::LeaseBatch { session, batch })?;
+                if !lost {
+                    self.adopt(who, key, answer);
+                }
+            }
+            Step::Allow(who, limit, ahead) => {
+                let window = self.window(limit, ahead);
+                let allow = Command::Allow {
+                    session: self.session(who),
+                    windows: vec![window],
+                };
+                if let Answer::Allowed(units @ 1..) = self.apply(allow)? {
+                    self.holders[who].allowances.entry(window).or_insert(units);
+                }
+            }
+            Step::Release(who, limit) => {
+                let windows = vec![self.window(limit, 0)];
+                if self.give_up(who, &windows)? {
+                    let session = self.session(who);
+                    self.apply(Command::Release { session, windows })?;
+                }
+            }
+            Step::Balance(who, key) => drop(self.balance(who, key)?),
             Step::Return(who, key, n) => {
                 let held = self.holders[who].held.entry(key).or_default();
                 let n = held.bucket.min(n.into());
@@ -298,6 +412,11 @@ impl World {
             Step::Spend(who, key, n) => {
                 let now_ms = self.model.now_ms;
                 let length = length_ms(identity(limit_of(key)));
+                let window = self.window(limit_of(key), 0);
+                if let Some(units @ 1..) = self.holders[who].allowances.get(&window).copied() {
+                    self.receive(who, key, window.window, units.into(), 0);
+                    *self.refusals.entry("spent from an allowance").or_default() += 1;
+                }
                 let held = self.holders[who].held.entry(key).or_default();
                 if held.window == now_ms / length {
                     let n = held.bucket.min(n.into());
@@ -321,8 +440,11 @@ impl World {
                 self.apply(Command::OpenWindows { limits })?;
             }
             Step::Bye(who) => {
-                let session = self.session(who);
-                self.apply(Command::CloseSession { session })?;
+                let windows = Vec::from_iter(self.holders[who].allowances.keys().copied());
+                if self.give_up(who, &windows)? || windows.is_empty() {
+                    let session = self.session(who);
+                    self.apply(Command::CloseSession { session })?;
+                }
             }
             Step::Gone(who) => {
                 let session = self.session(who);
@@ -494,6 +616,7 @@ fn every_refusal_is_reached_by_the_model() {
         "quarantined",
         "secret",
         "unknown counter",
+        "spent from an allowance",
     ] {
         assert!(
             reached.get(name).is_some_and(|n| *n >= 5),
@@ -515,12 +638,18 @@ fn every_planted_fault_is_caught() {
         Fault::DeltasInsteadOfTotals,
         Fault::ForgedReturnAccepted,
         Fault::CreditOfSpent,
+        Fault::UnknownBalanceDropped,
+        Fault::AllowanceForBegunWindow,
+        Fault::AllowanceForEachSession,
+        Fault::AllowancesBeyondHalf,
+        Fault::ForgottenAllowancesIgnored,
+        Fault::LossesIgnored,
     ] {
         let mut runner = TestRunner::new_with_rng(
             Config::default(),
             TestRng::deterministic_rng(RngAlgorithm::ChaCha),
         );
-        let caught = (0..300).find_map(|run| {
+        let caught = (0..3_000).find_map(|run| {
             let (steps, cut) = steps().new_tree(&mut runner).unwrap().current();
             let faulty = Ledger::new(BOUNDS).with_faults(fault.into());
             let problem = agree(faulty, &steps, cut).err()?;

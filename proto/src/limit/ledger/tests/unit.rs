@@ -227,10 +227,13 @@ fn a_removed_nodes_leases_are_lost_and_its_words_do_not_rule() {
         }]
     );
     ledger.lease(second, &request(0, 4, 4)).unwrap();
-    assert_eq!(ledger.holders(counter(0)).unwrap().1.len(), 1);
+    assert_eq!(ledger.holders(identity(0), counter(0)).unwrap().1.len(), 1);
     assert_eq!(ledger.rules_max_of(node(1)), Some(3));
     ledger.remove_node(node(1));
-    assert_eq!(ledger.holders(counter(0)).unwrap(), (NOW, Vec::new()));
+    assert_eq!(
+        ledger.holders(identity(0), counter(0)).unwrap(),
+        (NOW, Vec::new())
+    );
     assert_eq!(ledger.rules_max_of(node(1)), None);
     assert_eq!(ledger.node_of(second), None);
     assert!(ledger.conflicts().is_empty());
@@ -344,10 +347,13 @@ fn a_clock_that_goes_back_leaves_every_window_that_had_begun_used_up() {
     // The operator may say that it was not.
     ledger.reset(counter(0)).unwrap();
     assert_eq!(ledger.lease(session, &request(0, 30, 30)).unwrap().used, 30);
+    // Nodes may have had allowances for the next window, which are at most half of it.
     ledger.advance(START_MS + 30_000);
-    assert!(ledger.lease(session, &request(0, 30, 30)).is_ok());
+    assert!(ledger.lease(session, &request(0, 16, 16)).is_err());
+    assert!(ledger.lease(session, &request(0, 15, 15)).is_ok());
     assert!(ledger.lease(session, &request(4, 1, 1)).is_err());
-    ledger.advance(START_MS + 60_000);
+    ledger.advance(START_MS + 120_000);
+    assert!(ledger.lease(session, &request(0, 30, 30)).is_ok());
     assert!(ledger.lease(session, &request(4, 20, 20)).is_ok());
 }
 
@@ -413,10 +419,16 @@ fn numbers_out_of_range_are_refused_and_change_nothing() {
 #[test]
 fn the_fullest_counters_are_shown_first() {
     let (mut ledger, session) = ledger();
-    for (key, units) in [(0, 3), (1, 9), (2, 6)] {
-        ledger.lease(session, &request(key, units, units)).unwrap();
+    // What a node only holds does not make a counter full.
+    for (key, units, spent_total) in [(0, 30, 3), (1, 9, 9), (2, 6, 6), (4, 19, 19)] {
+        let leased = ledger.lease(session, &request(key, units, units)).unwrap();
+        let report = SpentReport {
+            key: counter(key),
+            window: leased.window,
+            spent_total,
+        };
+        ledger.report_spent(session, &[report]).unwrap();
     }
-    ledger.lease(session, &request(4, 19, 19)).unwrap();
     let question = Counters {
         fullest: true,
         most: 3,

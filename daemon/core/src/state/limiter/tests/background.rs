@@ -20,7 +20,7 @@ fn used(node: &Node, limit: &Arc<Limit>) -> u128 {
 }
 
 /// Processes what is due, as the node's background task would, until no message is in flight.
-async fn advance(node: &Node, now: Now) {
+pub(super) async fn advance(node: &Node, now: Now) {
     node.at(now);
     for _ in 0..3 {
         node.shared.process_due(now);
@@ -29,7 +29,7 @@ async fn advance(node: &Node, now: Now) {
 }
 
 #[test]
-fn an_unused_lease_goes_back_and_the_counter_is_put_to_rest_and_wakes_exactly() {
+fn an_idle_counter_keeps_its_lease_and_wakes_exactly() {
     run(async {
         let limit = Arc::new(plain(1, 100));
         let node = node(&[&limit]).await;
@@ -38,7 +38,7 @@ fn an_unused_lease_goes_back_and_the_counter_is_put_to_rest_and_wakes_exactly() 
         for ms in [100, 1_500, 3_000, 6_000] {
             advance(&node, later(ms)).await;
         }
-        assert_eq!(used(&node, &limit), 1);
+        assert_eq!(used(&node, &limit), 4);
         assert_eq!((node.shared.counters.len(), node.shared.idle.len()), (0, 1));
         assert_eq!((node.len(), node.shared.timers.len()), (1, 0));
         // The idle counter is still known.
@@ -46,7 +46,10 @@ fn an_unused_lease_goes_back_and_the_counter_is_put_to_rest_and_wakes_exactly() 
         let shown = &node.show(&Filter::default(), later(6_000))[0];
         assert_eq!((shown.charged, &*shown.scope_value), (1, "grant-1"));
         let now = later(7_000);
-        assert_eq!(admitted(&node, charge(&limit, 1), now).await.0, 99);
+        let leases = node.memory().leases();
+        admit(&node, charge(&limit, 1), now).await.unwrap();
+        assert_eq!(node.memory().leases(), leases);
+        assert_eq!(admitted(&node, charge(&limit, 1), now).await.0, 98);
         assert_eq!(used(&node, &limit), 100);
         advance(&node, later(20_000)).await;
         node.sweep(later(60_000)).await;
@@ -82,12 +85,12 @@ fn a_lost_answer_costs_nothing_but_time() {
         node.memory().set_mode(LedgerMode::Lost);
         let no = admit(&node, charge(&limit, 1), START).await.unwrap_err();
         assert_eq!(no.code, Code::Unreachable);
-        assert!(used(&node, &limit) >= 4);
+        assert_eq!(used(&node, &limit), 3);
         node.memory().set_mode(LedgerMode::Answers);
-        // Quota granted in a lost response is requested again, and returned because nobody needs it.
+        // Quota granted in a lost response is offered again, and not granted a second time.
         advance(&node, later(1_000)).await;
         advance(&node, later(1_100)).await;
-        assert_eq!(used(&node, &limit), 0);
+        assert!(used(&node, &limit) <= 3);
         let now = later(1_200);
         assert_eq!(admitted(&node, charge(&limit, 1), now).await.0, 10);
     });
@@ -96,7 +99,7 @@ fn a_lost_answer_costs_nothing_but_time() {
 #[test]
 fn recalls_are_obeyed_at_rest_too_and_news_ends_a_refusal() {
     run(async {
-        let limit = Arc::new(plain(1, 10));
+        let limit = Arc::new(plain(1, 12));
         let node = node(&[&limit]).await;
         admit(&node, charge(&limit, 1), START).await.unwrap();
         let (key, window) = (charge(&limit, 1).key, MINUTE.id(START.unix_ms));
@@ -116,7 +119,7 @@ fn recalls_are_obeyed_at_rest_too_and_news_ends_a_refusal() {
         node.shared.pushed(recall(4));
         assert_eq!(node.shared.idle.len(), 0);
         let now = later(6_000);
-        assert_eq!(admitted(&node, charge(&limit, 1), now).await.0, 9);
+        assert_eq!(admitted(&node, charge(&limit, 1), now).await.0, 11);
         let leases = node.memory().leases();
         assert!(admit(&node, charge(&limit, 1), now).await.is_err());
         assert_eq!(node.memory().leases(), leases);
@@ -141,10 +144,10 @@ fn under_a_new_session_limits_are_defined_again_and_nothing_old_is_spent() {
         while node.shared.session() != Some(NodeSession(2)) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        // The session is dead: three units are lost until the window ends, and charged units are not refunded.
+        // The session is dead: two units are lost until the window ends, and charged units are not refunded.
         let lines = before.settle(Outcome::Unsent, || START);
         assert_eq!(lines[0].settled, Settled::Charged);
-        assert_eq!(admitted(&node, charge(&limit, 1), START).await.0, 6);
+        assert_eq!(admitted(&node, charge(&limit, 1), START).await.0, 7);
         work.abort();
     });
 }

@@ -1,0 +1,90 @@
+//! Asks the ledger for the node's allowances, and releases those that the node has given up.
+
+use super::{counter::Counter, lock, state::LimiterState};
+use cluster::wire::ALLOWANCE_RULES;
+use proto::{
+    limit::{
+        Identity,
+        lease::{Allowance, Subject},
+    },
+    time::Now,
+};
+use std::{collections::HashSet, time::Duration};
+use tokio::time::sleep;
+
+/// Pause before the leader is asked again whether every voter knows allowances.
+const UPGRADE_PAUSE: Duration = Duration::from_secs(2);
+/// Pause before a release is tried again.
+const RELEASE_PAUSE: Duration = Duration::from_millis(100);
+/// Longest sleep before a request, since a new leader can change the estimate of the ledger's time.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+impl LimiterState {
+    /// The allowance on which a call may draw. The caller holds the lock of the counter's holder.
+    pub(super) fn allowance(&self, subject: &Subject, now: Now) -> Option<Allowance> {
+        let ledger_ms = self.handle.ledger_ms(now);
+        let mut allowances = lock(&self.allowances);
+        let allowance = allowances.serve(subject, ledger_ms, now);
+        if allowances.take_due_sooner() {
+            self.allowances_changed.notify_one();
+        }
+        allowance
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn keep_allowances(&self) {
+        while !matches!(self.handle.applies_rules(ALLOWANCE_RULES).await, Ok(true)) {
+            sleep(UPGRADE_PAUSE).await;
+        }
+        loop {
+            let pause = self.tend_allowances().await;
+            tokio::select! {
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+                () = self.allowances_changed.notified() => {}
+            }
+        }
+    }
+
+    /// Does what is due. Returns the time until more is; `None`: nothing was served lately.
+    pub(super) async fn tend_allowances(&self) -> Option<Duration> {
+        let is_released = self.release().await;
+        let now = (self.clock)();
+        let request = lock(&self.allowances).next_request(self.handle.ledger_ms(now), now);
+        if let Some(request) = request {
+            let windows = request.windows.clone();
+            let response = self.handle.allow(request.session, windows).await;
+            let now = (self.clock)();
+            let mut allowances = lock(&self.allowances);
+            match response {
+                Ok((units, at)) => allowances.handle_response(&request, &units, at, now),
+                Err(_) => allowances.request_failed(now),
+            }
+        }
+        let now = (self.clock)();
+        let ledger_ms = self.handle.ledger_ms(now);
+        let due_ms = lock(&self.allowances).due_ms(ledger_ms, now);
+        let pause = due_ms.map(|due_ms| Duration::from_millis(due_ms.saturating_sub(ledger_ms)));
+        let pauses = [pause, (!is_released).then_some(RELEASE_PAUSE)];
+        Some(pauses.into_iter().flatten().min()?.min(SLEEP_MAX))
+    }
+
+    /// Releases allowances that were given up. Returns whether none is left.
+    async fn release(&self) -> bool {
+        let Some((session, windows)) = lock(&self.allowances).ending() else {
+            return true;
+        };
+        // No counter draws on them any more, and one that has done so stays active until the ledger
+        // has recorded it. So none is missed here.
+        let limits: HashSet<Identity> = windows.iter().map(|window| window.identity).collect();
+        let is_unrecorded = |counter: &Counter| {
+            let rate = counter.as_rate();
+            limits.contains(&counter.limit.identity)
+                && rate.is_some_and(|rate| !rate.lock().holder.is_recorded())
+        };
+        let is_safe = !self.counters.iter().any(|counter| is_unrecorded(&counter));
+        if is_safe && self.handle.release(session, windows.clone()).await.is_ok() {
+            lock(&self.allowances).released(session, &windows);
+        }
+        lock(&self.allowances).ending().is_none()
+    }
+}

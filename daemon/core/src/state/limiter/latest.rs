@@ -1,0 +1,121 @@
+//! Finds the limit that ends last, of all that have no room for a denied call. A hint to retry when
+//! an earlier one ends would be wrong.
+
+use super::{ReserveError, counter::ChargeError, lock, state::LimiterState};
+use proto::{
+    limit::{Charge, CounterKey, Kind, lease::QuotaDenial, ledger::Counters},
+    policy::Code,
+    time::Now,
+};
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
+use tokio::time::timeout;
+
+/// How long a denial waits for the ledger's figures.
+const READ_WAIT: Duration = Duration::from_millis(250);
+/// How long they are used, so that a caller who repeats a denied call causes few reads.
+const VALID_NS: u64 = 1_000_000_000;
+const KNOWN_MAX: usize = 4_096;
+
+/// What the ledger has lately said to be left of counters.
+pub(super) type KnownRests = HashMap<CounterKey, Rest>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rest {
+    /// Spent or lost, on all nodes.
+    gone: u64,
+    lost: u64,
+    /// Boot clock, nanoseconds.
+    until_ns: u64,
+}
+
+impl LimiterState {
+    /// The denial of a charge whose limit is known to be reached, without a request.
+    #[cold]
+    pub(super) fn known_limit(&self, charge: &Charge<'_>, now: Now) -> Option<ChargeError> {
+        let counter = self.counters.get(&charge.key)?.value().clone();
+        let rate = counter.as_rate().filter(|_| !charge.limit.counts_only)?;
+        let denial = rate.lock().holder.refusal(charge.amount, now)?;
+        let short = ChargeError::of(denial, self.handle.ledger_ms(now));
+        (short.code == Code::Limit && rate.bucket.remaining() < charge.amount).then_some(short)
+    }
+
+    /// Replaces a limit's denial by that of a limit that ends later and has no room either. The
+    /// charges before `untaken` have found room.
+    pub(super) async fn latest(
+        &self,
+        charges: &[Charge<'_>],
+        untaken: usize,
+        refused: ReserveError,
+    ) -> ReserveError {
+        if refused.code != Code::Limit || refused.retry_after_ms.is_none() {
+            return refused;
+        }
+        let now = (self.clock)();
+        let at_ms = self.handle.ledger_ms(now);
+        let end_of = |charge: &Charge<'_>| match charge.limit.kind {
+            Kind::Rate(window) if charge.amount > 0 && !charge.limit.counts_only => {
+                window.bounds_ms(window.id(at_ms)).1
+            }
+            Kind::Rate(_) | Kind::InFlight => 0,
+        };
+        let refused_end_ms = charges.get(refused.index).map_or(0, end_of);
+        let mut later: Vec<(usize, &Charge<'_>)> = (charges.iter().enumerate().skip(untaken))
+            .filter(|(_, charge)| end_of(charge) > refused_end_ms)
+            .collect();
+        later.sort_by_key(|(_, charge)| Reverse(end_of(charge)));
+        for (index, charge) in later {
+            let rest = self.rest(charge.key, at_ms, now).await;
+            let remaining = charge.limit.max.saturating_sub(rest.gone);
+            if remaining < charge.amount {
+                let denial = QuotaDenial::Limit {
+                    remaining,
+                    lost: rest.lost,
+                    end_ms: end_of(charge),
+                };
+                return ReserveError::at(index, ChargeError::of(denial, at_ms));
+            }
+        }
+        refused
+    }
+
+    /// Reads a counter without taking anything of it: a denied call must hold no quota that others
+    /// share. If the ledger does not answer, nothing counts as gone.
+    async fn rest(&self, key: CounterKey, at_ms: u64, now: Now) -> Rest {
+        let is_valid = |rest: &Rest| now.boot_ns < rest.until_ns;
+        if let Some(known) = lock(&self.rests).get(&key).copied().filter(is_valid) {
+            return known;
+        }
+        let query = Counters {
+            key: Some(key),
+            most: 1,
+            ..Counters::default()
+        };
+        let read = async {
+            match self.handle.applied_counters(query.clone()).await {
+                Some((rows, _)) => Some(rows),
+                None => Some(self.handle.counters(query).await.ok()?.0),
+            }
+        };
+        let rows = timeout(READ_WAIT, read).await.ok().flatten();
+        let row = (rows.into_iter().flatten()).find(|row| row.end_ms > at_ms);
+        let counter = self.counters.get(&key).map(|found| found.value().clone());
+        let rate = counter.as_ref().and_then(|counter| counter.as_rate());
+        let view = rate.map(|rate| rate.lock().holder.view(&rate.bucket));
+        let unreported =
+            (view.filter(|view| view.end_ms > at_ms)).map_or(0, |view| view.unreported);
+        let units = |total: u128| u64::try_from(total).unwrap_or(u64::MAX);
+        let lost = row.as_ref().map_or(0, |row| units(row.lost));
+        let spent = row.as_ref().map_or(0, |row| units(row.spent()));
+        let rest = Rest {
+            gone: spent.saturating_add(lost).saturating_add(unreported),
+            lost,
+            until_ns: now.boot_ns.saturating_add(VALID_NS),
+        };
+        let mut known = lock(&self.rests);
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert(key, rest);
+        rest
+    }
+}

@@ -1,0 +1,149 @@
+//! What a holder gives back, and what it tells the ledger about that and about what it has spent.
+
+use super::Holder;
+use crate::{
+    faulty::planted,
+    limit::{
+        bucket::Bucket,
+        lease::{Balance, Effect, REPORT_TICK_NS, RESEND_NS, next_tick_ns, units},
+        ledger::NodeSession,
+    },
+    time::Now,
+};
+
+impl Holder {
+    /// When the units at this node go back without a recall. Usually they do not: they are kept
+    /// until the window ends.
+    pub(super) fn return_due_ns(&self, bucket: &Bucket) -> Option<u64> {
+        let totals = &self.totals;
+        let held = totals.reserved.saturating_add(bucket.remaining());
+        if held == 0 {
+            return None;
+        }
+        if !self.waiting.is_empty() || totals.reserved > 0 {
+            return Some(totals.deadline_ns);
+        }
+        // After a refund, the ledger may take units for spent that are here. It would tell other
+        // nodes that the limit is reached.
+        let is_hidden = self.spent(bucket) < u128::from(totals.claimed);
+        let is_excess = is_hidden || held > self.subject.window.ahead_max(self.subject.max);
+        let excess_ns = is_excess.then_some(self.retry_until_ns);
+        let idle_ns = (self.subject.is_read).then(|| self.idle_at_ns().max(self.retry_until_ns));
+        let expiry_ns = (totals.deadline_ns < totals.end_ns).then_some(totals.deadline_ns);
+        [excess_ns, idle_ns, expiry_ns].into_iter().flatten().min()
+    }
+
+    /// Takes out all unspent units, first out of the bucket and then into the returned total: a unit is never in both.
+    pub(super) fn return_unused(&mut self, bucket: &Bucket, now: Now) {
+        // The bucket is empty on purpose: it must not cause a request.
+        bucket.set_low(0);
+        let drained = if planted!(self, ReturnWithoutTaking) {
+            bucket.remaining()
+        } else {
+            bucket.drain()
+        };
+        let totals = &mut self.totals;
+        let taken = u128::from(drained) + u128::from(std::mem::take(&mut totals.reserved));
+        if taken > 0 {
+            totals.returned = totals.returned.saturating_add(taken);
+            // Units that were refunded after the last report are among them.
+            let spent = units(totals.granted.saturating_sub(totals.returned));
+            totals.reported = totals.reported.min(spent);
+            totals.claimed = totals.claimed.min(spent);
+            self.report_now(now);
+        }
+    }
+
+    /// Sends the balance, if one is owed, without waiting for the next tick.
+    pub fn report_now(&mut self, now: Now) {
+        self.balance_after_ns = now.boot_ns;
+        self.balance_pause_ns = RESEND_NS.0;
+    }
+
+    /// Whatever is spent from now on is reported at the next tick.
+    pub(super) fn defer_report(&mut self, now: Now) {
+        self.balance_after_ns = next_tick_ns(now.boot_ns, REPORT_TICK_NS);
+        self.balance_pause_ns = RESEND_NS.0;
+    }
+
+    /// Whether the ledger knows that this counter has drawn on an allowance, if it has. Until then
+    /// the allowance must not be released. A holder that has moved on to the next allowance is
+    /// recorded only when the ledger has left the earlier window too.
+    pub fn is_recorded(&self) -> bool {
+        !self.totals.is_unrecorded || planted!(self, ReleasedUnrecorded)
+    }
+
+    /// Whether the ledger has yet to confirm something that the holder has done.
+    pub fn owes_balance(&self, bucket: &Bucket) -> bool {
+        let totals = &self.totals;
+        totals.returned > totals.acknowledged
+            || totals.is_unrecorded
+            || self.spent(bucket) > u128::from(totals.reported)
+    }
+
+    /// When the balance is due. A request on its way that contains the same return may make it
+    /// unnecessary.
+    pub(super) fn balance_due_ns(&self, bucket: &Bucket) -> Option<u64> {
+        let is_on_its_way =
+            (self.in_flight).is_some_and(|sent| sent.returned == self.totals.returned);
+        let is_due = self.session.is_some() && !is_on_its_way && self.owes_balance(bucket);
+        is_due.then_some(self.balance_after_ns)
+    }
+
+    pub(super) fn next_balance(&mut self, bucket: &Bucket, now: Now) -> Option<Effect> {
+        if now.boot_ns < self.balance_due_ns(bucket)? {
+            return None;
+        }
+        let again_ns = now.boot_ns.saturating_add(self.balance_pause_ns);
+        self.balance_after_ns = if self.totals.returned > self.totals.acknowledged {
+            again_ns
+        } else {
+            next_tick_ns(again_ns, REPORT_TICK_NS)
+        };
+        self.balance_pause_ns = self.balance_pause_ns.saturating_mul(2).min(RESEND_NS.1);
+        let spent_total = self.claim_spent(bucket);
+        if planted!(self, PutBackAfterSend) {
+            bucket.top_up(units(
+                self.totals
+                    .returned
+                    .saturating_sub(self.totals.acknowledged),
+            ));
+        }
+        let balance = Balance {
+            identity: self.subject.identity,
+            key: self.subject.key,
+            window: self.totals.window?,
+            returned_total: self.totals.returned,
+            spent_total,
+        };
+        Some(Effect::SendBalance(self.session?, balance))
+    }
+
+    /// What was spent, for a message to the ledger.
+    pub(super) fn claim_spent(&mut self, bucket: &Bucket) -> u64 {
+        let spent = units(self.spent(bucket));
+        self.totals.claimed = self.totals.claimed.max(spent);
+        spent
+    }
+
+    /// The ledger has recorded a balance.
+    pub fn balance_recorded(&mut self, session: NodeSession, balance: &Balance) {
+        if self.session == Some(session) && self.totals.window == Some(balance.window) {
+            self.note_recorded(balance.returned_total, balance.spent_total);
+        }
+    }
+
+    /// The ledger has stored the counter with these totals.
+    pub(super) fn note_recorded(&mut self, returned_total: u128, spent_total: u64) {
+        self.balance_pause_ns = RESEND_NS.0;
+        let totals = &mut self.totals;
+        totals.is_unrecorded = false;
+        totals.acknowledged = (totals.acknowledged.max(returned_total)).min(totals.returned);
+        let spent_total = spent_total.min(units(totals.granted.saturating_sub(totals.returned)));
+        // A later return may have corrected what was spent.
+        if returned_total == totals.returned {
+            totals.reported = totals.reported.max(spent_total);
+            totals.claimed = totals.claimed.max(spent_total);
+        }
+    }
+}

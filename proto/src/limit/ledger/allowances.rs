@@ -1,0 +1,256 @@
+//! Allowances: units of every counter of a limit that a node may spend in one window.
+//!
+//! An allowance is the first part of its session's `granted_total` in each counter. It becomes a
+//! row of a counter when the node first tells the ledger about that counter. Until then it is
+//! *implied*: `deductions.rs` counts it although the counter does not store it. Releasing an
+//! allowance therefore takes one step, however many counters there are.
+
+use super::{
+    ALLOWANCE_LEAD_MS_MAX, ALLOWANCE_RULES, Ledger, LimitWindow, NodeSession, Refusal,
+    counter::HolderTotals,
+    limits::LedgerLimit,
+    nodes::{Node, SessionState},
+    table::Wide,
+};
+use crate::{
+    digest::Digest,
+    faulty::planted,
+    id::NodeId,
+    limit::{Identity, amount::whole_like},
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// One node's allowance for one window of one limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct GrantedAllowance {
+    pub(super) node: NodeId,
+    pub(super) session: NodeSession,
+    /// A node whose share is 0 is recorded too, because it counts when the next window is shared.
+    pub(super) units: u64,
+    pub(super) is_released: bool,
+}
+
+/// The end of a window, replicated milliseconds since 1970, and its limit.
+pub(super) type WindowKey = (u64, Identity);
+
+/// The allowances of all windows that are not over. Each window has at most one for each node.
+#[derive(Clone, Debug, Default)]
+pub(super) struct AllowanceTable {
+    windows: BTreeMap<WindowKey, Vec<GrantedAllowance>>,
+    count: usize,
+    sum: u64,
+}
+
+impl GrantedAllowance {
+    /// The row that this allowance stands for in a counter that has none of its node.
+    pub(super) fn as_row(&self) -> HolderTotals {
+        let row = HolderTotals::new(self.node, self.session);
+        if self.is_released {
+            // The units count as granted and returned, so that the session's totals never shrink.
+            let returned = Wide(self.units.into());
+            HolderTotals { returned, ..row }
+        } else {
+            let out = self.units;
+            HolderTotals { out, ..row }
+        }
+    }
+
+    fn digest(&self, (end_ms, identity): WindowKey) -> u64 {
+        Digest::new("allowance")
+            .word(end_ms)
+            .wide(identity.0)
+            .word(self.node.0)
+            .word(self.session.0)
+            .word(self.units)
+            .word(self.is_released.into())
+            .finish()
+    }
+}
+
+impl AllowanceTable {
+    pub(super) fn of(&self, key: WindowKey) -> &[GrantedAllowance] {
+        self.windows.get(&key).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn of_node(&self, key: WindowKey, node: NodeId) -> Option<GrantedAllowance> {
+        let mut allowances = self.of(key).iter();
+        allowances.find(|known| known.node == node).copied()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (WindowKey, GrantedAllowance)> {
+        let windows = self.windows.iter();
+        windows.flat_map(|(key, allowances)| allowances.iter().map(|one| (*key, *one)))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.count
+    }
+
+    /// The sum of all digests. It is 0 without allowances, as in earlier versions of the rules.
+    pub(super) fn sum(&self) -> u64 {
+        self.sum
+    }
+
+    /// Adds an allowance, and returns the one of the same node that it replaces.
+    pub(super) fn put(
+        &mut self,
+        key: WindowKey,
+        allowance: GrantedAllowance,
+    ) -> Option<GrantedAllowance> {
+        let allowances = self.windows.entry(key).or_default();
+        self.sum = self.sum.wrapping_add(allowance.digest(key));
+        match allowances.binary_search_by_key(&allowance.node, |known| known.node) {
+            Ok(at) => {
+                let former = std::mem::replace(&mut allowances[at], allowance);
+                self.sum = self.sum.wrapping_sub(former.digest(key));
+                Some(former)
+            }
+            Err(at) => {
+                allowances.insert(at, allowance);
+                self.count += 1;
+                None
+            }
+        }
+    }
+
+    /// Removes the windows that are over. A frozen copy is only duplicated if there are any.
+    pub(super) fn expire(this: &mut Arc<Self>, now_ms: u64) {
+        while (this.windows.keys().next()).is_some_and(|(end_ms, _)| *end_ms <= now_ms) {
+            let this = Arc::make_mut(this);
+            for (key, allowances) in this.windows.pop_first().into_iter() {
+                this.count -= allowances.len();
+                for allowance in allowances {
+                    this.sum = this.sum.wrapping_sub(allowance.digest(key));
+                }
+            }
+        }
+    }
+}
+
+impl Ledger {
+    /// Grants a session allowances, and returns the units of each. Repeating it changes nothing and
+    /// has the same result, also once the window has begun.
+    pub fn allow(
+        &mut self,
+        session: NodeSession,
+        windows: &[LimitWindow],
+    ) -> Result<Vec<u64>, Refusal> {
+        let id = self.nodes.check_session(session)?;
+        let node = *self.nodes.node(id).ok_or(Refusal::UnknownSession)?;
+        let units = |window: &LimitWindow| self.allow_one(&node, *window).unwrap_or(0);
+        Ok(windows.iter().map(units).collect())
+    }
+
+    fn allow_one(&mut self, node: &Node, wanted: LimitWindow) -> Option<u64> {
+        let limit = self.limits.get(wanted.identity)?;
+        let (start_ms, end_ms) = limit.window.bounds_ms(wanted.window);
+        let key = (end_ms, wanted.identity);
+        match self.allowances.of_node(key, node.id) {
+            Some(own) if own.session == node.session => return Some(own.as_row().out),
+            // A crash loses the allowance. Another one would let a node that crashes again and
+            // again take the whole window.
+            Some(former) if !former.is_released && !planted!(self, AllowanceForEachSession) => {
+                return None;
+            }
+            _ => {}
+        }
+        // No counter of a window exists before it begins, so none has leased what is granted here.
+        let present = limit.window.id(self.now_ms);
+        let is_next = present.checked_add(1) == Some(wanted.window)
+            || (planted!(self, AllowanceForBegunWindow) && present == wanted.window);
+        let may_allow = is_next
+            && start_ms.saturating_sub(self.now_ms) <= ALLOWANCE_LEAD_MS_MAX
+            && limit.window.is_short()
+            && limit.has(node.slot)
+            && !limit.counts_as_used_up(wanted.window.saturating_sub(1), self.used_up_ms)
+            && self.allowances.len() < self.bounds.counters_max;
+        if !may_allow {
+            return None;
+        }
+        let max = limit.max_for(node.slot);
+        let sharers = self.sharers(limit, node.id, (start_ms, wanted.identity), key);
+        let mut units = (max / 2 / sharers).min(limit.window.ahead_max(max));
+        if !planted!(self, AllowancesBeyondHalf) {
+            let granted = self.allowances.of(key).iter();
+            let granted: u64 = granted.map(|allowance| allowance.as_row().out).sum();
+            units = units.min((limit.active_max / 2).saturating_sub(granted));
+        }
+        let allowance = GrantedAllowance {
+            node: node.id,
+            session: node.session,
+            units: whole_like(units, max),
+            is_released: false,
+        };
+        Arc::make_mut(&mut self.allowances).put(key, allowance);
+        Some(allowance.units)
+    }
+
+    /// How many nodes are expected to ask for the next window. They ask one by one, so those of the
+    /// present window are counted, or, if there are none, all nodes that could ask.
+    fn sharers(
+        &self,
+        limit: &LedgerLimit,
+        asking: NodeId,
+        present: WindowKey,
+        next: WindowKey,
+    ) -> u64 {
+        let mut nodes = BTreeSet::from([asking]);
+        let present = self.allowances.of(present);
+        if present.is_empty() {
+            let could_ask = |node: &&Node| {
+                node.state == SessionState::Live
+                    && node.rules_max >= ALLOWANCE_RULES
+                    && limit.has(node.slot)
+            };
+            nodes.extend(self.nodes.iter().filter(could_ask).map(|node| node.id));
+        }
+        let known = present.iter().chain(self.allowances.of(next));
+        let known = known.map(|allowance| allowance.node);
+        nodes.extend(known.filter(|node| self.session_of(*node).is_some()));
+        nodes.len() as u64
+    }
+
+    /// Ends allowances of a session. The node must have had the ledger record every counter that has
+    /// drawn on them: those have rows of their own, and all others get the units back.
+    pub fn release(
+        &mut self,
+        session: NodeSession,
+        windows: &[LimitWindow],
+    ) -> Result<(), Refusal> {
+        let node = self.nodes.check_session(session)?;
+        for released in windows {
+            let Some(limit) = self.limits.get(released.identity) else {
+                continue;
+            };
+            let key = (limit.window.bounds_ms(released.window).1, released.identity);
+            let own = self.allowances.of_node(key, node);
+            if let Some(own) = own.filter(|own| own.session == session) {
+                self.release_one(key, own);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn release_all(&mut self, session: NodeSession) {
+        let own = (self.allowances.iter()).filter(|(_, allowance)| allowance.session == session);
+        for (key, allowance) in own.collect::<Vec<_>>() {
+            self.release_one(key, allowance);
+        }
+    }
+
+    fn release_one(&mut self, key: WindowKey, allowance: GrantedAllowance) {
+        if !allowance.is_released {
+            let is_released = true;
+            let released = GrantedAllowance {
+                is_released,
+                ..allowance
+            };
+            Arc::make_mut(&mut self.allowances).put(key, released);
+            Arc::make_mut(&mut self.limits).renew(key.1);
+        }
+    }
+}
