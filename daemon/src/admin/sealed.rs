@@ -115,7 +115,7 @@ pub(super) async fn survey(
                 name: server.name.clone(),
                 if_version: Some(server.version),
             };
-            control::put(state, caller, put, text.as_bytes()).await?;
+            Box::pin(control::put(state, caller, put, text.as_bytes())).await?;
         }
     }
     Ok(page)

@@ -27,10 +27,10 @@ pub struct LimitsArgs {
 enum Command {
     /// Show counters in their present windows, by limit
     ///
-    /// USED counts the units that were charged and those that other nodes have leased. LOST is the
-    /// part of it that dead nodes held unspent when they last reported, every two seconds: it is
-    /// unavailable until the window ends, unless `tollgate limits credit` returns it. LEASED TO
-    /// names the nodes with what each has leased and not returned. COUNTER is the counter's key; if
+    /// USED counts the units that were spent, as nodes report them every two seconds. LOST is what
+    /// dead nodes held unspent when they last reported: it is unavailable until the window ends,
+    /// unless `tollgate limits credit` returns it. LEASED TO names the nodes with what each has
+    /// spent or still holds. COUNTER is the counter's key; if
     /// this node does not know a counter's name, it shows only the key.
     ///
     /// The exit code is 1 if no quota can be leased.

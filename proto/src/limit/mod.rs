@@ -131,7 +131,7 @@ impl Limit {
     /// `key` to count it.
     pub fn takes_allowances(&self) -> bool {
         let is_short = matches!(self.kind, Kind::Rate(window) if window.is_short());
-        is_short && !self.has_key && !self.is_read
+        is_short && !self.has_key && !self.is_read && !self.counts_only
     }
 
     /// Whether the limit refunds a call with this outcome.

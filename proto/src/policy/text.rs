@@ -152,7 +152,7 @@ pub(super) fn lost(limit: &Limit, lost: u64, terse: bool) -> String {
         format!("Up to {}", limit.scale.show(lost))
     };
     format!(
-        "{part} of the limit was not spent, but lost with a node of the gateway that has ended."
+        "{part} of the limit was lost with a node of the gateway that has ended, or in a recovery."
     )
 }
 

@@ -20,7 +20,7 @@ use crate::{
     },
     time::Now,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An allowance is asked for this long before its window, or half a window if that is shorter. An
 /// election can then pass before the window begins.
@@ -135,6 +135,12 @@ impl Allowances {
         for (identity, window) in limits {
             let length = self.lengths.entry(window.bounds_ms(0).1).or_default();
             length.limits.push(identity);
+        }
+        // The ledger may still know a limit that takes no allowances any more.
+        let kept = self.lengths.values().flat_map(|length| &length.limits);
+        let kept: BTreeSet<&Identity> = kept.collect();
+        for (_, limit) in (self.limits.iter_mut()).filter(|(id, _)| !kept.contains(id)) {
+            limit.served = 0;
         }
     }
 
@@ -400,6 +406,14 @@ mod tests {
         let request = allowances.next_request(655_000, at(655_000)).unwrap();
         let asked = request.windows.iter().map(|asked| asked.identity.0);
         assert_eq!(Vec::from_iter(asked), [1, 2]);
+    }
+
+    #[test]
+    fn a_limit_that_takes_no_allowances_any_more_is_not_asked_for() {
+        let (mut allowances, request) = asking();
+        answer(&mut allowances, &request, 655_002);
+        allowances.define([]);
+        assert_eq!(allowances.next_request(715_000, at(715_000)), None);
     }
 
     #[test]

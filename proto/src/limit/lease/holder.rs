@@ -343,7 +343,6 @@ impl Holder {
             window: totals.window.unwrap_or_default(),
             end_ms: totals.end_ms,
             charged: units(self.spent(bucket)).saturating_add(totals.others),
-            unreported: units(self.spent(bucket)).saturating_sub(totals.reported),
             refunded: totals.refunded,
         }
     }

@@ -156,8 +156,6 @@ pub struct CounterView {
     /// Units charged in the window as far as this node knows: spent here, plus those that others used when the ledger
     /// last reported.
     pub charged: u64,
-    /// Units spent here that the ledger may not know of yet.
-    pub unreported: u64,
     /// Units refunded on this node in the window, as far as they count towards `refund_max`.
     pub refunded: u64,
 }

@@ -1,8 +1,9 @@
 //! Granting quota and taking it back.
 
 use super::{
-    Balance, Group, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseRequest, LeaseReturn,
-    LeaseStatus, Ledger, NodeSession, Refusal, SWEPT_PER_COUNTER, SpentReport, USED_UP,
+    ALLOWANCE_RULES, Balance, Group, LeaseBatch, LeaseBatchReply, LeaseOutcome, LeaseRequest,
+    LeaseReturn, LeaseStatus, Ledger, NodeSession, Refusal, SWEPT_PER_COUNTER, SpentReport,
+    USED_UP,
     counter::{Counter, HolderTotals},
     deductions::Tally,
     nodes::SessionState,
@@ -233,6 +234,10 @@ impl Ledger {
             return Ok(());
         }
         let mut open = self.open_row(session, node, counter.identity(), returned.key)?;
+        if self.rules < ALLOWANCE_RULES {
+            // Earlier releases credit the stored number, also where it is a mark for "used up".
+            open.stored = counter.used;
+        }
         let before = open.generation;
         self.credit_return(&mut open, returned.returned_total)?;
         if open.generation == before {

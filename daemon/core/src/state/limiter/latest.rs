@@ -24,6 +24,8 @@ pub(super) struct Rest {
     /// Spent or lost, on all nodes.
     gone: u64,
     lost: u64,
+    /// The end of the window that these figures belong to, replicated milliseconds since 1970.
+    end_ms: u64,
     /// Boot clock, nanoseconds.
     until_ns: u64,
 }
@@ -64,7 +66,7 @@ impl LimiterState {
             .collect();
         later.sort_by_key(|(_, charge)| Reverse(end_of(charge)));
         for (index, charge) in later {
-            let rest = self.rest(charge.key, at_ms, now).await;
+            let rest = self.rest(charge.key, at_ms, end_of(charge), now).await;
             let remaining = charge.limit.max.saturating_sub(rest.gone);
             if remaining < charge.amount {
                 let denial = QuotaDenial::Limit {
@@ -80,8 +82,8 @@ impl LimiterState {
 
     /// Reads a counter without taking anything of it: a denied call must hold no quota that others
     /// share. If the ledger does not answer, nothing counts as gone.
-    async fn rest(&self, key: CounterKey, at_ms: u64, now: Now) -> Rest {
-        let is_valid = |rest: &Rest| now.boot_ns < rest.until_ns;
+    async fn rest(&self, key: CounterKey, at_ms: u64, end_ms: u64, now: Now) -> Rest {
+        let is_valid = |rest: &Rest| now.boot_ns < rest.until_ns && rest.end_ms == end_ms;
         if let Some(known) = lock(&self.rests).get(&key).copied().filter(is_valid) {
             return known;
         }
@@ -101,14 +103,15 @@ impl LimiterState {
         let counter = self.counters.get(&key).map(|found| found.value().clone());
         let rate = counter.as_ref().and_then(|counter| counter.as_rate());
         let view = rate.map(|rate| rate.lock().holder.view(&rate.bucket));
-        let unreported =
-            (view.filter(|view| view.end_ms > at_ms)).map_or(0, |view| view.unreported);
+        // This node may have spent more than it has reported.
+        let charged = (view.filter(|view| view.end_ms > at_ms)).map_or(0, |view| view.charged);
         let units = |total: u128| u64::try_from(total).unwrap_or(u64::MAX);
         let lost = row.as_ref().map_or(0, |row| units(row.lost));
         let spent = row.as_ref().map_or(0, |row| units(row.spent()));
         let rest = Rest {
-            gone: spent.saturating_add(lost).saturating_add(unreported),
+            gone: spent.saturating_add(lost).max(charged),
             lost,
+            end_ms,
             until_ns: now.boot_ns.saturating_add(VALID_NS),
         };
         let mut known = lock(&self.rests);

@@ -63,8 +63,6 @@ pub struct LimitState {
     pub max: Option<u64>,
     /// Units charged in the window, minus refunds.
     pub charged: u64,
-    /// Units leased to this node in the window that no call has taken yet.
-    pub unspent: u64,
     /// Calls in flight, for a limit on them.
     pub in_flight: u64,
     /// Units refunded in the window on this node, as far as they count towards `refund_max`.
@@ -239,7 +237,6 @@ impl LimitState {
             scale: limit.scale,
             max: None,
             charged: 0,
-            unspent: 0,
             in_flight: 0,
             refunded: 0,
         }
@@ -270,7 +267,6 @@ impl LimiterState {
                 Some(shown)
             }
             State::Rate(rate) => {
-                shown.unspent = rate.bucket.remaining();
                 let view = rate.lock().holder.view(&rate.bucket);
                 shown.in_window(&view, self.max(&counter.limit), at_ms)
             }
@@ -282,11 +278,9 @@ impl LimiterState {
             window: known.totals.window,
             end_ms: known.totals.end_ms,
             charged: known.totals.charged(),
-            unreported: 0,
             refunded: known.totals.refunded,
         };
-        let mut shown = LimitState::of(known.key, &known.limit, known.names.as_ref()?);
-        shown.unspent = known.totals.held;
+        let shown = LimitState::of(known.key, &known.limit, known.names.as_ref()?);
         shown.in_window(&view, self.max(&known.limit), at_ms)
     }
 

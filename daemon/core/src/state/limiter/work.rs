@@ -47,8 +47,8 @@ impl LimiterState {
                 () = self.timers.woken.notified() => {}
                 push = pushes.recv() => match push {
                     Ok(push) => self.pushed(push),
-                    // Lost pushes cost only time.
-                    Err(RecvError::Lagged(_)) => {}
+                    // A lost push may have been that of a reset or a lowered `max`, which come once.
+                    Err(RecvError::Lagged(_)) => self.give_up(|_| true, (self.clock)()),
                     Err(RecvError::Closed) => return,
                 },
                 changed = session.changed() => {
@@ -217,7 +217,7 @@ impl LimiterState {
         let at_ms = self.handle.ledger_ms(now);
         let mut kept = false;
         // Two references: the table's and the caller's. While the table is locked, nobody can get another one.
-        let gone = self.counters.remove_if(&counter.key, |_, found| {
+        let mut may_go = |found: &Arc<Counter>| {
             if !Arc::ptr_eq(found, counter) || Arc::strong_count(found) != 2 {
                 return false;
             }
@@ -243,12 +243,17 @@ impl LimiterState {
                         )
                     });
             past || kept
-        });
-        if gone.is_some() {
-            self.timers.set(counter, None);
-            if !kept {
-                self.counted.fetch_sub(1, Ordering::AcqRel);
+        };
+        let gone = self.counters.remove_if(&counter.key, |_, found| {
+            let goes = may_go(found);
+            if goes {
+                // Later, the timer could be that of a counter which a call has activated again.
+                self.timers.set(counter, None);
             }
+            goes
+        });
+        if gone.is_some() && !kept {
+            self.counted.fetch_sub(1, Ordering::AcqRel);
         }
         gone.is_some()
     }

@@ -189,3 +189,28 @@ fn of_several_exhausted_limits_the_one_that_ends_last_gives_the_hint() {
         assert_eq!(no, refused(1, 0, Some(24 * 3_600_000 + 60_000)));
     });
 }
+
+#[test]
+fn a_limit_that_was_exhausted_gives_no_hint_in_its_next_window() {
+    run(async {
+        let of = |identity, ms| {
+            let kind = Kind::Rate(Window::Duration(ms));
+            Arc::new(Limit {
+                kind,
+                ..plain(identity, 1)
+            })
+        };
+        // The short window ends half a second before the long one.
+        let short = of(1, 1_000);
+        let long = of(2, 2_500);
+        let node = node(&[&short, &long]).await;
+        let both = [charge(&short, 1), charge(&long, 1)];
+        let named = async |ms| {
+            node.at(later(ms));
+            let early = refused(0, 0, Some(1));
+            node.shared.latest(&both, 0, early).await.index
+        };
+        admit(&node, charge(&long, 1), START).await.unwrap();
+        assert_eq!([named(1_900).await, named(2_600).await], [1, 0]);
+    });
+}
