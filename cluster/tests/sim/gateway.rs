@@ -390,7 +390,8 @@ impl World {
                     gateway.allowances.released(session, &windows);
                 }
             }
-            (SentRequest::Define { revision, max }, Some(Response::Done { .. })) => {
+            (SentRequest::Define { revision, max }, Some(Response::Done { at })) => {
+                gateway.clock.update(at, now);
                 if revision == gateway.revision {
                     // The limiter reads the rules with each definition.
                     gateway.rules = rules.min(gateway.rules_max);

@@ -68,7 +68,13 @@ fn a_killed_voter_is_replaced_and_no_quota_is_reborn() {
         let voters = world.voters("b");
         voters == ["a", "b"]
     });
-    (0..60).for_each(|n| drop(world.call(n % 2)));
+    // A call waits for what the silent node holds. One after the other, they would outlast the minute.
+    std::thread::scope(|scope| {
+        for n in 0..60 {
+            let world = &world;
+            scope.spawn(move || world.call(n % 2));
+        }
+    });
     assert!(world.executed() <= 30, "{}", world.executed());
     let told = world.tollgate(&["cluster", "status", "-c", "config/cluster/a.yaml"]);
     let told = String::from_utf8(told.stdout).unwrap();

@@ -34,12 +34,10 @@ fn a_killed_nodes_spent_quota_is_not_lost_and_a_credit_keeps_the_limit() {
     for _ in 0..50 {
         assert_eq!(client.call("echo", json!({})).denial(), None);
     }
-    eventually("50 are reported as spent, and the rest is returned", || {
+    eventually("50 are reported as spent, and more is kept", || {
         let holder = &shown(&gate, "agent")["counters"][0]["holders"][0];
-        holder["leased"] == "50" && holder["spent"] == "50"
+        holder["spent"] == "50" && number(&holder["leased"]) > 50
     });
-    // A call that is refunded: the node now holds a lease and has spent nothing of it.
-    client.call("reject", json!({ "code": -32601 }));
     let gate = gate.restart(Signal::KILL);
     let client = gate.client("s", &token);
     eventually("the killed process is known to be dead", || {
@@ -47,18 +45,20 @@ fn a_killed_nodes_spent_quota_is_not_lost_and_a_credit_keeps_the_limit() {
     });
     let counter = shown(&gate, "agent")["counters"][0].clone();
     let lost = number(&counter["lost"]);
-    // A rejected call may have been in flight when the node reported.
-    let spent = number(&counter["used"]) - lost;
-    assert!((50..=51).contains(&spent), "{counter}");
+    assert_eq!(
+        (number(&counter["used"]), lost),
+        (50, MAX / 100),
+        "{counter}"
+    );
 
     let refused = ask(&gate, &["limits", "credit", "agent"]);
     assert_eq!(refused.status.code(), Some(1), "{}", told(&refused));
     let excess = format!("up to {lost} more than the max of {MAX}");
     assert!(told(&refused).contains(&excess), "{}", told(&refused));
-    assert_eq!(use_up(&upstream, &client), 100 - lost - (spent - 50));
+    assert_eq!(use_up(&upstream, &client), 100 - lost);
 
     let credited = ask(&gate, &["limits", "credit", "agent", "--allow-excess"]);
     assert!(credited.status.success(), "{}", told(&credited));
     assert!(told(&credited).contains(&format!("{lost} given back")));
-    assert_eq!(use_up(&upstream, &client), 100 - (spent - 50));
+    assert_eq!(use_up(&upstream, &client), 100);
 }
