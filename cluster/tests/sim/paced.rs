@@ -128,7 +128,13 @@ impl World {
                 let any = self.rng.below(hosts) as usize;
                 self.begin_stop(any);
             }
-            (Some(Incident::LeaderKilled), _) => self.crash(leader),
+            (Some(Incident::LeaderKilled), _) => {
+                self.crash(leader);
+                // No node holds this much, so the call must wait through the election.
+                let limit = self.plan.limits[0];
+                let amount = limit.window().ahead_max(limit.max) + 1;
+                self.call_arrives(other, None, vec![(1, amount)], None);
+            }
             (Some(Incident::Lowered), _) => {
                 self.paced.victim = leader;
                 let configure = Event::Configure {
