@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! reserve ──► counter ──try_take──► bucket            the usual way: no lock, no wait
-//!               └──► the node's allowance             a counter's first call in a short window: no wait
+//!               └──► the node's allowance             in a short window: no wait
 //!               └──► Holder::wait                     the only place where a request waits, for a bounded time
 //! settle  ──► refund: within its window, once, at most refund_max  ·  in-flight permits are always released
-//! run     ──► timers ──► Holder::poll ──► outbox       in the background: refills, balances, allowances, pushes, sessions
+//! run     ──► timers ──► Holder::poll ──► outbox      in the background: refills and balances
 //! ```
 //!
-//! A counter is *active* (with a bucket and a holder) while it is called or has something to send. Then it is *idle*: a few
-//! dozen bytes, with the quota that the node keeps, which stay until the ledger has passed the counter's window.
+//! A counter is *active* (with a bucket and a holder) while it is called or has something to send.
+//! Then it is *idle*: a few dozen bytes, with the quota that the node keeps, which stay until the
+//! ledger has passed the counter's window.
 //!
 //! `tollgate wrap` has no ledger. Its limiter takes quota from a `directory` instead.
 
@@ -151,8 +152,8 @@ impl Limiter {
         self.shared.wait_max_ns.store(wait_ns, Ordering::Release);
     }
 
-    /// The background work: refills, balances, allowances and the leader's pushes. Must run as a task while the node
-    /// serves; without it calls still get quota, but none is returned.
+    /// The background work: refills, balances, allowances and the leader's pushes. Must run as a
+    /// task while the node serves; without it calls still get quota, but none is returned.
     pub fn run(&self) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.shared.clone();
         async move {

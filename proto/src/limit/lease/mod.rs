@@ -10,7 +10,7 @@
 //!
 //!   driver ◄── Effect ◄── Holder::poll                      (until it returns None; due_ns: when to poll again)
 //!      ├ SendRequest ► ledger ► Holder::handle_response     (without a response: Holder::request_failed)
-//!      ├ SendBalance ► ledger ► Holder::balance_recorded    (without one, poll returns the effect again)
+//!      ├ SendBalance ► ledger ► Holder::balance_recorded    (without one, poll repeats it)
 //!      ├ Admit, Deny ► the waiting call
 //!      └ recalls, new generations and sessions ► Holder::{recall, update_generation, set_session}
 //! ```
@@ -20,8 +20,8 @@
 //! returned + reserved + bucket ≤ granted*. An allowance is no exception: it is the first part of
 //! `granted_total`, which the node learns for all counters of a limit at once.
 //!
-//! Work for which no call waits is due at ticks that all holders of a node share, so that the driver
-//! can send it in one message.
+//! Work for which no call waits is due at ticks that all holders of a node share, so that the
+//! driver can send it in one message.
 
 mod allowances;
 mod denied;
@@ -124,8 +124,8 @@ pub enum QuotaDenial {
         /// The window's end, replicated milliseconds since 1970.
         end_ms: u64,
     },
-    /// The ledger answers, but the units that the call needs may be with another node, which has not
-    /// returned them in time.
+    /// The ledger answers, but the units that the call needs may be with another node, which has
+    /// not returned them in time.
     Held,
     /// The limit already has `keys_max` distinct keys in this window.
     Keys {
@@ -141,7 +141,8 @@ pub enum QuotaDenial {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Effect {
     SendRequest(PendingRequest),
-    /// Send this to the ledger for this session, and call [`Holder::balance_recorded`] once it says so.
+    /// Send this to the ledger for this session, and call [`Holder::balance_recorded`] once it says
+    /// so.
     SendBalance(NodeSession, Balance),
     Admit(WaitingCall, Ticket),
     Deny(WaitingCall, QuotaDenial),

@@ -32,8 +32,9 @@ impl RoundTrip {
         Self { ns, ..self }
     }
 
-    /// Takes the time of a request with a commit into account. A longer one counts at once, so that the status
-    /// shows it. A shorter one counts for a quarter, because the syncs of a slow disk vary widely.
+    /// Takes the time of a request with a commit into account. A longer one counts at once, so that
+    /// the status shows it. A shorter one counts for a quarter, because the syncs of a slow disk
+    /// vary widely.
     pub fn committed(self, ns: u64) -> Self {
         let commit_ns = ns.saturating_add(self.commit_ns.saturating_sub(ns) / 4 * 3);
         Self { commit_ns, ..self }

@@ -33,7 +33,8 @@ impl Holder {
         [excess_ns, idle_ns, expiry_ns].into_iter().flatten().min()
     }
 
-    /// Takes out all unspent units, first out of the bucket and then into the returned total: a unit is never in both.
+    /// Takes out all unspent units, first out of the bucket and then into the returned total: a
+    /// unit is never in both.
     pub(super) fn return_unused(&mut self, bucket: &Bucket, now: Now) {
         // The bucket is empty on purpose: it must not cause a request.
         bucket.set_low(0);

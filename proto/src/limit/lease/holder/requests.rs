@@ -131,8 +131,8 @@ impl Holder {
                     .iter()
                     .fold(0u64, |sum, waiter| sum.saturating_add(waiter.amount));
                 let kept = self.in_hand(bucket);
-                // Near the end of a limit the ledger grants little more than the minimum. One call for each round trip
-                // would be too slow for a distant node.
+                // Near the end of a limit the ledger grants little more than the minimum. One call
+                // for each round trip would be too slow for a distant node.
                 let min = amount.max(self.needed_within(withheld.saturating_add(kept)));
                 let want = needed.saturating_add(self.demand.next_size(ahead_max));
                 (want.saturating_sub(kept), min.saturating_sub(kept))
