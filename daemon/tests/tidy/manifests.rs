@@ -21,6 +21,9 @@ const FILES: &[&str] = &[
     "deny.toml",
 ];
 
+/// The crate that only enables features of its dependencies.
+const FEATURES_ONLY: &str = "daemon/tests/features";
+
 /// The folders of the crates. `deny.toml` says which of them may depend on which.
 const CRATES: &[&str] = &[
     "benches",
@@ -29,6 +32,7 @@ const CRATES: &[&str] = &[
     "daemon",
     "daemon/commit",
     "daemon/core",
+    FEATURES_ONLY,
     "daemon/tests/support",
     "loadtest",
     "loadtest/server",
@@ -151,18 +155,22 @@ fn proto_brings_no_io_no_clock_and_no_dice() {
 
 /// Every package below one, with the features that are on in a plain build of it.
 fn tree(package: &str, more: &[&str]) -> Vec<String> {
+    packages(&[&["-e", "normal,build", "-p", package], more].concat())
+}
+
+/// The packages that these options of `cargo tree` select, each with its features.
+fn packages(selection: &[&str]) -> Vec<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .args([
             "tree",
             "--offline",
-            "-e",
-            "normal,build",
             "--prefix",
             "none",
+            "--format",
+            "{p} [{f}]",
         ])
-        .args(["--format", "{p} [{f}]", "-p", package])
-        .args(more)
+        .args(selection)
         .current_dir(root())
         .output()
         .unwrap();
@@ -171,13 +179,29 @@ fn tree(package: &str, more: &[&str]) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
+#[test]
+fn cargo_run_and_the_tests_build_each_library_with_the_same_features() {
+    let distinct = |selection: &[&str]| -> BTreeSet<String> {
+        let lines = packages(selection).into_iter();
+        lines.map(|line| line.replace(" (*)", "")).collect()
+    };
+    let run = distinct(&["-e", "normal,build"]);
+    let tests = distinct(&["-e", "normal,build,dev", "--workspace"]);
+    assert!(
+        run.iter().any(|line| line.starts_with("tokio ")),
+        "{run:#?}"
+    );
+    let advice = |line| format!("{line}: enable the tests' features in {FEATURES_ONLY}/Cargo.toml");
+    none(run.difference(&tests).map(advice).collect());
+}
+
 /// Packages of a tree that have planted faults, a ledger that forgets, or a clock for tests.
 fn faulty(tree: &[String]) -> Vec<&String> {
     let has_faults = |line: &&String| {
         let features = line.split_once('[').map_or("", |(_, features)| features);
         features
             .split([',', ']'])
-            .any(|name| matches!(name, "faults" | "memory" | "testing"))
+            .any(|name| matches!(name, "faults" | "memory" | "testing" | "test-util"))
     };
     tree.iter().filter(has_faults).collect()
 }
@@ -242,9 +266,11 @@ fn every_dependency_is_used() {
             .collect();
         for (_, name, _) in dependencies(&manifest) {
             let word = name.replace('-', "_");
-            if !sources.iter().any(|text| {
-                text.contains(&format!("{word}::")) || text.contains(&format!("use {word}"))
-            }) {
+            if !folder.starts_with(FEATURES_ONLY)
+                && !sources.iter().any(|text| {
+                    text.contains(&format!("{word}::")) || text.contains(&format!("use {word}"))
+                })
+            {
                 problems.push(format!("{manifest}: `{name}` is not used"));
             }
             unused.remove(&name);
