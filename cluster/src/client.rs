@@ -24,6 +24,7 @@ use proto::faults::{Fault, Faults};
 use proto::{
     command::NodeId,
     limit::{
+        Identity,
         lease::RoundTrip,
         ledger::{NodeSession, Refusal},
     },
@@ -110,6 +111,9 @@ pub struct Client {
     /// When to look at each pending request: time and ticket.
     due: BTreeSet<(u64, u64)>,
     actions: VecDeque<Action>,
+    /// The limits whose [`Push::Lowered`] was passed on in the latest round.
+    lowered: BTreeSet<Identity>,
+    lowered_round: u64,
     #[cfg(feature = "faults")]
     faults: Faults,
 }
@@ -158,6 +162,8 @@ impl Client {
             pending: BTreeMap::new(),
             due: BTreeSet::new(),
             actions: VecDeque::new(),
+            lowered: BTreeSet::new(),
+            lowered_round: 0,
             #[cfg(feature = "faults")]
             faults: Faults::default(),
         };
@@ -302,13 +308,22 @@ impl Client {
         {
             self.times.still_committing(age_ns, now);
         }
-        let is_ours = match push {
+        if self.actions.len() >= self.settings.outstanding_max.saturating_mul(2) {
+            return;
+        }
+        let is_news = match push {
             Push::Recall { session, .. } | Push::RecallOf { session, .. } => {
                 self.session == Some(session)
             }
-            Push::Renewed { .. } | Push::Lowered { .. } | Push::Control { .. } => true,
+            Push::Lowered { identity, round } => {
+                if std::mem::replace(&mut self.lowered_round, round) != round {
+                    self.lowered.clear();
+                }
+                self.lowered.insert(identity)
+            }
+            Push::Renewed { .. } | Push::Control { .. } => true,
         };
-        if is_ours && self.actions.len() < self.settings.outstanding_max.saturating_mul(2) {
+        if is_news {
             self.actions.push_back(Action::Push(push));
         }
     }

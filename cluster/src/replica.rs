@@ -6,10 +6,12 @@
 
 mod api;
 mod check;
+mod completion;
 mod hashes;
 mod images;
 mod leader;
 mod logger;
+mod lowered;
 mod patience;
 mod proposals;
 mod reads;
@@ -26,12 +28,13 @@ use crate::{
     machine::{Image, Machine, MachineError},
     membership::{self, Configuration},
     rng::Rng,
-    wire::{Extra, HASH_EVERY, LogPosition, Push, Request, Response},
+    wire::{Extra, HASH_EVERY, LogPosition, Request, Response},
 };
 use check::MessageCheck;
 use hashes::Hashes;
 use images::Images;
-use proposals::{ProposalQueue, Removal, Requester};
+use lowered::LoweredLimits;
+use proposals::{ProposalQueue, Requester};
 #[cfg(feature = "faults")]
 use proto::faults::Fault;
 use proto::{
@@ -65,6 +68,7 @@ pub struct Replica {
     clock: ReplicatedClock,
     proposals: ProposalQueue,
     recalls: LeaseRecalls,
+    lowered: LoweredLimits,
     hashes: Hashes,
     /// The effects that the next `poll` returns.
     effects: Effects,
@@ -200,6 +204,7 @@ impl Replica {
             clock,
             proposals: ProposalQueue::default(),
             recalls: LeaseRecalls::default(),
+            lowered: LoweredLimits::default(),
             hashes: Hashes::default(),
             effects: Effects::default(),
             issued: 0,
@@ -758,91 +763,6 @@ impl Replica {
             persist.must_sync = true;
         });
         Ok(())
-    }
-
-    /// Sends the responses to the requests in this entry, and the pushes that follow from it.
-    fn complete_proposals(
-        &mut self,
-        (index, term): (u64, u64),
-        applied: Option<(Batch, Vec<Reply>)>,
-        now: Now,
-    ) {
-        let (proposed, lost) = self.proposals.take_applied(index, term);
-        for part in lost.into_iter().flat_map(|proposed| proposed.parts) {
-            if let Some(requester) = part.requester {
-                self.respond(requester, Response::Unknown);
-            }
-        }
-        let at = self.at();
-        if let (Some(proposed), Some((_, replies))) = (proposed, &applied) {
-            let mut replies = replies.as_slice();
-            for part in proposed.parts {
-                let (mine, rest) = replies.split_at(part.commands.min(replies.len()));
-                replies = rest;
-                let Some(requester) = part.requester else {
-                    continue;
-                };
-                let response = proposals::response(mine, at);
-                let is_removal =
-                    !part.removes.is_empty() && matches!(response, Response::Done { .. });
-                if is_removal {
-                    let nodes = part.removes;
-                    self.proposals.removals.push(Removal { requester, nodes });
-                } else {
-                    self.respond(requester, response);
-                }
-            }
-        }
-        if self.leadership.is_none() {
-            return;
-        }
-        if let Some((batch, replies)) = applied {
-            let Effects { pushes, .. } = &mut self.effects;
-            for (command, reply) in batch.commands.iter().zip(&replies) {
-                self.recalls.command_applied(
-                    command,
-                    reply,
-                    self.machine.ledger(),
-                    now.boot_ns,
-                    pushes,
-                );
-                #[cfg(feature = "faults")]
-                if (self.settings.faults).has(proto::faults::Fault::LoweredMaxNotRecalled) {
-                    continue;
-                }
-                recalls::lowered(command, self.machine.ledger(), pushes);
-            }
-        }
-        self.complete_removals(at);
-        self.push_control();
-    }
-
-    fn complete_removals(&mut self, at: LogPosition) {
-        let machine = &self.machine;
-        let is_over = |removal: &mut Removal| {
-            removal
-                .nodes
-                .iter()
-                .all(|node| machine.member(*node).is_none())
-        };
-        let over: Vec<Removal> = self.proposals.removals.extract_if(.., is_over).collect();
-        for removal in over {
-            self.respond(removal.requester, Response::Done { at });
-        }
-    }
-
-    fn push_control(&mut self) {
-        let version = self.machine.control().version();
-        if version <= self.pushed_version {
-            return;
-        }
-        self.pushed_version = version;
-        let ledger = self.machine.ledger();
-        let nodes = self.machine.members().map(|(node, _)| node);
-        let awake = nodes.filter(|node| ledger.session_of(*node).is_some());
-        self.effects
-            .pushes
-            .extend(awake.map(|node| (node, Push::Control { version })));
     }
 
     /// The current position in replicated history.

@@ -461,7 +461,11 @@ pub enum Push {
     },
     /// Another voter defines this limit with a smaller `max`, which now applies: give up what is
     /// held of it. Only for nodes that know [`ALLOWANCE_RULES`].
-    Lowered { identity: Identity },
+    Lowered {
+        identity: Identity,
+        /// A push with the same limit and round as an earlier one repeats it.
+        round: u64,
+    },
 }
 
 /// Entries between two comparisons of hashes.

@@ -111,10 +111,17 @@ pub enum Fault {
     /// Ledger: each session of a node may hold as much as the first. Caught by: crashes lose no
     /// more than the bound.
     LossesIgnored,
+    /// Ledger: a reset forgets what nodes hold. Caught by: charged <= max.
+    ResetForgetsHeld,
+    /// Replica: a lowered `max` is announced once. Caught by: a lowered max takes effect.
+    LoweredMaxNotRepeated,
+    /// Holder: calls wait for a node that is known to be silent. Caught by: no call waits for a
+    /// silent node.
+    SilentHolderAwaited,
 }
 
 impl Fault {
-    pub const ALL: [Fault; 44] = [
+    pub const ALL: [Fault; 47] = [
         Fault::MergeWithoutWindowCheck,
         Fault::RetryGrantsTwice,
         Fault::UncappedGrant,
@@ -159,6 +166,9 @@ impl Fault {
         Fault::SilentHolderTakenForLedger,
         Fault::SilentHolderTakenForSpent,
         Fault::LossesIgnored,
+        Fault::ResetForgetsHeld,
+        Fault::LoweredMaxNotRepeated,
+        Fault::SilentHolderAwaited,
     ];
 }
 

@@ -394,6 +394,17 @@ fn a_recall_of_another_session_is_not_passed_on() {
 }
 
 #[test]
+fn a_lowered_limit_is_passed_on_once_in_each_round() {
+    let mut client = greeted(&[A]);
+    let passed = [(1, 7), (2, 7), (1, 7), (1, 8)].map(|(limit, round)| {
+        let identity = Identity(limit);
+        client.receive_push(A, Push::Lowered { identity, round }, at(1));
+        drain(&mut client, 1).len()
+    });
+    assert_eq!(passed, [1, 1, 0, 1]);
+}
+
+#[test]
 fn voters_that_left_are_asked_no_more() {
     let mut client = greeted(&[A]);
     client.set_voters(vec![B, C], at(1));

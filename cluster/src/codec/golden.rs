@@ -596,7 +596,9 @@ fn exchanges_of_rules_7() -> Vec<(Request, Response)> {
         verdict: Ok(STANDING),
         breakdown: Some(Breakdown {
             spent_total: 50,
+            max: 100,
             held: 7,
+            silent: 3,
             lost: 5,
         }),
     };
@@ -705,7 +707,10 @@ pub(super) fn samples() -> Vec<(String, Vec<u8>)> {
         window: 29_753_840,
         granted_total: 100,
     };
-    let lowered = Push::Lowered { identity: IDENTITY };
+    let lowered = Push::Lowered {
+        identity: IDENTITY,
+        round: 9,
+    };
     for (name, push) in [("recall", recall), ("lowered", lowered)] {
         add(format!("answer push {name} of rules 7"), &|b| {
             put_response(b, &ToRequester::Push(&push))

@@ -2,6 +2,7 @@
 
 use super::{
     Replica,
+    lowered::LoweredLimits,
     proposals::{
         InFlightEntry, PendingProposal, PendingRead, ProposalPart, QueuedRequest, ReadKind,
         Requester,
@@ -65,6 +66,7 @@ impl Replica {
         if self.leads() {
             self.leadership = Some((term, now.boot_ns));
             self.clock.elected(now);
+            self.lowered = LoweredLimits::new(self.raft.raft.raft_log.last_index());
             self.pushed_version = self.machine.control().version();
         }
     }
@@ -437,10 +439,7 @@ impl Replica {
     /// Regular maintenance: plans changes of voters, ends sessions of silent nodes, completes removals, and switches to
     /// new rules when every voter knows them.
     pub(super) fn leader_maintenance(&mut self, now: Now) {
-        let Some((_, since_ns)) = self.leadership else {
-            return;
-        };
-        if !self.raft.raft.apply_to_current_term() {
+        if self.leadership.is_none() || !self.raft.raft.apply_to_current_term() {
             return;
         }
         if self.is_resigning {
@@ -455,6 +454,7 @@ impl Replica {
             return;
         }
         self.maintained_ns = now.boot_ns;
+        self.repeat_lowered(now);
         if self.clock.problem().is_some()
             && let Some(target) =
                 self.transfer_target(|node| self.clock.is_trusted(node, self.machine.now_ms(), now))
@@ -466,15 +466,7 @@ impl Replica {
         self.last_contact_ns
             .retain(|node, _| machine.member(*node).is_some());
         self.proposals.retain(|node| machine.member(node).is_some());
-        let silent = |node: &NodeId| {
-            let heard_ns = self
-                .last_contact_ns
-                .get(node)
-                .copied()
-                .unwrap_or(0)
-                .max(since_ns);
-            now.boot_ns.saturating_sub(heard_ns) > SILENT_NS_MAX
-        };
+        let silent = |node: &NodeId| self.silence_ns(*node, now) > SILENT_NS_MAX;
         let nodes = machine.members().map(|(node, _)| node).filter(silent);
         let sessions = nodes.filter_map(|node| machine.ledger().session_of(node));
         let gone = sessions.map(|session| Command::ExpireSession { session });
@@ -491,6 +483,18 @@ impl Replica {
         if !commands.is_empty() && !self.proposals.has_own_commands() {
             self.proposals.enqueue(PendingProposal::new(None, commands));
         }
+    }
+
+    fn repeat_lowered(&mut self, now: Now) {
+        #[cfg(feature = "faults")]
+        if self.settings.faults.has(Fault::LoweredMaxNotRecalled)
+            || self.settings.faults.has(Fault::LoweredMaxNotRepeated)
+        {
+            return;
+        }
+        let pushes = &mut self.effects.pushes;
+        self.lowered
+            .repeat(self.machine.ledger(), now.boot_ns, pushes);
     }
 
     /// Proposes the next step towards the wanted set of voters.

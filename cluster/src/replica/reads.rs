@@ -11,7 +11,7 @@ use proto::{
 };
 
 /// A lease client that was silent for this long counts as unreachable.
-const CLIENT_SILENT_NS: u64 = 3_000_000_000;
+pub(super) const CLIENT_SILENT_NS: u64 = 3_000_000_000;
 
 impl Replica {
     /// Confirms with a quorum that this node still leads, for all reads that wait.
@@ -136,6 +136,15 @@ impl Replica {
             control_version: self.machine.control().version(),
             clock_problem: self.clock.problem().map(|problem| problem.to_string()),
         }
+    }
+
+    /// For how long this leader has not heard from a node. It knows nothing of the time before it led.
+    pub(super) fn silence_ns(&self, node: NodeId, now: Now) -> u64 {
+        let since_ns = self
+            .leadership
+            .map_or(now.boot_ns, |(_, since_ns)| since_ns);
+        let heard_ns = self.last_contact_ns.get(&node).copied().unwrap_or(0);
+        now.boot_ns.saturating_sub(heard_ns.max(since_ns))
     }
 
     /// Whether the node was heard from recently: a voter within an election timeout; a lease client, which sends about

@@ -165,7 +165,7 @@ impl LeaseRecalls {
                 self.notify_renewed(*key, ledger, pushes);
             }
             (Command::Reset { key }, Reply::Done) => {
-                // The counter has forgotten what nodes hold, so they would spend that uncounted.
+                // The answers show how much of what stays deducted was spent before the reset.
                 if let Some(identity) = ledger.identity_of(*key) {
                     pushes.extend(recalls_of(identity, *key, ledger).into_iter().flatten());
                 }
@@ -322,21 +322,7 @@ impl LeaseRecalls {
     }
 }
 
-/// Tells the nodes whose `max` a definition has overruled to give up what they hold of the limit.
-/// A node does that by itself when its own definition changes.
-pub(super) fn lowered(command: &Command, ledger: &Ledger, pushes: &mut Vec<(NodeId, Push)>) {
-    let Command::Define { definitions, .. } = command else {
-        return;
-    };
-    for definition in definitions {
-        let identity = definition.identity;
-        let nodes = ledger.overruled_by(definition).into_iter();
-        let nodes = nodes.filter(|node| knows_allowances(*node, ledger));
-        pushes.extend(nodes.map(|node| (node, Push::Lowered { identity })));
-    }
-}
-
-fn knows_allowances(node: NodeId, ledger: &Ledger) -> bool {
+pub(super) fn knows_allowances(node: NodeId, ledger: &Ledger) -> bool {
     ledger.rules_max_of(node) >= Some(ALLOWANCE_RULES)
 }
 

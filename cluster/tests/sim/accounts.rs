@@ -292,9 +292,15 @@ impl QuotaAccounts {
             (Command::Reset { key }, Reply::Done) => {
                 self.store_implied(*key, now_ms);
                 let mut out = 0;
+                let mut holders = self.live.clone();
+                holders.retain(|_| self.rules >= cluster::wire::ALLOWANCE_RULES);
                 if let Some(book) = self.present(*key, now_ms) {
                     out = book.out();
                     book.reset();
+                    // What live sessions may still spend is not forgiven.
+                    for line in holders.iter().filter_map(|one| book.lines.get(one)) {
+                        book.forgiven -= line.out().saturating_sub(line.reported);
+                    }
                 }
                 if out > 0 {
                     self.scenes.note(Scene::Reset);

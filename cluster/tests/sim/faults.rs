@@ -9,7 +9,7 @@ use super::{
     check::{ALL_OR_NOTHING, STRAY_IS_NAMED},
     idle::NOT_SHOWN,
     marks::NO_MARK_MISSED,
-    paced::{BOUNDED_LOSS, ELECTION_DENIES_NOBODY, Incident, LOWERED, TRUE_DENIAL},
+    paced::{BOUNDED_LOSS, ELECTION_DENIES_NOBODY, Incident, LOWERED, NO_VAIN_WAIT, TRUE_DENIAL},
     plan::{Disturbance, Plan},
     seeds::run_with,
     tables::{ONE_ACCOUNT, ONE_EXECUTION, ONE_RENEWAL, REFUSAL_IS_FINAL},
@@ -23,7 +23,7 @@ const NOTHING_TWICE: &str = "spent + returned + bucket <= granted";
 const ONLY_RETURNS: &str = "only what was returned is credited";
 
 /// The fault, the disturbances that it needs to do harm, and the invariant that must detect it.
-const TABLE: [(Fault, &[Disturbance], &str); 44] = [
+const TABLE: [(Fault, &[Disturbance], &str); 47] = [
     (
         Fault::ReturnWithoutTaking,
         &[],
@@ -156,12 +156,21 @@ const TABLE: [(Fault, &[Disturbance], &str); 44] = [
     (Fault::SilentHolderTakenForLedger, &[], TRUE_DENIAL),
     (Fault::SilentHolderTakenForSpent, &[], TRUE_DENIAL),
     (Fault::LossesIgnored, &[], BOUNDED_LOSS),
+    (
+        Fault::ResetForgetsHeld,
+        &[Disturbance::Operate, Disturbance::Partition],
+        "charged <= max",
+    ),
+    (Fault::LoweredMaxNotRepeated, &[], LOWERED),
+    (Fault::SilentHolderAwaited, &[], NO_VAIN_WAIT),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
 fn can_show(plan: &Plan, invariant: &str) -> bool {
     match invariant {
-        ELECTION_DENIES_NOBODY | TRUE_DENIAL => plan.incident == Some(Incident::LeaderKilled),
+        ELECTION_DENIES_NOBODY | TRUE_DENIAL | NO_VAIN_WAIT => {
+            plan.incident == Some(Incident::LeaderKilled)
+        }
         BOUNDED_LOSS => plan.incident == Some(Incident::Crashes),
         LOWERED => plan.incident == Some(Incident::Lowered),
         FITTING_IS_ADMITTED | SLOW_LEADER_IS_KEPT => plan.is_calm,

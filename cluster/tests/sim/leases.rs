@@ -320,7 +320,7 @@ impl World {
                 }
                 Scene::Renewed
             }
-            Push::Lowered { identity } => {
+            Push::Lowered { identity, .. } => {
                 gateway.give_up(|other| other == identity, now);
                 Scene::Overruled
             }

@@ -15,6 +15,7 @@ pub const ELECTION_DENIES_NOBODY: &str = "an election denies nobody";
 pub const TRUE_DENIAL: &str = "a denial tells the truth";
 pub const BOUNDED_LOSS: &str = "crashes lose no more than the bound";
 pub const LOWERED: &str = "a lowered max takes effect";
+pub const NO_VAIN_WAIT: &str = "no call waits for a silent node";
 
 /// The short window of these runs. A long one is run for as long as three of them.
 pub const WINDOW_MS: u64 = 15_000;
@@ -219,6 +220,14 @@ impl World {
         }
     }
 
+    /// Every other node misses the first announcement of a lowered `max`.
+    pub fn misses_pushes(&self, host: usize) -> bool {
+        self.plan.incident == Some(Incident::Lowered)
+            && self.paced.start_ns > 0
+            && host.is_multiple_of(2)
+            && self.since_incident_ns().is_some_and(|ns| ns < SECOND)
+    }
+
     fn since_incident_ns(&self) -> Option<u64> {
         self.true_ns
             .checked_sub(self.paced.start_ns + INCIDENT_MS * MS)
@@ -239,6 +248,10 @@ impl World {
             .incident
             .filter(|_| self.since_incident_ns().is_some());
         if self.paced.drained.is_some() && arrived_ns >= self.paced.start_ns + DRAIN_MS * MS {
+            let is_silence_known = self.check.elected_ns + 4 * SECOND < arrived_ns;
+            if is_silence_known && self.true_ns - arrived_ns > WAIT_MAX_NS / 2 {
+                return self.fail(NO_VAIN_WAIT, how);
+            }
             return self.drain_refused(amount, denial, how);
         }
         // Votes can be split, and the election then takes longer than a call may wait.
@@ -264,11 +277,11 @@ impl World {
         let missing = limit.max.saturating_sub(charged);
         let bound = self.paced_bound();
         let is_true = match (self.plan.incident, denial) {
-            (Some(Incident::Lowered), Some(QuotaDenial::Limit { .. })) => {
+            (Some(Incident::Lowered), Some(QuotaDenial::Limit { max, .. })) => {
                 if charged > self.paced.charged_before.max(LOWERED_MAX) {
                     return self.fail(LOWERED, how);
                 }
-                true
+                max == Some(LOWERED_MAX) || self.paced.drained == Some(self.paced.victim)
             }
             (_, Some(QuotaDenial::Limit { lost, .. })) => {
                 let may_lose = self.plan.incident == Some(Incident::Crashes);

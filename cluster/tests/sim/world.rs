@@ -416,6 +416,7 @@ impl World {
     pub fn hear_push(&mut self, host: usize, from: NodeId, run: u32, push: Push) {
         let now = self.now(host);
         if self.hosts[host].run == run
+            && !self.misses_pushes(host)
             && let Some(gateway) = self.gateway(host)
         {
             gateway.client.receive_push(from, push, now);

@@ -12,7 +12,7 @@ use crate::{
     limiter::Filter,
     view::{HttpTarget, View},
 };
-use ::cluster::{handle::Error, wire::Operate};
+use ::cluster::handle::Error;
 use proto::{
     control::Kind,
     identity::Claims,
@@ -174,7 +174,7 @@ async fn reset_counters(state: &AdminState, view: &View, id: &str) -> Result<(),
             ..Counters::default()
         };
         if !state.cluster.counters(one).await?.0.is_empty() {
-            state.cluster.operate(Operate::Reset { key }).await?;
+            super::limits::change::reset_counter(&state.cluster, key).await?;
         }
     }
     Ok(())

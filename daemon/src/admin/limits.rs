@@ -158,7 +158,9 @@ pub(super) async fn losses(handle: &Handle) -> Vec<LostQuota> {
     let Some(losses) = read.await else {
         return Vec::new();
     };
-    let nodes = Nodes::known(handle.members().await);
+    let departures = timeout(LEADER_WAIT, handle.departures()).await;
+    let departures = departures.into_iter().flatten().flatten();
+    let nodes = Nodes::known(handle.members().await).with_removed(departures);
     let shown = losses.into_iter().map(|loss| LostQuota {
         node: nodes.name(loss.node),
         ended: loss.is_final,

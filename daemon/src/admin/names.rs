@@ -1,7 +1,10 @@
 //! Names for limits and nodes, which the ledger knows by number.
 
 use crate::view::View;
-use ::cluster::{handle::KnownMember, wire::Status};
+use ::cluster::{
+    handle::KnownMember,
+    wire::{Departure, Status},
+};
 use proto::{
     command::NodeId,
     limit::{CounterKey, HashKey, Identity, Kind, Limit, Scope, identity::counter_key},
@@ -109,6 +112,12 @@ impl Nodes {
     pub(super) fn known(members: Vec<KnownMember>) -> Self {
         let by_id = members.into_iter().map(|m| (m.node, m.name)).collect();
         Self { by_id }
+    }
+
+    pub(super) fn with_removed(mut self, removed: impl Iterator<Item = Departure>) -> Self {
+        self.by_id
+            .extend(removed.map(|gone| (gone.node, gone.name)));
+        self
     }
 
     /// The node's name, else its id.

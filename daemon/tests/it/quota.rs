@@ -89,3 +89,64 @@ fn a_grants_counters_are_found_on_a_node_that_did_not_serve_it() {
     let incomplete = shown["incomplete"].as_str().unwrap();
     assert!(incomplete.contains("sessions"), "{incomplete}");
 }
+
+/// A voter and a lease client whose files give one limit these maxima, and the agent's token.
+fn voter_and_client(url: &str, maxima: [u64; 2]) -> (Node, Node, Token) {
+    let token = new_token();
+    let files = maxima.map(|max| {
+        let limits = json!([{ "counter": "calls", "window": "month", "max": max }]);
+        let policy =
+            json!({ "version": "1", "default": "allow", "all_tools": { "limits": limits } });
+        let servers = format!("servers:\n  s: {{ url: {url} }}\n");
+        servers + &sections(&inline("p", &policy), &[("agent", &token, "p")])
+    });
+    let voting = free_port();
+    let mut voter = Node::new("a", "voter", Some(voting), &[], &files[0]);
+    voter.init();
+    voter.start();
+    let mut client = Node::new("edge", "client", None, &[voting], &files[1]);
+    client.join(&voter, "client");
+    eventually("a call is admitted", || is_admitted(&client, &token));
+    (voter, client, token)
+}
+
+fn is_admitted(node: &Node, token: &Token) -> bool {
+    let reply = node.gate().client("s", token).call("echo", json!({}));
+    reply.denial().is_none()
+}
+
+#[test]
+fn a_denial_names_the_smaller_max_of_another_node() {
+    let upstream = upstream();
+    let (_voter, client, token) = voter_and_client(&upstream.url(), [1, 777]);
+    let reply = client.gate().client("s", &token).call("echo", json!({}));
+    let result = reply.messages().pop().unwrap()["result"].take();
+    assert_eq!(result["_meta"]["dev.tollgate/denial"]["max"], 1, "{result}");
+    let text = result["content"][0]["text"].as_str().unwrap();
+    assert!(!text.contains("of 777"), "{text}");
+}
+
+#[test]
+fn a_reset_forgets_the_calls_that_another_node_has_not_reported_yet() {
+    let upstream = upstream();
+    let (voter, client, token) = voter_and_client(&upstream.url(), [10_000; 2]);
+    assert!(is_admitted(&client, &token));
+    let reset = ask(voter.gate(), &["limits", "reset", "agent"]);
+    assert!(reset.status.success(), "{}", told(&reset));
+    assert_eq!(shown(client.gate(), "agent")["counters"][0]["used"], "0");
+}
+
+#[test]
+fn the_status_names_a_removed_node_that_has_taken_quota_with_it() {
+    let upstream = upstream();
+    let (voter, mut client, _) = voter_and_client(&upstream.url(), [10_000; 2]);
+    client.kill();
+    let removed = ask(voter.gate(), &["cluster", "remove", "edge"]);
+    let status = told(&ask(voter.gate(), &["status"]));
+    let line = status.lines().find(|line| line.contains("LOST"));
+    assert!(
+        line.is_some_and(|line| line.contains("edge")),
+        "{status}{}",
+        told(&removed)
+    );
+}

@@ -82,6 +82,8 @@ pub struct ReserveError {
     /// When a retry may succeed; `None`: never (amount over `max`), or not known (in flight).
     pub retry_after_ms: Option<u64>,
     pub unspent: Unspent,
+    /// The smaller `max` of another node, if that has applied in place of the charge's own.
+    pub max: Option<u64>,
 }
 
 /// Quota that a refused call could not get although no call is known to have spent it.
@@ -102,6 +104,7 @@ impl ReserveError {
             remaining: short.remaining,
             retry_after_ms: short.retry_after_ms,
             unspent: short.unspent,
+            max: short.max,
         }
     }
 
@@ -112,6 +115,7 @@ impl ReserveError {
             remaining: 0,
             retry_after_ms: None,
             unspent: Unspent::None,
+            max: None,
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::admin::{
     quorum,
 };
 use ::cluster::{
-    handle::OperateResult,
+    handle::{Error, Handle, OperateResult},
     wire::{Operate, Row},
 };
 use http::StatusCode;
@@ -67,21 +67,36 @@ pub(in crate::admin) async fn reset(
     let key = key(&request.counter)?;
     row(state, key).await?;
     let change = quorum::change(&state.cluster, async {
-        state.cluster.operate(Operate::Reset { key }).await?;
-        let _ = timeout(RECALL_WAIT, recalled(state, key)).await;
+        reset_counter(&state.cluster, key).await?;
         Ok(ChangeResult::plain(Done {}))
     });
     let (action, target) = ("limits.reset", Some(&*request.counter));
     audited(state, caller, action, target, change).await
 }
 
-/// Ends when no node holds quota of a counter that was reset. Such quota is not counted any more,
-/// so calls that follow the command should not find it.
-async fn recalled(state: &AdminState, key: CounterKey) {
-    let holds = |row: &Row| row.holders.iter().any(|node| node.leased > node.spent);
-    while (state.cluster.counters(one(key)).await).is_ok_and(|(rows, ..)| rows.iter().any(holds)) {
-        sleep(RECALL_PAUSE).await;
+/// Forgets what was spent of a counter. The ledger forgets only what nodes have reported, and its
+/// recall makes them report the rest, so a second step may be needed. What a silent node holds
+/// stays deducted.
+pub(in crate::admin) async fn reset_counter(
+    cluster: &Handle,
+    key: CounterKey,
+) -> Result<(), Error> {
+    cluster.operate(Operate::Reset { key }).await?;
+    let is_held = |row: Row| row.holders.iter().any(|node| node.leased > node.spent);
+    let recalled = async {
+        while find(cluster, key).await.is_some_and(is_held) {
+            sleep(RECALL_PAUSE).await;
+        }
+    };
+    let _ = timeout(RECALL_WAIT, recalled).await;
+    if find(cluster, key).await.is_some_and(|row| row.spent() > 0) {
+        cluster.operate(Operate::Reset { key }).await?;
     }
+    Ok(())
+}
+
+async fn find(cluster: &Handle, key: CounterKey) -> Option<Row> {
+    cluster.counters(one(key)).await.ok()?.0.pop()
 }
 
 fn one(key: CounterKey) -> Counters {

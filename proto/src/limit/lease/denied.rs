@@ -1,8 +1,8 @@
 //! Remembered refusals: a used-up limit must not cause a request for every call.
 //!
-//! A refusal makes the leader recall what other nodes hold. It is *final* once nobody holds enough
-//! for the call, or once the holder has had as long as a call may wait. Until then calls wait, and
-//! the node asks again at growing intervals.
+//! A refusal makes the leader recall what other nodes hold. It is *final* once the nodes that the
+//! leader hears hold too little for the call, or have had as long as a call may wait. Until then
+//! calls wait, and the node asks again at growing intervals.
 
 use super::{MS, QuotaDenial, RETRY_MS, WAIT_MAX_NS};
 
@@ -38,7 +38,10 @@ pub(super) struct Refused {
     /// What other nodes may return. `None`: they have units, and the ledger cannot tell whether
     /// those are spent, because its rules are older than version 7.
     pub(super) held: Option<u64>,
+    /// The part of `held` that no recall will bring back, because its nodes are silent.
+    pub(super) silent: u64,
     pub(super) lost: u64,
+    pub(super) max: Option<u64>,
     pub(super) generation: u64,
     pub(super) end_ms: u64,
     pub(super) window_ns: u64,
@@ -61,10 +64,10 @@ impl RememberedDenial {
         let may_fit = reach >= refused.amount;
         let recall_ns = now_ns.saturating_sub(recalled_ns);
         // Even if the call cannot fit, the answers to the recall tell how much is left.
-        let is_final = if may_fit {
+        let is_final = if reach.saturating_sub(refused.silent) >= refused.amount {
             recall_ns >= WAIT_MAX_NS
         } else {
-            refused.held == Some(0) || follows_recall
+            refused.held.is_some_and(|held| held <= refused.silent) || follows_recall
         };
         let mut longest_ns = VALID_NS.1.min((refused.window_ns / 10).max(MS));
         if may_fit {
@@ -84,6 +87,7 @@ impl RememberedDenial {
             limit: QuotaDenial::Limit {
                 remaining: refused.remaining,
                 lost: refused.lost,
+                max: refused.max,
                 end_ms: refused.end_ms,
             },
             reach,

@@ -121,6 +121,8 @@ pub enum QuotaDenial {
         remaining: u64,
         /// Units that were not spent, as far as is known, but lost with a node that has ended.
         lost: u64,
+        /// The smaller `max` of another node, if that has applied in place of this node's own.
+        max: Option<u64>,
         /// The window's end, replicated milliseconds since 1970.
         end_ms: u64,
     },

@@ -59,7 +59,10 @@ impl Node {
         Self {
             holder: Holder::new(subject, Some(SESSION), 7),
             bucket: Bucket::default(),
-            breakdown: Some(Breakdown::default()),
+            breakdown: Some(Breakdown {
+                max: subject.max,
+                ..Breakdown::default()
+            }),
         }
     }
 
@@ -171,6 +174,7 @@ impl Node {
 const LIMIT: QuotaDenial = QuotaDenial::Limit {
     remaining: 0,
     lost: 0,
+    max: None,
     end_ms: 1_010_000,
 };
 const READ: Subject = Subject {
@@ -359,6 +363,7 @@ fn a_refusal_is_believed_for_a_while_for_calls_as_large_and_dropped_by_a_newer_g
     let denial = QuotaDenial::Limit {
         remaining: 3,
         lost: 0,
+        max: None,
         end_ms: 1_010_000,
     };
     assert_eq!(node.denied(2), denial);

@@ -142,7 +142,9 @@ impl Tally {
     pub(super) fn breakdown(self, used: u64, max: u64, spent_total: u64) -> Breakdown {
         let at_most = max.saturating_sub(used.saturating_sub(self.held));
         Breakdown {
+            max,
             spent_total,
+            silent: 0,
             held: at_most.saturating_sub(max.saturating_sub(used)),
             lost: self.lost.min(max),
         }

@@ -367,6 +367,15 @@ impl LedgerLimit {
         own.map_or(self.active_max, |(own, _)| self.active_max.min(*own))
     }
 
+    /// The groups of nodes that define a larger `max` than the active one.
+    pub(super) fn overruled(&self) -> impl Iterator<Item = &NodeSet> {
+        let larger = self
+            .sources
+            .iter()
+            .filter(|(max, _)| *max > self.active_max);
+        larger.map(|(_, nodes)| nodes)
+    }
+
     pub(super) fn has(&self, slot: u16) -> bool {
         self.sources.iter().any(|(_, nodes)| nodes.has(slot))
     }

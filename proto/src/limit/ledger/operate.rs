@@ -1,7 +1,7 @@
 //! Commands of operators: counters and the clock.
 
 use super::{
-    Ledger, Refusal, SESSIONS_SKIPPED, UsedUp,
+    ALLOWANCE_RULES, Ledger, Refusal, SESSIONS_SKIPPED, UsedUp,
     counter::HolderTotals,
     table::{EntryIndex, Table},
 };
@@ -42,17 +42,20 @@ impl Ledger {
         Ok(lost.into())
     }
 
-    /// Sets a counter to zero. Live sessions keep what they hold, so that their totals stay valid: unless it is
-    /// recalled, up to that much more than `max` may be charged.
+    /// Forgets what was spent or lost of a counter. What live sessions have not reported as spent
+    /// stays deducted, because they can still spend it. Before version 7 of the rules it does not.
     pub fn reset(&mut self, key: CounterKey) -> Result<(), Refusal> {
         let (place, allowed) = self.store_implied(key)?;
         let nodes = &self.nodes;
+        let keeps_held = self.rules >= ALLOWANCE_RULES && !planted!(self, ResetForgetsHeld);
         self.counters.edit(place, |counter| {
             counter.retain(|row| {
                 row.lost = 0;
                 nodes.is_live(row.session) || clear_if_allowed(row, &allowed)
             });
-            counter.used = 0;
+            let held = counter.rows().map(|row| row.out.saturating_sub(row.spent));
+            let held = held.fold(0, u64::saturating_add);
+            counter.used = if keeps_held { held } else { 0 };
             counter.generation = counter.generation.saturating_add(1);
         });
         Ok(())

@@ -2,7 +2,10 @@
 
 use super::{
     Conflict, CounterHolder, Counters, Definition, Frozen, Holding, Ledger, Loss, NodeSession,
-    ROWS_MAX, Row, counter::Counter, deductions::Deductions, lease::used_shown,
+    ROWS_MAX, Row,
+    counter::{Counter, HolderTotals},
+    deductions::Deductions,
+    lease::used_shown,
 };
 use crate::{
     id::NodeId,
@@ -57,6 +60,17 @@ impl Ledger {
         identity: Identity,
         key: CounterKey,
     ) -> Option<(u64, Vec<CounterHolder>)> {
+        let (window, rows) = self.live_rows(identity, key)?;
+        let holders = rows.iter().map(|row| CounterHolder {
+            node: row.node,
+            session: row.session,
+            granted_total: row.granted(),
+            out: row.out,
+        });
+        Some((window, holders.collect()))
+    }
+
+    fn live_rows(&self, identity: Identity, key: CounterKey) -> Option<(u64, Vec<HolderTotals>)> {
         let unseen;
         let (counter, end_ms) = match self.counters.get(key) {
             Some(known) => known,
@@ -66,28 +80,48 @@ impl Ledger {
                 (&unseen, window.bounds_ms(unseen.window).1)
             }
         };
-        let holders = (self.deductions().rows(counter, end_ms))
-            .filter(|row| row.out > 0 && self.nodes.is_live(row.session))
-            .map(|row| CounterHolder {
-                node: row.node,
-                session: row.session,
-                granted_total: row.granted(),
-                out: row.out,
-            });
-        Some((counter.window, holders.collect()))
+        let rows = self.deductions().rows(counter, end_ms);
+        let rows = rows.filter(|row| row.out > 0 && self.nodes.is_live(row.session));
+        Some((counter.window, rows.collect()))
     }
 
-    /// If this definition has the active `max`, the nodes that define a larger one.
-    pub fn overruled_by(&self, definition: &Definition) -> Vec<NodeId> {
+    /// What live sessions of the chosen nodes hold of a counter, and have not reported as spent.
+    pub fn held_by(
+        &self,
+        identity: Identity,
+        key: CounterKey,
+        is_chosen: impl Fn(NodeId) -> bool,
+    ) -> u64 {
+        let rows = self
+            .live_rows(identity, key)
+            .into_iter()
+            .flat_map(|(_, rows)| rows);
+        rows.filter(|row| is_chosen(row.node))
+            .map(|row| row.out.saturating_sub(row.spent))
+            .fold(0, u64::saturating_add)
+    }
+
+    /// Whether this definition has the active `max`, while some node defines a larger one.
+    pub fn overrules(&self, definition: &Definition) -> bool {
         let limit = self.limits.get(definition.identity);
-        let Some(limit) = limit.filter(|limit| limit.active_max == definition.max) else {
-            return Vec::new();
-        };
-        let larger = (limit.sources.iter()).filter(|(max, _)| *max > limit.active_max);
-        larger
-            .flat_map(|(_, slots)| self.nodes.iter().filter(|node| slots.has(node.slot)))
+        limit.is_some_and(|limit| {
+            limit.active_max == definition.max && limit.overruled().next().is_some()
+        })
+    }
+
+    /// The limits of which some node defines a larger `max` than the active one, in ascending order.
+    pub fn overruled_limits(&self) -> impl Iterator<Item = Identity> {
+        let limits = self.limits.iter();
+        limits.filter_map(|(identity, limit)| limit.overruled().next().map(|_| *identity))
+    }
+
+    /// The nodes that define a larger `max` for this limit than the active one.
+    pub fn overruled_nodes(&self, identity: Identity) -> impl Iterator<Item = NodeId> {
+        let limit = self.limits.get(identity).into_iter();
+        limit
+            .flat_map(|limit| limit.overruled())
+            .flat_map(|slots| self.nodes.iter().filter(|node| slots.has(node.slot)))
             .map(|node| node.id)
-            .collect()
     }
 
     /// What ended sessions have taken with them of windows that last beyond `present_ms`, and what

@@ -178,11 +178,16 @@ impl LeaseOutcome {
 /// What has become of the units that a [`LeaseStatus`] counts as used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Breakdown {
+    /// The `max` that binds the requester. It is smaller than its own if a voter defines it so.
+    pub max: u64,
     /// What the ledger takes the requester to have spent.
     pub spent_total: u64,
     /// How much more could be leased if other live nodes returned all that they have not reported
     /// as spent.
     pub held: u64,
+    /// How much of that is with nodes that the leader does not hear. The leader adds this to a
+    /// refusal; the ledger leaves it at 0.
+    pub silent: u64,
     /// What nodes held, and had not reported as spent, when they ended.
     pub lost: u64,
 }

@@ -378,9 +378,19 @@ impl<'a> Checks<'a> {
     }
 }
 
-/// The denial by a limit that is reached. It says so if a part was lost rather than spent.
+/// The denial by a limit that is reached. It names the `max` that applied, and says so if a part
+/// was lost rather than spent.
 fn limit_denial<'a>(refused: &ReserveError, limit: &'a Limit, policy: &'a Policy) -> Denial<'a> {
     let mut denial = policy.limit_denial(limit, refused.remaining, refused.retry_after_ms);
+    if let Some(max) = refused.max {
+        let applied = Limit {
+            max,
+            ..limit.clone()
+        };
+        let told = policy.limit_denial(&applied, refused.remaining, refused.retry_after_ms);
+        denial.message = told.message.into_owned().into();
+        denial.max = told.max;
+    }
     if let Unspent::Lost(lost) = refused.unspent {
         policy.note_lost(&mut denial, limit, lost);
     }

@@ -27,6 +27,7 @@ pub(super) struct ChargeError {
     pub remaining: u64,
     pub retry_after_ms: Option<u64>,
     pub unspent: Unspent,
+    pub max: Option<u64>,
 }
 
 impl ChargeError {
@@ -34,6 +35,7 @@ impl ChargeError {
     pub(super) const UNREACHABLE: ChargeError = ChargeError {
         code: Code::Unreachable,
         unspent: Unspent::None,
+        max: None,
         remaining: 0,
         retry_after_ms: Some(UNREACHABLE_RETRY_MS),
     };
@@ -41,6 +43,7 @@ impl ChargeError {
     pub(super) const OVERLOADED: ChargeError = ChargeError {
         code: Code::Overloaded,
         unspent: Unspent::None,
+        max: None,
         remaining: 0,
         retry_after_ms: Some(UNREACHABLE_RETRY_MS),
     };
@@ -51,6 +54,7 @@ impl ChargeError {
             remaining,
             retry_after_ms,
             unspent: Unspent::None,
+            max: None,
         }
     }
     /// Converts a denial of the lease protocol, at this time of the ledger.
@@ -60,8 +64,10 @@ impl ChargeError {
             QuotaDenial::Limit {
                 remaining,
                 lost,
+                max,
                 end_ms,
             } => Self {
+                max,
                 unspent: if lost > 0 {
                     Unspent::Lost(lost)
                 } else {

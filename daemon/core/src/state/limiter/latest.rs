@@ -24,6 +24,8 @@ pub(super) struct Rest {
     /// Spent or lost, on all nodes.
     gone: u64,
     lost: u64,
+    /// The active `max`, if the ledger knows the counter.
+    max: Option<u64>,
     /// The end of the window that these figures belong to, replicated milliseconds since 1970.
     end_ms: u64,
     /// Boot clock, nanoseconds.
@@ -67,11 +69,13 @@ impl LimiterState {
         later.sort_by_key(|(_, charge)| Reverse(end_of(charge)));
         for (index, charge) in later {
             let rest = self.rest(charge.key, at_ms, end_of(charge), now).await;
-            let remaining = charge.limit.max.saturating_sub(rest.gone);
+            let max = rest.max.filter(|max| *max < charge.limit.max);
+            let remaining = max.unwrap_or(charge.limit.max).saturating_sub(rest.gone);
             if remaining < charge.amount {
                 let denial = QuotaDenial::Limit {
                     remaining,
                     lost: rest.lost,
+                    max,
                     end_ms: end_of(charge),
                 };
                 return ReserveError::at(index, ChargeError::of(denial, at_ms));
@@ -111,6 +115,7 @@ impl LimiterState {
         let rest = Rest {
             gone: spent.saturating_add(lost).max(charged),
             lost,
+            max: row.map(|row| row.max),
             end_ms,
             until_ns: now.boot_ns.saturating_add(VALID_NS),
         };

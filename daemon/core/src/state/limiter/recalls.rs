@@ -8,6 +8,7 @@ use proto::{
     time::Now,
 };
 use std::{
+    collections::HashSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -19,28 +20,37 @@ const LOG: &str = "daemon::limiter::work";
 const CLOSE_PAUSE: Duration = Duration::from_millis(5);
 
 impl LimiterState {
-    pub(super) fn pushed(self: &Arc<Self>, push: Push) {
+    pub(super) fn pushed(self: &Arc<Self>, pushes: impl IntoIterator<Item = Push>) {
         let now = (self.clock)();
-        self.metrics.pushed(&push);
-        match push {
-            Push::Recall {
-                session,
-                key,
-                window,
-                granted_total,
-            } => self.recall(key, None, (session, window, granted_total), now),
-            Push::RecallOf {
-                session,
-                identity,
-                key,
-                window,
-                granted_total,
-            } => self.recall(key, Some(identity), (session, window, granted_total), now),
-            Push::Lowered { identity } => self.give_up(|other| other == identity, now),
-            Push::Renewed { key, generation } => {
-                self.update_active(key, now, |holder, _| holder.update_generation(generation));
+        // Giving up reads every counter, so that is done once for all limits of a changed policy.
+        let mut lowered = HashSet::new();
+        for push in pushes {
+            self.metrics.pushed(&push);
+            match push {
+                Push::Recall {
+                    session,
+                    key,
+                    window,
+                    granted_total,
+                } => self.recall(key, None, (session, window, granted_total), now),
+                Push::RecallOf {
+                    session,
+                    identity,
+                    key,
+                    window,
+                    granted_total,
+                } => self.recall(key, Some(identity), (session, window, granted_total), now),
+                Push::Lowered { identity, .. } => {
+                    lowered.insert(identity);
+                }
+                Push::Renewed { key, generation } => {
+                    self.update_active(key, now, |holder, _| holder.update_generation(generation));
+                }
+                Push::Control { .. } => {}
             }
-            Push::Control { .. } => {}
+        }
+        if !lowered.is_empty() {
+            self.give_up(|identity| lowered.contains(&identity), now);
         }
         self.send_outbox();
     }

@@ -175,6 +175,7 @@ fn refused(index: usize, remaining: u64, retry_after_ms: Option<u64>) -> Reserve
         remaining,
         retry_after_ms,
         unspent: Unspent::None,
+        max: None,
     }
 }
 

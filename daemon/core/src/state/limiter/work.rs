@@ -7,6 +7,7 @@ use super::{
     rate::{Inner, Rate},
     state::LimiterState,
 };
+use cluster::wire::Push;
 use proto::{
     limit::{
         lease::{Effect, REPORT_TICK_NS, next_tick_ns},
@@ -18,7 +19,14 @@ use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
-use tokio::{sync::broadcast::error::RecvError, task::yield_now, time::sleep};
+use tokio::{
+    sync::broadcast::{
+        Receiver,
+        error::{RecvError, TryRecvError},
+    },
+    task::yield_now,
+    time::sleep,
+};
 
 const LOG: &str = "daemon::limiter::work";
 
@@ -45,9 +53,9 @@ impl LimiterState {
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.timers.woken.notified() => {}
-                push = pushes.recv() => match push {
-                    Ok(push) => self.pushed(push),
-                    // A lost push may have been that of a reset or a lowered `max`, which come once.
+                received = receive_all(&mut pushes) => match received {
+                    Ok(received) => self.pushed(received),
+                    // A lost push may have been that of a lowered `max`, which is passed on once.
                     Err(RecvError::Lagged(_)) => self.give_up(|_| true, (self.clock)()),
                     Err(RecvError::Closed) => return,
                 },
@@ -257,4 +265,17 @@ impl LimiterState {
         }
         gone.is_some()
     }
+}
+
+/// Waits for a push, and returns it with those that have already arrived behind it.
+async fn receive_all(pushes: &mut Receiver<Push>) -> Result<Vec<Push>, RecvError> {
+    let mut received = vec![pushes.recv().await?];
+    for _ in 0..pushes.len() {
+        match pushes.try_recv() {
+            Ok(push) => received.push(push),
+            Err(TryRecvError::Lagged(lost)) => return Err(RecvError::Lagged(lost)),
+            Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+        }
+    }
+    Ok(received)
 }

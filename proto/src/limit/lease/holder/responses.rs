@@ -256,7 +256,10 @@ impl Holder {
             amount,
             remaining,
             held: (held.map(|known| known.held)).or((self.totals.others == 0).then_some(0)),
+            silent: (breakdown.filter(|_| !planted!(self, SilentHolderAwaited)))
+                .map_or(0, |known| known.silent),
             lost: breakdown.map_or(0, |known| known.lost),
+            max: (breakdown.map(|known| known.max)).filter(|max| *max < self.subject.max),
             generation: status.generation,
             end_ms: status.end_ms,
             window_ns: self.window_ns(),

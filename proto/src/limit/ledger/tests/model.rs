@@ -503,6 +503,8 @@ impl Model {
         let is_up = matches!(counter.used, Used::Up) && self.is_unknown(request.identity, window);
         let lost = self.lost(&counter).values().sum::<u128>() + self.forgotten(&counter);
         let breakdown = Breakdown {
+            max,
+            silent: 0,
             spent_total: Counter::of(&counter.spent, session) as u64,
             held: left(used.saturating_sub(held)) - left(used),
             lost: if is_up { max } else { max.min(lost as u64) },
@@ -629,7 +631,8 @@ impl Model {
             return Answer::Refused(Refusal::UnknownCounter);
         };
         counter.unheard.clear();
-        counter.used = Used::Counted(0);
+        let live = (counter.granted.keys()).filter(|one| self.sessions[one].ended.is_none());
+        counter.used = Used::Counted(live.map(|one| counter.unspent(*one)).sum());
         counter.generation += 1;
         for (session, lost) in self.lost(&counter) {
             *counter.credited.entry(session).or_default() += lost;

@@ -241,10 +241,34 @@ fn a_removed_nodes_leases_are_lost_and_its_words_do_not_rule() {
     assert_eq!(ledger.lease(first, &request(0, 26, 26)).unwrap().used, 30);
 }
 
-#[test]
-fn a_reset_counter_grants_its_max_again_and_totals_go_on() {
+/// A ledger whose session has leased all 30 units of a counter, and has spent so many of them.
+fn leased_out(spent_total: u64) -> (Ledger, NodeSession) {
     let (mut ledger, session) = ledger();
     ledger.lease(session, &request(0, 30, 30)).unwrap();
+    let report = SpentReport {
+        key: counter(0),
+        window: NOW,
+        spent_total,
+    };
+    ledger.report_spent(session, &[report]).unwrap();
+    (ledger, session)
+}
+
+#[test]
+fn a_reset_leaves_deducted_what_a_node_can_still_spend() {
+    for (rules, used) in [(ALLOWANCE_RULES, 10), (ALLOWANCE_RULES - 1, 0)] {
+        let (mut ledger, session) = leased_out(20);
+        ledger.set_rules(rules);
+        ledger.reset(counter(0)).unwrap();
+        assert_eq!(ledger.used(counter(0)), used);
+        ledger.return_lease(session, &back(0, NOW, 10)).unwrap();
+        assert_eq!(ledger.used(counter(0)), 0);
+    }
+}
+
+#[test]
+fn a_reset_counter_grants_its_max_again_and_totals_go_on() {
+    let (mut ledger, session) = leased_out(30);
     assert_eq!(ledger.available(counter(0)), Some((0, 1)));
     ledger.reset(counter(0)).unwrap();
     assert_eq!(ledger.available(counter(0)), Some((30, 2)));

@@ -95,7 +95,7 @@ fn a_counter_that_was_first_seen_in_a_recall_does_not_draw_on_the_allowance() {
         ask(&node, &limit).await;
         let call = of_grant(&limit, 1);
         node.at(later(SECOND_MS));
-        node.shared.pushed(recall(&call, 10));
+        node.shared.pushed([recall(&call, 10)]);
         for ms in [0, 2_000, 4_000, 6_000] {
             advance(&node, later(SECOND_MS + ms)).await;
         }
@@ -115,7 +115,7 @@ fn a_node_without_room_to_remember_a_recall_gives_up_the_allowance() {
             ..of_grant(&limit, 1)
         };
         admit(&node, known.clone(), later(SECOND_MS)).await.unwrap();
-        node.shared.pushed(recall(&of_grant(&limit, 2), 10));
+        node.shared.pushed([recall(&of_grant(&limit, 2), 10)]);
         assert!(lock(&node.shared.allowances).ending().is_some());
         // The ledger must know the spent unit before the allowance is released.
         node.shared.tend_allowances().await;

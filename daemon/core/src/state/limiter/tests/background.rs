@@ -109,24 +109,24 @@ fn recalls_are_obeyed_at_rest_too_and_news_ends_a_refusal() {
             window,
             granted_total,
         };
-        node.shared.pushed(recall(4));
+        node.shared.pushed([recall(4)]);
         advance(&node, later(1)).await;
         assert_eq!(used(&node, &limit), 1);
         for ms in [1_500, 3_000, 6_000] {
             advance(&node, later(ms)).await;
         }
         assert_eq!(node.shared.idle.len(), 1);
-        node.shared.pushed(recall(4));
+        node.shared.pushed([recall(4)]);
         assert_eq!(node.shared.idle.len(), 0);
         let now = later(6_000);
         assert_eq!(admitted(&node, charge(&limit, 1), now).await.0, 11);
         let leases = node.memory().leases();
         assert!(admit(&node, charge(&limit, 1), now).await.is_err());
         assert_eq!(node.memory().leases(), leases);
-        node.shared.pushed(Push::Renewed {
+        node.shared.pushed([Push::Renewed {
             key,
             generation: u64::MAX,
-        });
+        }]);
         assert!(admit(&node, charge(&limit, 1), now).await.is_err());
         assert!(node.memory().leases() > leases);
     });
