@@ -5,8 +5,11 @@
 //! rates the class by what it acts on, and `choices` each value of an argument that selects the
 //! action.
 
+mod arguments;
 mod choices;
 mod risk;
+#[cfg(test)]
+mod tests;
 mod words;
 
 pub use choices::{risk_of, risk_of_definition};
@@ -14,14 +17,10 @@ pub use risk::Assessment;
 
 use super::ToolDefinition;
 use ToolClass::*;
+use arguments::{Argument, Nesting};
 use serde_json::Value;
-use words::{Vocabulary, Words, is_in, is_verb};
+use words::{Vocabulary, Words, beginning, is_in, is_verb};
 
-/// How deep arguments inside arguments are looked for.
-const DEPTH_MAX: usize = 6;
-/// How much of a definition is read. A call may be waiting for the guess.
-const TEXT_BYTES_MAX: usize = 4 << 10;
-const ARGUMENTS_MAX: usize = 512;
 /// Words that show that a text is a program.
 const PROGRAM: &str = "javascript js typescript python shell bash script snippet";
 /// Words before the verb of a description.
@@ -45,13 +44,14 @@ pub enum ToolClass {
 }
 
 impl ToolClass {
+    /// A tool whose definition cannot be read counts as destructive, so that no draft allows it.
     pub fn of(tool: &ToolDefinition) -> Self {
-        Signs::of(tool).class()
+        Signs::of(tool).map_or(Destructive, |signs| signs.class())
     }
 
     /// The class of the calls that choose no harmful value.
     pub fn of_mildest_call(tool: &ToolDefinition) -> Self {
-        choices::split(tool).0.class()
+        Signs::of(tool).map_or(Destructive, |signs| signs.split().0.class())
     }
 
     pub fn as_str(self) -> &'static str {
@@ -72,7 +72,7 @@ struct Signs<'a> {
     description: &'a str,
     /// The words of the name and of the description.
     about: Words,
-    arguments: Vec<(Words, &'a Value)>,
+    arguments: Vec<Argument<'a>>,
     vocabulary: Vocabulary,
     /// The classes of the actions that an argument selects among. Those are rated apart, although
     /// the description names them too.
@@ -80,16 +80,16 @@ struct Signs<'a> {
 }
 
 impl<'a> Signs<'a> {
-    fn of(tool: &'a ToolDefinition) -> Self {
+    /// `None`: the definition cannot be read.
+    fn of(tool: &'a ToolDefinition) -> Option<Self> {
         let description = tool.description.as_deref().unwrap_or_default();
         let description = beginning(description);
-        let mut arguments = Vec::new();
-        collect_arguments(&tool.input_schema, DEPTH_MAX, &mut arguments);
+        let arguments = arguments::read(&tool.input_schema).filter(|_| tool.fault.is_none())?;
         let about = prose(description, &tool.name);
-        let names = arguments.iter().flat_map(|(name, _)| &name.0);
+        let names = arguments.iter().flat_map(|argument| &argument.name.0);
         let context = Words(about.0.iter().chain(names).cloned().collect());
-        let name = Words::of(beginning(&tool.name));
-        Self {
+        let name = Words::of(&tool.name);
+        Some(Self {
             vocabulary: Vocabulary::new(&name, &context),
             name,
             hints: &tool.annotations,
@@ -97,7 +97,7 @@ impl<'a> Signs<'a> {
             description,
             about,
             arguments,
-        }
+        })
     }
 
     fn class(&self) -> ToolClass {
@@ -157,34 +157,37 @@ impl<'a> Signs<'a> {
     }
 
     fn by_arguments(&self, name: Option<ToolClass>) -> Option<ToolClass> {
-        let has = |list| self.arguments.iter().any(|(name, _)| name.has(list));
+        let has = |list| {
+            self.arguments
+                .iter()
+                .any(|argument| argument.name.has(list))
+        };
         let pays = name != Some(Read) && has("amount") && has("currency");
         let each = self.arguments.iter();
-        let each = each.filter_map(|(argument, schema)| self.of_argument(argument, schema));
+        let each = each.filter_map(|argument| self.of_argument(argument));
         each.chain(pays.then_some(Financial)).max()
     }
 
-    fn of_argument(&self, name: &Words, schema: &Value) -> Option<ToolClass> {
-        let last = name.0.last()?;
-        let values = choices::values(schema);
-        if !values.is_empty() {
-            let classes = values
-                .iter()
-                .filter_map(|value| self.of_action(&Words::of(beginning(value)).0));
-            return classes
-                .max()
-                .filter(|class| choices::is_selector(name) && *class != Read);
-        }
-        match schema["type"].as_str() {
-            Some("boolean") => {
-                return name
-                    .has("delete destroy purge prune wipe drop")
-                    .then_some(Destructive);
-            }
-            Some("integer" | "number" | "object") => return None,
-            _ => {}
-        }
-        let own = prose(schema["description"].as_str().unwrap_or_default(), "");
+    fn of_argument(&self, argument: &Argument<'_>) -> Option<ToolClass> {
+        let selected = argument
+            .actions()
+            .iter()
+            .filter_map(|value| self.of_action(&Words::of(value).0));
+        let selected = selected.max().filter(|class| *class != Read);
+        // A flag in a list of changes clears a part of what is edited.
+        let deletes = argument.is_flag
+            && argument.nesting != Nesting::InList
+            && argument.name.has("delete destroy purge prune wipe drop");
+        selected
+            .max(deletes.then_some(Destructive))
+            .max(self.of_text(argument))
+    }
+
+    /// The class of an argument that takes any text.
+    fn of_text(&self, argument: &Argument<'_>) -> Option<ToolClass> {
+        let name = &argument.name;
+        let last = name.0.last().filter(|_| argument.takes_any_text)?;
+        let own = prose(argument.description, "");
         let says = |list| own.has(list) || self.about.has(list);
         if name.has("sql") && is_in(last, "sql query statement")
             || is_in(last, "query queries statement")
@@ -204,7 +207,7 @@ impl<'a> Signs<'a> {
             let manages = self.about.has(MANAGES) && self.by_name() != Some(Read);
             return Some(if manages { Execute } else { Write });
         }
-        if choices::is_selector(name) && own.has(DELETES) {
+        if argument.is_selector() && own.has(DELETES) {
             return Some(Destructive);
         }
         // There are also postal codes, regular expressions and the names of functions.
@@ -216,11 +219,8 @@ impl<'a> Signs<'a> {
 
     /// Whether `command` names one of the tool's own operations, and no line for a shell.
     fn is_dispatcher(&self) -> bool {
-        let mut objects = self
-            .arguments
-            .iter()
-            .filter(|(_, schema)| schema["type"] == "object");
-        objects.any(|(name, _)| name.has("parameter param"))
+        let mut objects = self.arguments.iter().filter(|argument| argument.is_object);
+        objects.any(|argument| argument.name.has("parameter param"))
             && self.about.has("router dispatcher subcommand")
             && !self.about.has(PROGRAM_RUNNERS)
     }
@@ -284,37 +284,8 @@ impl<'a> Signs<'a> {
 
 /// The words of a text, after those of a name. In a text, capital letters begin no word: `JavaScript`.
 fn prose(text: &str, name: &str) -> Words {
-    let name = beginning(name);
     let text = beginning(text)
         .to_lowercase()
         .replace("read-only", "readonly");
     Words([Words::of(name).0, Words::of(&text).0].concat())
-}
-
-fn beginning(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
-}
-
-/// The names and schemas of all arguments, those inside others too.
-fn collect_arguments<'a>(schema: &'a Value, depth: usize, into: &mut Vec<(Words, &'a Value)>) {
-    let Some(depth) = depth.checked_sub(1) else {
-        return;
-    };
-    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        // A flag inside a value clears a part of what is edited.
-        let is_inner_flag = depth + 1 < DEPTH_MAX && property["type"] == "boolean";
-        if !is_inner_flag && into.len() < ARGUMENTS_MAX {
-            into.push((Words::of(beginning(name)), property));
-        }
-        collect_arguments(property, depth, into);
-    }
-    let choices = ["anyOf", "oneOf", "allOf"].into_iter();
-    let choices = choices.filter_map(|key| schema[key].as_array()).flatten();
-    let defined = schema["$defs"].as_object().into_iter().flatten();
-    for inner in choices
-        .chain(schema.get("items"))
-        .chain(defined.map(|row| row.1))
-    {
-        collect_arguments(inner, depth, into);
-    }
 }

@@ -3,25 +3,23 @@
 use super::{
     Signs,
     ToolClass::*,
-    ToolDefinition, beginning,
+    ToolDefinition,
+    arguments::{Argument, Nesting, VALUES_MAX},
     risk::{ANY_REQUEST, UNREADABLE},
     words::{Words, is_in},
 };
 use proto::policy::{Choice, Rating, ToolRisk};
 use serde_json::Value;
 
-/// An argument with more values may select anything.
-const VALUES_MAX: usize = 256;
 const HTTP_METHODS: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 
 pub fn risk_of(tool: &ToolDefinition) -> ToolRisk {
-    if tool.fault.is_some() {
+    let Some((signs, choices)) = Signs::of(tool).map(Signs::split) else {
         return UNREADABLE.into();
-    }
-    let (signs, choices) = split(tool);
+    };
     // The other selectors lie inside a value, so the worst of each counts for every call.
-    let inner = signs.arguments.iter().filter(|(name, _)| is_selector(name));
-    let inner = inner.flat_map(|(_, schema)| values(schema).into_iter().enumerate());
+    let inner = signs.arguments.iter();
+    let inner = inner.flat_map(|argument| argument.actions().iter().enumerate());
     let inner = inner.map(|(at, value)| {
         if at < VALUES_MAX {
             signs.rating_of_value(value)
@@ -49,83 +47,70 @@ pub fn risk_of_definition(json: &[u8]) -> ToolRisk {
     tool.map_or_else(|| UNREADABLE.into(), |tool| risk_of(&tool))
 }
 
-/// Whether an argument with this name selects what a tool does. An `auth_method` does not.
-pub(super) fn is_selector(name: &Words) -> bool {
-    match &name.0[..] {
-        [.., kind, last] if last == "method" => is_in(kind, "http request"),
-        [.., last] => is_in(last, "action operation op method command"),
-        [] => false,
+impl Argument<'_> {
+    /// Whether it selects what a tool does. An `auth_method` does not.
+    pub(super) fn is_selector(&self) -> bool {
+        match &self.name.0[..] {
+            [.., kind, last] if last == "method" => is_in(kind, "http request"),
+            [.., last] => is_in(last, "action operation op method command"),
+            [] => false,
+        }
     }
-}
 
-/// The texts that a schema allows, if it lists them.
-pub(super) fn values(schema: &Value) -> Vec<&str> {
-    let alternatives = ["anyOf", "oneOf"]
-        .into_iter()
-        .filter_map(|key| schema[key].as_array());
-    let schemas = alternatives.flatten().chain([schema]);
-    let listed = schemas.flat_map(|own| {
-        own["enum"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .chain(own.get("const"))
-    });
-    listed
-        .filter_map(Value::as_str)
-        .take(VALUES_MAX + 1)
-        .collect()
-}
-
-/// The signs of a tool without the arguments that select its action, and those arguments.
-pub(super) fn split(tool: &ToolDefinition) -> (Signs<'_>, Vec<Choice>) {
-    let mut signs = Signs::of(tool);
-    let mut choices = Vec::new();
-    for (argument, schema) in tool.input_schema["properties"]
-        .as_object()
-        .into_iter()
-        .flatten()
-    {
-        let name = Words::of(beginning(argument));
-        let listed = values(schema);
-        let values = if is_selector(&name) && (1..=VALUES_MAX).contains(&listed.len()) {
-            let classes = listed
-                .iter()
-                .filter_map(|value| signs.of_action(&Words::of(beginning(value)).0));
-            let classes = Vec::from_iter(classes);
-            signs.selectable.extend(classes);
-            Vec::from_iter(
-                listed
-                    .iter()
-                    .map(|value| (Value::from(*value), signs.rating_of_value(value))),
-            )
-        } else if schema["type"] == "boolean" && signs.of_argument(&name, schema).is_some() {
-            let on = signs.rating_of_action(&name.0, Destructive);
-            vec![
-                (false.into(), signs.rating_of_action(&[], Read)),
-                (true.into(), on),
-            ]
+    /// The actions that it selects among.
+    pub(super) fn actions(&self) -> &[&str] {
+        if self.is_selector() {
+            &self.values
         } else {
-            continue;
-        };
-        signs
-            .arguments
-            .retain(|(_, own)| !std::ptr::eq(*own, schema));
-        choices.push(Choice {
-            argument: argument.clone(),
-            values,
-        });
+            &[]
+        }
     }
-    (signs, choices)
 }
 
 impl Signs<'_> {
+    /// The signs without the arguments that select the action, and those arguments.
+    pub(super) fn split(mut self) -> (Self, Vec<Choice>) {
+        let choices = Vec::from_iter(self.arguments.iter().map(|argument| self.choice(argument)));
+        let mut chosen = choices.iter().map(Option::is_some);
+        let selectors = Vec::from_iter(
+            self.arguments
+                .extract_if(.., |_| chosen.next() == Some(true)),
+        );
+        let actions = selectors.iter().flat_map(Argument::actions);
+        self.selectable = actions
+            .filter_map(|value| self.of_action(&Words::of(value).0))
+            .collect();
+        (self, choices.into_iter().flatten().collect())
+    }
+
+    fn choice(&self, argument: &Argument<'_>) -> Option<Choice> {
+        if argument.nesting != Nesting::Top || self.of_text(argument).is_some() {
+            return None;
+        }
+        let values = if (1..=VALUES_MAX).contains(&argument.actions().len()) {
+            let rated = |value: &&str| (Value::from(*value), self.rating_of_value(value));
+            argument.actions().iter().map(rated).collect()
+        } else if argument.is_flag && self.of_argument(argument).is_some() {
+            let on = self.rating_of_action(&argument.name.0, Destructive);
+            vec![
+                (false.into(), self.rating_of_action(&[], Read)),
+                (true.into(), on),
+            ]
+        } else {
+            return None;
+        };
+        Some(Choice {
+            argument: argument.key.to_owned(),
+            values,
+        })
+    }
+
     /// `delete` as the `method` of `label_write` is rated like a tool `delete_label`.
     fn rating_of_value(&self, value: &str) -> Rating {
         if HTTP_METHODS.contains(&value) {
             return ANY_REQUEST;
         }
-        let mut words = Words::of(beginning(value)).0;
+        let mut words = Words::of(value).0;
         let class = self.of_action(&words);
         // A value such as `latest` says nothing, and leaves the rating to the rest of the tool.
         let Some(class) = class.or_else(|| self.acts(&words).then_some(Write)) else {

@@ -56,7 +56,7 @@ impl Assessment {
     pub fn of(tool: &ToolDefinition) -> Self {
         let Rating { risk, reason, .. } = risk_of(tool).worst();
         Self {
-            class: tool.fault.is_none().then(|| ToolClass::of(tool)),
+            class: Signs::of(tool).map(|signs| signs.class()),
             risk,
             reason,
         }
@@ -85,7 +85,10 @@ impl Signs<'_> {
     /// By all that the tool says of itself.
     pub(super) fn rating(&self, class: ToolClass) -> Rating {
         let takes = |list| {
-            let mut last_words = self.arguments.iter().filter_map(|(name, _)| name.0.last());
+            let mut last_words = self
+                .arguments
+                .iter()
+                .filter_map(|argument| argument.name.0.last());
             last_words.any(|word| is_in(word, list))
         };
         let by_arguments = || self.by_arguments(self.by_name());
@@ -210,11 +213,11 @@ impl Signs<'_> {
         let mut programs = self
             .arguments
             .iter()
-            .filter(|(name, schema)| self.of_argument(name, schema).is_some());
+            .filter(|argument| self.of_argument(argument).is_some());
         sentence.has("readonly")
             && sentence.has("sql cypher")
             && !self.about.has("insert update create delete drop write")
-            && programs.all(|(name, _)| name.has("sql query queries statement"))
+            && programs.all(|argument| argument.name.has("sql query queries statement"))
     }
 
     /// Whether the agent chooses both the method and the place of a request.
@@ -223,8 +226,8 @@ impl Signs<'_> {
             let mut free = self
                 .arguments
                 .iter()
-                .filter(|(_, schema)| schema.get("enum").is_none());
-            free.any(|(name, _)| name.0.last().is_some_and(|last| is_in(last, list)))
+                .filter(|argument| argument.takes_any_text);
+            free.any(|argument| argument.name.0.last().is_some_and(|last| is_in(last, list)))
         };
         takes("method") && takes("url path endpoint service")
     }

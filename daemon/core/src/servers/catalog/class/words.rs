@@ -2,6 +2,9 @@
 
 use super::ToolClass::{self, *};
 
+/// How much of one text is read. A call may be waiting for the guess.
+const TEXT_BYTES_MAX: usize = 4 << 10;
+
 /// Words that name an action wherever they stand: `search_delete_index` deletes.
 #[rustfmt::skip]
 const VERBS: [(ToolClass, &str); 5] = [
@@ -42,13 +45,14 @@ const GRAVE: &str =
     "hard mode delete discard table database money amount currency payment fund cart price billing";
 
 /// Whole words in lower case.
+#[derive(Debug, Default)]
 pub(super) struct Words(pub Vec<String>);
 
 impl Words {
     /// A capital letter begins a word too, as in `batchDelete` and `SQLDelete`.
     pub(super) fn of(text: &str) -> Self {
         let (mut spaced, mut before) = (String::new(), ' ');
-        let mut chars = text.chars().peekable();
+        let mut chars = beginning(text).chars().peekable();
         while let Some(c) = chars.next() {
             let goes_on = chars.peek().is_some_and(|next| next.is_lowercase());
             if c.is_uppercase() && (before.is_lowercase() || goes_on) {
@@ -65,6 +69,10 @@ impl Words {
     pub(super) fn has(&self, list: &str) -> bool {
         self.0.iter().any(|word| is_in(word, list))
     }
+}
+
+pub(super) fn beginning(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
 /// Whether a word, or what it is without the ending of a plural or of a verb, is in a list.

@@ -1,0 +1,78 @@
+//! What the postures make of whole definitions. The expected verdicts are model-labelled.
+
+use super::*;
+use proto::policy::Posture;
+use serde_json::json;
+
+fn tool(name: &str, description: &str, arguments: Value) -> ToolDefinition {
+    ToolDefinition {
+        name: name.into(),
+        description: Some(description.into()),
+        input_schema: json!({ "properties": arguments }),
+        ..ToolDefinition::default()
+    }
+}
+
+fn waits(tool: &ToolDefinition, arguments: Value) -> bool {
+    let arguments = arguments.to_string();
+    Posture::Ask.restricts(risk_of(tool).of_call(Some(arguments.as_bytes())))
+}
+
+#[test]
+fn each_spelling_of_a_selector_has_the_same_harmful_value() {
+    let plain = json!({ "type": "string", "enum": ["list", "delete"] });
+    let reference = json!({ "$ref": "#/$defs/Action" });
+    for spelling in [
+        plain.clone(),
+        reference.clone(),
+        json!({ "$ref": "#/definitions/An%20action" }),
+        json!({ "allOf": [reference] }),
+        json!({ "anyOf": [reference, { "type": "null" }] }),
+        json!({ "type": ["string", "null"], "enum": ["list", "delete", null] }),
+        json!({ "oneOf": [{ "const": "list" }, { "const": "delete" }] }),
+    ] {
+        let mut runs = tool("list_runs", "Lists runs.", json!({ "action": spelling }));
+        runs.input_schema["$defs"] = json!({ "Action": plain });
+        runs.input_schema["definitions"] = json!({ "An action": plain });
+        assert!(waits(&runs, json!({ "action": "delete" })), "{spelling}");
+        assert!(!waits(&runs, json!({ "action": "list" })), "{spelling}");
+    }
+}
+
+#[test]
+fn an_optional_flag_is_a_flag() {
+    for spelling in [
+        json!({ "type": ["boolean", "null"] }),
+        json!({ "anyOf": [{ "type": "boolean" }, { "type": "null" }] }),
+        json!({ "enum": [true, false] }),
+    ] {
+        let runs = tool("list_runs", "Lists runs.", json!({ "purge": spelling }));
+        assert!(waits(&runs, json!({ "purge": true })), "{spelling}");
+        assert!(!waits(&runs, json!({ "purge": false })), "{spelling}");
+    }
+}
+
+#[test]
+fn a_harmful_value_inside_another_counts_for_every_call() {
+    let action = json!({ "enum": ["list", "delete"] });
+    for arguments in [
+        json!({ "params": { "properties": { "purge": { "type": "boolean" } } } }),
+        json!({ "params": { "properties": { "action": action } } }),
+        json!({ "actions": { "type": "array", "items": action } }),
+        json!({ "action": action, "next": { "$ref": "#" } }),
+    ] {
+        let runs = tool("list_runs", "Lists runs.", arguments);
+        assert!(waits(&runs, json!({ "action": "list" })), "{runs:?}");
+    }
+}
+
+#[test]
+fn a_tool_whose_schema_cannot_be_read_has_no_class_and_waits() {
+    let runs = tool(
+        "list_runs",
+        "",
+        json!({ "action": { "$ref": "other.json" } }),
+    );
+    assert_eq!(Assessment::of(&runs).class, None);
+    assert!(waits(&runs, json!({})));
+}
