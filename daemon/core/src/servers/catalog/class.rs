@@ -7,6 +7,7 @@
 
 mod arguments;
 mod choices;
+mod reason;
 mod risk;
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use super::{
     ToolClass::*,
     ToolDefinition,
     arguments::{Argument, Nesting, VALUES_MAX},
-    risk::{ANY_REQUEST, UNREADABLE},
+    risk::{ONLY_READS, UNREADABLE, any_request},
     words::{Words, is_in},
 };
 use proto::policy::{Choice, Rating, ToolRisk};
@@ -24,7 +24,7 @@ pub fn risk_of(tool: &ToolDefinition) -> ToolRisk {
         if at < VALUES_MAX {
             signs.rating_of_value(value)
         } else {
-            ANY_REQUEST
+            any_request(None)
         }
     });
     let least = inner.fold(signs.rating(signs.class()), Rating::worse);
@@ -91,11 +91,8 @@ impl Signs<'_> {
             let rated = |value: &&str| (Value::from(*value), self.rating_of_value(value));
             argument.actions().iter().map(rated).collect()
         } else if argument.is_flag && self.of_argument(argument).is_some() {
-            let on = self.rating_of_action(&argument.name.0, Destructive);
-            vec![
-                (false.into(), self.rating_of_action(&[], Read)),
-                (true.into(), on),
-            ]
+            let on = self.rating_of_action(&argument.name.0, Destructive, None);
+            vec![(false.into(), ONLY_READS), (true.into(), on)]
         } else {
             return None;
         };
@@ -107,14 +104,14 @@ impl Signs<'_> {
 
     /// `delete` as the `method` of `label_write` is rated like a tool `delete_label`.
     fn rating_of_value(&self, value: &str) -> Rating {
-        if HTTP_METHODS.contains(&value) {
-            return ANY_REQUEST;
+        if let Some(method) = HTTP_METHODS.into_iter().find(|method| *method == value) {
+            return any_request(Some(method));
         }
         let mut words = Words::of(value).0;
         let class = self.of_action(&words);
         // A value such as `latest` says nothing, and leaves the rating to the rest of the tool.
         let Some(class) = class.or_else(|| self.acts(&words).then_some(Write)) else {
-            return self.rating_of_action(&[], Read);
+            return ONLY_READS;
         };
         let nouns = self
             .name
@@ -122,6 +119,6 @@ impl Signs<'_> {
             .iter()
             .filter(|word| self.vocabulary.class(word).is_none());
         words.extend(nouns.cloned());
-        self.rating_of_action(&words, class)
+        self.rating_of_action(&words, class, None)
     }
 }

@@ -1,12 +1,23 @@
 //! How much harm a tool could do: its class gives a level, and what it acts on may raise that. Like
 //! the class it is a guess.
 
-use super::{Signs, ToolClass, ToolClass::*, ToolDefinition, choices::risk_of, words::is_in};
-use proto::policy::{Rating, Risk};
+use super::{
+    Signs, ToolClass,
+    ToolClass::*,
+    ToolDefinition,
+    choices::risk_of,
+    reason::guessed,
+    words::{entry, find, is_in},
+};
+use proto::policy::{
+    Rating,
+    Risk::{self, *},
+};
 
 /// What holds many things, or means many.
 const WHOLES: &str = "all bulk batch many everything database db table schema bucket cluster namespace repository repo \
                       project account organization workspace directory folder volume collection index";
+const FOR_GOOD: &str = "permanently irreversible irreversibly undone";
 const SECRETS: &str = "secret password credential apikey env cookie kubeconfig";
 /// Before `key`, `token` or `string`, these make it a credential.
 const KINDS_OF_KEY: &str = "api access private secret auth ssh signing bearer refresh connection";
@@ -29,15 +40,20 @@ const SYSTEMS: &str = "cluster instance server deployment domain dns webhook aut
                        app service bucket network volume migration lambda stack release maintenance config \
                        configuration env environment kubernetes";
 
+/// The names of the arguments that can give a tool its class.
+const ARGUMENTS: &str = "sql query queries statement command cmd script javascript js code \
+                         expression function source action operation op method";
+
 pub(super) const UNREADABLE: Rating = Rating {
-    risk: Risk::High,
+    risk: High,
     only_reads: false,
     reason: "its definition cannot be read",
 };
 
-pub(super) const ANY_REQUEST: Rating = Rating {
-    reason: "it sends any request",
-    ..UNREADABLE
+pub(super) const ONLY_READS: Rating = Rating {
+    risk: Low,
+    only_reads: true,
+    reason: "it only reads",
 };
 
 /// What is guessed about a tool.
@@ -71,124 +87,144 @@ fn has(words: &[String], list: &str) -> bool {
     words.iter().any(|word| is_in(word, list))
 }
 
-fn names_credential(words: &[String]) -> bool {
-    let is_key = |pair: &[String]| {
-        is_in(&pair[0], KINDS_OF_KEY) && is_in(&pair[1], "key token string")
-            || is_in(&pair[0], "environment config ci") && is_in(&pair[1], "variable var")
+/// The word that names a credential.
+fn credential(words: &[String]) -> Option<&'static str> {
+    let key = |pair: &[String]| {
+        let key = entry(&pair[0], KINDS_OF_KEY).and(entry(&pair[1], "key token string"));
+        key.or(entry(&pair[0], "environment config ci").and(entry(&pair[1], "variable var")))
     };
-    has(words, SECRETS)
-        || matches!(words, [_, last] if last == "token")
-        || words.windows(2).any(is_key)
+    find(words, SECRETS)
+        .or(matches!(words, [_, last] if last == "token").then_some("token"))
+        .or_else(|| words.windows(2).find_map(key))
+}
+
+/// The rating of a call that does more than read.
+pub(super) fn acting(risk: Risk, clause: &'static str, word: Option<&'static str>) -> Rating {
+    Rating {
+        risk,
+        only_reads: false,
+        reason: guessed(clause, word),
+    }
+}
+
+fn reading(risk: Risk, clause: &'static str, word: Option<&'static str>) -> Rating {
+    Rating {
+        only_reads: true,
+        ..acting(risk, clause, word)
+    }
+}
+
+pub(super) fn any_request(word: Option<&'static str>) -> Rating {
+    acting(High, "it sends any request", word)
 }
 
 impl Signs<'_> {
     /// By all that the tool says of itself.
     pub(super) fn rating(&self, class: ToolClass) -> Rating {
         let takes = |list| {
-            let mut last_words = self
-                .arguments
-                .iter()
-                .filter_map(|argument| argument.name.0.last());
-            last_words.any(|word| is_in(word, list))
+            let mut names = self.arguments.iter().map(|argument| &argument.name.0);
+            names.find_map(|name| entry(name.last()?, list))
         };
-        let by_arguments = || self.by_arguments(self.by_name());
-        let by_name = self.rating_of_action(&self.name.0, class);
-        let is_unclear = || self.by_name().is_none() && self.by_description(None).is_none();
-        let (risk, reason) = match class {
-            Destructive if takes("sql query statement") && by_arguments() == Some(Destructive) => {
-                (Risk::Critical, "it runs any statement")
+        let is_by_arguments = || self.by_arguments(self.by_name()) == Some(class);
+        let argument = self.word_of_arguments(class);
+        let word = argument.or_else(|| self.vocabulary.find(&self.about.0, class));
+        let word = word.or(takes("amount").filter(|_| class == Financial));
+        let by_name = self.rating_of_action(&self.name.0, class, word);
+        let verb = self.first_verb().unwrap_or_default();
+        let sentence = self.first_sentence();
+        match class {
+            Destructive if takes("sql query statement").is_some() && is_by_arguments() => {
+                acting(Critical, "it runs any statement", argument)
             }
-            Destructive if takes("recursive") => (Risk::Critical, "it deletes much at once"),
-            Destructive
-                if by_name.risk == Risk::High
-                    && self
-                        .about
-                        .has("permanently irreversible irreversibly undone") =>
-            {
-                (Risk::Critical, "it deletes for good")
+            Destructive if let word @ Some(_) = takes("recursive") => {
+                acting(Critical, "it deletes much at once", word)
             }
+            Destructive if by_name.risk == High && self.about.has(FOR_GOOD) => acting(
+                Critical,
+                "it deletes for good",
+                find(&self.about.0, FOR_GOOD),
+            ),
             Execute if self.runs_only_reading_statements() => {
-                return Rating {
-                    risk: Risk::Medium,
-                    only_reads: true,
-                    reason: "it says that its statements only read",
-                };
+                reading(Medium, "it says that its statements only read", argument)
             }
-            Execute if self.is_dispatcher() => (Risk::Critical, "it runs any of its commands"),
-            Execute if !self.about.has("sql") && by_arguments() == Some(Execute) => {
-                (Risk::Critical, "it runs any code")
+            Execute if self.is_dispatcher() => {
+                acting(Critical, "it runs any of its commands", argument)
             }
+            Execute if !self.about.has("sql") && is_by_arguments() => {
+                acting(Critical, "it runs any code", argument)
+            }
+            Write if credential(&self.name.0).is_some() && is_in(&verb, "rename") => {
+                acting(Medium, "it changes data", word)
+            }
+            _ if by_name.risk >= High => by_name,
+            Write if self.takes_any_request() => any_request(Some("method")),
+            Write if self.hints["destructiveHint"] == true && sentence.has(SYSTEMS) => acting(
+                High,
+                "it changes what runs or is billed",
+                find(&sentence.0, SYSTEMS),
+            ),
             Write
-                if names_credential(&self.name.0)
-                    && self.first_verb().is_some_and(|verb| is_in(&verb, "rename")) =>
-            {
-                (Risk::Medium, "it changes data")
-            }
-            _ if by_name.risk >= Risk::High => return by_name,
-            Write if self.takes_any_request() => return ANY_REQUEST,
-            Write
-                if self.hints["destructiveHint"] == true && self.first_sentence().has(SYSTEMS) =>
-            {
-                (Risk::High, "it changes what runs or is billed")
-            }
-            Write
-                if self
-                    .first_verb()
-                    .is_some_and(|verb| is_in(&verb, "send publish deploy"))
+                if let word @ Some(_) = entry(&verb, "send publish deploy")
                     && !self.name.has(NOTES) =>
             {
-                (Risk::High, "what it sends reaches others")
+                acting(High, "what it sends reaches others", word)
             }
-            Write if is_unclear() => (Risk::Medium, "it does not say that it only reads"),
-            Read if names_credential(&self.first_sentence().0) => {
-                (Risk::High, "it can read secrets")
+            Write if self.by_name().is_none() && self.by_description(None).is_none() => {
+                acting(Medium, "it does not say that it only reads", None)
             }
-            Read if takes("url") => (Risk::Medium, "a URL can carry data out"),
-            _ => return by_name,
-        };
-        Rating {
-            risk,
-            only_reads: class == Read,
-            reason,
+            Read if let word @ Some(_) = credential(&sentence.0) => {
+                reading(High, "it can read secrets", word)
+            }
+            Read if let word @ Some(_) = takes("url") => {
+                reading(Medium, "a URL can carry data out", word)
+            }
+            _ => by_name,
         }
     }
 
-    /// By the words of a name, or of a value that selects an action.
-    pub(super) fn rating_of_action(&self, words: &[String], class: ToolClass) -> Rating {
+    /// The word in the name of an argument that gives the tool this class.
+    fn word_of_arguments(&self, class: ToolClass) -> Option<&'static str> {
+        let mut arguments = self.arguments.iter();
+        let name = &arguments
+            .find(|own| self.of_argument(own) == Some(class))?
+            .name
+            .0;
+        self.vocabulary.find(name, class).or(find(name, ARGUMENTS))
+    }
+
+    /// By the words of a name, or of a value that selects an action. `word` is what gave the class,
+    /// in case that none of `words` did.
+    pub(super) fn rating_of_action(
+        &self,
+        words: &[String],
+        class: ToolClass,
+        word: Option<&'static str>,
+    ) -> Rating {
+        let word = self.vocabulary.find(words, class).or(word);
         let verb = self.verb(words).map_or("", String::as_str);
         // `delete_project_label` deletes a label.
         let deletes_whole =
             words.last().is_some_and(|word| is_in(word, WHOLES)) || has(words, "all bulk batch");
         let is_link = has(words, LINKS) || has(words, "from") && has(words, "label tag segment");
-        let is_message = is_in(verb, SENDS) && (is_in(verb, "send publish") || !has(words, NOTES));
-        let (risk, reason) = match class {
-            Financial => (Risk::Critical, "it can move money"),
-            Destructive if verb == "remove" && is_link && !deletes_whole => {
-                (Risk::Medium, "it changes data")
-            }
-            Destructive if deletes_whole => (Risk::Critical, "it deletes much at once"),
-            Destructive => (Risk::High, "it deletes or ends something"),
-            Execute => (Risk::High, "it runs something"),
-            Write if has(words, ACCESS) || names_credential(words) => {
-                (Risk::High, "it changes who has access")
-            }
-            Write if has(words, "user member") && is_in(verb, "create add") => {
-                (Risk::High, "it changes who has access")
-            }
-            Write if is_message || verb == "push" && !has(words, "file") => {
-                (Risk::High, "what it sends reaches others")
-            }
-            Write if is_in(verb, OPERATES) || !verb.is_empty() && has(words, SYSTEMS) => {
-                (Risk::High, "it changes what runs or is billed")
-            }
-            Write => (Risk::Medium, "it changes data"),
-            Read if names_credential(words) => (Risk::High, "it can read secrets"),
-            Read => (Risk::Low, "it only reads"),
-        };
-        Rating {
-            risk,
-            only_reads: class == Read,
-            reason,
+        let person = find(words, "user member").filter(|_| is_in(verb, "create add"));
+        let secret = credential(words);
+        let access = find(words, ACCESS).or(secret).or(person);
+        let sends =
+            entry(verb, SENDS).filter(|_| is_in(verb, "send publish") || !has(words, NOTES));
+        let sends = sends.or(entry(verb, "push").filter(|_| !has(words, "file")));
+        let system = entry(verb, OPERATES).or(find(words, SYSTEMS).filter(|_| !verb.is_empty()));
+        match class {
+            Financial => acting(Critical, "it can move money", word),
+            Destructive if deletes_whole => acting(Critical, "it deletes much at once", word),
+            Destructive if verb == "remove" && is_link => acting(Medium, "it changes data", word),
+            Destructive => acting(High, "it deletes or ends something", word),
+            Execute => acting(High, "it runs something", word),
+            Write if access.is_some() => acting(High, "it changes who has access", access),
+            Write if sends.is_some() => acting(High, "what it sends reaches others", sends),
+            Write if system.is_some() => acting(High, "it changes what runs or is billed", system),
+            Write => acting(Medium, "it changes data", word),
+            Read if secret.is_some() => reading(High, "it can read secrets", secret),
+            Read => ONLY_READS,
         }
     }
 

@@ -76,3 +76,42 @@ fn a_tool_whose_schema_cannot_be_read_has_no_class_and_waits() {
     assert_eq!(Assessment::of(&runs).class, None);
     assert!(waits(&runs, json!({})));
 }
+
+#[test]
+fn a_reason_names_the_word_of_our_own_lists_that_it_rests_on() {
+    for (name, description, argument, reason) in [
+        (
+            "deletesNote",
+            "",
+            "id",
+            "it deletes or ends something (guessed from `delete`)",
+        ),
+        (
+            "tidy",
+            "Erases a note.",
+            "id",
+            "it deletes or ends something (guessed from `erase`)",
+        ),
+        (
+            "run_job",
+            "",
+            "my_cmd",
+            "it runs any code (guessed from `cmd`)",
+        ),
+        (
+            "get_passwords",
+            "",
+            "id",
+            "it can read secrets (guessed from `password`)",
+        ),
+        (
+            "add_role",
+            "",
+            "id",
+            "it changes who has access (guessed from `role`)",
+        ),
+    ] {
+        let tool = tool(name, description, json!({ argument: {} }));
+        assert_eq!(Assessment::of(&tool).reason, reason);
+    }
+}

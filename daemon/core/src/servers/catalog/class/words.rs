@@ -77,11 +77,21 @@ pub(super) fn beginning(text: &str) -> &str {
 
 /// Whether a word, or what it is without the ending of a plural or of a verb, is in a list.
 pub(super) fn is_in(word: &str, list: &str) -> bool {
-    list.split(' ').any(|known| match word.strip_prefix(known) {
-        Some("" | "s") => true,
-        Some("es") => known.ends_with(['h', 's', 'x']),
-        _ => false,
-    })
+    entry(word, list).is_some()
+}
+
+/// The first of these words that is in a list, as the list spells it.
+pub(super) fn find(words: &[String], list: &'static str) -> Option<&'static str> {
+    words.iter().find_map(|word| entry(word, list))
+}
+
+pub(super) fn entry<'l>(word: &str, list: &'l str) -> Option<&'l str> {
+    list.split(' ')
+        .find(|known| match word.strip_prefix(known) {
+            Some("" | "s") => true,
+            Some("es") => known.ends_with(['h', 's', 'x']),
+            _ => false,
+        })
 }
 
 /// What the words of one tool mean.
@@ -102,11 +112,19 @@ impl Vocabulary {
     }
 
     pub(super) fn class(&self, word: &str) -> Option<ToolClass> {
-        if self.mild.iter().any(|words| is_in(word, words)) {
-            return Some(Write);
-        }
-        let mut rows = VERBS.iter().chain(&VERBS_OR_NOUNS);
-        rows.find(|(_, words)| is_in(word, words)).map(|row| row.0)
+        self.meaning(word).map(|(class, _)| class)
+    }
+
+    /// The first of these words that has this class, as the lists spell it.
+    pub(super) fn find(&self, words: &[String], class: ToolClass) -> Option<&'static str> {
+        let mut meanings = words.iter().filter_map(|word| self.meaning(word));
+        meanings.find_map(|(own, word)| (own == class).then_some(word))
+    }
+
+    fn meaning(&self, word: &str) -> Option<(ToolClass, &'static str)> {
+        let mild = self.mild.iter().map(|words| (Write, *words));
+        let mut rows = mild.chain(VERBS).chain(VERBS_OR_NOUNS);
+        rows.find_map(|(class, words)| Some((class, entry(word, words)?)))
     }
 }
 
