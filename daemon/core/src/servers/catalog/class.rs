@@ -7,14 +7,15 @@
 
 mod arguments;
 mod choices;
+mod dispatch;
+mod guess;
 mod reason;
 mod risk;
 #[cfg(test)]
 mod tests;
 mod words;
 
-pub use choices::{risk_of, risk_of_definition};
-pub use risk::Assessment;
+pub use guess::{Assessment, CallGuess, Guess, risk_of, risk_of_definition};
 
 use super::ToolDefinition;
 use ToolClass::*;

@@ -20,7 +20,7 @@ mod result;
 mod reusable;
 mod store;
 
-pub use class::{Assessment, ToolClass, risk_of, risk_of_definition};
+pub use class::{Assessment, CallGuess, Guess, ToolClass, risk_of, risk_of_definition};
 pub use declared::{ListReader, Tools};
 pub use described::{AssessedTools, describe};
 pub use list::{Lister, ToolDefinition};

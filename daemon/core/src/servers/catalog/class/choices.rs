@@ -3,49 +3,14 @@
 use super::{
     Signs,
     ToolClass::*,
-    ToolDefinition,
     arguments::{Argument, Nesting, VALUES_MAX},
-    risk::{ONLY_READS, UNREADABLE, any_request},
+    risk::{ONLY_READS, any_request},
     words::{Words, is_in},
 };
 use proto::policy::{Choice, Rating, ToolRisk};
 use serde_json::Value;
 
 const HTTP_METHODS: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
-
-pub fn risk_of(tool: &ToolDefinition) -> ToolRisk {
-    let Some((signs, choices)) = Signs::of(tool).map(Signs::split) else {
-        return UNREADABLE.into();
-    };
-    // The other selectors lie inside a value, so the worst of each counts for every call.
-    let inner = signs.arguments.iter();
-    let inner = inner.flat_map(|argument| argument.actions().iter().enumerate());
-    let inner = inner.map(|(at, value)| {
-        if at < VALUES_MAX {
-            signs.rating_of_value(value)
-        } else {
-            any_request(None)
-        }
-    });
-    let least = inner.fold(signs.rating(signs.class()), Rating::worse);
-    let has_effect = |choice: &Choice| {
-        choice
-            .values
-            .iter()
-            .any(|(_, own)| least.worse(*own) != least)
-    };
-    ToolRisk {
-        least,
-        choices: choices.into_iter().filter(has_effect).collect(),
-    }
-}
-
-/// The same for an entry of a list of tools.
-pub fn risk_of_definition(json: &[u8]) -> ToolRisk {
-    let tool = ToolDefinition::read(json).ok();
-    let tool = tool.or_else(|| serde_json::from_slice(json).ok());
-    tool.map_or_else(|| UNREADABLE.into(), |tool| risk_of(&tool))
-}
 
 impl Argument<'_> {
     /// Whether it selects what a tool does. An `auth_method` does not.
@@ -81,6 +46,31 @@ impl Signs<'_> {
             .filter_map(|value| self.of_action(&Words::of(value).0))
             .collect();
         (self, choices.into_iter().flatten().collect())
+    }
+
+    /// Rates the two parts that `split` has returned.
+    pub(super) fn risk(&self, choices: Vec<Choice>) -> ToolRisk {
+        // The other selectors lie inside a value, so the worst of each counts for every call.
+        let inner = self.arguments.iter();
+        let inner = inner.flat_map(|argument| argument.actions().iter().enumerate());
+        let inner = inner.map(|(at, value)| {
+            if at < VALUES_MAX {
+                self.rating_of_value(value)
+            } else {
+                any_request(None)
+            }
+        });
+        let least = inner.fold(self.rating(self.class()), Rating::worse);
+        let has_effect = |choice: &Choice| {
+            choice
+                .values
+                .iter()
+                .any(|(_, own)| least.worse(*own) != least)
+        };
+        ToolRisk {
+            least,
+            choices: choices.into_iter().filter(has_effect).collect(),
+        }
     }
 
     fn choice(&self, argument: &Argument<'_>) -> Option<Choice> {

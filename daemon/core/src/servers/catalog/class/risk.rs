@@ -4,8 +4,6 @@
 use super::{
     Signs, ToolClass,
     ToolClass::*,
-    ToolDefinition,
-    choices::risk_of,
     reason::guessed,
     words::{entry, find, is_in},
 };
@@ -44,44 +42,11 @@ const SYSTEMS: &str = "cluster instance server deployment domain dns webhook aut
 const ARGUMENTS: &str = "sql query queries statement command cmd script javascript js code \
                          expression function source action operation op method";
 
-pub(super) const UNREADABLE: Rating = Rating {
-    risk: High,
-    only_reads: false,
-    reason: "its definition cannot be read",
-};
-
 pub(super) const ONLY_READS: Rating = Rating {
     risk: Low,
     only_reads: true,
     reason: "it only reads",
 };
-
-/// What is guessed about a tool.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Assessment {
-    /// `None`: its definition cannot be read.
-    pub class: Option<ToolClass>,
-    pub risk: Risk,
-    pub reason: &'static str,
-}
-
-impl Assessment {
-    /// The word for a tool without a class.
-    pub const UNKNOWN: &str = "unknown";
-
-    pub fn of(tool: &ToolDefinition) -> Self {
-        let Rating { risk, reason, .. } = risk_of(tool).worst();
-        Self {
-            class: Signs::of(tool).map(|signs| signs.class()),
-            risk,
-            reason,
-        }
-    }
-
-    pub fn class_word(&self) -> &'static str {
-        self.class.map_or(Self::UNKNOWN, ToolClass::as_str)
-    }
-}
 
 fn has(words: &[String], list: &str) -> bool {
     words.iter().any(|word| is_in(word, list))
@@ -158,11 +123,6 @@ impl Signs<'_> {
             }
             _ if by_name.risk >= High => by_name,
             Write if self.takes_any_request() => any_request(Some("method")),
-            Write if self.hints["destructiveHint"] == true && sentence.has(SYSTEMS) => acting(
-                High,
-                "it changes what runs or is billed",
-                find(&sentence.0, SYSTEMS),
-            ),
             Write
                 if let word @ Some(_) = entry(&verb, "send publish deploy")
                     && !self.name.has(NOTES) =>

@@ -1,7 +1,7 @@
 //! What the postures make of whole definitions. The expected verdicts are model-labelled.
 
 use super::*;
-use proto::policy::Posture;
+use proto::policy::{Posture, Risk};
 use serde_json::json;
 
 fn tool(name: &str, description: &str, arguments: Value) -> ToolDefinition {
@@ -114,4 +114,70 @@ fn a_reason_names_the_word_of_our_own_lists_that_it_rests_on() {
         let tool = tool(name, description, json!({ argument: {} }));
         assert_eq!(Assessment::of(&tool).reason, reason);
     }
+}
+
+#[test]
+fn a_tool_that_calls_others_by_name_waits_while_that_tool_is_not_known() {
+    let call = json!({ "properties": { "tool": {}, "args": {} } });
+    for (name, arguments, dispatch) in [
+        (
+            "call_tool",
+            json!({ "name": {}, "arguments": {} }),
+            Some("name"),
+        ),
+        (
+            "use",
+            json!({ "toolName": {}, "params": {} }),
+            Some("toolName"),
+        ),
+        (
+            "use",
+            json!({ "name": { "description": "Which tool" }, "input": {} }),
+            Some("name"),
+        ),
+        ("use", json!({ "calls": { "items": call } }), None),
+        ("use", json!({ "server": {}, "tool": {}, "args": {} }), None),
+    ] {
+        let tool = tool(name, "", arguments);
+        assert!(waits(&tool, json!({})), "{tool:?}");
+        let guess = Guess::of(&tool);
+        assert_eq!(guess.dispatch.as_deref(), dispatch);
+        assert_eq!(
+            Posture::Ask.restricts(guess.of_call(None).rating()),
+            dispatch.is_none()
+        );
+    }
+}
+
+#[test]
+fn a_name_alone_calls_no_tool() {
+    for tool in [
+        tool("describe_tool", "", json!({ "tool_name": {} })),
+        tool(
+            "get_prompt",
+            "This tool gets a prompt.",
+            json!({ "name": {}, "arguments": {} }),
+        ),
+    ] {
+        assert!(!waits(&tool, json!({})), "{tool:?}");
+    }
+}
+
+#[test]
+fn a_destructive_hint_is_a_doubt_unless_a_known_harm_explains_it() {
+    let hinted = |name, arguments| {
+        Guess::of(&ToolDefinition {
+            annotations: json!({ "destructiveHint": true }),
+            ..tool(name, "", arguments)
+        })
+    };
+    let guess = hinted("edit_note", json!({})).of_call(None);
+    let CallGuess::NotSure { rating, settled } = guess else {
+        panic!("{guess:?}")
+    };
+    assert_eq!((rating.risk, settled.risk), (Risk::High, Risk::Medium));
+    assert!(rating.reason.contains("`destructiveHint`"));
+    assert_eq!(hinted("delete_note", json!({})).doubt, None);
+    let action = json!({ "action": { "enum": ["append", "delete"] } });
+    assert_eq!(hinted("edit_note", action).doubt, None);
 }

@@ -1,0 +1,71 @@
+//! Recognises a tool that takes another tool's name and arguments, and so can do all that one does.
+
+use super::{
+    Signs,
+    arguments::{Argument, Nesting},
+    prose,
+    words::{Words, is_in},
+};
+
+const IDENTIFIERS: &str = "name id slug";
+const INPUTS: &str = "argument arg kwarg parameter param input payload";
+
+/// How a call says which tool it is for.
+pub(super) enum Dispatch<'a> {
+    /// By this top-level argument.
+    By(&'a str),
+    /// By a name inside another value, by several names, or by a name at another server.
+    Untraceable,
+}
+
+impl<'a> Signs<'a> {
+    pub(super) fn dispatch(&self) -> Option<Dispatch<'a>> {
+        let takes = |list| {
+            self.arguments
+                .iter()
+                .any(|argument| argument.name.has(list))
+        };
+        if !takes(INPUTS) {
+            return None;
+        }
+        let is_about_tools =
+            mentions_another_tool(&self.name) || mentions_another_tool(&self.first_sentence());
+        let names = self
+            .arguments
+            .iter()
+            .filter(|argument| argument.names_tool(is_about_tools));
+        match Vec::from_iter(names)[..] {
+            [] => None,
+            [only] if only.nesting == Nesting::Top && !takes("server") => {
+                Some(Dispatch::By(only.key))
+            }
+            _ => Some(Dispatch::Untraceable),
+        }
+    }
+}
+
+impl Argument<'_> {
+    fn names_tool(&self, is_about_tools: bool) -> bool {
+        let is_text = self.takes_any_text || !self.values.is_empty();
+        is_text
+            && match &self.name.0[..] {
+                [.., last] if last == "tool" => true,
+                [.., kind, last] => kind == "tool" && is_in(last, IDENTIFIERS),
+                [only] => {
+                    is_in(only, IDENTIFIERS)
+                        && (is_about_tools || prose(self.description, "").has("tool"))
+                }
+                [] => false,
+            }
+    }
+}
+
+/// A tool that says "this tool" or "a tool for" means itself.
+fn mentions_another_tool(words: &Words) -> bool {
+    let means_itself = words
+        .0
+        .windows(2)
+        .any(|pair| pair == ["this", "tool"] || pair == ["tool", "for"]);
+    let mentions = words.0.iter().filter(|word| is_in(word, "tool")).count();
+    mentions > usize::from(means_itself)
+}

@@ -1,0 +1,162 @@
+//! The whole guess about one definition, from which every other answer follows.
+
+use super::{Signs, ToolClass, ToolDefinition, dispatch::Dispatch, risk::acting};
+use proto::policy::{Rating, Risk, ToolRisk};
+
+const UNREADABLE: Rating = Rating {
+    risk: Risk::High,
+    only_reads: false,
+    reason: "its definition cannot be read",
+};
+
+/// What is guessed about all calls of one definition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Guess {
+    /// `None`: the definition cannot be read.
+    pub class: Option<ToolClass>,
+    /// The tool's own risk once a person has settled the doubt, or if there is none.
+    pub settled: ToolRisk,
+    /// A high rating for the calls that `settled` lets pass, if the guess is not sure of them.
+    pub doubt: Option<Rating>,
+    /// The top-level argument that names another tool of the same server, which this one calls.
+    pub dispatch: Option<String>,
+}
+
+/// What is guessed about one call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallGuess {
+    Sure(Rating),
+    /// `rating` is high, and holds until a person has settled the definition.
+    NotSure {
+        rating: Rating,
+        settled: Rating,
+    },
+}
+
+/// The guess about a tool's most harmful call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Assessment {
+    /// `None`: its definition cannot be read.
+    pub class: Option<ToolClass>,
+    pub risk: Risk,
+    pub reason: &'static str,
+}
+
+impl Guess {
+    /// For a call that names a tool whose definition is not at hand.
+    pub const UNKNOWN_TARGET: Rating = Rating {
+        reason: "it can call any other tool (guessed from `tool`)",
+        ..UNREADABLE
+    };
+
+    pub fn of(tool: &ToolDefinition) -> Self {
+        Signs::of(tool).map_or_else(Self::unreadable, Self::from_signs)
+    }
+
+    /// Guesses from an entry of a list of tools.
+    pub fn of_definition(json: &[u8]) -> Self {
+        let tool = ToolDefinition::read(json).ok();
+        let tool = tool.or_else(|| serde_json::from_slice(json).ok());
+        tool.as_ref().map_or_else(Self::unreadable, Self::of)
+    }
+
+    /// The tool's own part of a call's risk, without that of a tool which `dispatch` names.
+    /// `arguments` have passed the scanner. Without them, the most harmful call is rated.
+    #[inline]
+    pub fn of_call(&self, arguments: Option<&[u8]>) -> CallGuess {
+        let settled = self.settled.of_call(arguments);
+        match self.doubt {
+            Some(rating) if settled.risk < Risk::High => CallGuess::NotSure { rating, settled },
+            _ => CallGuess::Sure(settled),
+        }
+    }
+
+    /// The risk while no doubt is settled and no named tool is looked up.
+    pub fn risk(&self) -> ToolRisk {
+        let target = self.dispatch.as_ref().map(|_| Self::UNKNOWN_TARGET);
+        let raises = target.into_iter().chain(self.doubt);
+        ToolRisk {
+            least: raises.fold(self.settled.least, Rating::worse),
+            choices: self.settled.choices.clone(),
+        }
+    }
+
+    pub fn assessment(&self) -> Assessment {
+        // A known harm is a better reason than a doubt of the same risk.
+        let Rating { risk, reason, .. } = self.settled.worst().worse(self.risk().least);
+        Assessment {
+            class: self.class,
+            risk,
+            reason,
+        }
+    }
+
+    fn unreadable() -> Self {
+        Self {
+            class: None,
+            settled: UNREADABLE.into(),
+            doubt: None,
+            dispatch: None,
+        }
+    }
+
+    pub(super) fn from_signs(signs: Signs<'_>) -> Self {
+        let class = Some(signs.class());
+        let dispatch = signs.dispatch();
+        let (signs, choices) = signs.split();
+        let mut settled = signs.risk(choices);
+        let dispatch = match dispatch {
+            Some(Dispatch::By(argument)) => Some(argument.to_owned()),
+            Some(Dispatch::Untraceable) => {
+                settled.least = settled.least.worse(Self::UNKNOWN_TARGET);
+                None
+            }
+            None => None,
+        };
+        // Servers set this hint for a click too, so it is no more than a doubt.
+        let is_hinted = signs.hints["destructiveHint"] == true && settled.worst().risk < Risk::High;
+        let doubt = is_hinted.then(|| not_sure(Some("destructiveHint")));
+        Self {
+            class,
+            settled,
+            doubt,
+            dispatch,
+        }
+    }
+}
+
+fn not_sure(word: Option<&'static str>) -> Rating {
+    acting(Risk::High, "it may do harm, but that is not sure", word)
+}
+
+impl CallGuess {
+    /// The rating while no doubt is settled.
+    pub fn rating(self) -> Rating {
+        match self {
+            Self::Sure(rating) | Self::NotSure { rating, .. } => rating,
+        }
+    }
+}
+
+impl Assessment {
+    /// The word for a tool without a class.
+    pub const UNKNOWN: &str = "unknown";
+
+    pub fn of(tool: &ToolDefinition) -> Self {
+        Guess::of(tool).assessment()
+    }
+
+    pub fn class_word(&self) -> &'static str {
+        self.class.map_or(Self::UNKNOWN, ToolClass::as_str)
+    }
+}
+
+/// The [`Guess::risk`] of a tool.
+pub fn risk_of(tool: &ToolDefinition) -> ToolRisk {
+    Guess::of(tool).risk()
+}
+
+/// The [`Guess::risk`] of an entry of a list of tools.
+pub fn risk_of_definition(json: &[u8]) -> ToolRisk {
+    Guess::of_definition(json).risk()
+}
