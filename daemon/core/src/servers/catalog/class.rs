@@ -14,6 +14,7 @@ mod risk;
 #[cfg(test)]
 mod tests;
 mod words;
+mod writing;
 
 pub use guess::{Assessment, CallGuess, Guess, risk_of, risk_of_definition};
 
@@ -112,7 +113,8 @@ impl<'a> Signs<'a> {
                 class
             }
         });
-        let found = [name, self.by_arguments(name), described];
+        let written = self.writing_word().map(|_| Write);
+        let found = [name, self.by_arguments(name), described, written];
         let read_only = self.hints["readOnlyHint"].as_bool();
         let destructive = self.hints["destructiveHint"] == true;
         let class = match found.into_iter().flatten().max() {

@@ -92,7 +92,10 @@ impl Signs<'_> {
         };
         let is_by_arguments = || self.by_arguments(self.by_name()) == Some(class);
         let argument = self.word_of_arguments(class);
-        let word = argument.or_else(|| self.vocabulary.find(&self.about.0, class));
+        let written = self.writing_word().filter(|_| class == Write);
+        let word = argument
+            .or(written)
+            .or_else(|| self.vocabulary.find(&self.about.0, class));
         let word = word.or(takes("amount").filter(|_| class == Financial));
         let by_name = self.rating_of_action(&self.name.0, class, word);
         let verb = self.first_verb().unwrap_or_default();
@@ -129,7 +132,11 @@ impl Signs<'_> {
             {
                 acting(High, "what it sends reaches others", word)
             }
-            Write if self.by_name().is_none() && self.by_description(None).is_none() => {
+            Write
+                if written.is_none()
+                    && self.by_name().is_none()
+                    && self.by_description(None).is_none() =>
+            {
                 acting(Medium, "it does not say that it only reads", None)
             }
             Read if let word @ Some(_) = credential(&sentence.0) => {

@@ -18,6 +18,10 @@ fn waits(tool: &ToolDefinition, arguments: Value) -> bool {
     Posture::Ask.restricts(risk_of(tool).of_call(Some(arguments.as_bytes())))
 }
 
+fn only_reads(tool: &ToolDefinition) -> bool {
+    !Posture::ReadOnly.restricts(risk_of(tool).worst())
+}
+
 #[test]
 fn each_spelling_of_a_selector_has_the_same_harmful_value() {
     let plain = json!({ "type": "string", "enum": ["list", "delete"] });
@@ -180,4 +184,48 @@ fn a_destructive_hint_is_a_doubt_unless_a_known_harm_explains_it() {
     assert_eq!(hinted("delete_note", json!({})).doubt, None);
     let action = json!({ "action": { "enum": ["append", "delete"] } });
     assert_eq!(hinted("edit_note", action).doubt, None);
+}
+
+#[test]
+fn a_writing_verb_in_any_clause_ends_only_reading() {
+    for (description, expected) in [
+        ("Get or set one option.", false),
+        ("Find and remove entries that occur twice.", false),
+        (
+            "Check for the entry and create it when it is missing.",
+            false,
+        ),
+        ("Gets the entries or clears them.", false),
+        ("List, add, rename entries.", false),
+        ("Lists the entries, then marks them as seen.", false),
+        ("Lists the entries. It also resets the counter.", false),
+        ("Lists the entries and updates counters.", false),
+        ("Lists the entries, orders and updates of a day.", true),
+        ("Gets the name, type and update time of each entry.", true),
+        (
+            "Lists the entries. Set the limit to get fewer, or call delete_entry.",
+            true,
+        ),
+        ("Lists the entries, and does not edit or remove them.", true),
+    ] {
+        let tool = tool("get_entries", description, json!({}));
+        assert_eq!(only_reads(&tool), expected, "{description}");
+    }
+}
+
+#[test]
+fn an_argument_that_names_a_file_to_write_ends_only_reading() {
+    for (argument, description, expected) in [
+        ("outputPath", "", false),
+        ("save_to", "", false),
+        ("filename", "Where the page is saved", false),
+        ("path", "The file to write", false),
+        ("path", "The file of a saved page", true),
+        ("output_format", "", true),
+        ("destination", "A city", true),
+    ] {
+        let arguments = json!({ argument: { "description": description } });
+        let tool = tool("get_page", "Gets a page.", arguments);
+        assert_eq!(only_reads(&tool), expected, "{argument}: {description}");
+    }
 }
