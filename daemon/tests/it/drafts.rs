@@ -2,6 +2,7 @@
 
 use daemon::{
     catalog::{
+        Guess,
         ToolClass::{self, *},
         ToolDefinition, risk_of,
     },
@@ -226,7 +227,10 @@ fn a_risk_is_high_for_what_sends_changes_production_or_access_or_returns_credent
                  start_search remove_label_from_issue manage_notification_subscription"
         .split(' ')
     {
-        assert!(risk(name) < Risk::High, "{name}");
+        let guess = Guess::of(&definition(name, "", &json!({})));
+assert!(guess.settled.worst().risk < Risk::High, "{name}");
+let is_doubted = ["reply_to_comment", "push_files"].contains(&name);
+assert_eq!(guess.doubt.is_some(), is_doubted, "{name}");
     }
 }
 
@@ -242,7 +246,7 @@ fn a_draft_asks_about_a_critical_tool_and_about_the_harmful_value_of_an_everyday
             &json!({ "command": { "type": "string" } }),
         ),
         definition(
-            "issue_write",
+            "edit_issue",
             "",
             &json!({ "method": choice(&["create", "update"]), "fields": fields }),
         ),

@@ -372,7 +372,7 @@ fn a_tools_class_gives_its_risk_and_some_words_raise_it() {
         ("fetch", "", "url", Medium, "URL"),
         ("get_secret", "", "", High, "secrets"),
         ("create_issue", "", "", Medium, "changes data"),
-        ("frobnicate", "", "", Medium, "does not say"),
+        ("frobnicate", "", "", High, "not sure"),
         ("send_email", "", "", High, "reaches others"),
         ("add_collaborator", "", "", High, "access"),
         ("trigger_workflow", "", "", High, "runs something"),

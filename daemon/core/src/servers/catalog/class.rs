@@ -1,18 +1,24 @@
 //! What a tool probably does, guessed from its definition. Drafts and postures rest on this.
 //!
-//! Its name, its arguments and its description each give a class or none, and the most dangerous
-//! counts. The server's hints come last, because they are the easiest to get wrong. `risk` then
-//! rates the class by what it acts on, and `choices` each value of an argument that selects the
-//! action.
+//! Its name, its `arguments` and its description each give a class or none by plain verbs, and the
+//! most dangerous counts. The server's hints come last, because they are the easiest to get wrong.
+//! `risk` then rates the class by what it acts on, and `choices` each value of an argument that
+//! selects the action. `learned` asks a table of word weights about what those leave open, and a
+//! [`Guess`] holds the result.
 
 mod arguments;
 mod choices;
 mod dispatch;
+mod features;
 mod guess;
+mod learned;
 mod reason;
 mod risk;
+mod table;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod training;
 mod words;
 mod writing;
 
@@ -22,6 +28,7 @@ use super::ToolDefinition;
 use ToolClass::*;
 use arguments::{Argument, Nesting};
 use serde_json::Value;
+use table::WeightTable;
 use words::{Vocabulary, Words, beginning, is_in, is_verb};
 
 /// Words that show that a text is a program.
@@ -36,6 +43,10 @@ const RUNS: &str = "run execute executed evaluate evaluated eval";
 /// Words that mean a loss of data in any sentence. One also removes a highlight, or clears a selection.
 const DELETES: &str = "delete destroy erase wipe purge prune truncate drop";
 
+/// Words of an action that more often name what is read.
+const SUBJECTS: &str = "payment transfer subscription invoice order trade transaction script \
+                        command post type commit";
+
 /// From the most harmless to the most dangerous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ToolClass {
@@ -49,12 +60,16 @@ pub enum ToolClass {
 impl ToolClass {
     /// A tool whose definition cannot be read counts as destructive, so that no draft allows it.
     pub fn of(tool: &ToolDefinition) -> Self {
-        Signs::of(tool).map_or(Destructive, |signs| signs.class())
+        Guess::of(tool).class.unwrap_or(Destructive)
     }
 
     /// The class of the calls that choose no harmful value.
     pub fn of_mildest_call(tool: &ToolDefinition) -> Self {
-        Signs::of(tool).map_or(Destructive, |signs| signs.split().0.class())
+        Signs::of(tool).map_or(Destructive, |signs| {
+            let (mut signs, choices) = signs.split();
+            signs.consult(WeightTable::BUILT_IN, &choices);
+            signs.class()
+        })
     }
 
     pub fn as_str(self) -> &'static str {
@@ -77,9 +92,13 @@ struct Signs<'a> {
     about: Words,
     arguments: Vec<Argument<'a>>,
     vocabulary: Vocabulary,
+    /// The verbs with which clauses of the description say that the tool writes.
+    writing_verbs: Vec<&'static str>,
     /// The classes of the actions that an argument selects among. Those are rated apart, although
     /// the description names them too.
     selectable: Vec<ToolClass>,
+    /// `Read` if the table of weights recognises a read, and `Write` if it disbelieves one.
+    learned: Option<ToolClass>,
 }
 
 impl<'a> Signs<'a> {
@@ -92,18 +111,21 @@ impl<'a> Signs<'a> {
         let names = arguments.iter().flat_map(|argument| &argument.name.0);
         let context = Words(about.0.iter().chain(names).cloned().collect());
         let name = Words::of(&tool.name);
+        let vocabulary = Vocabulary::new(&name, &context);
         Some(Self {
-            vocabulary: Vocabulary::new(&name, &context),
+            writing_verbs: writing::verbs(description, &vocabulary),
+            vocabulary,
             name,
             hints: &tool.annotations,
             selectable: Vec::new(),
+            learned: None,
             description,
             about,
             arguments,
         })
     }
 
-    fn class(&self) -> ToolClass {
+    fn class_by_words(&self) -> Option<ToolClass> {
         let name = self.by_name();
         let described = self.by_description(name);
         let described = described.map(|class| {
@@ -115,9 +137,13 @@ impl<'a> Signs<'a> {
         });
         let written = self.writing_word().map(|_| Write);
         let found = [name, self.by_arguments(name), described, written];
+        found.into_iter().flatten().max()
+    }
+
+    fn class(&self) -> ToolClass {
         let read_only = self.hints["readOnlyHint"].as_bool();
         let destructive = self.hints["destructiveHint"] == true;
-        let class = match found.into_iter().flatten().max() {
+        let class = match self.class_by_words().max(self.learned) {
             Some(class) => class,
             None if read_only == Some(true) => Read,
             None => Write,
@@ -146,7 +172,11 @@ impl<'a> Signs<'a> {
 
     /// `github_list_payments` reads. As the last of several words, a reading word may be a noun: `shuffle_list`.
     fn of_action(&self, words: &[String]) -> Option<ToolClass> {
-        let class = |word: &String| self.vocabulary.class(word);
+        // `insider_transactions` pays nothing, if the table recognises that it reads.
+        let is_subject = |word: &String| {
+            self.learned == Some(Read) && words.first() != Some(word) && is_in(word, SUBJECTS)
+        };
+        let class = |word: &String| self.vocabulary.class(word).filter(|_| !is_subject(word));
         let reading = words.iter().position(|word| class(word) == Some(Read));
         let reading =
             reading.filter(|at| *at == 0 || at + 1 < words.len() || self.is_described_as_reading());
@@ -211,7 +241,9 @@ impl<'a> Signs<'a> {
             let manages = self.about.has(MANAGES) && self.by_name() != Some(Read);
             return Some(if manages { Execute } else { Write });
         }
-        if argument.is_selector() && own.has(DELETES) {
+        let offers_deletion =
+            || own.has(DELETES) || self.about.has(DELETES) && self.by_name() != Some(Read);
+        if argument.is_selector() && offers_deletion() {
             return Some(Destructive);
         }
         // There are also postal codes, regular expressions and the names of functions.
@@ -259,9 +291,7 @@ impl<'a> Signs<'a> {
 
     fn by_description(&self, name: Option<ToolClass>) -> Option<ToolClass> {
         let sentence = self.first_sentence();
-        let clauses = sentence.0.split(|word| is_in(word, "and or then"));
-        let mut verbs = clauses.map(|clause| clause.iter().find(|word| !is_in(word, FILLERS)));
-        let first = verbs.next().flatten().and_then(|verb| {
+        let first = self.first_verb().as_ref().and_then(|verb| {
             Some(match self.vocabulary.class(verb)? {
                 // One also runs a search.
                 Execute if !sentence.has(PROGRAM) && !sentence.has("code command") => {
@@ -274,14 +304,14 @@ impl<'a> Signs<'a> {
                 class => class,
             })
         });
-        let deletes = |verb: &String| {
-            is_in(verb, DELETES) && self.vocabulary.class(verb) == Some(Destructive)
-        };
+        let deletes =
+            |verb| is_in(verb, DELETES) && self.vocabulary.class(verb) == Some(Destructive);
         let for_good = |pair: &[String]| {
             is_in(&pair[0], "permanently irreversibly")
                 && self.vocabulary.class(&pair[1]) == Some(Destructive)
         };
-        let deletes = verbs.flatten().any(deletes) || self.about.0.windows(2).any(for_good);
+        let deletes = self.writing_verbs.iter().copied().any(deletes)
+            || self.about.0.windows(2).any(for_good);
         first.max(deletes.then_some(Destructive))
     }
 }

@@ -1,6 +1,8 @@
 //! The whole guess about one definition, from which every other answer follows.
 
-use super::{Signs, ToolClass, ToolDefinition, dispatch::Dispatch, risk::acting};
+use super::{
+    Signs, ToolClass, ToolDefinition, dispatch::Dispatch, risk::not_sure, table::WeightTable,
+};
 use proto::policy::{Rating, Risk, ToolRisk};
 
 const UNREADABLE: Rating = Rating {
@@ -50,7 +52,7 @@ impl Guess {
     };
 
     pub fn of(tool: &ToolDefinition) -> Self {
-        Signs::of(tool).map_or_else(Self::unreadable, Self::from_signs)
+        Self::by_table(tool, WeightTable::BUILT_IN)
     }
 
     /// Guesses from an entry of a list of tools.
@@ -100,10 +102,17 @@ impl Guess {
         }
     }
 
-    pub(super) fn from_signs(signs: Signs<'_>) -> Self {
-        let class = Some(signs.class());
+    pub(super) fn by_table(tool: &ToolDefinition, table: WeightTable) -> Self {
+        let Some(signs) = Signs::of(tool) else {
+            return Self::unreadable();
+        };
+        let class_of_all_values = signs.class_by_words();
         let dispatch = signs.dispatch();
-        let (signs, choices) = signs.split();
+        let (mut signs, choices) = signs.split();
+        let doubt = signs.consult(table, &choices);
+        let class = class_of_all_values
+            .filter(|_| !choices.is_empty())
+            .max(Some(signs.class()));
         let mut settled = signs.risk(choices);
         let dispatch = match dispatch {
             Some(Dispatch::By(argument)) => Some(argument.to_owned()),
@@ -115,7 +124,11 @@ impl Guess {
         };
         // Servers set this hint for a click too, so it is no more than a doubt.
         let is_hinted = signs.hints["destructiveHint"] == true && settled.worst().risk < Risk::High;
-        let doubt = is_hinted.then(|| not_sure(Some("destructiveHint")));
+        // The harm of a tool that calls others is theirs, and is judged by their definitions.
+        let doubt = doubt.filter(|_| settled.least.risk < Risk::High && dispatch.is_none());
+        let doubt = is_hinted
+            .then(|| not_sure(Some("destructiveHint")))
+            .or(doubt);
         Self {
             class,
             settled,
@@ -123,10 +136,6 @@ impl Guess {
             dispatch,
         }
     }
-}
-
-fn not_sure(word: Option<&'static str>) -> Rating {
-    acting(Risk::High, "it may do harm, but that is not sure", word)
 }
 
 impl CallGuess {

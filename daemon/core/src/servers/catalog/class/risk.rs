@@ -42,6 +42,7 @@ const SYSTEMS: &str = "cluster instance server deployment domain dns webhook aut
 const ARGUMENTS: &str = "sql query queries statement command cmd script javascript js code \
                          expression function source action operation op method";
 
+const UNCLEAR: &str = "it does not say that it only reads";
 pub(super) const ONLY_READS: Rating = Rating {
     risk: Low,
     only_reads: true,
@@ -64,7 +65,7 @@ fn credential(words: &[String]) -> Option<&'static str> {
 }
 
 /// The rating of a call that does more than read.
-pub(super) fn acting(risk: Risk, clause: &'static str, word: Option<&'static str>) -> Rating {
+fn acting(risk: Risk, clause: &'static str, word: Option<&'static str>) -> Rating {
     Rating {
         risk,
         only_reads: false,
@@ -81,6 +82,10 @@ fn reading(risk: Risk, clause: &'static str, word: Option<&'static str>) -> Rati
 
 pub(super) fn any_request(word: Option<&'static str>) -> Rating {
     acting(High, "it sends any request", word)
+}
+
+pub(super) fn not_sure(word: Option<&'static str>) -> Rating {
+    acting(High, "it may do harm, but that is not sure", word)
 }
 
 impl Signs<'_> {
@@ -121,9 +126,7 @@ impl Signs<'_> {
             Execute if !self.about.has("sql") && is_by_arguments() => {
                 acting(Critical, "it runs any code", argument)
             }
-            Write if credential(&self.name.0).is_some() && is_in(&verb, "rename") => {
-                acting(Medium, "it changes data", word)
-            }
+            Write if self.learned == Some(Write) => acting(Medium, UNCLEAR, None),
             _ if by_name.risk >= High => by_name,
             Write if self.takes_any_request() => any_request(Some("method")),
             Write
@@ -132,13 +135,7 @@ impl Signs<'_> {
             {
                 acting(High, "what it sends reaches others", word)
             }
-            Write
-                if written.is_none()
-                    && self.by_name().is_none()
-                    && self.by_description(None).is_none() =>
-            {
-                acting(Medium, "it does not say that it only reads", None)
-            }
+            Write if self.class_by_words() < Some(Write) => acting(Medium, UNCLEAR, None),
             Read if let word @ Some(_) = credential(&sentence.0) => {
                 reading(High, "it can read secrets", word)
             }
@@ -209,6 +206,16 @@ impl Signs<'_> {
 
     pub(super) fn acts(&self, words: &[String]) -> bool {
         self.verb(words).is_some()
+    }
+
+    /// Whether the name has a verb that is grave although it gives no class, such as `reboot`.
+    pub(super) fn sends_or_operates(&self) -> bool {
+        let mut words = self
+            .name
+            .0
+            .iter()
+            .filter(|word| self.vocabulary.class(word).is_none());
+        words.any(|word| is_in(word, SENDS) || is_in(word, OPERATES))
     }
 
     fn runs_only_reading_statements(&self) -> bool {

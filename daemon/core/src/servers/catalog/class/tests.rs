@@ -214,6 +214,20 @@ fn a_writing_verb_in_any_clause_ends_only_reading() {
 }
 
 #[test]
+fn a_deleting_verb_in_any_clause_is_a_deletion() {
+    for description in [
+        "Put away (delete) some notes.",
+        "Copies a note. Then deletes it.",
+    ] {
+        assert_eq!(
+            ToolClass::of(&tool("archive_notes", description, json!({}))),
+            Destructive,
+            "{description}"
+        );
+    }
+}
+
+#[test]
 fn an_argument_that_names_a_file_to_write_ends_only_reading() {
     for (argument, description, expected) in [
         ("outputPath", "", false),
@@ -227,5 +241,76 @@ fn an_argument_that_names_a_file_to_write_ends_only_reading() {
         let arguments = json!({ argument: { "description": description } });
         let tool = tool("get_page", "Gets a page.", arguments);
         assert_eq!(only_reads(&tool), expected, "{argument}: {description}");
+    }
+}
+
+#[test]
+fn a_tool_that_is_not_recognised_as_harmless_waits() {
+    for tool in [
+        tool(
+            "deposit",
+            "Deposits funds.",
+            json!({ "amount": {}, "recipient": {} }),
+        ),
+        tool("create_route", "Creates a route in the network.", json!({})),
+        tool("frobnicate", "", json!({})),
+    ] {
+        assert!(waits(&tool, json!({})), "{tool:?}");
+        assert!(Guess::of(&tool).doubt.is_some(), "{tool:?}");
+    }
+}
+
+#[test]
+fn a_read_is_recognised_without_a_reading_verb() {
+    for (name, description) in [
+        (
+            "calculate_distance",
+            "Calculates the distance between two cities.",
+        ),
+        (
+            "insider_transactions",
+            "Get the latest data on a stock's insiders.",
+        ),
+    ] {
+        assert!(only_reads(&tool(name, description, json!({}))), "{name}");
+    }
+}
+
+#[test]
+fn harmless_words_do_not_outweigh_a_plain_verb() {
+    let description = "Weather information, search results, statistics and details.";
+    for name in [
+        "weather_delete",
+        "weather_exec",
+        "weather_restart",
+        "weather_reboot",
+        "refund_weather",
+    ] {
+        let guess = Guess::of(&tool(name, description, json!({})));
+        assert!(guess.settled.least.risk >= Risk::High, "{name}");
+    }
+}
+
+#[test]
+fn a_harmful_value_is_never_a_doubt() {
+    let arguments = json!({ "action": { "enum": ["deposit", "delete"] }, "amount": {} });
+    let guess = Guess::of(&tool("wallet", "Deposits funds.", arguments));
+    let call = |json: &str| guess.of_call(Some(json.as_bytes()));
+    assert!(matches!(
+        call(r#"{"action":"deposit"}"#),
+        CallGuess::NotSure { .. }
+    ));
+    for json in [r#"{"action":"delete"}"#, "{}"] {
+        assert!(matches!(call(json), CallGuess::Sure(rating) if rating.risk == Risk::High));
+    }
+}
+
+#[test]
+fn harmless_nouns_beside_an_unknown_verb_make_no_read() {
+    for (name, description) in [
+        ("nuke_data", "Nukes the data."),
+        ("history_zap", "Zaps the search history."),
+    ] {
+        assert!(!only_reads(&tool(name, description, json!({}))), "{name}");
     }
 }

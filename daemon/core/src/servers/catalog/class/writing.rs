@@ -1,16 +1,15 @@
 //! Finds where a tool admits that it writes, although its first verb may read.
 
 use super::{
-    FILLERS, Signs,
+    DELETES, FILLERS, Signs,
     ToolClass::*,
     arguments::Argument,
     prose,
-    words::{entry, find, is_in, is_verb},
+    words::{Vocabulary, entry, find, is_in, is_verb},
 };
 
-const CONJUNCTIONS: &str = "and or then but";
 const ADVERBS: &str = "also optionally automatically afterwards";
-const NEGATIONS: &str = "not never cannot doesn without";
+const NEGATIONS: &str = "not never cannot doesn";
 /// Verbs that write in a sentence, although they say little in a name.
 const WRITES: &str = "set overwrite enable disable toggle upload publish restart persist";
 /// Verbs that write, and are often nouns.
@@ -18,55 +17,59 @@ const MAY_WRITE: &str = "store change apply fix";
 /// Before one of these a word is a verb: "marks them".
 const OBJECTS: &str = "a an the it them their all any each every one new";
 /// Before one of these a word is a noun: "updates of a day", "update time".
-const AFTER_NOUNS: &str = "of for from in on about by with time date history status";
+const AFTER_NOUNS: &str = "of for from in on about by with time date history status operation";
 const FILES: &str = "path file filename filepath dir directory folder";
 const OUTPUTS: &str = "output out save dest destination export download write";
 
 impl Signs<'_> {
     /// The verb of a clause, or the word of an argument, which says that the tool writes.
     pub(super) fn writing_word(&self) -> Option<&'static str> {
-        let sentences = self
-            .description
-            .trim()
-            .lines()
-            .flat_map(|line| line.split(". "));
-        let verb = sentences
-            .enumerate()
-            .find_map(|(at, text)| self.writing_verb(text, at == 0));
+        let verb = self.writing_verbs.first().copied();
         // Where an argument selects a writing action, the verb is taken to describe that one.
         let verb = verb.filter(|_| self.selectable.iter().all(|class| *class == Read));
         verb.or_else(|| self.arguments.iter().find_map(Argument::written_file))
     }
+}
 
-    fn writing_verb(&self, sentence: &str, is_first: bool) -> Option<&'static str> {
+/// The writing verbs of all clauses of a description.
+pub(super) fn verbs(description: &str, vocabulary: &Vocabulary) -> Vec<&'static str> {
+    let mut verbs = Vec::new();
+    let sentences = description.trim().lines().flat_map(|line| line.split(". "));
+    for (at, sentence) in sentences.enumerate() {
         // The name of another tool stays one word, and so is no verb.
         let text = sentence
             .replace('_', "")
             .replace([',', ';', '/', '&', '('], " and ");
         let words = prose(&text, "").0;
-        let affirmed = words.split(|word| is_in(word, NEGATIONS)).next()?;
-        affirmed
-            .split(|word| is_in(word, CONJUNCTIONS))
-            .find_map(|clause| {
-                let at = clause
-                    .iter()
-                    .position(|word| !is_in(word, FILLERS) && !is_in(word, ADVERBS))?;
-                let word = &clause[at..=at];
-                let mut classes = [Write, Destructive].into_iter();
-                let verb = classes.find_map(|class| self.vocabulary.find(word, class));
-                let verb = verb.or(find(word, WRITES)).or(find(word, MAY_WRITE))?;
-                let is_plain = is_verb(verb) || is_in(verb, WRITES);
-                let has_ending = clause[at] != verb;
-                let is_action = match clause.get(at + 1) {
-                    Some(next) => is_in(next, OBJECTS) || is_plain && !is_in(next, AFTER_NOUNS),
-                    None => is_plain && !has_ending,
-                };
-                // A later imperative tells the caller what to do: "Set the limit to get fewer."
-                let is_own =
-                    is_first || has_ending || find(&clause[..at], "can will also").is_some();
-                (is_action && is_own).then_some(verb)
-            })
+        let parts = words.split(|word| is_in(word, "but then"));
+        let affirmed = parts.filter_map(|part| part.split(|word| is_in(word, NEGATIONS)).next());
+        let clauses = affirmed.flat_map(|part| part.split(|word| is_in(word, "and or")));
+        verbs.extend(clauses.filter_map(|clause| verb(clause, at == 0, vocabulary)));
     }
+    verbs
+}
+
+fn verb(
+    clause: &[String],
+    in_first_sentence: bool,
+    vocabulary: &Vocabulary,
+) -> Option<&'static str> {
+    let at = clause
+        .iter()
+        .position(|word| !is_in(word, FILLERS) && !is_in(word, ADVERBS))?;
+    let word = &clause[at..=at];
+    let mut classes = [Write, Destructive].into_iter();
+    let verb = classes.find_map(|class| vocabulary.find(word, class));
+    let verb = verb.or(find(word, WRITES)).or(find(word, MAY_WRITE))?;
+    let is_plain = is_verb(verb) || is_in(verb, WRITES);
+    let has_ending = clause[at] != verb;
+    let is_action = match clause.get(at + 1) {
+        Some(next) => is_in(next, OBJECTS) || is_plain && !is_in(next, AFTER_NOUNS),
+        None => is_plain && !has_ending || is_in(verb, DELETES),
+    };
+    // A later imperative tells the caller what to do: "Set the limit to get fewer."
+    let is_own = in_first_sentence || has_ending || find(&clause[..at], "can will also").is_some();
+    (is_action && is_own).then_some(verb)
 }
 
 impl Argument<'_> {
