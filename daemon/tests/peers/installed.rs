@@ -298,6 +298,30 @@ pub fn fastmcp_cart() -> Command {
     command
 }
 
+/// The command lines of `tests/peers/spellings.py` and `spellings.mjs`, one for each SDK.
+pub fn spelling_servers() -> [[PathBuf; 4]; 5] {
+    let python = |set, module: &str, class: &str| {
+        let program = installed(set).join("bin/python");
+        [
+            program,
+            sources().join("spellings.py"),
+            module.into(),
+            class.into(),
+        ]
+    };
+    let node = |zod: &str| {
+        let script = sources().join("spellings.mjs");
+        ["node".into(), script, installed(Set::Node), zod.into()]
+    };
+    [
+        python(Set::Python, "mcp.server.fastmcp", "FastMCP"),
+        python(Set::PythonModern, "mcp.server.mcpserver", "MCPServer"),
+        python(Set::FastMcp, "fastmcp", "FastMCP"),
+        node("zod/v3"),
+        node("zod/v4"),
+    ]
+}
+
 /// The program of PyPI `oteltap`, which receives spans.
 pub fn oteltap() -> PathBuf {
     installed(Set::Otlp).join("bin/oteltap")

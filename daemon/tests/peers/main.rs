@@ -17,5 +17,6 @@ mod own_reply;
 mod real_peers;
 mod sign_in;
 mod spans;
+mod spellings;
 mod stdio;
 mod wrap;
