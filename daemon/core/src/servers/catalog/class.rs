@@ -88,6 +88,8 @@ struct Signs<'a> {
     hints: &'a Value,
     name: Words,
     description: &'a str,
+    first_sentence: Words,
+    first_verb: Option<String>,
     /// The words of the name and of the description.
     about: Words,
     arguments: Vec<Argument<'a>>,
@@ -112,7 +114,14 @@ impl<'a> Signs<'a> {
         let context = Words(about.0.iter().chain(names).cloned().collect());
         let name = Words::of(&tool.name);
         let vocabulary = Vocabulary::new(&name, &context);
-        Some(Self {
+        let sentence = first_sentence(description);
+        let mut signs = Self {
+            first_verb: sentence
+                .0
+                .iter()
+                .find(|word| !is_in(word, FILLERS))
+                .cloned(),
+            first_sentence: sentence,
             writing_verbs: writing::verbs(description, &vocabulary),
             vocabulary,
             name,
@@ -122,7 +131,14 @@ impl<'a> Signs<'a> {
             description,
             about,
             arguments,
-        })
+        };
+        let name_reads = signs.by_name() == Some(Read);
+        let is_dispatcher = signs.is_dispatcher();
+        for at in 0..signs.arguments.len() {
+            signs.arguments[at].class_of_text =
+                signs.of_text(&signs.arguments[at], name_reads, is_dispatcher);
+        }
+        Some(signs)
     }
 
     fn class_by_words(&self) -> Option<ToolClass> {
@@ -214,11 +230,16 @@ impl<'a> Signs<'a> {
             && argument.name.has("delete destroy purge prune wipe drop");
         selected
             .max(deletes.then_some(Destructive))
-            .max(self.of_text(argument))
+            .max(argument.class_of_text)
     }
 
     /// The class of an argument that takes any text.
-    fn of_text(&self, argument: &Argument<'_>) -> Option<ToolClass> {
+    fn of_text(
+        &self,
+        argument: &Argument<'_>,
+        name_reads: bool,
+        is_dispatcher: bool,
+    ) -> Option<ToolClass> {
         let name = &argument.name;
         let last = name.0.last().filter(|_| argument.takes_any_text)?;
         let own = prose(argument.description, "");
@@ -231,18 +252,17 @@ impl<'a> Signs<'a> {
             let is_narrow =
                 !says("delete drop") && (says("select readonly") || self.name.has("create"));
             let only_reads = is_narrow && !says("insert update create");
-            return match (only_reads && self.by_name() == Some(Read), is_narrow) {
+            return match (only_reads && name_reads, is_narrow) {
                 (true, _) => None,
                 (false, true) => Some(Execute),
                 (false, false) => Some(Destructive),
             };
         }
-        if is_in(last, "command") && self.is_dispatcher() {
-            let manages = self.about.has(MANAGES) && self.by_name() != Some(Read);
+        if is_in(last, "command") && is_dispatcher {
+            let manages = self.about.has(MANAGES) && !name_reads;
             return Some(if manages { Execute } else { Write });
         }
-        let offers_deletion =
-            || own.has(DELETES) || self.about.has(DELETES) && self.by_name() != Some(Read);
+        let offers_deletion = || own.has(DELETES) || self.about.has(DELETES) && !name_reads;
         if argument.is_selector() && offers_deletion() {
             return Some(Destructive);
         }
@@ -266,32 +286,16 @@ impl<'a> Signs<'a> {
         self.about.has(RUNS) && self.about.has(what)
     }
 
-    /// Later sentences tend to speak of other tools. Generated descriptions begin with `Product |`.
-    fn first_sentence(&self) -> Words {
-        let line = self.description.trim().lines().next().unwrap_or_default();
-        let sentence = line.split(". ").next().unwrap_or_default();
-        prose(
-            sentence.split_once('|').map_or(sentence, |parts| parts.1),
-            "",
-        )
-    }
-
     fn is_described_as_reading(&self) -> bool {
-        self.first_verb()
-            .and_then(|verb| self.vocabulary.class(&verb))
+        self.first_verb
+            .as_ref()
+            .and_then(|verb| self.vocabulary.class(verb))
             == Some(Read)
     }
 
-    fn first_verb(&self) -> Option<String> {
-        self.first_sentence()
-            .0
-            .into_iter()
-            .find(|word| !is_in(word, FILLERS))
-    }
-
     fn by_description(&self, name: Option<ToolClass>) -> Option<ToolClass> {
-        let sentence = self.first_sentence();
-        let first = self.first_verb().as_ref().and_then(|verb| {
+        let sentence = &self.first_sentence;
+        let first = self.first_verb.as_ref().and_then(|verb| {
             Some(match self.vocabulary.class(verb)? {
                 // One also runs a search.
                 Execute if !sentence.has(PROGRAM) && !sentence.has("code command") => {
@@ -314,6 +318,16 @@ impl<'a> Signs<'a> {
             || self.about.0.windows(2).any(for_good);
         first.max(deletes.then_some(Destructive))
     }
+}
+
+/// Later sentences tend to speak of other tools. Generated descriptions begin with `Product |`.
+fn first_sentence(description: &str) -> Words {
+    let line = description.trim().lines().next().unwrap_or_default();
+    let sentence = line.split(". ").next().unwrap_or_default();
+    prose(
+        sentence.split_once('|').map_or(sentence, |parts| parts.1),
+        "",
+    )
 }
 
 /// The words of a text, after those of a name. In a text, capital letters begin no word: `JavaScript`.

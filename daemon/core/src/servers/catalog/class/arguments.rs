@@ -3,7 +3,10 @@
 //! SDKs spell one meaning in many ways. References, `allOf`, alternatives, nullable types and the
 //! items of arrays are all merged here, so that no other part of the guess knows JSON Schema.
 
-use super::words::{Words, beginning};
+use super::{
+    ToolClass,
+    words::{Words, beginning},
+};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use std::{
@@ -17,6 +20,9 @@ const DEPTH_MAX: usize = 16;
 /// What several references lead to counts for each of them.
 const PARTS_MAX: usize = 16_384;
 const BYTES_MAX: usize = 1 << 20;
+const ARGUMENTS_MAX: usize = 2048;
+/// Most bytes in the values of all selectors, each of which is rated like a tool.
+const ACTION_BYTES_MAX: usize = 16 << 10;
 /// An argument that lists more values may have any. One more is kept, which shows that.
 pub(super) const VALUES_MAX: usize = 256;
 
@@ -40,6 +46,8 @@ pub(super) struct Argument<'a> {
     pub takes_any_text: bool,
     pub is_flag: bool,
     pub is_object: bool,
+    /// The class that a text of the caller's choice gives the tool. `Signs::of` fills it in.
+    pub class_of_text: Option<ToolClass>,
 }
 
 /// All arguments, the outer ones first. `None`: the schema is beyond a bound, or refers to
@@ -75,7 +83,9 @@ pub(super) fn read(root: &Value) -> Option<Vec<Argument<'_>>> {
             arguments.push(argument);
         }
     }
-    Some(arguments)
+    let actions = arguments.iter().flat_map(Argument::actions);
+    let action_bytes: usize = actions.map(|action| action.len() + 1).sum();
+    (arguments.len() <= ARGUMENTS_MAX && action_bytes <= ACTION_BYTES_MAX).then_some(arguments)
 }
 
 struct Reader<'a> {
@@ -180,7 +190,8 @@ mod tests {
     use serde_json::json;
 
     fn object(members: usize, member: impl Fn(usize) -> Value) -> Value {
-        json!({ "properties": Value::from_iter((0..members).map(|at| (at.to_string(), member(at)))) })
+        let members = (0..members).map(|at| (at.to_string(), member(at)));
+        json!({ "properties": Value::from_iter(members) })
     }
 
     #[test]
@@ -202,7 +213,10 @@ mod tests {
         let deep = |depth| (0..depth).fold(json!({}), |inner, _| object(1, |_| inner.clone()));
         assert!(read(&deep(DEPTH_MAX)).is_some());
         assert!(read(&deep(DEPTH_MAX + 1)).is_none());
-        assert!(read(&object(PARTS_MAX, |_| json!({}))).is_none());
+        assert!(read(&object(ARGUMENTS_MAX + 1, |_| json!({}))).is_none());
+        assert!(read(&json!({ "anyOf": vec![true; PARTS_MAX] })).is_none());
+        let action = json!({ "const": "a".repeat(ACTION_BYTES_MAX) });
+        assert!(read(&json!({ "properties": { "action": action } })).is_none());
         let mut long = object(100, |_| json!({ "$ref": "#/$defs/Long" }));
         long["$defs"] = json!({ "Long": { "const": "a".repeat(BYTES_MAX / 100) } });
         assert!(read(&long).is_none());

@@ -10,6 +10,8 @@ use super::{
 use proto::policy::{Choice, Rating, ToolRisk};
 use serde_json::Value;
 
+/// Most words of the name that are rated again with each value.
+const NAME_WORDS_MAX: usize = 16;
 const HTTP_METHODS: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 
 impl Argument<'_> {
@@ -45,6 +47,8 @@ impl Signs<'_> {
         self.selectable = actions
             .filter_map(|value| self.of_action(&Words::of(value).0))
             .collect();
+        self.selectable.sort();
+        self.selectable.dedup();
         (self, choices.into_iter().flatten().collect())
     }
 
@@ -74,7 +78,7 @@ impl Signs<'_> {
     }
 
     fn choice(&self, argument: &Argument<'_>) -> Option<Choice> {
-        if argument.nesting != Nesting::Top || self.of_text(argument).is_some() {
+        if argument.nesting != Nesting::Top || argument.class_of_text.is_some() {
             return None;
         }
         let values = if (1..=VALUES_MAX).contains(&argument.actions().len()) {
@@ -107,6 +111,7 @@ impl Signs<'_> {
             .name
             .0
             .iter()
+            .take(NAME_WORDS_MAX)
             .filter(|word| self.vocabulary.class(word).is_none());
         words.extend(nouns.cloned());
         self.rating_of_action(&words, class, None)

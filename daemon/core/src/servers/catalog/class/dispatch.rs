@@ -29,7 +29,7 @@ impl<'a> Signs<'a> {
             return None;
         }
         let is_about_tools =
-            mentions_another_tool(&self.name) || mentions_another_tool(&self.first_sentence());
+            mentions_another_tool(&self.name) || mentions_another_tool(&self.first_sentence);
         let names = self
             .arguments
             .iter()

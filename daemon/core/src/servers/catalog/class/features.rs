@@ -28,8 +28,8 @@ impl Signs<'_> {
                 .flat_map(|value| Words::of(value).0),
         );
         let name = &self.name.0;
-        let sentence = self.first_sentence().0;
-        let verb = self.first_verb();
+        let sentence = &self.first_sentence.0;
+        let verb = self.first_verb.as_ref();
         // A model that only wraps the arguments must not change the guess.
         let arguments = self.arguments.iter().filter(|argument| !argument.is_object);
         let arguments = arguments.map(|argument| &argument.name.0);
@@ -41,8 +41,8 @@ impl Signs<'_> {
         let mut features = Features::new();
         for (place, words) in [
             ("name", self.stems(name.iter().chain(&actions))),
-            ("summary", self.stems(name.iter().chain(&sentence))),
-            ("verb", self.stems(name.first().into_iter().chain(&verb))),
+            ("summary", self.stems(name.iter().chain(sentence))),
+            ("verb", self.stems(name.first().into_iter().chain(verb))),
             ("argument", arguments),
             ("text", text),
         ] {

@@ -11,7 +11,10 @@ impl Signs<'_> {
     pub(super) fn consult(&mut self, table: WeightTable, choices: &[Choice]) -> Option<Rating> {
         let estimate = table.estimate(&self.features(choices));
         // An unknown word may be the verb, however harmless the rest is: `nuke_data`.
-        let is_understood = self.first_verb().is_some_and(|verb| table.knows(&verb))
+        let is_understood = self
+            .first_verb
+            .as_ref()
+            .is_some_and(|verb| table.knows(verb))
             || !self.name.0.is_empty() && self.name.0.iter().all(|word| table.knows(word));
         // The table takes `list` for a verb, which it is not in `shuffle_list`.
         let is_misled = self.name.has("list") && !estimate.has_reading_verb();

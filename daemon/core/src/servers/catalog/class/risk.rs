@@ -103,8 +103,8 @@ impl Signs<'_> {
             .or_else(|| self.vocabulary.find(&self.about.0, class));
         let word = word.or(takes("amount").filter(|_| class == Financial));
         let by_name = self.rating_of_action(&self.name.0, class, word);
-        let verb = self.first_verb().unwrap_or_default();
-        let sentence = self.first_sentence();
+        let verb = self.first_verb.as_deref().unwrap_or_default();
+        let sentence = &self.first_sentence;
         match class {
             Destructive if takes("sql query statement").is_some() && is_by_arguments() => {
                 acting(Critical, "it runs any statement", argument)
@@ -130,7 +130,7 @@ impl Signs<'_> {
             _ if by_name.risk >= High => by_name,
             Write if self.takes_any_request() => any_request(Some("method")),
             Write
-                if let word @ Some(_) = entry(&verb, "send publish deploy")
+                if let word @ Some(_) = entry(verb, "send publish deploy")
                     && !self.name.has(NOTES) =>
             {
                 acting(High, "what it sends reaches others", word)
@@ -219,7 +219,7 @@ impl Signs<'_> {
     }
 
     fn runs_only_reading_statements(&self) -> bool {
-        let sentence = self.first_sentence();
+        let sentence = &self.first_sentence;
         let mut programs = self
             .arguments
             .iter()

@@ -67,7 +67,8 @@ impl Words {
 
     /// Whether one of them is in this list.
     pub(super) fn has(&self, list: &str) -> bool {
-        self.0.iter().any(|word| is_in(word, list))
+        list.split(' ')
+            .any(|known| self.0.iter().any(|word| is_form_of(word, known)))
     }
 }
 
@@ -86,12 +87,15 @@ pub(super) fn find(words: &[String], list: &'static str) -> Option<&'static str>
 }
 
 pub(super) fn entry<'l>(word: &str, list: &'l str) -> Option<&'l str> {
-    list.split(' ')
-        .find(|known| match word.strip_prefix(known) {
-            Some("" | "s") => true,
-            Some("es") => known.ends_with(['h', 's', 'x']),
-            _ => false,
-        })
+    list.split(' ').find(|known| is_form_of(word, known))
+}
+
+fn is_form_of(word: &str, known: &str) -> bool {
+    match word.strip_prefix(known) {
+        Some("" | "s") => true,
+        Some("es") => known.ends_with(['h', 's', 'x']),
+        _ => false,
+    }
 }
 
 /// What the words of one tool mean.
