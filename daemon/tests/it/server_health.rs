@@ -373,6 +373,7 @@ fn a_tools_class_gives_its_risk_and_some_words_raise_it() {
         ("get_secret", "", "", High, "secrets"),
         ("create_issue", "", "", Medium, "changes data"),
         ("frobnicate", "", "", High, "not sure"),
+        ("delete_orders", "", "", Critical, "it deletes"),
         ("send_email", "", "", High, "reaches others"),
         ("add_collaborator", "", "", High, "access"),
         ("trigger_workflow", "", "", High, "runs something"),

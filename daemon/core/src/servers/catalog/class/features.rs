@@ -4,7 +4,10 @@
 
 use super::{Signs, ToolClass::*, prose, words::Words};
 use proto::policy::{Choice, Risk};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 /// The strength of a feature that counts in full.
 pub(super) const FULL: i32 = 100;
@@ -13,7 +16,11 @@ const DESCRIPTION_BYTES_MAX: usize = 600;
 /// Most words that are read in one place, which also keeps the sums of weights small.
 const WORDS_MAX: usize = 200;
 /// These say nothing of a tool, and would make a poor reason.
-const STOP_WORDS: &str = include_str!("../rank/stop-words.txt");
+static STOP_WORDS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+    include_str!("../rank/stop-words.txt")
+        .split_ascii_whitespace()
+        .collect()
+});
 
 /// The strength of each feature.
 pub(super) type Features = BTreeMap<String, i32>;
@@ -77,11 +84,13 @@ impl Signs<'_> {
             let mut harmful = self.selectable.iter().filter(|class| **class > Write);
             harmful.any(|class| self.vocabulary.class(word) == Some(*class))
         };
-        let is_stop_word = |word: &str| STOP_WORDS.split_ascii_whitespace().any(|own| own == word);
         words
             .take(WORDS_MAX)
             .filter(|word| {
-                word.len() > 1 && word.is_ascii() && !is_stop_word(word) && !is_rated_apart(word)
+                word.len() > 1
+                    && word.is_ascii()
+                    && !STOP_WORDS.contains(word.as_str())
+                    && !is_rated_apart(word)
             })
             .map(|word| singular(word))
             .collect()

@@ -2,7 +2,7 @@
 //! the class it is a guess.
 
 use super::{
-    Signs, ToolClass,
+    DELETES, Signs, ToolClass,
     ToolClass::*,
     reason::guessed,
     words::{entry, find, is_in},
@@ -178,6 +178,10 @@ impl Signs<'_> {
         let sends = sends.or(entry(verb, "push").filter(|_| !has(words, "file")));
         let system = entry(verb, OPERATES).or(find(words, SYSTEMS).filter(|_| !verb.is_empty()));
         match class {
+            // `delete_orders` is as grave as a payment, but is none.
+            Financial if let word @ Some(_) = entry(verb, DELETES) => {
+                acting(Critical, "it deletes or ends something", word)
+            }
             Financial => acting(Critical, "it can move money", word),
             Destructive if deletes_whole => acting(Critical, "it deletes much at once", word),
             Destructive if verb == "remove" && is_link => acting(Medium, "it changes data", word),

@@ -87,6 +87,10 @@ pub(super) fn find(words: &[String], list: &'static str) -> Option<&'static str>
 }
 
 pub(super) fn entry<'l>(word: &str, list: &'l str) -> Option<&'l str> {
+    // Most words are in no list, which one search shows faster than a comparison with each entry.
+    if !list.contains(word.trim_end_matches(['e', 's'])) {
+        return None;
+    }
     list.split(' ').find(|known| is_form_of(word, known))
 }
 
