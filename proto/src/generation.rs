@@ -10,7 +10,7 @@ use crate::{digest::Digest, scan::Object, tagged_id};
 pub const OWN_STREAM: &str = "own~";
 
 /// Names one of the sessions that a server has had for the same client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Generation(pub u32);
 
 impl Generation {

@@ -30,7 +30,7 @@ mod tests;
 pub use conclusion::{Conclusion, result_label};
 pub use events::{EVENTS_AT_ONCE_MAX, SPEAKS_SSE};
 pub use meaning::{busy_reason, is_same_id, outcome_of, outcome_of_status, restarted};
-pub use rules::{AcceptedDefinitions, Findings, ReplyRules, ResponseKind};
+pub use rules::{AcceptedDefinitions, Findings, MildestRatings, ReplyRules, ResponseKind};
 pub use screen::withheld;
 
 use crate::{

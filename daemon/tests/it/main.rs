@@ -24,6 +24,7 @@ mod counted_once;
 mod credentials;
 mod dashboard;
 mod decision;
+mod definitions;
 mod demo;
 mod direct;
 mod drafts;

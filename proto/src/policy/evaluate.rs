@@ -170,7 +170,7 @@ impl Policy {
     /// Whether tools are ever removed from `tools/list`: if not, lists are forwarded without buffering.
     pub fn filters_lists(&self) -> bool {
         let denies = self.unlisted.is_none() && !self.list_denied;
-        !self.shadow && (denies || !self.hidden.is_empty())
+        !self.shadow && (denies || !self.hidden.is_empty()) || self.hides_by_risk()
     }
 
     /// Whether any rule reads arguments: only then do the types matter that tools declare for them.

@@ -68,6 +68,33 @@ impl Policy {
         self.postures.is_some()
     }
 
+    /// The rating that a `risk` in the policy gives a tool.
+    #[inline]
+    pub fn declared_rating(&self, tool: &str) -> Option<Rating> {
+        let risks = Some(&self.postures.as_ref()?.risks).filter(|risks| !risks.is_empty())?;
+        Some(Rating::declared(*risks.find(tool)?))
+    }
+
+    /// Whether lists leave out the tools of which `read-only` denies every call.
+    #[inline]
+    pub fn hides_by_risk(&self) -> bool {
+        self.postures.as_ref().is_some_and(|postures| {
+            let is_own = postures.own == Posture::ReadOnly && !self.shadow;
+            (is_own || postures.baseline == Posture::ReadOnly) && !self.list_denied
+        })
+    }
+
+    /// Whether `read-only` denies a call of this tool with this guess.
+    pub fn denies_by_risk(&self, tool: &str, guess: Rating) -> bool {
+        self.restrictions_of(tool, None, || guess)
+            .is_some_and(|found| {
+                let enforced = found.own.filter(|_| !self.shadow).into_iter();
+                enforced
+                    .chain(found.of_baseline)
+                    .any(|one| one.posture == Posture::ReadOnly)
+            })
+    }
+
     /// What the postures have against a call, if anything.
     #[inline(always)]
     pub(super) fn restrictions(
@@ -75,14 +102,23 @@ impl Policy {
         call: &ToolCall<'_>,
         usage: &dyn Usage,
     ) -> Option<Restrictions> {
+        self.restrictions_of(call.tool, call.arguments, || usage.rating(call.arguments))
+    }
+
+    #[inline(always)]
+    fn restrictions_of(
+        &self,
+        tool: &str,
+        arguments: Option<&[u8]>,
+        guess: impl FnOnce() -> Rating,
+    ) -> Option<Restrictions> {
         let postures = self.postures.as_ref()?;
-        let guess = LazyCell::new(|| usage.rating(call.arguments));
-        let risks = Some(&postures.risks).filter(|risks| !risks.is_empty());
-        let declared = risks.and_then(|risks| Some(Rating::declared(*risks.find(call.tool)?)));
+        let guess = LazyCell::new(guess);
+        let declared = self.declared_rating(tool);
         let own = Restriction::of(postures.own, POSTURE_RULE, || {
             declared.unwrap_or_else(|| *guess)
         });
-        let is_excepted = !postures.except.is_empty() && postures.except.find(call.tool).is_some();
+        let is_excepted = !postures.except.is_empty() && postures.except.find(tool).is_some();
         let baseline = if is_excepted {
             Posture::Open
         } else {
@@ -94,11 +130,11 @@ impl Policy {
             raised.map_or(*guess, |raised| guess.worse(raised))
         });
         let parts = &postures.guarded_files;
-        let arguments = call.arguments.filter(|_| !parts.is_empty());
+        let arguments = arguments.filter(|_| !parts.is_empty());
         let is_guarded =
             arguments.is_some_and(|json| match guarded_files::named(parts, Value::new(json)) {
                 Named::Nothing => false,
-                Named::Ancestor => !guess.only_reads && guarded_files::relocates(call.tool),
+                Named::Ancestor => !guess.only_reads && guarded_files::relocates(tool),
                 Named::Folder => !guess.only_reads,
                 Named::File => true,
             });
@@ -162,7 +198,8 @@ impl Policy {
             excludes_caller: false,
             counts_accounts: false,
             expires_ms: APPROVAL_MS,
-            meaning: format!("posture: {}", strictest.rating.reason),
+            // Nodes of other releases must find the same approval.
+            meaning: format!("posture: {}", strictest.rating.clause()),
         });
         Verdict::Hold(hold)
     }

@@ -121,6 +121,13 @@ impl Rating {
         }
     }
 
+    /// The reason without the remark in brackets that says what it was guessed from.
+    pub fn clause(&self) -> &'static str {
+        self.reason
+            .split_once(" (")
+            .map_or(self.reason, |parts| parts.0)
+    }
+
     /// The one that more postures restrict, or this one if they are alike.
     pub fn worse(self, other: Self) -> Self {
         let rank = |rating: Self| {
@@ -166,6 +173,16 @@ impl From<Rating> for ToolRisk {
 impl ToolRisk {
     pub fn unlisted() -> Self {
         Rating::unknown("its server does not list it").into()
+    }
+
+    /// Rates the most harmless call.
+    pub fn mildest(&self) -> Rating {
+        let milder = |one: Rating, other| if one.worse(other) == one { other } else { one };
+        let of_choice = |choice: &Choice| choice.values.iter().map(|value| value.1).reduce(milder);
+        self.choices
+            .iter()
+            .filter_map(of_choice)
+            .fold(self.least, Rating::worse)
     }
 
     /// Of the most harmful call.

@@ -214,7 +214,17 @@ fn filtered(bytes: &[u8], result: &[u8], awaited: &Awaited<'_>) -> Result<Option
     if awaited.request != RequestKind::ToolList && Value::new(result).get("tools").is_none() {
         return Ok(None);
     }
-    let shows = |tool: &str| awaited.policy.is_some_and(|policy| policy.lists(tool));
+    let rules = awaited
+        .rules
+        .filter(|_| awaited.policy.is_some_and(Policy::hides_by_risk));
+    let mildest = rules.and_then(|rules| Some(rules.rate_tools?(Value::new(result))));
+    let shows = |tool: &str| {
+        let Some(policy) = awaited.policy.filter(|policy| policy.lists(tool)) else {
+            return false;
+        };
+        let guess = mildest.as_ref().and_then(|mildest| mildest(tool));
+        !guess.is_some_and(|guess| policy.denies_by_risk(tool, guess))
+    };
     let filtered = tools::filter(bytes, awaited.bounds, awaited.era == Era::Modern, shows);
     Ok(match filtered.map_err(unreadable)? {
         tools::Filtered::Spliced { bytes, .. } => Some(bytes),

@@ -4,9 +4,10 @@ use crate::{
     mask::{FindCounts, Mask, MaskSide},
     mcp::{DefinitionKind, overrides::ToolOverrides},
     policy::{
-        Policy,
+        Policy, Rating,
         ir::{ResultMax, Target, TargetKind},
     },
+    scan::Value,
 };
 
 use std::sync::Arc;
@@ -16,6 +17,9 @@ pub trait AcceptedDefinitions: std::fmt::Debug {
     /// `definition` is JSON as the server wrote it. Instructions have an empty name.
     fn accepts(&self, kind: DefinitionKind, name: &str, definition: &[u8]) -> bool;
 }
+
+/// Rates the most harmless call of a listed tool, by its name. `None`: that is not known.
+pub type MildestRatings = Box<dyn Fn(&str) -> Option<Rating>>;
 
 /// What a request's response will be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +68,8 @@ pub struct ReplyRules {
     pub pins: Option<Arc<dyn AcceptedDefinitions + Send + Sync>>,
     /// The daemon needs [`Findings::definitions`].
     pub notes_definitions: bool,
+    /// Reads the result of a list for [`Policy::hides_by_risk`].
+    pub rate_tools: Option<fn(Value<'_>) -> MildestRatings>,
 }
 
 impl ReplyRules {
@@ -91,6 +97,7 @@ impl ReplyRules {
             overrides: None,
             pins: None,
             notes_definitions: false,
+            rate_tools: None,
             response,
         }
     }

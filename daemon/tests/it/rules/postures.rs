@@ -173,13 +173,95 @@ fn a_tool_is_listed_once_and_only_its_harmful_value_waits() {
 }
 
 #[test]
-fn a_tool_whose_list_fails_is_critical() {
-    let (server, _) = labels(false);
-    let (_gate, client) = asking(&server);
+fn a_call_whose_list_fails_is_unreachable_and_asks_nobody() {
+    let (server, methods) = labels(false);
+    let (gate, client) = asking(&server);
     let response = client
         .call("labels", json!({ "method": "create" }))
         .message();
-    assert_stopped(&response, "approval", "list of tools has failed");
+    assert_stopped(&response, "unreachable", "list of tools has failed: no");
+    let denial = &response["result"]["_meta"]["dev.tollgate/denial"];
+    assert!(denial.to_string().contains("1000"), "{denial}");
+    assert!(!done(&gate, "approvals list").contains("labels"));
+    assert!(!methods.lock().unwrap().contains(&"tools/call".to_owned()));
+}
+
+/// A server with a tool that reads, one that deletes, one that does either, and one that calls the
+/// others by name.
+fn notes() -> Played {
+    played(true, |asked| {
+        let mut list = played::tools(["list_notes", "delete_note", "list_runs", "call_tool"]);
+        list["tools"][2]["inputSchema"]["properties"] = json!({ "purge": { "type": "boolean" } });
+        list["tools"][3]["inputSchema"]["properties"] =
+            json!({ "name": { "type": "string" }, "arguments": { "type": "object" } });
+        match asked.method {
+            "tools/list" => asked.result(list),
+            _ => asked.text("done"),
+        }
+    })
+}
+
+#[test]
+fn under_read_only_a_list_has_only_the_tools_that_can_pass() {
+    let server = notes();
+    let all = ["call_tool", "delete_note", "list_notes", "list_runs"];
+    let lowered = json!({ "delete_note": { "risk": "low" } });
+    for (keys, baseline, expected) in [
+        (json!({ "posture": "read-only" }), "open", &all[2..]),
+        (
+            json!({ "posture": "read-only", "tools": lowered }),
+            "open",
+            &all[1..],
+        ),
+        (
+            json!({ "posture": "read-only", "list_denied": "show" }),
+            "open",
+            &all[..],
+        ),
+        (
+            json!({ "posture": "read-only", "mode": "shadow" }),
+            "ask",
+            &all[..],
+        ),
+        (
+            json!({ "mode": "shadow", "tools": lowered }),
+            "read-only",
+            &all[2..],
+        ),
+    ] {
+        let grant = new_token();
+        let files = config(&server.entry(), keys.clone(), &[&grant]);
+        let gate = Gate::start(&format!("{files}baseline: {{ posture: {baseline} }}\n"));
+        for path in ["s", ""] {
+            let list = gate
+                .client(path, &grant)
+                .modern("tools/list", json!({}))
+                .text();
+            let shown = Vec::from_iter(all.into_iter().filter(|name| list.contains(name)));
+            assert_eq!(shown, expected, "{keys} under {baseline} at /{path}");
+        }
+    }
+}
+
+#[test]
+fn a_tool_that_calls_another_is_judged_by_that_one_too() {
+    let server = notes();
+    let (_gate, client) = asking(&server);
+    let call = |arguments| client.call("call_tool", arguments).message();
+    assert_eq!(code(&call(json!({ "name": "list_notes" }))), None);
+    for (arguments, reason) in [
+        (json!({ "name": "delete_note" }), "it deletes"),
+        (json!({ "name": "list_runs" }), "it deletes"),
+        (json!({ "name": "list_others" }), "any other tool"),
+        (json!({ "name": "call_tool" }), "any other tool"),
+        (
+            json!({ "name": "list_notes", "Name": "delete_note" }),
+            "any other tool",
+        ),
+        (json!({}), "any other tool"),
+    ] {
+        assert_stopped(&call(arguments), "approval", reason);
+    }
 }
 
 #[test]
@@ -209,6 +291,8 @@ fn a_changed_definition_raises_a_risk_at_once_and_lowers_it_once_it_is_accepted(
         Some("approval")
     );
     accept("Deletes the forecast.");
+    // An accepted form is judged by itself, whichever was accepted last.
+    assert_eq!(described("Tells the weather."), None);
     assert_eq!(described("Gets the forecast.").as_deref(), Some("approval"));
     accept("Gets the forecast.");
     assert_eq!(described("Gets the forecast."), None);

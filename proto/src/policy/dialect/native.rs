@@ -54,7 +54,7 @@ pub(in crate::policy) struct Document {
     mode: Mode,
     /// Which methods besides `tools/call` pass. Default: all that the protocol version knows.
     methods: Option<Spanned<MethodsIn>>,
-    /// `show` leaves tools that the default denies in `tools/list`. Default: `hide`.
+    /// `show` leaves tools that the default or `read-only` denies in `tools/list`. Default: `hide`.
     #[serde(default)]
     list_denied: ListDenied,
     /// `code` hides rule, max and remaining from the agent. Default: `full`.

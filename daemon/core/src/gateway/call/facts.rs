@@ -2,17 +2,20 @@
 
 use super::{Request, run};
 use crate::{
-    base::{clock, permit::Permits},
+    base::permit::Permits,
     gateway::{
         reply::body::messages,
         request::{
-            context::{NeededFact, RequestContext},
+            context::{NeededFact, OwnList, RequestContext},
             headers,
             record::Recorder,
             state::Worker,
         },
     },
-    servers::upstream::pages::{Pages, own_id},
+    servers::{
+        catalog::{LIST_WAIT, ReaderKey},
+        upstream::pages::{ListEnd, follow, own_id, page_in},
+    },
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -22,11 +25,11 @@ use proto::{
     id::RequestId,
     marks::Query,
     mcp::{Capabilities, DefinitionKind, bridge},
-    printable,
     scan::{self, Body, Object, Sender},
 };
 use serde_json::json;
 use std::rc::Rc;
+use tokio::time::timeout;
 
 const LOG: &str = "daemon::gateway::call::facts";
 
@@ -58,15 +61,14 @@ pub async fn learn(
         NeededFact::StoredPins(kind) => {
             facts.are_pins_stored = Some(shared.pins.wait_until_stored(&caller.server, kind).await);
         }
-        NeededFact::List(kind) => {
-            for _ in 0..LISTS_MAX {
-                let requested_ns = clock::boot_ns();
-                facts.listed = Some(Box::pin(list(worker, context, kind, body)).await);
-                let is_overtaken = (caller.upstream.iter())
-                    .any(|(_, profile)| profile.list_changes.has_overtaken(requested_ns));
-                if facts.listed != Some(Ok(())) || !is_overtaken {
-                    break;
-                }
+        NeededFact::List(key) => {
+            let turn = shared.catalog.turn(&caller.server, &key);
+            let own_turn = turn.try_lock();
+            if own_turn.is_err() && !std::mem::replace(&mut facts.has_awaited_list, true) {
+                // Another call is listing for the same reader, and that list may do.
+                let _ = timeout(LIST_WAIT, turn.lock()).await;
+            } else {
+                facts.listed = Some(Box::pin(current_list(worker, context, *key, body)).await);
             }
         }
         NeededFact::Answers(names, question) => {
@@ -105,6 +107,25 @@ pub async fn learn(
     context.facts = Some(facts);
 }
 
+/// Requests a list, and again if the server's definitions have changed meanwhile.
+async fn current_list(
+    worker: &Rc<Worker>,
+    context: &RequestContext,
+    key: ReaderKey,
+    call: &Bytes,
+) -> Result<OwnList, String> {
+    let catalog = &worker.shared.catalog;
+    let mut requested = catalog.stamp();
+    for _ in 0..LISTS_MAX {
+        requested = catalog.next_stamp();
+        list(worker, context, key.kind, call).await?;
+        if catalog.changed(&context.caller.server) < requested {
+            break;
+        }
+    }
+    Ok(OwnList { key, requested })
+}
+
 /// Requests a whole list in the caller's name and session. The pins and the catalog observe its
 /// pages as they pass.
 async fn list(
@@ -122,8 +143,12 @@ async fn list(
         Ok(Body::One(call)) if call.meta_version.is_some() => Some(Capabilities::of(&call)),
         _ => None,
     };
-    let (mut pages, mut params) = (Pages::default(), json!({}));
-    loop {
+    let (server, _) = context
+        .caller
+        .upstream
+        .as_ref()
+        .ok_or("the grant no longer has it")?;
+    let end = follow::<String>(async |params| {
         let mut own = context.another();
         own.headers.remove(FieldName::LastEventId);
         let mut request =
@@ -150,17 +175,10 @@ async fn list(
             .map_err(|error| error.detail)?
             .unwrap_or_default();
         let response = Object::read(&response).unwrap_or_default();
-        if response.get("result").is_none() {
-            let why = response
-                .child("error")
-                .text("message")
-                .unwrap_or_else(|| "its reply cannot be read".into());
-            return Err(printable::line(&format!("{why:.300}")).into_owned());
-        }
-        match pages.next(response.child("result").text("nextCursor")) {
-            Ok(Some(next)) => params = next,
-            Ok(None) => return Ok(()),
-            Err(_) => return Err("it has too many pages".into()),
-        }
+        Ok(page_in(&response, server)?.and_then(|page| page.text("nextCursor")))
+    });
+    match end.await? {
+        ListEnd::Whole => Ok(()),
+        ListEnd::Cut => Err("it has too many pages".into()),
     }
 }

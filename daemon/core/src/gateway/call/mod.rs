@@ -46,7 +46,7 @@ use std::{pin::pin, rc::Rc, time::Duration};
 /// How often a request is routed at most. A node may have to learn a server's era, then that its session has moved.
 const ROUTES_MAX: usize = 5;
 /// How many facts one request waits for at most: each once, and again after a change of the view.
-const FACTS_MAX: usize = 14;
+const FACTS_MAX: usize = 16;
 /// For how long a large body is kept in case that it needs another route. Servers say so at once, but may work for long.
 const BODY_KEPT: Duration = Duration::from_secs(1);
 

@@ -117,6 +117,10 @@ impl Admitted {
                 generation: is_own_connection
                     .then(|| message.target.generation(protocol.session.as_ref()))
                     .flatten(),
+                list_origin: (!calls_tool).then(|| {
+                    let connection = message.target.list_connection(protocol.session.as_ref());
+                    (connection, worker.shared.catalog.stamp()).into()
+                }),
                 is_translated,
                 shares_tasks: calls_tool
                     && (era == Era::Modern || envelope.task)
@@ -213,6 +217,7 @@ impl Admitted {
                 reaches_server: matches!(target, Target::Server(_)),
                 client: outgoing::client(&target, caller, session, false),
                 generation,
+                list_origin: None,
                 is_translated: false,
                 // The reply to a resumed call may be a task.
                 shares_tasks: (target.direct()).is_some_and(|connection| !connection.is_held()),

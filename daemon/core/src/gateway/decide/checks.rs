@@ -106,18 +106,16 @@ impl<'a> Checks<'a> {
         };
         let subject = subject.map_err(|violation| LocalReply::violation(&violation, id))?;
         let policy = binding.policy.as_deref();
-        let tools = policy
-            .filter(|policy| policy.reads_arguments())
-            .and_then(|_| self.context.caller.tools(&self.shared.catalog));
+        let snapshot = policy.and_then(|policy| self.snapshot(policy, &subject, session));
         let limited = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session_name = limited.map(|session| session.name.text());
         let caller = Caller {
             grant: self.context.caller.owner(),
             keys: Some(&binding.keys),
             session: sole_client.map_or(session_name.as_deref(), |client| Some(&client.session)),
-            types: tools
-                .as_ref()
-                .and_then(|tools| tools.types(subject.tool()?)),
+            types: (snapshot.as_ref())
+                .filter(|_| policy.is_some_and(Policy::reads_arguments))
+                .and_then(|snapshot| snapshot.last_known(subject.tool()?)?.types()),
             unix_ms: self.context.now.unix_ms,
         };
         let denied = |denial: &Denial<'_>, recorder: &Recorder| {
@@ -126,24 +124,19 @@ impl<'a> Checks<'a> {
         };
         let (has_rules, has_posture) =
             (self.view.rules.any, policy.is_some_and(Policy::has_posture));
-        let mut verdict;
-        // The block keeps `lacking` out of the future, for which every connection has room.
-        {
-            let mut lacking = None;
-            verdict = if has_rules {
-                match self.judge(&subject, &caller, session, recorder) {
-                    Ok(verdict) => verdict,
-                    Err(fact) => return self.wait_for(fact, of_grant.as_ref(), recorder),
-                }
-            } else if has_posture {
-                self.evaluate_rated(&subject, &caller, limiter.usage(), &mut lacking)
+        let mut verdict = if has_rules || has_posture {
+            let judged = if has_rules {
+                self.judge(&subject, &caller, snapshot.as_deref(), recorder)
             } else {
-                admit(&subject, policy, &caller, limiter.usage())
+                self.evaluate_rated(&subject, &caller, limiter.usage(), snapshot.as_deref())
             };
-            if let Some(fact) = lacking {
-                return self.wait_for(fact, of_grant.as_ref(), recorder);
+            match judged {
+                Ok(verdict) => verdict,
+                Err(fact) => return self.wait_for(fact, of_grant.as_ref(), recorder),
             }
-        }
+        } else {
+            admit(&subject, policy, &caller, limiter.usage())
+        };
         if (has_rules || has_posture)
             && let Some(reason) = verdict.posture_reason()
         {

@@ -2,7 +2,10 @@
 //! connection must know of its client.
 
 use crate::{
-    base::{clock, view::Binding},
+    base::{
+        clock,
+        view::{Binding, PinMode},
+    },
     gateway::{
         exchange::{CallResources, Continuation, Decision, Outgoing, affinity, rounds::Rounds},
         request::{
@@ -13,6 +16,7 @@ use crate::{
         route::{ClientProtocol, Target},
     },
     servers::{
+        catalog::ListConnection,
         sessions::{ServerLink, ServerRoute, Session, Ticket},
         upstream::{Call, Connection, Context, bridge::Requester, client::Client},
     },
@@ -21,7 +25,7 @@ use proto::{
     generation::{Generation, OWN_STREAM},
     http1::{FieldName, Fields},
     mcp::{
-        self, Capabilities, Era, MODERN,
+        self, Capabilities, DefinitionKind, Era, MODERN,
         bridge::{self, LogLevel},
         params::{self, ParamHeader},
     },
@@ -248,8 +252,10 @@ fn with_declared<T>(
     call: &Envelope<'_>,
     each: impl FnOnce(&[ParamHeader]) -> T,
 ) -> Option<T> {
-    let tools = caller.tools(&shared.catalog)?;
-    tools.param_headers(call.name.as_deref()?).map(each)
+    let snapshot = caller.any_snapshot(&shared.catalog);
+    Some(each(
+        snapshot.of_account(call.name.as_deref()?)?.param_headers(),
+    ))
 }
 
 /// Whether the tool of a call declares `Mcp-Param-*` headers. `None`: no list has shown that tool.
@@ -299,18 +305,22 @@ pub async fn learn_tools(
     connection: &Connection,
     context: &Context,
 ) {
-    let Some((server, profile)) = &caller.upstream else {
+    let Some((server, _)) = &caller.upstream else {
         return;
     };
-    let requested_ns = clock::boot_ns();
+    let catalog = &worker.shared.catalog;
+    let requested = catalog.stamp();
     let note = |page: Vec<u8>| {
         let response = mcp::result(b"0", &page);
         if scan::read(&response, &context.bounds.scan(), Sender::Server).is_ok() {
-            worker
-                .shared
-                .catalog
-                .note_for(&caller.server, caller.list_reader(), Value::new(&page));
-            profile.list_changes.outdate_if_overtaken(requested_ns);
+            // The pins do not see this list, so it must judge no call.
+            let key = caller.reader_key(DefinitionKind::Tool, ListConnection::Stateless);
+            catalog.note_page(
+                &caller.server,
+                key.on_any_connection(),
+                requested,
+                Value::new(&page),
+            );
         }
     };
     let _ = Client::new(connection.clone(), MODERN[0], server)
@@ -333,6 +343,7 @@ pub fn notes_tools(
             || policy.names_tools()
             || !policy.uses.deciders.is_empty()
     }) || caller.is_member
+        || binding.server.rules.pin == PinMode::Enforce
         || shared.tenancy().notes_every_list
         || direct.is_none()
 }

@@ -1,15 +1,15 @@
 //! Gives the reader of replies the rules of an exchange, and acts on what they find.
 
-use super::rules::pin_reader;
 use crate::{
     base::view::{PinMode, Server},
     gateway::{
         exchange::{Decision, Exchange, ReplyProgress},
         request::error::LocalReply,
     },
+    servers::catalog::mildest_ratings,
 };
 use proto::{
-    mcp,
+    mcp::{self, DefinitionKind},
     replies::{Awaited, Buffering, Findings, Reader, ReplyRules, ResponseKind},
 };
 use std::sync::Arc;
@@ -30,8 +30,10 @@ pub fn apply(
     let policy = progress.policy.as_deref().filter(|policy| policy.uses.any);
     let is_call = matches!(response, ResponseKind::Of(..));
     let is_watched = server.rules.is_pinned() && response == ResponseKind::Definitions;
-    if policy.is_none() && !is_watched && pins.is_none() && (is_call || !server.rules.are_active())
-    {
+    let hides_by_risk =
+        || (progress.policy.as_deref()).is_some_and(|policy| policy.hides_by_risk());
+    let edits_lists = !is_call && (server.rules.are_active() || hides_by_risk());
+    if policy.is_none() && !is_watched && pins.is_none() && !edits_lists {
         return;
     }
     let mut rules = ReplyRules::new(response, policy);
@@ -39,6 +41,7 @@ pub fn apply(
     if !is_call {
         rules.overrides.clone_from(&server.rules.overrides);
         rules.notes_definitions = is_watched;
+        rules.rate_tools = Some(mildest_ratings);
     }
     if let Some(pins) = pins {
         rules.pins = Some(pins);
@@ -124,14 +127,18 @@ pub fn note(mut findings: Findings, exchange: &mut Exchange) {
         }
     }
     for (kind, result) in std::mem::take(&mut findings.definitions) {
-        let is_judged = rules.as_ref().is_some_and(|rules| rules.pins.is_some());
         let decision = &exchange.decision;
-        let reader = pin_reader(caller, decision.session_key(), decision.path.generation);
-        (shared.pins).observe_for(&caller.server, kind, &result, reader, is_judged);
-        if let Some((_, profile)) = &caller.upstream {
-            profile
-                .list_changes
-                .outdate_if_overtaken(exchange.recorder.arrived_ns());
+        let reader = (
+            caller.list_reader(),
+            decision.session_key(),
+            decision.path.generation,
+        );
+        (shared.pins).observe_by(&caller.server, kind, &result, reader);
+        // Only enforced pins judge prompts. Tools reach the catalog with or without pins.
+        if kind == DefinitionKind::Prompt
+            && rules.as_ref().is_some_and(|rules| rules.pins.is_some())
+        {
+            decision.note_page(kind, &result);
         }
     }
     if !findings.found.is_empty() || findings.cut.is_some() {

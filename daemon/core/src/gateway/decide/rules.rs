@@ -4,42 +4,26 @@
 //! gets that one, and the message is decided again. The order is that of the manual: the policy's own rules, then pins, then
 //! deciders. Approvals and limits come after all of these.
 
-use super::{checks::Checks, marking::ONLY_PRESUMED};
+use super::{checks::Checks, definition::NoDefinition, marking::ONLY_PRESUMED};
 use crate::{
-    base::{hash::fingerprint, view::PinMode},
     gateway::request::{
-        access::Caller,
         context::{Facts, NeededFact},
         record::Recorder,
     },
     rules::deciders::{Answer, Question},
-    servers::sessions::Session,
-    state::pins::PinStanding,
+    servers::catalog::{Definition, Snapshot},
 };
 use proto::{
     admit::{self, Subject},
-    generation::Generation,
     held::{audited_arguments, has_secret_name},
     mcp::DefinitionKind,
     policy::{CallerFacts, Code, Denial, Policy, Target, TargetKind, Verdict, contradiction},
 };
-use std::cell::Cell;
+use std::{cell::Cell, time::Duration};
 
-/// Whose list a call is judged by under `pin: enforce`. Each session may have a process or a
-/// replica of another version.
-pub fn pin_reader(caller: &Caller, session: Option<u64>, generation: Option<Generation>) -> String {
-    let reader = caller.list_reader();
-    // The list of a server's former address says nothing about the present one.
-    let address = caller
-        .upstream
-        .as_ref()
-        .map(|(server, _)| fingerprint(&server.transport.address()));
-    format!(
-        "{}\n{}\n{address:?}\n{session:?}\n{generation:?}",
-        reader.grant,
-        reader.account.unwrap_or_default()
-    )
-}
+/// A server may take a change back, so a list that is older than this is requested again before a
+/// call is denied for it.
+const CHANGED_LIFE: Duration = Duration::from_secs(1);
 
 impl<'a> Checks<'a> {
     /// Also notes in the record what `audit_args` keeps.
@@ -48,10 +32,10 @@ impl<'a> Checks<'a> {
         &self,
         subject: &Subject<'a>,
         caller: &admit::Caller<'a>,
-        session: Option<&Session>,
+        snapshot: Option<&Snapshot>,
         recorder: &mut Recorder,
     ) -> Result<Verdict<'a>, NeededFact> {
-        let verdict = self.verdict(subject, caller, session, recorder);
+        let verdict = self.verdict(subject, caller, snapshot, recorder);
         if let Some(policy) = self.binding.policy.as_deref()
             && policy.uses.audits_arguments
             && verdict.is_ok()
@@ -78,7 +62,7 @@ impl<'a> Checks<'a> {
         &self,
         subject: &Subject<'a>,
         caller: &admit::Caller<'a>,
-        session: Option<&Session>,
+        snapshot: Option<&Snapshot>,
         recorder: &mut Recorder,
     ) -> Result<Verdict<'a>, NeededFact> {
         if let Some(denial) = self
@@ -87,7 +71,7 @@ impl<'a> Checks<'a> {
         {
             return Ok(Verdict::Deny(denial));
         }
-        let facts = self.context.facts.as_deref().unwrap_or(Facts::NONE);
+        let facts = self.facts();
         let policy = self.binding.policy.as_deref();
         let person = self.context.caller.person.as_ref();
         let claims = person
@@ -110,14 +94,11 @@ impl<'a> Checks<'a> {
             has_marks: &has_marks,
             lacks_marks: false.into(),
         };
-        let mut lacking = None;
-        let mut verdict = self.evaluate_rated(subject, caller, &known, &mut lacking);
+        let verdict = self.evaluate_rated(subject, caller, &known, snapshot);
         if known.lacks_marks.get() {
             return Err(NeededFact::Marks);
         }
-        if let Some(fact) = lacking {
-            return Err(fact);
-        }
+        let mut verdict = verdict?;
         let doubt = match facts.marks {
             Some(Err(_)) => Some("The caller's marks cannot be read now, so it counts as marked"),
             Some(Ok(_)) | None => is_presumed.get().then_some(ONLY_PRESUMED),
@@ -131,7 +112,7 @@ impl<'a> Checks<'a> {
         ) else {
             return Ok(verdict);
         };
-        let is_pinned = self.binding.server.rules.pin == PinMode::Enforce;
+        let is_pinned = self.enforces_pins();
         if self.prepared.is_none() && !is_pinned && policy.uses.deciders.is_empty() {
             return Ok(verdict);
         }
@@ -140,7 +121,7 @@ impl<'a> Checks<'a> {
             .and_then(|prepared| prepared.refusal.clone())
             .filter(|_| target.is_some())
             .map_or_else(
-                || self.pinned(target, session, facts),
+                || self.pinned(target, snapshot, facts),
                 |refusal| Ok(Some(refusal)),
             )?
         {
@@ -153,7 +134,7 @@ impl<'a> Checks<'a> {
                 return Ok(Verdict::Deny(denial));
             }
             (recorded, Some(target)) => self
-                .authorized(policy, target, facts, recorder)?
+                .authorized(policy, target, snapshot, recorder)?
                 .or(recorded),
         };
         Ok(match (denial, verdict) {
@@ -176,12 +157,12 @@ impl<'a> Checks<'a> {
     fn pinned(
         &self,
         target: Option<Target<'_>>,
-        session: Option<&Session>,
+        snapshot: Option<&Snapshot>,
         facts: &Facts,
     ) -> Result<Option<Denial<'static>>, NeededFact> {
         let (server, method) = (&self.binding.server, self.message.method);
         let kind = match method {
-            _ if server.rules.pin != PinMode::Enforce => return Ok(None),
+            _ if !self.enforces_pins() => return Ok(None),
             "tools/call" | "tools/list" => DefinitionKind::Tool,
             "prompts/get" | "prompts/list" => DefinitionKind::Prompt,
             "initialize" | "server/discover" => DefinitionKind::Instructions,
@@ -205,23 +186,16 @@ impl<'a> Checks<'a> {
             return Ok(None);
         };
         let noun = noun.noun();
-        let generation =
-            (self.target.generation(session)).filter(|_| !self.target.translates(self.era));
-        let why = match (
-            pins.standing(
-                pin_reader(
-                    &self.context.caller,
-                    session.map(|session| session.key),
-                    generation,
-                ),
-                kind,
-                name,
-                facts.listed == Some(Ok(())),
-            ),
-            &facts.listed,
-        ) {
+        let is_accepted = |listed: &Definition| pins.accepts_all(kind, name, listed.digests());
+        let accepted = match self.definition(snapshot, name).map(is_accepted) {
+            Ok(false) => self
+                .definition_within(snapshot, name, CHANGED_LIFE)
+                .map(is_accepted),
+            other => other,
+        };
+        let why = match accepted {
             // Without a stored pin, the next start would accept whatever the server then lists.
-            (PinStanding::Accepted, _) if pins.has_unstored(kind) => {
+            Ok(true) if pins.has_unstored(kind) => {
                 return match facts.are_pins_stored {
                     None => Err(NeededFact::StoredPins(kind)),
                     Some(true) => Ok(None),
@@ -230,17 +204,17 @@ impl<'a> Checks<'a> {
                     }
                 };
             }
-            (PinStanding::Accepted, _) => return Ok(None),
-            (PinStanding::Changed, _) => format!(
+            Ok(true) => return Ok(None),
+            Ok(false) => format!(
                 "The server's definition of this {noun} is new or has changed, and an operator must accept it first"
             ),
-            (PinStanding::Unknown, None) => return Err(NeededFact::List(kind)),
-            (PinStanding::Unknown, Some(Err(why))) => {
+            Err(NoDefinition::Needs(fact)) => return Err(fact),
+            Err(NoDefinition::ListFailed(why)) => {
                 return unreachable(format!(
                     "The definition of this {noun} cannot be compared with its pin, because the server's list has failed: {why}"
                 ));
             }
-            (PinStanding::Unlisted | PinStanding::Unknown, _) => format!(
+            Err(NoDefinition::Unlisted) => format!(
                 "The server does not list this {noun}, and only accepted definitions can be used"
             ),
         };
@@ -251,9 +225,8 @@ impl<'a> Checks<'a> {
     /// would.
     fn ambiguous(
         &self,
-        policy: &Policy,
         target: Target<'_>,
-        facts: &Facts,
+        snapshot: Option<&Snapshot>,
         deciders: &[&str],
     ) -> Result<Option<Denial<'static>>, NeededFact> {
         let arguments = self.message.arguments.filter(|json| *json != b"{}");
@@ -261,26 +234,21 @@ impl<'a> Checks<'a> {
             return Ok(None);
         };
         let rule = format!("(decider {})", deciders.join(", "));
-        let reader = self.context.caller.list_reader();
-        let tools = (self.shared.catalog).tools_for(&self.binding.server.name, reader);
-        let is_tool = target.kind == TargetKind::Tool;
-        let tools = tools.filter(|tools| is_tool && tools.has(target.name));
-        if is_tool && tools.is_none() && policy.check_method("tools/list").is_ok() {
-            match &facts.listed {
-                None => return Err(NeededFact::List(DefinitionKind::Tool)),
-                Some(Err(why)) => {
-                    let message = format!(
-                        "The arguments cannot be compared with the tool's schema, because the server's list has failed: {why}"
-                    );
-                    return Ok(Some(Denial {
-                        retry_after_ms: Some(1_000),
-                        ..Denial::new(Code::Undecided, rule, message)
-                    }));
-                }
-                Some(Ok(())) => {}
+        let tools = snapshot.filter(|_| target.kind == TargetKind::Tool);
+        match self.definition(tools, target.name) {
+            Err(NoDefinition::Needs(fact)) if self.may_list_tools() => return Err(fact),
+            Err(NoDefinition::ListFailed(why)) => {
+                let message = format!(
+                    "The arguments cannot be compared with the tool's schema, because the server's list has failed: {why}"
+                );
+                return Ok(Some(Denial {
+                    retry_after_ms: Some(1_000),
+                    ..Denial::new(Code::Undecided, rule, message)
+                }));
             }
+            Ok(_) | Err(NoDefinition::Needs(_) | NoDefinition::Unlisted) => {}
         }
-        let schema = tools.as_ref().and_then(|tools| tools.schema(target.name));
+        let schema = tools.and_then(|tools| Some(tools.last_known(target.name)?.schema()));
         Ok(contradiction(arguments, schema).map(|why| Denial::new(Code::Rule, rule, why)))
     }
 
@@ -289,7 +257,7 @@ impl<'a> Checks<'a> {
         &self,
         policy: &Policy,
         target: Target<'_>,
-        facts: &Facts,
+        snapshot: Option<&Snapshot>,
         recorder: &mut Recorder,
     ) -> Result<Option<Denial<'static>>, NeededFact> {
         if policy.uses.deciders.is_empty() {
@@ -320,12 +288,13 @@ impl<'a> Checks<'a> {
         };
         let question = question.to_json();
         for name in &names {
-            let Some((.., answer)) = facts
+            let Some((.., answer)) = self
+                .facts()
                 .answers
                 .iter()
                 .find(|(decider, asked, _)| decider == name && *asked == question)
             else {
-                if let Some(denial) = self.ambiguous(policy, target, facts, &names)? {
+                if let Some(denial) = self.ambiguous(target, snapshot, &names)? {
                     return Ok(Some(denial));
                 }
                 return Err(NeededFact::Answers(

@@ -9,6 +9,7 @@ use crate::{
         tenancy::Tenancy,
     },
     servers::{
+        catalog::{ListConnection, Stamp},
         sessions::{Claims, Session},
         upstream::{Context, client::Client},
     },
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use proto::{
     admit::PaidCall,
     generation::Generation,
-    mcp::Era,
+    mcp::{DefinitionKind, Era},
     scan::{self, Envelope, Kind, Value},
 };
 use std::{
@@ -61,6 +62,9 @@ pub struct ServerPath {
     pub client: Option<Client>,
     /// See [`Target::generation`](crate::gateway::route::Target::generation).
     pub generation: Option<Generation>,
+    /// For a request that is no call: the connection that takes it, and the catalog's stamp before
+    /// it is sent.
+    pub list_origin: Option<Box<(ListConnection, Stamp)>>,
     /// The client is Legacy and the server Modern.
     pub is_translated: bool,
     /// The reply may be a task, at a server where other grants could name it.
@@ -130,6 +134,15 @@ impl ExchangeKind {
 }
 
 impl Decision {
+    /// Gives the catalog the result of this request, which is a page of definitions.
+    pub fn note_page(&self, kind: DefinitionKind, result: &[u8]) {
+        if let Some((connection, requested)) = self.path.list_origin.as_deref() {
+            let key = self.caller.reader_key(kind, *connection);
+            let catalog = &self.shared().catalog;
+            catalog.note_page(&self.caller.server, key, *requested, Value::new(result));
+        }
+    }
+
     pub fn shared(&self) -> &SharedState {
         &self.worker.shared
     }

@@ -7,7 +7,7 @@ use crate::{
         drain::{Drain, Phase},
         hash::fingerprint,
         permit::Permits,
-        view::{Binding, Endpoint, State, without_credentials},
+        view::{Binding, Endpoint, State},
     },
     gateway::{
         call::{self, Request},
@@ -24,7 +24,7 @@ use crate::{
         sessions::{Claims, Session, Unavailable},
         upstream::{
             messages::Messages,
-            pages::{PAGES_MAX, Pages, own_id},
+            pages::{ListEnd, PAGES_MAX, follow, own_id, page_in},
         },
     },
 };
@@ -34,7 +34,6 @@ use proto::{
     http1::FieldName,
     mcp::{self, APPS_EXTENSION, Capabilities, Description, Era, TASKS_EXTENSION, bridge},
     policy::Denial,
-    printable,
     scan::{Envelope, Object, repair},
 };
 use serde_json::{Value, json};
@@ -464,28 +463,26 @@ impl<'a> Members<'a> {
             && binding.policy.iter().any(|policy| policy.filters_lists())
             || server.rules.are_active()
             || binding.policy.iter().any(|policy| policy.uses.has_sections);
-        let (mut pages, mut params, mut idle) = (Pages::default(), json!({}), 0);
-        loop {
+        let mut idle = 0;
+        let end = follow::<String>(async |params| {
+            if idle == IDLE_PAGES_MAX {
+                listing.note_flaw(format!(
+                    "its list is cut after {idle} pages without a new entry"
+                ));
+                return Ok(None);
+            }
             let response = self
                 .response(binding, is_own, kind.method(), &params)
                 .await?;
             let response = Object::read(&response).unwrap_or_default();
-            let (page, error) = (response.child("result"), response.child("error"));
-            if response.get("result").is_none() {
-                if pages.may_have_ended() || error.get("code") == Some(b"-32601") {
-                    return Ok(());
-                }
-                let why = error
-                    .text("message")
-                    .unwrap_or_else(|| "its reply cannot be read".into());
-                let why = without_credentials(&why, &server.rules.credentials, server.http());
-                return Err(printable::line(&format!("{why:.300}")).into_owned());
-            }
+            let Some(page) = page_in(&response, server)? else {
+                return Ok(None);
+            };
             let has_tasks = is_own || !shared.sessions.profile(server).is_modern();
             let before = listing.count_seen();
             if !listing.add(kind, &server.prefix, &page, has_tasks, bounds) {
                 listing.note_flaw("its list is cut at bounds.reply_bytes".into());
-                return Ok(());
+                return Ok(None);
             }
             // A policy may hide all tools of many pages.
             let is_hidden = page.get(kind.key()) == Some(b"[]") && is_filtered;
@@ -493,20 +490,11 @@ impl<'a> Members<'a> {
                 true => 0,
                 false => idle + usize::from(!is_hidden),
             };
-            match pages.next(page.text("nextCursor")) {
-                Ok(Some(_)) if idle == IDLE_PAGES_MAX => {
-                    listing.note_flaw(format!(
-                        "its list is cut after {idle} pages without a new entry"
-                    ));
-                    return Ok(());
-                }
-                Ok(Some(next)) => params = next,
-                Ok(None) => return Ok(()),
-                Err(_) => {
-                    listing.note_flaw(format!("its list is cut after {PAGES_MAX} pages"));
-                    return Ok(());
-                }
-            }
+            Ok(page.text("nextCursor"))
+        });
+        if end.await? == ListEnd::Cut {
+            listing.note_flaw(format!("its list is cut after {PAGES_MAX} pages"));
         }
+        Ok(())
     }
 }

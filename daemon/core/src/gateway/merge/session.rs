@@ -16,17 +16,19 @@ use crate::{
     servers::{
         catalog::LIST_WAIT,
         sessions::Session,
-        upstream::{messages::Messages, pages::Pages},
+        upstream::{
+            messages::Messages,
+            pages::{ListEnd, PageFailure, follow, page_in},
+        },
     },
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::{
     mcp::{self, bridge::LogLevel},
-    printable,
     scan::{self, Envelope, Object},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::rc::Rc;
 use tokio::time::timeout;
 
@@ -277,38 +279,31 @@ async fn tasks_at(
         return Err(format!("its list is denied: {}", denial.message));
     }
     let too_long = || "its list is cut at bounds.reply_bytes".to_owned();
-    let mut pages = Pages::default();
-    let mut params: Option<Value> = Some(json!({}));
-    while let Some(asked) = params {
+    let end = follow::<String>(async |asked| {
         let reply = members
             .request(&binding.server.name, true, "tasks/list", &asked)
             .await;
-        let response = response(members, reply.ok_or("the grant no longer has it")?).await;
+        let reply = reply.ok_or_else(|| "the grant no longer has it".to_owned())?;
+        let response = response(members, reply).await;
         let response = response?.unwrap_or_default();
         let response = scan::repair::text(&response).unwrap_or(response);
         let response = Object::read(&response).unwrap_or_default();
-        let page = response.child("result");
-        let error = response.child("error");
-        let Some(listed) = page.get("tasks") else {
-            if pages.may_have_ended() || error.get("code") == Some(b"-32601") {
-                return Ok(());
-            }
-            let why = error
-                .text("message")
-                .unwrap_or_else(|| "its reply cannot be read".into());
-            return Err(printable::line(&format!("{why:.300}")).into_owned());
+        let Some(page) = page_in(&response, &binding.server)? else {
+            return Ok(None);
         };
+        let unreadable = || PageFailure::Declined("its reply cannot be read".to_owned());
+        let listed = page.get("tasks").ok_or_else(unreadable)?;
         room = room.checked_sub(listed.len()).ok_or_else(too_long)?;
         tasks.extend(
             scan::Value::new(listed)
                 .elements()
                 .map(|task| task.raw().to_vec()),
         );
-        params = pages
-            .next(page.text("nextCursor"))
-            .map_err(|_| too_long())?;
-    }
-    Ok(())
+        Ok(page.text("nextCursor"))
+    });
+    (end.await? == ListEnd::Whole)
+        .then_some(())
+        .ok_or_else(too_long)
 }
 
 /// Ends the session and its connections, on all nodes.

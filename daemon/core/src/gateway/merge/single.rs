@@ -9,7 +9,7 @@ use crate::{
         decide::outgoing,
         reply::body::ResponseBody,
         request::{
-            context::{NeededFact, RequestContext},
+            context::RequestContext,
             error::{self, LocalReply},
             headers,
             record::Recorder,
@@ -25,7 +25,6 @@ use bytes::{Buf, Bytes, BytesMut};
 use http::Method;
 use proto::{
     http1::FieldName,
-    mcp::DefinitionKind,
     scan::{Envelope, unprefix::Unprefixing},
 };
 use std::rc::Rc;
@@ -125,14 +124,6 @@ fn may_connect(worker: &Worker, context: &RequestContext, session: &Session) -> 
     access.is_some_and(|access| worker.shared.sessions.may_connect(session, &access))
 }
 
-/// Whether a posture would judge this caller by a list that its own session has not shown.
-fn rates_by_reused_list(worker: &Worker, context: &RequestContext) -> bool {
-    let caller = &context.caller;
-    let policy = (caller.grant.servers.get(&caller.server)).and_then(|own| own.policy.as_ref());
-    policy.is_some_and(|policy| policy.has_posture())
-        && worker.shared.listings.reusable.has_server(&caller.server)
-}
-
 /// A request that may give its session a connection of its own to the server.
 struct FirstCall {
     /// The request's context before its server was chosen.
@@ -156,10 +147,6 @@ impl FirstCall {
             .await
         {
             return Err(error::SESSION_UNKNOWN.reply(message.request_id()));
-        }
-        if message.method == "tools/call" && rates_by_reused_list(worker, context) {
-            let list = NeededFact::List(DefinitionKind::Tool);
-            call::facts::learn(worker, context, list, body, recorder.request()).await;
         }
         let next = call::decide(worker, context, message, body, protocol, recorder).await;
         // The session may have been deleted while its process started.

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use proto::{
     admit::PaidCall,
     held::ForwardedCall,
-    mcp::merged::Naming,
+    mcp::{DefinitionKind, merged::Naming},
     replies::{Awaited, Buffering, Reader, Reading},
-    scan::{Value, reply::Sequel},
+    scan::reply::Sequel,
 };
 use std::{
     pin::Pin,
@@ -173,14 +173,7 @@ fn note(reader: &Reader, reading: &mut Reading, exchange: &mut Exchange) {
         tracing::warn!(target: LOG, %server, tools = reading.left_out, "tools are left out of a list: they cannot be read strictly");
     }
     if let Some(result) = &reading.tools {
-        shared
-            .catalog
-            .note_for(&caller.server, caller.list_reader(), Value::new(result));
-        if let Some((_, profile)) = &caller.upstream {
-            profile
-                .list_changes
-                .outdate_if_overtaken(exchange.recorder.arrived_ns());
-        }
+        decision.note_page(DefinitionKind::Tool, result);
     }
     if !reading.links.is_empty() {
         // A resource that a result links to need not be in any list, so the endpoint must remember whose it is.

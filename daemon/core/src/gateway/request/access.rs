@@ -1,29 +1,28 @@
 //! Who sends a request, and what is remembered of it.
 
-use super::{
-    error::{self, Rejection},
-    recent_risks::RecentRisks,
-};
+use super::error::{self, Rejection};
 use crate::{
     auth::identity::Person,
     base::{
         bounds::Bounds,
         budget::ByteShare,
-        local_arc::{LastArc, LocalArc},
+        local_arc::LastArc,
         metrics::ServerMetrics,
         permit::{Permits, SpreadPermits},
         seal,
         view::{AccessDenied, Credential, Grant, Server},
     },
     servers::{
-        catalog::{Catalog, ListReader, Tools},
+        catalog::{Catalog, ListConnection, ListReader, ReaderKey, Snapshot, Stamp},
         sessions::{LastKey, Session},
         upstream::Profile,
     },
+    state::pins::{Pins, ToolPins},
 };
 use proto::{
     held::Origin,
     id::{GrantId, ServerName},
+    mcp::DefinitionKind,
     policy::Policy,
 };
 use std::{cell::RefCell, rc::Rc, sync::Arc};
@@ -62,14 +61,22 @@ pub struct Recent {
     session: RefCell<Option<Box<OpenedSession>>>,
     /// At an endpoint for several servers: the same caller at those that were chosen last.
     members: RefCell<Vec<Rc<Caller>>>,
-    /// The list that judges its calls, as of this count of [`Catalog::declarations`].
-    tools: RefCell<Option<(u64, Option<LocalArc<Tools>>)>>,
+    snapshot: RefCell<Option<TakenSnapshot>>,
+    /// What its server's pins say, as of this count of [`Pins::changes`].
+    pins: RefCell<Option<(u64, Option<Arc<ToolPins>>)>>,
     /// Copies of the name and the revision of its policy, whose counts no other caller writes.
     policy_label: RefCell<Option<(Arc<str>, Arc<str>)>>,
-    pub risks: RecentRisks,
     pub slot_key: LastKey,
     pub policy: LastArc<Policy>,
     pub bounds: LastArc<Bounds>,
+}
+
+/// The last snapshot, which serves further calls without a lock until the catalog changes.
+#[derive(Debug)]
+struct TakenSnapshot {
+    stamp: Stamp,
+    connection: ListConnection,
+    snapshot: Rc<Snapshot>,
 }
 
 #[derive(Debug)]
@@ -163,17 +170,59 @@ impl Caller {
         }
     }
 
-    /// The list by which its calls are judged.
+    pub fn reader_key(&self, kind: DefinitionKind, connection: ListConnection) -> ReaderKey {
+        let source =
+            (self.upstream.as_ref()).map_or(0, |(_, profile)| profile.list_changes.source());
+        ReaderKey::new(kind, self.list_reader(), source, connection)
+    }
+
+    /// The definitions that judge its calls on this connection.
     #[inline]
-    pub fn tools(&self, catalog: &Catalog) -> Option<LocalArc<Tools>> {
-        let mut last = self.recent.tools.borrow_mut();
-        let declarations = catalog.declarations();
-        last.take_if(|(known, _)| *known != declarations);
-        let (_, tools) = last.get_or_insert_with(|| {
-            let tools = catalog.tools_for(&self.server, self.list_reader());
-            (declarations, tools.map(LocalArc::from))
+    pub fn snapshot(
+        &self,
+        catalog: &Catalog,
+        kind: DefinitionKind,
+        connection: ListConnection,
+    ) -> Rc<Snapshot> {
+        let mut last = self.recent.snapshot.borrow_mut();
+        let stamp = catalog.stamp();
+        last.take_if(|last| {
+            (last.stamp, last.snapshot.key.kind, last.connection) != (stamp, kind, connection)
         });
-        tools.clone()
+        let taken = last.get_or_insert_with(|| TakenSnapshot {
+            stamp,
+            connection,
+            snapshot: catalog
+                .snapshot(&self.server, self.reader_key(kind, connection))
+                .into(),
+        });
+        taken.snapshot.clone()
+    }
+
+    /// A snapshot of its tools for [`Snapshot::of_account`], which is the same on all connections.
+    pub fn any_snapshot(&self, catalog: &Catalog) -> Rc<Snapshot> {
+        let last = self
+            .recent
+            .snapshot
+            .borrow()
+            .as_ref()
+            .map(|last| last.connection);
+        self.snapshot(
+            catalog,
+            DefinitionKind::Tool,
+            last.unwrap_or(ListConnection::Stateless),
+        )
+    }
+
+    /// Reads what its server's pins say about tools, mostly without a lock. `None`: the node has not
+    /// read them yet.
+    #[inline]
+    pub fn tool_pins<T>(&self, pins: &Pins, read: impl FnOnce(&ToolPins) -> T) -> Option<T> {
+        let mut last = self.recent.pins.borrow_mut();
+        let changes = pins.changes();
+        last.take_if(|(known, _)| *known != changes);
+        let (_, tools) = last.get_or_insert_with(|| (changes, pins.of(&self.server).tools()));
+        tools.as_deref().map(read)
     }
 
     /// Whose counters, sessions and links these are. A person stays the owner with a new token, and whichever grant a server comes from.

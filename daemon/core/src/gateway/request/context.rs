@@ -4,6 +4,7 @@ use super::access::Caller;
 use crate::{
     base::{clock, local_arc::LocalArc, permit::Permit, view::View},
     rules::deciders::Answer,
+    servers::catalog::{ReaderKey, Stamp},
 };
 use bytes::Bytes;
 use proto::{held::Clearance, http1::Fields, id::NodeId, marks, mcp::DefinitionKind, time::Now};
@@ -62,9 +63,17 @@ pub struct Facts {
     /// Whether the pins of the server's first list are stored, after a wait for that.
     pub are_pins_stored: Option<bool>,
     /// The gateway has requested the server's list.
-    pub listed: Option<Result<(), String>>,
+    pub listed: Option<Result<OwnList, String>>,
+    /// The call has waited for a list that another call had requested.
+    pub has_awaited_list: bool,
     /// Each decider with its question, and its answer if it gave one.
     pub answers: Vec<(String, Bytes, Option<Answer>)>,
+}
+
+/// A list that the gateway has requested for one call.
+pub struct OwnList {
+    pub key: ReaderKey,
+    pub requested: Stamp,
 }
 
 impl Facts {
@@ -73,6 +82,7 @@ impl Facts {
         pins: None,
         are_pins_stored: None,
         listed: None,
+        has_awaited_list: false,
         answers: Vec::new(),
     };
 }
@@ -84,7 +94,7 @@ pub enum NeededFact {
     Marks,
     Pins,
     StoredPins(DefinitionKind),
-    List(DefinitionKind),
+    List(Box<ReaderKey>),
     /// Of these deciders, to this question.
     Answers(Vec<String>, Bytes),
 }

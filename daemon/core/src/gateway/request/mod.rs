@@ -10,7 +10,6 @@ pub mod error;
 pub mod headers;
 pub mod life;
 pub mod own_copies;
-pub mod recent_risks;
 pub mod record;
 pub mod scan;
 pub mod sole_client;

@@ -35,7 +35,7 @@ use crate::{
     servers::{
         catalog::{Catalog, Listings},
         sessions::{Access, Holder, Sessions},
-        upstream::{DefinitionKeeper, Upstreams, bridge::WaitingCalls, stdio},
+        upstream::{Upstreams, bridge::WaitingCalls, stdio},
     },
     spans::Spans,
     state::{
@@ -295,25 +295,13 @@ impl SharedState {
     }
 }
 
+/// The catalog hears of each change that a server announces, or that pins record on any node.
 fn new_sessions(peers: &Arc<Peers>, pins: &Arc<Pins>, catalog: &Arc<Catalog>) -> Arc<Sessions> {
-    let keeper = Arc::new(KeptDefinitions {
-        pins: pins.clone(),
-        catalog: catalog.clone(),
-    });
-    Sessions::new(peers.clone()).with_keeper(keeper).into()
-}
-
-#[derive(Debug)]
-struct KeptDefinitions {
-    pins: Arc<Pins>,
-    catalog: Arc<Catalog>,
-}
-
-impl DefinitionKeeper for KeptDefinitions {
-    fn outdate(&self, server: &ServerName) {
-        self.pins.of(server).outdate_lists();
-        self.catalog.outdate_declared(server);
-    }
+    let told = catalog.clone();
+    pins.on_change(move |server| told.outdate_declared(server));
+    Sessions::new(peers.clone())
+        .with_keeper(catalog.clone())
+        .into()
 }
 
 /// What one thread has for itself.

@@ -19,6 +19,7 @@ use crate::{
     auth::credentials::stand_in,
     base::clock,
     servers::{
+        catalog::ListConnection,
         sessions::{
             Access, ConnectionOwner, Location, ServerLink, ServerRoute, Session, Unavailable,
             Whereabouts,
@@ -96,6 +97,20 @@ impl Target {
                 .filter(|_| server_route.version != Some(MODERN[0])),
             (Some(id), Some(Location::Server(Some(first)))) if id == first => None,
             (Some(id), _) => Some(Generation::of_session(id)),
+        }
+    }
+
+    /// The connection whose lists say what the server does with this message.
+    #[inline]
+    pub fn list_connection(&self, session: Option<&Session>) -> ListConnection {
+        let is_stateless = |direct: &Connection| !direct.is_held() && direct.session_id().is_none();
+        match session {
+            _ if self.direct().is_some_and(is_stateless) => ListConnection::Stateless,
+            Some(own) => ListConnection::OfSession {
+                key: own.key,
+                generation: self.generation(session),
+            },
+            None => ListConnection::OfGrant,
         }
     }
 

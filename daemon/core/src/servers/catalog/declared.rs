@@ -1,100 +1,88 @@
-//! What lists of tools have declared as they passed: the types of arguments, and the headers that repeat arguments.
+//! Takes the pages of lists as they pass, and gives calls their [`Snapshot`].
 //!
-//! A server may list other tools for each [`ListReader`], so each has its own [`Tools`]. The server's newest list stands in for
-//! a reader that has none, unless the server tells callers apart: then that list may be another account's.
+//! Each page is kept for its own connection, where it judges calls, and for its account, where it
+//! gives types and headers to connections that have not listed.
 
 use super::{
-    class::risk_of_definition,
-    store::{Catalog, List, digest},
+    page::{Page, SCHEMAS_MAX},
+    reader::{ListConnection, ListReader, ReaderKey},
+    snapshot::{DEFINITION_LIFE, DatedPage, Snapshot, Tools},
+    store::{Catalog, Stamp},
 };
-use foldhash::fast::RandomState;
-use proto::{
-    id::ServerName,
-    mcp::params::{self, ParamHeader},
-    policy::{ArgumentTypes, ToolRisk},
-    scan::{KnownList, Value},
-};
+use crate::{base::clock, servers::upstream::DefinitionKeeper};
+use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
 use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet, HashMap},
-    hash::{Hash, Hasher},
-    sync::{Arc, OnceLock},
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
 const LOG: &str = "daemon::catalog::declared";
 
-/// Most schemas of one list, those within others included: 100,000 tools with four arguments each.
-const SCHEMAS_MAX: usize = 500_000;
-/// What a schema takes beside its text, roughly.
-const SCHEMA_BYTES: usize = 64;
-/// For how long a list rates calls. Not every server announces its changes.
-const RISK_LIFE: Duration = Duration::from_secs(300);
-/// The keys of a server's newest list, and of the newest that it gave to an account. No grant has them.
-const NEWEST: &str = "";
-const NEWEST_OF_ACCOUNT: &str = "\n";
-
-/// To whom a server has listed its tools.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ListReader<'a> {
-    pub grant: &'a str,
-    /// The scope of the caller's account, if the server tells callers apart.
-    pub account: Option<&'a str>,
-}
-
-/// The tools of one server, as one reader was shown them.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Tools {
-    by_name: HashMap<String, Declarations, RandomState>,
-    /// A last page has come, and no tool was left out.
-    is_whole: bool,
-}
-
-#[derive(Clone, Debug)]
-struct Declarations {
-    /// `None`: the tool has no schema.
-    types: Option<Arc<ArgumentTypes>>,
-    /// As the server wrote it.
-    definition: Arc<[u8]>,
-    digest: u64,
-    /// Its page has the name twice, differently.
-    is_ambiguous: bool,
-    /// The server has announced a change, and no page has shown this tool since. Its types are
-    /// still checked, but its risk is unknown.
-    is_outdated: bool,
-    /// Computed for the first call that a posture judges.
-    risk: OnceLock<Arc<ToolRisk>>,
-    param_headers: Vec<ParamHeader>,
-    /// How many schemas its own contains; at least one.
-    schemas: usize,
-    bytes: usize,
-}
-
 impl Catalog {
-    /// The newest list of a server, whoever has read it. It must not judge a call of one reader among several.
-    pub fn tools(&self, server: &ServerName) -> Option<Arc<Tools>> {
-        self.declared(server, &[NEWEST, NEWEST_OF_ACCOUNT])
-    }
-
-    /// The list by which this reader's calls are judged.
-    #[inline]
-    pub fn tools_for(&self, server: &ServerName, reader: ListReader<'_>) -> Option<Arc<Tools>> {
-        match reader.account {
-            None => self.declared(server, &[reader.grant, NEWEST]),
-            Some(_) => self.declared(server, &[&reader.key()]),
+    pub fn snapshot(&self, server: &ServerName, key: ReaderKey) -> Snapshot {
+        Snapshot {
+            own: self.declared(server, &key),
+            any: self.declared(server, &key.on_any_connection()),
+            changed: self.changed(server),
+            key,
         }
     }
 
-    /// The same, unless it is too old for the risks of its tools, with the time until it is.
+    /// Notes the result of a list that was requested at this stamp. It may be one page of several.
+    pub fn note_page(
+        &self,
+        server: &ServerName,
+        key: ReaderKey,
+        requested: Stamp,
+        result: Value<'_>,
+    ) {
+        let page = DatedPage {
+            page: self.share(server, Page::of(key.kind, result)),
+            requested,
+            arrived_ns: clock::boot_ns(),
+        };
+        let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
+        let mut fits = true;
+        for key in [key.on_any_connection(), key] {
+            self.declare(server, key, |tools: &mut Tools| {
+                fits &= tools.add(page.clone(), cursor.is_none())
+            });
+        }
+        if !fits {
+            tracing::warn!(target: LOG, %server, "its list of tools has over {SCHEMAS_MAX} schemas: some declared types are not checked");
+        }
+    }
+
+    /// The tools of a server, whoever has listed them. They must not judge a call.
+    pub fn tools(&self, server: &ServerName) -> Option<Arc<Tools>> {
+        let common = self.tools_for(server, ListReader::default());
+        common.or_else(|| self.newest_declared(server, is_of_account))
+    }
+
+    /// The tools that a server has listed to this reader's account.
+    pub fn tools_for(&self, server: &ServerName, reader: ListReader<'_>) -> Option<Arc<Tools>> {
+        let Snapshot { own, any, .. } = self.snapshot(server, key_of(reader));
+        own.or(any)
+    }
+
+    /// Those of [`Self::tools_for`] that are current, with the time until the first is not.
     pub fn recent_tools_for(
         &self,
         server: &ServerName,
         reader: ListReader<'_>,
     ) -> Option<(Arc<Tools>, Duration)> {
-        match reader.account {
-            None => self.recently_declared(server, &[reader.grant, NEWEST], RISK_LIFE),
-            Some(_) => self.recently_declared(server, &[&reader.key()], RISK_LIFE),
-        }
+        let mut tools = Arc::unwrap_or_clone(self.tools_for(server, reader)?);
+        let changed = self.changed(server);
+        let left = |dated: &DatedPage| {
+            let age = Duration::from_nanos(clock::boot_ns().saturating_sub(dated.arrived_ns));
+            DEFINITION_LIFE
+                .checked_sub(age)
+                .filter(|_| dated.requested >= changed)
+        };
+        tools.pages.retain(|dated| left(dated).is_some());
+        let life = tools.pages.iter().filter_map(left).min()?;
+        Some((tools.into(), life))
     }
 
     /// Notes a result of `tools/list` where there is only one reader.
@@ -102,56 +90,25 @@ impl Catalog {
         self.note_for(server, ListReader::default(), result);
     }
 
-    /// Notes the result of `tools/list`, which may be one page of several.
+    /// Notes a result of `tools/list` that has come over none of the gateway's connections.
     pub fn note_for(&self, server: &ServerName, reader: ListReader<'_>, result: Value<'_>) {
-        let array = result.get("tools").unwrap_or(Value::new(b"[]"));
-        let has_more = result
-            .get("nextCursor")
-            .is_some_and(|cursor| cursor.as_str().is_some());
-        let form = if has_more { "page" } else { "last page" };
-        let read = KnownList::derived(array.raw(), form, || Tools::read(array, has_more));
-        let page = &read.0;
-        let mut fits = read.1;
-        let key = reader.key();
-        let is_outdated = self.is_outdated(server, &key);
-        let tools = match self.declared::<Tools>(server, &[&key]) {
-            Some(known) if !is_outdated && known.contains(page) => known,
-            Some(known) => {
-                let mut tools = Arc::unwrap_or_clone(known);
-                for tool in tools.by_name.values_mut() {
-                    tool.is_outdated |= is_outdated;
-                }
-                tools.by_name.extend(page.by_name.clone());
-                tools.is_whole |= page.is_whole;
-                if tools
-                    .by_name
-                    .values()
-                    .map(|tool| tool.schemas)
-                    .sum::<usize>()
-                    > SCHEMAS_MAX
-                {
-                    fits = false;
-                    tools = page.clone();
-                    tools.is_whole = false;
-                }
-                self.share(server, tools)
-            }
-            None => self.share(server, page.clone()),
-        };
-        let newest = reader.account.map_or(NEWEST, |_| NEWEST_OF_ACCOUNT);
-        self.declare(server, &[&key, newest], tools);
-        if !fits {
-            tracing::warn!(target: LOG, %server, "its list of tools has over {SCHEMAS_MAX} schemas: some declared types are not checked");
-        }
+        self.note_page(server, key_of(reader), self.stamp(), result);
     }
 
     /// The names of the tools of each server whose whole list has passed, for any reader.
     pub fn names(&self) -> BTreeMap<ServerName, BTreeSet<String>> {
-        let servers = self.different::<Tools>().into_iter();
+        let servers = self.all_declared::<Tools>(is_of_account).into_iter();
         let names = servers.filter_map(|(server, mut lists)| {
-            lists.retain(|tools| tools.is_whole);
-            let names = lists.iter().flat_map(|tools| tools.by_name.keys().cloned());
-            (!lists.is_empty()).then(|| (server, names.collect()))
+            // Accounts mostly have the same pages.
+            let mut seen = BTreeSet::new();
+            lists.retain(|tools| {
+                seen.insert(Vec::from_iter(
+                    tools.pages.iter().map(|dated| Arc::as_ptr(&dated.page)),
+                ))
+            });
+            let mut whole = lists.iter().filter_map(|tools| tools.names()).peekable();
+            whole.peek()?;
+            Some((server, whole.flatten().cloned().collect()))
         });
         names.collect()
     }
@@ -163,144 +120,23 @@ impl Catalog {
         has_access: impl Fn(&str, &ServerName) -> bool,
     ) {
         self.retain(has_server, |key, server| {
-            let grant = key.split_once('\n').map_or(key, |(grant, _)| grant);
-            grant.is_empty() || has_access(grant, server)
+            key.grant.is_empty() || has_access(&key.grant, server)
         });
     }
 }
 
-impl<'a> ListReader<'a> {
-    fn key(self) -> Cow<'a, str> {
-        match self.account {
-            None => self.grant.into(),
-            Some(account) => format!("{}\n{account}", self.grant).into(),
-        }
+impl DefinitionKeeper for Catalog {
+    fn outdate(&self, server: &ServerName) {
+        self.outdate_declared(server);
     }
 }
 
-impl Tools {
-    /// How many there are, if the whole list has passed.
-    pub fn count(&self) -> Option<usize> {
-        self.is_whole.then_some(self.by_name.len())
-    }
-
-    pub fn has(&self, tool: &str) -> bool {
-        self.by_name.contains_key(tool)
-    }
-
-    pub fn types(&self, tool: &str) -> Option<&ArgumentTypes> {
-        self.by_name.get(tool)?.types.as_deref()
-    }
-
-    pub fn schema(&self, tool: &str) -> Option<&[u8]> {
-        let schema = Value::new(&self.by_name.get(tool)?.definition).get("inputSchema");
-        Some(schema.map_or(b"{}", |schema| schema.raw()))
-    }
-
-    pub fn risk(&self, tool: &str) -> Option<&Arc<ToolRisk>> {
-        let tool = self.by_name.get(tool).filter(|tool| !tool.is_outdated)?;
-        let readable = if tool.is_ambiguous {
-            &[][..]
-        } else {
-            &tool.definition
-        };
-        Some(
-            tool.risk
-                .get_or_init(|| risk_of_definition(readable).into()),
-        )
-    }
-
-    /// The `Mcp-Param-*` headers that a tool declares. `None`: no list has shown this tool.
-    pub fn param_headers(&self, tool: &str) -> Option<&[ParamHeader]> {
-        Some(&self.by_name.get(tool)?.param_headers)
-    }
-
-    /// Whether this page would add nothing.
-    fn contains(&self, page: &Self) -> bool {
-        let is_known = |(name, tool)| self.by_name.get::<String>(name) == Some(tool);
-        page.is_whole <= self.is_whole && page.by_name.iter().all(is_known)
-    }
-
-    /// Reads the tools of one page, and says whether all of them fit the bound.
-    fn read(array: Value<'_>, has_more: bool) -> (Self, bool) {
-        let mut tools = Self::default();
-        let mut schemas_left = SCHEMAS_MAX;
-        for tool in array.elements() {
-            let Some(name) = tool.get("name").and_then(|name| name.as_str()) else {
-                continue;
-            };
-            let Some(mut declarations) = Declarations::read(tool, &mut schemas_left) else {
-                return (tools, false);
-            };
-            if tools
-                .by_name
-                .get(&*name)
-                .is_some_and(|other| *other != declarations)
-            {
-                declarations.is_ambiguous = true;
-            }
-            tools.by_name.insert(name.into_owned(), declarations);
-        }
-        tools.is_whole = !has_more;
-        (tools, true)
-    }
+fn key_of(reader: ListReader<'_>) -> ReaderKey {
+    ReaderKey::new(DefinitionKind::Tool, reader, 0, ListConnection::OfGrant)
 }
 
-impl Declarations {
-    fn read(tool: Value<'_>, schemas_left: &mut usize) -> Option<Self> {
-        let declared = tool.get("inputSchema");
-        let schema = declared.unwrap_or(Value::new(b"{}"));
-        let before = *schemas_left;
-        let types = ArgumentTypes::read(schema, schemas_left)?;
-        let schemas = before - *schemas_left;
-        let param_headers = params::declared(schema);
-        let header_bytes: usize = param_headers.iter().map(ParamHeader::bytes).sum();
-        Some(Self {
-            types: declared.map(|_| types.into()),
-            definition: tool.raw().into(),
-            digest: digest(&tool.raw()),
-            is_ambiguous: false,
-            is_outdated: false,
-            risk: OnceLock::new(),
-            param_headers,
-            schemas,
-            // The types keep the names of properties, which cannot be longer than the schema.
-            bytes: size_of::<Self>()
-                + schemas * SCHEMA_BYTES
-                + schema.raw().len()
-                + tool.raw().len()
-                + header_bytes,
-        })
-    }
-}
-
-/// All else follows from the definition.
-impl PartialEq for Declarations {
-    fn eq(&self, other: &Self) -> bool {
-        let ours = &self.definition;
-        let theirs = &other.definition;
-        (Arc::ptr_eq(ours, theirs) || ours == theirs)
-            && self.is_ambiguous == other.is_ambiguous
-            && self.is_outdated == other.is_outdated
-    }
-}
-
-impl List for Tools {
-    fn bytes(&self) -> usize {
-        let each = self
-            .by_name
-            .iter()
-            .map(|(name, tool)| name.len() + tool.bytes);
-        size_of::<Self>() + each.sum::<usize>()
-    }
-}
-
-impl Hash for Tools {
-    /// Equal maps have their entries in different orders, so the digests of the definitions are added up.
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let digests = self.by_name.values().map(|tool| tool.digest);
-        (digests.fold(0, u64::wrapping_add), self.is_whole).hash(state);
-    }
+fn is_of_account(key: &ReaderKey) -> bool {
+    key.kind == DefinitionKind::Tool && key.route.is_none()
 }
 
 #[cfg(test)]
@@ -349,8 +185,8 @@ mod tests {
         let ann = reader("ann", None);
         let first = r#"{"tools":[{"name":"a"}],"nextCursor":"1"}"#;
         let rated = || {
-            let tools = tools(&catalog, ann).unwrap();
-            ["a", "b", "removed"].map(|name| tools.risk(name).is_some())
+            let snapshot = catalog.snapshot(&ServerName::new("s"), key_of(ann));
+            ["a", "b", "removed"].map(|name| snapshot.current(name, DEFINITION_LIFE, 0).is_some())
         };
         note(&catalog, ann, first);
         note(
@@ -373,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_add_up_and_equal_lists_are_kept_once() {
+    fn pages_add_up_and_equal_ones_are_kept_once() {
         let catalog = Catalog::default();
         let [paged, whole] = [reader("ann", None), reader("bob", None)];
         note(
@@ -383,10 +219,28 @@ mod tests {
         );
         assert_eq!(tools(&catalog, paged).unwrap().count(), None);
         note(&catalog, paged, r#"{"tools":[{"name":"b"}]}"#);
-        note(&catalog, whole, r#"{"tools":[{"name":"b"},{"name":"a"}]}"#);
+        note(&catalog, whole, r#"{"tools":[{"name":"b"}]}"#);
         let [paged, whole] = [paged, whole].map(|reader| tools(&catalog, reader).unwrap());
         assert_eq!(paged.count(), Some(2));
-        assert!(Arc::ptr_eq(&paged, &whole));
+        assert!(Arc::ptr_eq(&paged.pages[0].page, &whole.pages[0].page));
+    }
+
+    #[test]
+    fn a_page_that_arrives_late_does_not_replace_one_that_was_requested_after_it() {
+        let catalog = Catalog::default();
+        let server = ServerName::new("s");
+        let ann = reader("ann", None);
+        let early = catalog.stamp();
+        catalog.outdate_declared(&server);
+        note(
+            &catalog,
+            ann,
+            r#"{"tools":[{"name":"a","inputSchema":{}}]}"#,
+        );
+        let late = Value::new(br#"{"tools":[{"name":"a"},{"name":"b"}]}"#);
+        catalog.note_page(&server, key_of(ann), early, late);
+        let (current, _) = catalog.recent_tools_for(&server, ann).unwrap();
+        assert!(current.types("a").is_some() && !current.has("b"));
     }
 
     #[test]

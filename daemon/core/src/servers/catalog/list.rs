@@ -4,21 +4,18 @@ use crate::{
     base::{bounds::Bounds, view::Server},
     servers::{
         spawner::Spawner,
-        upstream::{Context, Error, client::Client},
+        upstream::{Context, Error, client::Client, pages::follow},
     },
 };
 use anyhow::{Context as _, anyhow};
 use proto::mcp::{Capabilities, apps::is_page};
 use serde::Deserialize;
-use serde_json::{Value, json, value::RawValue};
+use serde_json::{Value, value::RawValue};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 /// Deepest nesting of a definition. Reading and dropping one are recursive.
 const DEPTH_MAX: usize = 64;
-
-/// Most pages of one list of prompts or resources that are read.
-const PAGES_MAX: usize = 100;
 
 /// A tool as its server describes it.
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -135,22 +132,18 @@ async fn read_list(
     entries: &mut Vec<Value>,
     context: &Context,
 ) -> Result<(), Error> {
-    let mut params = json!({});
-    for _ in 0..PAGES_MAX {
-        let Ok(page) = client
-            .request_json(method, &params.to_string(), context)
-            .await?
-        else {
-            break;
+    let mut bytes = 0;
+    let end = follow::<Error>(async |params| {
+        let Ok(page) = client.request(method, &params, context).await? else {
+            return Ok(None);
         };
+        bytes += page.len();
         let page: Value = serde_json::from_slice(&page).unwrap_or_default();
         entries.extend(page[key].as_array().into_iter().flatten().cloned());
-        match &page["nextCursor"] {
-            Value::String(cursor) => params = json!({ "cursor": cursor }),
-            _ => break,
-        }
-    }
-    Ok(())
+        let cursor = page["nextCursor"].as_str().map(str::to_owned);
+        Ok(cursor.filter(|_| bytes <= context.bounds.reply_bytes))
+    });
+    end.await.map(drop)
 }
 
 /// Opens a connection, takes all pages of the server's tools, and closes it.

@@ -3,7 +3,8 @@
 //! The [`Catalog`] is the node's one store of lists, with one bound on memory. It keeps a list in the form that its user
 //! needs:
 //!
-//! - [`Tools`] has what a list declared as it passed to a [`ListReader`]. That reader's calls are checked against it.
+//! - A [`Snapshot`] has the [`Definition`]s that have passed to one [`ReaderKey`]. They judge that
+//!   reader's calls.
 //! - A [`Listing`] has a server's entries as an endpoint for several shows them. [`Listings`] requests them, and decides how
 //!   long a client waits.
 //! - [`AssessedTools`] has a server's tools with class and risk, for operators.
@@ -15,18 +16,23 @@ mod list;
 mod listings;
 mod merged;
 mod names;
+mod page;
 mod rank;
+mod reader;
 mod result;
 mod reusable;
+mod snapshot;
 mod store;
 
 pub use class::{Assessment, CallGuess, Guess, ToolClass, risk_of, risk_of_definition};
-pub use declared::{ListReader, Tools};
 pub use described::{AssessedTools, describe};
 pub use list::{Lister, ToolDefinition};
 pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};
+pub use page::{Definition, mildest_ratings};
 pub use rank::ranked;
+pub use reader::{ListConnection, ListReader, ReaderKey};
 pub use result::ToolResult;
 pub use reusable::ListVersion;
-pub use store::{Catalog, List, ListKey};
+pub use snapshot::{DEFINITION_LIFE, Snapshot, Tools};
+pub use store::{Catalog, List, ListKey, Stamp};

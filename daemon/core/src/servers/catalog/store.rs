@@ -4,6 +4,7 @@
 //! [`List`], and the state of the request for a newer one. Slots with equal lists share one copy. Finding and filling a slot
 //! take the same time however many readers a server has.
 
+use super::reader::ReaderKey;
 use crate::base::{clock, tasks::spawn_local, view::Server};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
@@ -17,12 +18,15 @@ use std::{
         Arc, LazyLock, Weak,
         atomic::{
             AtomicU64, AtomicUsize,
-            Ordering::{Acquire, Relaxed, Release},
+            Ordering::{AcqRel, Acquire, Relaxed},
         },
     },
     time::Duration,
 };
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Mutex, watch},
+    time::Instant,
+};
 
 const LOG: &str = "daemon::catalog::store";
 
@@ -38,30 +42,43 @@ const SESSION_LIST_LIFE: Duration = Duration::from_secs(600);
 pub trait List: Any + Send + Sync + std::fmt::Debug {
     /// The memory that it takes, roughly.
     fn bytes(&self) -> usize;
+
+    /// What it shares with other lists. Their memory is not a part of its own.
+    fn parts(&self) -> Vec<Arc<dyn List>> {
+        Vec::new()
+    }
 }
+
+/// A moment in the order of a catalog's changes. A clock could give two of them the same time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Stamp(u64);
 
 #[derive(Debug, Default)]
 pub struct Catalog {
     servers: DashMap<ServerName, ServerLists, RandomState>,
     /// What the last trim has left, and all that was added since.
     bytes: AtomicUsize,
-    /// Counts the changes of which declared list a reader has, and the announcements of others.
-    declarations: AtomicU64,
+    /// The latest [`Stamp`].
+    stamp: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct ServerLists {
     /// What lists have declared as they passed. The gateway cannot get these again by itself.
-    declared: Slots,
+    declared: Slots<ReaderKey>,
+    /// When the server was last known to have changed its definitions.
+    changed: Stamp,
+    /// Locked while a call waits for a list of this reader.
+    turns: HashMap<ReaderKey, Arc<Mutex<()>>, RandomState>,
     /// What the gateway has requested.
-    requested: Slots,
+    requested: Slots<Box<str>>,
     /// Each different list of these slots, by its digest.
     different: HashMap<u64, Weak<dyn List>, RandomState>,
     /// The server's configuration when an operator last asked for its tools.
     configuration: Option<Arc<Server>>,
 }
 
-type Slots = HashMap<Box<str>, Slot, RandomState>;
+type Slots<K> = HashMap<K, Slot, RandomState>;
 type Outcome = Result<Arc<dyn List>, ListFailure>;
 
 #[derive(Debug)]
@@ -73,8 +90,8 @@ struct Slot {
     /// The request that is under way. All who need the list wait for the same reply.
     request: Option<watch::Receiver<Option<Outcome>>>,
     is_of_session: bool,
-    /// The server has said since that its list has changed.
-    is_outdated: bool,
+    /// What it takes with its key, roughly.
+    bytes: usize,
 }
 
 /// Names a list that the gateway requests.
@@ -137,7 +154,11 @@ impl Catalog {
     ) -> PendingList {
         self.trim_if_full();
         let mut lists = self.servers.entry(key.server.clone()).or_default();
-        let slot = self.slot(&mut lists.requested, &key.reader);
+        let slot = self.slot(
+            &mut lists.requested,
+            key.reader[..].into(),
+            key.reader.len(),
+        );
         if let Some(pending) = slot.pending() {
             return pending;
         }
@@ -150,7 +171,8 @@ impl Catalog {
         let key = key.clone();
         spawn_local(async move {
             let fetched = fetch.await;
-            let outcome: Outcome = fetched.map(|list| catalog.share(&key.server, list) as _);
+            let outcome: Outcome =
+                fetched.map(|list| catalog.share(&key.server, Arc::new(list)) as _);
             // The slot may have been forgotten meanwhile, and another may have its key.
             if let Some(mut lists) = catalog.servers.get_mut(&key.server)
                 && let Some(slot) = lists.requested.get_mut(&*key.reader)
@@ -167,7 +189,11 @@ impl Catalog {
     pub fn adopt(&self, key: &ListKey, list: Arc<dyn List>) {
         self.trim_if_full();
         let mut lists = self.servers.entry(key.server.clone()).or_default();
-        let slot = self.slot(&mut lists.requested, &key.reader);
+        let slot = self.slot(
+            &mut lists.requested,
+            key.reader[..].into(),
+            key.reader.len(),
+        );
         slot.list = Some(list);
         if slot.request.is_none() {
             slot.used = clock::tokio_instant();
@@ -182,125 +208,125 @@ impl Catalog {
         }
     }
 
-    /// A declared list that was read after this is current for as long as this stays the same.
+    /// The present moment. Declared lists that were read after it are the latest for as long as it
+    /// stays the same.
     #[inline]
-    pub(crate) fn declarations(&self) -> u64 {
-        self.declarations.load(Acquire)
+    pub fn stamp(&self) -> Stamp {
+        Stamp(self.stamp.load(Acquire))
     }
 
-    /// The declarations of the first of these readers that has some.
-    #[inline]
-    pub(super) fn declared<T: List>(
+    /// Begins a moment that is later than that of every list so far.
+    pub fn next_stamp(&self) -> Stamp {
+        Stamp(self.stamp.fetch_add(1, AcqRel) + 1)
+    }
+
+    /// Notes that a server has changed its definitions. No list that was requested before is current.
+    pub fn outdate_declared(&self, server: &ServerName) {
+        // The lock comes first, so that whoever sees the new stamp also sees the change.
+        let mut lists = self.servers.entry(server.clone()).or_default();
+        lists.changed = self.next_stamp();
+    }
+
+    /// When a server was last known to have changed its definitions.
+    pub fn changed(&self, server: &ServerName) -> Stamp {
+        self.servers
+            .get(server)
+            .map(|lists| lists.changed)
+            .unwrap_or_default()
+    }
+
+    /// The lock that lets many calls of one reader wait for the same list.
+    pub fn turn(&self, server: &ServerName, key: &ReaderKey) -> Arc<Mutex<()>> {
+        let mut lists = self.servers.entry(server.clone()).or_default();
+        lists.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        lists.turns.entry(key.clone()).or_default().clone()
+    }
+
+    pub(super) fn declared<T: List>(&self, server: &ServerName, key: &ReaderKey) -> Option<Arc<T>> {
+        downcast(self.servers.get(server)?.declared.get(key)?.list.clone()?)
+    }
+
+    /// The list that has passed last, among those of the chosen readers.
+    pub(super) fn newest_declared<T: List>(
         &self,
         server: &ServerName,
-        readers: &[&str],
+        is_chosen: fn(&ReaderKey) -> bool,
     ) -> Option<Arc<T>> {
         let lists = self.servers.get(server)?;
-        let slot = readers
-            .iter()
-            .find_map(|reader| lists.declared.get(*reader));
-        downcast(slot?.list.clone()?)
+        let chosen = lists.declared.iter().filter(|(key, _)| is_chosen(key));
+        downcast(chosen.max_by_key(|(_, slot)| slot.used)?.1.list.clone()?)
     }
 
-    /// The same with the rest of its life, unless it should be listed again first. An old list is
-    /// withheld from one caller only, so that a busy server is asked once.
-    pub(super) fn recently_declared<T: List>(
+    /// The lists of the chosen readers, by server.
+    pub(super) fn all_declared<T: List>(
         &self,
-        server: &ServerName,
-        readers: &[&str],
-        life: Duration,
-    ) -> Option<(Arc<T>, Duration)> {
-        let lists = self.servers.get(server)?;
-        let (reader, slot) = readers
-            .iter()
-            .find_map(|reader| Some((reader, lists.declared.get(*reader)?)))?;
-        if slot.is_outdated {
-            return None;
-        }
-        let age = clock::tokio_instant().duration_since(slot.used);
-        if age < life {
-            return Some((downcast(slot.list.clone()?)?, life - age));
-        }
-        drop(lists);
-        self.servers
-            .get_mut(server)?
-            .declared
-            .get_mut(*reader)?
-            .used = clock::tokio_instant();
-        None
-    }
-
-    /// Notes that a server has announced other tools.
-    pub fn outdate_declared(&self, server: &ServerName) {
-        if let Some(mut lists) = self.servers.get_mut(server) {
-            lists
-                .declared
-                .values_mut()
-                .for_each(|slot| slot.is_outdated = true);
-            self.declarations.fetch_add(1, Release);
-        }
-    }
-
-    /// Whether the server has announced other tools since it has last listed some to this reader.
-    pub(super) fn is_outdated(&self, server: &ServerName, reader: &str) -> bool {
-        let lists = self.servers.get(server);
-        lists.is_some_and(|lists| {
-            lists
-                .declared
-                .get(reader)
-                .is_some_and(|slot| slot.is_outdated)
-        })
-    }
-
-    /// Gives these readers a list that [`Self::share`] has returned.
-    pub(super) fn declare(&self, server: &ServerName, readers: &[&str], list: Arc<dyn List>) {
-        let mut lists = self.servers.entry(server.clone()).or_default();
-        for reader in readers {
-            let slot = self.slot(&mut lists.declared, reader);
-            let before = slot.list.replace(list.clone());
-            if before.is_none_or(|before| !Arc::ptr_eq(&before, &list)) {
-                self.declarations.fetch_add(1, Release);
-            }
-            slot.used = clock::tokio_instant();
-            slot.is_outdated = false;
-        }
-        drop(lists);
-        self.trim_if_full();
-    }
-
-    /// The one copy of all lists of this server that equal this one.
-    pub(super) fn share<T: List + Hash + PartialEq>(&self, server: &ServerName, list: T) -> Arc<T> {
-        let digest = digest(&list);
-        let mut lists = self.servers.entry(server.clone()).or_default();
-        let known = lists.different.get(&digest).and_then(Weak::upgrade);
-        if let Some(known) = known.and_then(downcast).filter(|known| **known == list) {
-            return known;
-        }
-        self.bytes.fetch_add(list.bytes(), Relaxed);
-        let list = Arc::new(list);
-        lists.different.insert(digest, Arc::downgrade(&list) as _);
-        list
-    }
-
-    /// Each different list of one form, by server.
-    pub(super) fn different<T: List>(&self) -> Vec<(ServerName, Vec<Arc<T>>)> {
+        is_chosen: fn(&ReaderKey) -> bool,
+    ) -> Vec<(ServerName, Vec<Arc<T>>)> {
         let of_server = self.servers.iter().map(|lists| {
-            let all = lists.different.values().filter_map(Weak::upgrade);
-            (lists.key().clone(), all.filter_map(downcast).collect())
+            let chosen = lists.declared.iter().filter(|(key, _)| is_chosen(key));
+            let chosen = chosen.filter_map(|(_, slot)| downcast(slot.list.clone()?));
+            (lists.key().clone(), chosen.collect())
         });
         of_server.collect()
     }
 
-    fn slot<'s>(&self, slots: &'s mut Slots, reader: &str) -> &'s mut Slot {
-        slots.entry(reader.into()).or_insert_with(|| {
-            self.bytes.fetch_add(SLOT_BYTES + reader.len(), Relaxed);
+    /// Changes a reader's list. Calls that have taken it keep it as it was.
+    pub(super) fn declare<T: List + Clone + Default>(
+        &self,
+        server: &ServerName,
+        key: ReaderKey,
+        change: impl FnOnce(&mut T),
+    ) {
+        let mut lists = self.servers.entry(server.clone()).or_default();
+        let is_of_session = key.is_of_session();
+        let key_bytes = key.bytes();
+        let slot = self.slot(&mut lists.declared, key, key_bytes);
+        let mut list: Arc<T> = slot.list.take().and_then(downcast).unwrap_or_default();
+        let before = list.bytes();
+        change(Arc::make_mut(&mut list));
+        self.bytes
+            .fetch_add(list.bytes().saturating_sub(before), Relaxed);
+        slot.list = Some(list);
+        slot.used = clock::tokio_instant();
+        slot.is_of_session = is_of_session;
+        drop(lists);
+        self.next_stamp();
+        self.trim_if_full();
+    }
+
+    /// The one copy of all lists of this server that equal this one.
+    pub(super) fn share<T: List + Hash + PartialEq>(
+        &self,
+        server: &ServerName,
+        list: Arc<T>,
+    ) -> Arc<T> {
+        let digest = digest(&list);
+        let mut lists = self.servers.entry(server.clone()).or_default();
+        let known = lists.different.get(&digest).and_then(Weak::upgrade);
+        if let Some(known) = known.and_then(downcast).filter(|known| *known == list) {
+            return known;
+        }
+        self.bytes.fetch_add(list.bytes(), Relaxed);
+        lists.different.insert(digest, Arc::downgrade(&list) as _);
+        list
+    }
+
+    fn slot<'s, K: Hash + Eq>(
+        &self,
+        slots: &'s mut Slots<K>,
+        key: K,
+        key_bytes: usize,
+    ) -> &'s mut Slot {
+        slots.entry(key).or_insert_with(|| {
+            let bytes = SLOT_BYTES + key_bytes;
+            self.bytes.fetch_add(bytes, Relaxed);
             Slot {
                 list: None,
                 used: clock::tokio_instant(),
                 last: None,
                 request: None,
                 is_of_session: false,
-                is_outdated: false,
+                bytes,
             }
         })
     }
@@ -309,19 +335,19 @@ impl Catalog {
     pub(super) fn retain(
         &self,
         has_server: impl Fn(&ServerName) -> bool,
-        has_reader: impl Fn(&str, &ServerName) -> bool,
+        has_reader: impl Fn(&ReaderKey, &ServerName) -> bool,
     ) {
         let is_needed =
             |slot: &Slot| !slot.is_of_session || clock::since(slot.used) < SESSION_LIST_LIFE;
         self.servers.retain(|server, lists| {
             lists
                 .declared
-                .retain(|reader, _| has_reader(reader, server));
+                .retain(|reader, slot| is_needed(slot) && has_reader(reader, server));
             lists.requested.retain(|_, slot| is_needed(slot));
             lists.different.retain(|_, list| list.strong_count() > 0);
             has_server(server)
         });
-        self.declarations.fetch_add(1, Release);
+        self.next_stamp();
     }
 
     /// Keeps the bound on memory. Requested lists go first, because they can be requested again. Of either sort, the server
@@ -333,9 +359,11 @@ impl Catalog {
         }
         let mut ranked = Vec::new();
         for lists in &self.servers {
-            for (is_requested, slots) in [(false, &lists.declared), (true, &lists.requested)] {
+            let declared = newest_first(&lists.declared, SlotKey::Declared);
+            let requested = newest_first(&lists.requested, SlotKey::Requested);
+            for (is_requested, slots) in [(false, declared), (true, requested)] {
                 let mut with_newer = 0;
-                for (reader, bytes) in newest_first(slots) {
+                for (reader, bytes) in slots {
                     with_newer += bytes;
                     ranked.push((
                         (is_requested, with_newer),
@@ -349,34 +377,45 @@ impl Catalog {
         ranked.sort_unstable_by_key(|(rank, ..)| *rank);
         let mut wanted = 0;
         let mut warned = HashSet::new();
-        for ((is_requested, _), bytes, server, reader) in ranked {
+        for (_, bytes, server, reader) in ranked {
             wanted += bytes;
             if wanted <= BYTES_AFTER_TRIM {
                 self.bytes.fetch_add(bytes, Relaxed);
             } else if let Some(mut lists) = self.servers.get_mut(&server) {
-                if is_requested {
-                    lists.requested.remove(&reader);
-                } else if lists.declared.remove(&reader).is_some() && warned.insert(server.clone())
-                {
+                let was_declared = match reader {
+                    SlotKey::Declared(key) => lists.declared.remove(&key).is_some(),
+                    SlotKey::Requested(key) => {
+                        lists.requested.remove(&key);
+                        false
+                    }
+                };
+                if was_declared && warned.insert(server.clone()) {
                     tracing::warn!(target: LOG, %server, "lists of tools take over {} MiB: some declared types are not checked", BYTES_MAX >> 20);
                 }
             }
         }
-        self.declarations.fetch_add(1, Release);
+        self.next_stamp();
     }
 }
 
+enum SlotKey {
+    Declared(ReaderKey),
+    Requested(Box<str>),
+}
+
 /// The readers of these slots, each with the bytes that it adds to the newer ones.
-fn newest_first(slots: &Slots) -> impl Iterator<Item = (Box<str>, usize)> {
+fn newest_first<K: Clone>(slots: &Slots<K>, as_key: fn(K) -> SlotKey) -> Vec<(SlotKey, usize)> {
     let mut slots = Vec::from_iter(slots);
     slots.sort_unstable_by_key(|(_, slot)| Reverse(slot.used));
     let mut counted = HashSet::new();
-    slots.into_iter().map(move |(reader, slot)| {
-        let list = slot.list.as_ref();
-        let list = list.filter(|list| counted.insert(Arc::as_ptr(list).addr()));
-        let bytes = SLOT_BYTES + reader.len() + list.map_or(0, |list| list.bytes());
-        (reader.clone(), bytes)
-    })
+    let weighed = slots.into_iter().map(|(reader, slot)| {
+        let parts = slot.list.iter().flat_map(|list| list.parts());
+        let lists = parts.chain(slot.list.clone());
+        let new = lists.filter(|list| counted.insert(Arc::as_ptr(list).addr()));
+        let bytes: usize = new.map(|list| list.bytes()).sum();
+        (as_key(reader.clone()), slot.bytes + bytes)
+    });
+    weighed.collect()
 }
 
 impl Slot {
@@ -425,6 +464,7 @@ fn downcast<T: List>(list: Arc<dyn List>) -> Option<Arc<T>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::servers::catalog::{ListConnection, ListReader};
     use tokio::task::LocalSet;
 
     /// A list with this number that takes a tenth of the memory.
@@ -437,23 +477,46 @@ mod tests {
         }
     }
 
+    /// A reader's own list, which consists of a shared one.
+    #[derive(Clone, Debug, Default)]
+    struct Own(Option<Arc<dyn List>>);
+
+    impl List for Own {
+        fn bytes(&self) -> usize {
+            0
+        }
+
+        fn parts(&self) -> Vec<Arc<dyn List>> {
+            Vec::from_iter(self.0.clone())
+        }
+    }
+
+    fn reader_key(reader: usize) -> ReaderKey {
+        let kind = proto::mcp::DefinitionKind::Tool;
+        ReaderKey::new(
+            kind,
+            ListReader::default(),
+            reader as u64,
+            ListConnection::OfGrant,
+        )
+    }
+
     fn declare(catalog: &Catalog, server: &str, reader: usize, list: Large) {
         let server = ServerName::new(server);
-        catalog.declare(
-            &server,
-            &[&reader.to_string()],
-            catalog.share(&server, list),
-        );
+        let list = catalog.share(&server, Arc::new(list));
+        catalog.declare(&server, reader_key(reader), |own: &mut Own| {
+            own.0 = Some(list)
+        });
     }
 
     fn has(catalog: &Catalog, server: &str, reader: usize) -> bool {
-        let list = catalog.declared::<Large>(&ServerName::new(server), &[&reader.to_string()]);
+        let list = catalog.declared::<Own>(&ServerName::new(server), &reader_key(reader));
         list.is_some()
     }
 
     fn count(catalog: &Catalog) -> usize {
-        let servers = catalog.different::<Large>();
-        servers.iter().map(|(_, lists)| lists.len()).sum()
+        let live = |lists: &ServerLists| lists.different.values().filter_map(Weak::upgrade).count();
+        catalog.servers.iter().map(|lists| live(&lists)).sum()
     }
 
     fn key(reader: usize) -> ListKey {

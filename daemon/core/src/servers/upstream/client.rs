@@ -8,7 +8,7 @@ use super::{
     Call, Connection, Context, Error, ErrorKind, Reply,
     duplex::message::cancel,
     messages::{self, Messages},
-    pages::{PAGES_MAX, Pages},
+    pages::{ListEnd, PAGES_MAX, PageFailure, follow},
 };
 use crate::{
     base::{clock, tasks::spawn_local, view::Server},
@@ -522,26 +522,25 @@ impl Client {
         context: &Context,
         mut each: impl FnMut(Vec<u8>),
     ) -> Result<(), Error> {
-        let (mut params, mut pages, mut bytes) = (json!({}), Pages::default(), 0);
-        loop {
-            let page = match self.request("tools/list", &params, context).await? {
-                Err(_) if pages.may_have_ended() => return Ok(()),
-                page => page?,
-            };
+        let too_long = || {
+            let why = format!("its list of tools has over {PAGES_MAX} pages or bounds.reply_bytes");
+            Error::unsent(ErrorKind::Protocol, why)
+        };
+        let mut bytes = 0;
+        let end = follow(async |params| {
+            if bytes > context.bounds.reply_bytes {
+                return Err(PageFailure::Failed(too_long()));
+            }
+            let page = self.request("tools/list", &params, context).await?;
+            let page = page.map_err(|declined| PageFailure::Declined(Error::from(declined)))?;
             let cursor = Object::read(&page).and_then(|page| page.text("nextCursor"));
             bytes += page.len();
             each(page);
-            match pages.next(cursor) {
-                Ok(None) => return Ok(()),
-                Ok(Some(next)) if bytes <= context.bounds.reply_bytes => params = next,
-                Ok(Some(_)) | Err(_) => {
-                    let why = format!(
-                        "its list of tools has over {PAGES_MAX} pages or bounds.reply_bytes"
-                    );
-                    return Err(Error::unsent(ErrorKind::Protocol, why));
-                }
-            }
-        }
+            Ok(cursor)
+        });
+        (end.await? == ListEnd::Whole)
+            .then_some(())
+            .ok_or_else(too_long)
     }
 
     /// After a request was rejected: whether the server rejects harmless ones alike, because it has lost the session or speaks

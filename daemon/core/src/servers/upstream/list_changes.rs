@@ -23,6 +23,7 @@ pub struct ListChanges(Arc<Announcements>);
 
 #[derive(Debug, Default)]
 struct Announcements {
+    source: u64,
     count: AtomicU64,
     /// When other tools or prompts were last announced, by the boot clock.
     definitions_ns: AtomicU64,
@@ -31,10 +32,17 @@ struct Announcements {
 
 impl ListChanges {
     pub fn new(server: &ServerName, keeper: Option<Arc<dyn DefinitionKeeper>>) -> Self {
+        static SOURCES: AtomicU64 = AtomicU64::new(1);
         Self(Arc::new(Announcements {
+            source: SOURCES.fetch_add(1, SeqCst),
             keeper: keeper.map(|keeper| (server.clone(), keeper)),
             ..Announcements::default()
         }))
+    }
+
+    /// A number that a server keeps for as long as it has the same URL or command.
+    pub fn source(&self) -> u64 {
+        self.0.source
     }
 
     /// Notes a notification with this method if it is about a list, and returns whether it is.
@@ -63,7 +71,7 @@ impl ListChanges {
         self.0.definitions_ns.load(SeqCst) > requested_ns
     }
 
-    /// Must follow each list that the keeper has taken, because it regards that as current.
+    /// For a keeper that regards each list as current when it arrives. The catalog does not.
     pub fn outdate_if_overtaken(&self, requested_ns: u64) {
         if self.has_overtaken(requested_ns) {
             self.outdate();

@@ -1,6 +1,10 @@
 //! Follows the cursors of a list, also those of a server that ends it oddly.
 
-use crate::base::hash::fingerprint;
+use crate::base::{
+    hash::fingerprint,
+    view::{Server, without_credentials},
+};
+use proto::{printable, scan::Object};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -10,6 +14,70 @@ pub const PAGES_MAX: usize = 4_096;
 
 /// The list has more than [`PAGES_MAX`] pages.
 pub struct TooManyPages;
+
+/// Why a page is missing.
+pub enum PageFailure<E> {
+    /// The server has answered with an error.
+    Declined(E),
+    Failed(E),
+}
+
+impl<E> From<E> for PageFailure<E> {
+    fn from(error: E) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// How a list has ended that has not failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListEnd {
+    Whole,
+    /// It has more than [`PAGES_MAX`] pages.
+    Cut,
+}
+
+/// Fetches all pages of a list. `page` sends a request with the given parameters, takes what it
+/// needs of the result, and returns its `nextCursor`.
+pub async fn follow<E>(
+    mut page: impl AsyncFnMut(Value) -> Result<Option<String>, PageFailure<E>>,
+) -> Result<ListEnd, E> {
+    let mut pages = Pages::default();
+    let mut params = json!({});
+    loop {
+        let cursor = match page(params).await {
+            Ok(cursor) => cursor,
+            Err(PageFailure::Declined(_)) if pages.may_have_ended() => None,
+            Err(PageFailure::Declined(error) | PageFailure::Failed(error)) => return Err(error),
+        };
+        params = match pages.next(cursor) {
+            Ok(Some(next)) => next,
+            Ok(None) => return Ok(ListEnd::Whole),
+            Err(TooManyPages) => return Ok(ListEnd::Cut),
+        };
+    }
+}
+
+/// The page in a response. `None`: the server has no such list. A failure has the server's reason,
+/// fit to be shown.
+pub fn page_in<'r>(
+    response: &'r Object<'_>,
+    server: &Server,
+) -> Result<Option<Object<'r>>, PageFailure<String>> {
+    if response.get("result").is_some() {
+        return Ok(Some(response.child("result")));
+    }
+    let error = response.child("error");
+    if error.get("code") == Some(b"-32601") {
+        return Ok(None);
+    }
+    let why = error
+        .text("message")
+        .unwrap_or_else(|| "its reply cannot be read".into());
+    let why = without_credentials(&why, &server.rules.credentials, server.http());
+    Err(PageFailure::Declined(
+        printable::line(&format!("{why:.300}")).into_owned(),
+    ))
+}
 
 #[derive(Default)]
 pub struct Pages {

@@ -86,6 +86,20 @@ struct Change {
     turns: u8,
 }
 
+/// Which forms of a changed tool count for the risk of a call, beside the listed one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum OtherForms {
+    /// Those that wait to be accepted.
+    Waiting,
+    /// Those, and the one that was accepted last.
+    All,
+}
+
+/// The digest by which pins know a definition that has passed the scanner.
+pub fn digest_of(json: &[u8]) -> String {
+    Definition::new("", json).digest
+}
+
 impl Definition {
     /// `json` has passed the scanner.
     pub fn new(name: &str, json: &[u8]) -> Self {
@@ -210,14 +224,35 @@ impl PinDocument {
                 .is_some_and(|pin| pin.accepts_in_other_era(definition))
     }
 
-    /// If a tool has ever changed: the form that was accepted last, and those that wait.
-    pub(super) fn forms_of_changed_tool(&self, name: &str) -> impl Iterator<Item = &str> {
-        let pin = self.pin(DefinitionKind::Tool, name);
-        let changed = pin.filter(|pin| pin.accepted.len() + pin.changes.len() > 1);
-        changed.into_iter().flat_map(Pin::forms)
+    /// The tools that have several forms, of which not all are accepted.
+    pub(super) fn changed_tools(&self) -> impl Iterator<Item = &String> {
+        let known = self.kinds.get(&DefinitionKind::Tool).into_iter();
+        let pins = known.flat_map(|known| &known.pins);
+        pins.filter_map(|(name, pin)| pin.has_changed().then_some(name))
     }
 
-    /// The same forms of each tool, by name.
+    /// The chosen forms of a tool, if it is one of [`Self::changed_tools`].
+    pub(super) fn forms_of_changed_tool(
+        &self,
+        name: &str,
+        forms: OtherForms,
+    ) -> impl Iterator<Item = &str> {
+        let changed = self
+            .pin(DefinitionKind::Tool, name)
+            .filter(|pin| pin.has_changed());
+        changed.into_iter().flat_map(move |pin| {
+            let skips_accepted = forms == OtherForms::Waiting && pin.text.is_some();
+            pin.forms().skip(skips_accepted.into())
+        })
+    }
+
+    /// Whether a definition waits to be accepted. `None`: the server has never listed it.
+    pub(super) fn is_waiting(&self, kind: DefinitionKind, name: &str) -> Option<bool> {
+        let pin = self.pin(kind, name)?;
+        Some(pin.accepted.is_empty() || pin.changes.iter().any(Change::is_current))
+    }
+
+    /// For each tool by name: the form that was accepted last, and those that wait.
     pub fn tools(&self) -> impl Iterator<Item = impl Iterator<Item = &str>> {
         let known = self.kinds.get(&DefinitionKind::Tool).into_iter();
         known.flat_map(|known| known.pins.values()).map(Pin::forms)
@@ -365,6 +400,10 @@ impl PinDocument {
 }
 
 impl Pin {
+    fn has_changed(&self) -> bool {
+        !self.changes.is_empty() && self.accepted.len() + self.changes.len() > 1
+    }
+
     fn forms(&self) -> impl Iterator<Item = &str> {
         // A tool that was never accepted must not lower its risk by replacing its form.
         let counts = |change: &&Change| change.is_current() || self.text.is_none();
@@ -540,7 +579,12 @@ mod tests {
             let found = document.changes().into_iter().map(|change| change.current);
             assert_eq!(Vec::from_iter(found), current.repeat(2), "{description}");
         }
-        assert_eq!(document.forms_of_changed_tool("new").count(), 2);
+        assert_eq!(
+            document
+                .forms_of_changed_tool("new", OtherForms::All)
+                .count(),
+            2
+        );
     }
 
     #[test]

@@ -11,8 +11,8 @@ mod server;
 mod store;
 
 pub use comparison::{Comparison, comparison, set_digest};
-pub use document::PinDocument;
-pub use server::{PinStanding, ServerPins};
+pub use document::{OtherForms, PinDocument, digest_of};
+pub use server::{PinStanding, ServerPins, ToolPins};
 pub use store::PinStore;
 
 use crate::{
@@ -30,7 +30,7 @@ use proto::{
 use server::KnownPins;
 use std::{
     collections::BTreeSet,
-    hash::{BuildHasher, RandomState},
+    hash::{BuildHasher, Hash, RandomState},
     mem::take,
     sync::{
         Arc, OnceLock,
@@ -60,9 +60,12 @@ const SAVES_MAX: usize = 30;
 /// Tells people of the definitions of a server that have changed, by their kinds and names.
 pub type Reporter = Box<dyn Fn(&ServerName, &[(DefinitionKind, String)]) + Send + Sync>;
 
+type ChangeListener = Box<dyn Fn(&ServerName) + Send + Sync>;
+
 pub struct Pins {
     pub store: PinStore,
     pub reporter: OnceLock<Reporter>,
+    listener: OnceLock<ChangeListener>,
     servers: DashMap<ServerName, Arc<ServerPins>>,
     hasher: RandomState,
     /// Counts the changes of the node's copies.
@@ -82,6 +85,7 @@ impl Pins {
         Self {
             store,
             reporter: OnceLock::new(),
+            listener: OnceLock::new(),
             servers: DashMap::new(),
             hasher: RandomState::new(),
             changes: AtomicU64::new(0),
@@ -100,12 +104,31 @@ impl Pins {
         self.changes.load(Acquire)
     }
 
-    fn adopt(&self, known: &mut KnownPins, document: PinDocument, version: u64) {
-        known.adopt(document, version);
-        self.changes.fetch_add(1, Release);
+    /// Calls `listener` whenever this node learns of a changed definition, whichever node has seen it.
+    pub(crate) fn on_change(&self, listener: impl Fn(&ServerName) + Send + Sync + 'static) {
+        self.listener.get_or_init(|| Box::new(listener));
     }
 
-    /// Notes the definitions in a result that has passed the scanner. `reader` is given if its calls are judged by them.
+    fn adopt(
+        &self,
+        server: &ServerName,
+        known: &mut KnownPins,
+        document: PinDocument,
+        version: u64,
+    ) {
+        let seen_before = known.changes_seen();
+        known.adopt(document, version);
+        self.copy_changed(server, known.changes_seen() != seen_before);
+    }
+
+    fn copy_changed(&self, server: &ServerName, has_new_form: bool) {
+        self.changes.fetch_add(1, Release);
+        if has_new_form && let Some(listener) = self.listener.get() {
+            listener(server);
+        }
+    }
+
+    /// Like [`Self::observe_by`], for a reader with a name or without one.
     pub fn observe(
         self: &Arc<Self>,
         server: &ServerName,
@@ -113,19 +136,29 @@ impl Pins {
         result: &[u8],
         reader: Option<String>,
     ) {
-        let is_judged = reader.is_some();
-        self.observe_for(server, kind, result, reader.unwrap_or_default(), is_judged);
+        self.observe_by(server, kind, result, reader.unwrap_or_default());
     }
 
-    /// The same for a reader whose calls may not be judged. A change stays reported while any
-    /// reader is served it.
+    #[deprecated = "use `observe_by`"]
     pub fn observe_for(
         self: &Arc<Self>,
         server: &ServerName,
         kind: DefinitionKind,
         result: &[u8],
         reader: String,
-        is_judged: bool,
+        _is_judged: bool,
+    ) {
+        self.observe_by(server, kind, result, reader);
+    }
+
+    /// Notes the definitions in a result that has passed the scanner. A change stays reported while
+    /// any reader is served it.
+    pub fn observe_by(
+        self: &Arc<Self>,
+        server: &ServerName,
+        kind: DefinitionKind,
+        result: &[u8],
+        reader: impl Hash,
     ) {
         let pins = self.of(server);
         let member = |key| Value::new(result).get(key).map(|member| member.raw());
@@ -134,15 +167,16 @@ impl Pins {
             None => self.hasher.hash_one((kind, result)),
         };
         let read = || Sighting::of(kind, Value::new(result), clock::now().unix_ms);
-        let is_needed = is_judged || !lock(&pins.0).has_result(hash);
+        let is_needed = !lock(&pins.0).has_result(hash);
         let sighting = is_needed.then(read);
         let mut known = lock(&pins.0);
         let gone = known.serve(self.hasher.hash_one(&reader), hash, sighting.as_ref());
+        let seen_before = known.changes_seen();
         let has_effect = gone.as_ref().is_some_and(|gone| !gone.is_empty());
         if let Some(sighting) = sighting.or_else(|| has_effect.then(read))
-            && known.observe(Sighting { gone, ..sighting }, is_judged.then_some(reader))
+            && known.observe(Sighting { gone, ..sighting })
         {
-            self.changes.fetch_add(1, Release);
+            self.copy_changed(server, known.changes_seen() != seen_before);
         }
         if !known.unsaved.is_empty() && !std::mem::replace(&mut known.is_saving, true) {
             spawn(self.clone().save(server.clone(), pins.clone()));
@@ -167,7 +201,7 @@ impl Pins {
                 Ok((document, version)) => {
                     let mut known = lock(&pins.0);
                     known.unsaved.drain(..count);
-                    self.adopt(&mut known, document, version);
+                    self.adopt(&server, &mut known, document, version);
                     known.has_failed = false;
                     drop(known);
                     self.written.notify_waiters();
@@ -269,7 +303,7 @@ impl Pins {
             let version = self.store.version(server).await?;
             if !pins.is_read() || lock(&pins.0).version != version {
                 let (document, version) = self.store.read(server).await?;
-                self.adopt(&mut lock(&pins.0), document, version);
+                self.adopt(server, &mut lock(&pins.0), document, version);
             }
             Ok(())
         };
@@ -300,7 +334,7 @@ impl Pins {
             unknown
         };
         let ((document, version), unknown) = self.store.update(server, accept).await?;
-        self.adopt(&mut lock(&self.of(server).0), document, version);
+        self.adopt(server, &mut lock(&self.of(server).0), document, version);
         Ok(unknown)
     }
 

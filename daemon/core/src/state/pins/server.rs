@@ -1,7 +1,7 @@
 //! What one node knows of one server's pins.
 
 use super::{
-    document::{BYTES_MAX, Definition, PinDocument, Sighting},
+    document::{BYTES_MAX, Definition, OtherForms, PinDocument, Sighting},
     served::{ChangesInResult, ServedChanges},
 };
 use crate::{base::clock, lock};
@@ -11,17 +11,13 @@ use proto::{
     replies::AcceptedDefinitions,
 };
 use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Mutex,
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
-/// For how long a caller's calls are judged by the list that passed last, if no node reports a change meanwhile.
-const LIST_LIFE: Duration = Duration::from_secs(60);
 /// Most results that are recognised by their hash.
 const RESULTS_MAX: usize = 256;
-/// Most lists of readers. Each session has its own, and one that is forgotten is requested again.
-const LISTS_MAX: usize = 4_096;
 /// Most reports of one server in an hour.
 const REPORTS_MAX: usize = 10;
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -50,24 +46,25 @@ pub(super) struct KnownPins {
     /// The results that were observed under this version, by their hashes.
     results: HashMap<u64, ChangesInResult>,
     served: ServedChanges,
-    /// By reader. Only `enforce` keeps these.
-    lists: HashMap<(String, DefinitionKind), ReadersList>,
+    /// Made when a posture first needs it since the document changed.
+    tools: Option<Arc<ToolPins>>,
     /// The risks of the forms of each changed tool that has been called since the document changed.
-    risks: HashMap<String, Vec<ToolRisk>>,
+    risks: HashMap<(String, OtherForms), Vec<ToolRisk>>,
     reports: Vec<Instant>,
-    /// When the server last said that its lists have changed.
-    outdated: Option<Instant>,
 }
 
-/// The forms that a server has listed to one reader.
+/// What postures need to know of a server's pins for each call.
 #[derive(Debug)]
-struct ReadersList {
-    /// A name that one page has twice has both digests.
-    digests: HashMap<String, Vec<String>>,
-    is_whole: bool,
-    listed: Instant,
-    /// See [`PinDocument::changes_seen`].
-    changes_seen: u64,
+pub struct ToolPins {
+    changed: HashSet<String>,
+}
+
+impl ToolPins {
+    /// Whether a tool has several forms, of which not all are accepted.
+    #[inline]
+    pub fn has_changed(&self, tool: &str) -> bool {
+        self.changed.contains(tool)
+    }
 }
 
 /// What pins say about a call.
@@ -77,7 +74,7 @@ pub enum PinStanding {
     Changed,
     /// The server's list lacks it.
     Unlisted,
-    /// The node has no list of this reader that is recent enough.
+    /// The server must be asked for its list first.
     Unknown,
 }
 
@@ -109,7 +106,7 @@ impl KnownPins {
 
     /// Takes a sighting into the node's document, and keeps it for the store if it may change that one.
     /// Returns whether it may.
-    pub(super) fn observe(&mut self, sighting: Sighting, reader: Option<String>) -> bool {
+    pub(super) fn observe(&mut self, sighting: Sighting) -> bool {
         let is_news = self.document.as_mut().is_none_or(|document| {
             let before = document.clone();
             document.observe(&sighting);
@@ -117,9 +114,7 @@ impl KnownPins {
         });
         if is_news {
             self.risks.clear();
-        }
-        if let Some(reader) = reader {
-            self.note_list(reader, &sighting);
+            self.tools = None;
         }
         let is_kept = |kept: &Sighting| {
             (kept.kind, &kept.definitions, &kept.gone)
@@ -132,45 +127,11 @@ impl KnownPins {
         is_news
     }
 
-    fn note_list(&mut self, reader: String, sighting: &Sighting) {
-        let changes_seen = self
-            .document
+    /// See [`PinDocument::changes_seen`].
+    pub(super) fn changes_seen(&self) -> u64 {
+        self.document
             .as_ref()
-            .map_or(0, |document| document.changes_seen);
-        let key = (reader, sighting.kind);
-        // The pages of one list follow each other.
-        let earlier = self
-            .lists
-            .remove(&key)
-            .filter(|list| !list.is_whole && clock::since(list.listed) < LIST_LIFE);
-        let (mut digests, listed) = earlier.map_or_else(
-            || (HashMap::new(), clock::instant()),
-            |list| (list.digests, list.listed),
-        );
-        sighting
-            .definitions
-            .iter()
-            .for_each(|definition| drop(digests.remove(&definition.name)));
-        for Definition { name, digest, .. } in &sighting.definitions {
-            digests
-                .entry(name.clone())
-                .or_default()
-                .push(digest.clone());
-        }
-        if self.lists.len() >= LISTS_MAX {
-            let mut times = Vec::from_iter(self.lists.values().map(|list| list.listed));
-            let median = *times.select_nth_unstable(LISTS_MAX / 2).1;
-            self.lists.retain(|_, list| list.listed > median);
-        }
-        self.lists.insert(
-            key,
-            ReadersList {
-                digests,
-                is_whole: sighting.is_last_page,
-                listed,
-                changes_seen,
-            },
-        );
+            .map_or(0, |document| document.changes_seen)
     }
 
     /// Takes the document that the store has now.
@@ -184,6 +145,7 @@ impl KnownPins {
             self.results.clear();
         }
         self.risks.clear();
+        self.tools = None;
         (self.document, self.version) = (Some(document), version);
     }
 
@@ -197,40 +159,49 @@ impl KnownPins {
 
     pub(super) fn sweep(&mut self) {
         self.served.sweep();
-        self.lists
-            .retain(|_, list| clock::since(list.listed) < LIST_LIFE);
     }
 }
 
 impl ServerPins {
-    /// `has_listed`: the gateway has requested the whole list for this very call, so that list counts whatever has happened since.
+    /// Whether the pins have been read, and accept each of these forms.
+    pub fn accepts_all(&self, kind: DefinitionKind, name: &str, digests: &[String]) -> bool {
+        let now_ms = clock::now().unix_ms;
+        let accepts = |document: &PinDocument| {
+            digests
+                .iter()
+                .all(|digest| document.accepts(kind, name, digest, now_ms))
+        };
+        lock(&self.0).document.as_ref().is_some_and(accepts)
+    }
+
+    /// `None`: the pins have not been read.
+    pub fn tools(&self) -> Option<Arc<ToolPins>> {
+        let known = &mut *lock(&self.0);
+        let document = known.document.as_ref()?;
+        let tools = known.tools.get_or_insert_with(|| {
+            let changed = document.changed_tools().cloned().collect();
+            ToolPins { changed }.into()
+        });
+        Some(tools.clone())
+    }
+
+    /// Judges by what the server has listed to all readers, once it has been asked for this call.
+    #[deprecated = "the catalog keeps readers' lists: use `Catalog::snapshot` and `accepts_all`"]
     pub fn standing(
         &self,
-        reader: String,
+        _reader: String,
         kind: DefinitionKind,
         name: &str,
         has_listed: bool,
     ) -> PinStanding {
         let known = lock(&self.0);
-        let (Some(document), Some(list)) = (&known.document, known.lists.get(&(reader, kind)))
-        else {
+        let Some(document) = known.document.as_ref().filter(|_| has_listed) else {
             return PinStanding::Unknown;
         };
-        let is_recent = clock::since(list.listed) < LIST_LIFE
-            && list.changes_seen == document.changes_seen
-            && known.outdated < Some(list.listed);
-        let is_accepted =
-            |digest: &String| document.accepts(kind, name, digest, clock::now().unix_ms);
-        match list.digests.get(name) {
-            _ if !is_recent && !has_listed => PinStanding::Unknown,
-            Some(digests) if digests.iter().all(is_accepted) => PinStanding::Accepted,
-            // The server may have taken the change back.
-            Some(_) | None if !has_listed && clock::since(list.listed) > Duration::from_secs(1) => {
-                PinStanding::Unknown
-            }
-            Some(_) => PinStanding::Changed,
-            None if has_listed => PinStanding::Unlisted,
-            None => PinStanding::Unknown,
+        match document.is_waiting(kind, name) {
+            Some(true) => PinStanding::Changed,
+            Some(false) => PinStanding::Accepted,
+            None => PinStanding::Unlisted,
         }
     }
 
@@ -243,17 +214,33 @@ impl ServerPins {
         listed: Rating,
         risk_of: fn(&[u8]) -> ToolRisk,
     ) -> Option<Rating> {
+        self.worst_rating_of(OtherForms::All, tool, arguments, listed, risk_of)
+    }
+
+    /// Like [`Self::worst_rating`], for the chosen forms.
+    pub fn worst_rating_of(
+        &self,
+        forms: OtherForms,
+        tool: &str,
+        arguments: Option<&[u8]>,
+        listed: Rating,
+        risk_of: fn(&[u8]) -> ToolRisk,
+    ) -> Option<Rating> {
         let known = &mut *lock(&self.0);
-        let document = known.document.as_ref()?;
-        if document.changes_seen == 0 {
+        let mut texts = known
+            .document
+            .as_ref()?
+            .forms_of_changed_tool(tool, forms)
+            .peekable();
+        if texts.peek().is_none() {
             return Some(listed);
         }
-        let mut forms = document.forms_of_changed_tool(tool).peekable();
-        if forms.peek().is_some() && !known.risks.contains_key(tool) {
-            let risks = forms.map(|form| risk_of(form.as_bytes()));
-            known.risks.insert(tool.to_owned(), risks.collect());
-        }
-        let risks = known.risks.get(tool).into_iter().flatten();
+        let rate = || texts.map(|text| risk_of(text.as_bytes())).collect();
+        let risks = known
+            .risks
+            .entry((tool.to_owned(), forms))
+            .or_insert_with(rate)
+            .iter();
         Some(
             risks
                 .map(|risk| risk.of_call(arguments))
@@ -261,11 +248,9 @@ impl ServerPins {
         )
     }
 
-    /// Whether the pins have been read, and know only one form of this tool, or none.
+    /// Whether the pins have been read, and no other form of this tool can raise its risk.
     pub fn is_unchanged(&self, tool: &str) -> bool {
-        let known = lock(&self.0);
-        let document = known.document.as_ref();
-        document.is_some_and(|document| document.forms_of_changed_tool(tool).next().is_none())
+        self.tools().is_some_and(|tools| !tools.has_changed(tool))
     }
 
     /// Whether the node has accepted definitions of a first list that the store lacks.
@@ -277,10 +262,9 @@ impl ServerPins {
             })
     }
 
-    /// Makes the next call of each reader list first.
-    pub fn outdate_lists(&self) {
-        lock(&self.0).outdated = Some(clock::instant());
-    }
+    /// Has nothing to do, because `standing` always asks for a list.
+    #[deprecated = "the catalog keeps readers' lists: use `Catalog::outdate_declared`"]
+    pub fn outdate_lists(&self) {}
 
     /// Changes whenever definitions may have left the lists or come back.
     pub fn revision(&self) -> u64 {

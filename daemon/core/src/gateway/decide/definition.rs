@@ -1,0 +1,113 @@
+//! Finds the definition that judges a call: the one that the call's own connection has listed since
+//! the server's last change. Without such a definition, the gateway lists first.
+
+use super::checks::Checks;
+use crate::{
+    base::view::PinMode,
+    gateway::request::context::{Facts, NeededFact},
+    servers::{
+        catalog::{DEFINITION_LIFE, Definition, Snapshot},
+        sessions::Session,
+    },
+};
+use proto::{
+    admit::Subject,
+    mcp::DefinitionKind,
+    policy::{Policy, TargetKind},
+};
+use std::{rc::Rc, time::Duration};
+
+/// For how long a definition judges calls under `pin: enforce`.
+const PINNED_LIFE: Duration = Duration::from_secs(60);
+
+/// Why no definition judges a call.
+pub(super) enum NoDefinition<'a> {
+    /// The call must be decided again with this fact.
+    Needs(NeededFact),
+    /// The server's list lacks the name.
+    Unlisted,
+    /// The list has failed for this reason.
+    ListFailed(&'a str),
+}
+
+impl<'a> Checks<'a> {
+    /// The one snapshot that all rules read. `None`: no rule needs a definition for this message.
+    #[inline]
+    pub(super) fn snapshot(
+        &self,
+        policy: &Policy,
+        subject: &Subject<'_>,
+        session: Option<&Session>,
+    ) -> Option<Rc<Snapshot>> {
+        let is_needed = policy.reads_arguments()
+            || policy.has_posture()
+            || self.view.rules.any && (self.enforces_pins() || !policy.uses.deciders.is_empty());
+        let kind = match is_needed.then(|| subject.target())??.kind {
+            TargetKind::Tool => DefinitionKind::Tool,
+            TargetKind::Prompt => DefinitionKind::Prompt,
+            TargetKind::Resource => return None,
+        };
+        let connection = self.target.list_connection(session);
+        Some(
+            self.context
+                .caller
+                .snapshot(&self.shared.catalog, kind, connection),
+        )
+    }
+
+    pub(super) fn enforces_pins(&self) -> bool {
+        self.binding.server.rules.pin == PinMode::Enforce
+    }
+
+    pub(super) fn facts(&self) -> &'a Facts {
+        self.context.facts.as_deref().unwrap_or(Facts::NONE)
+    }
+
+    #[inline]
+    pub(super) fn definition<'s>(
+        &self,
+        snapshot: Option<&'s Snapshot>,
+        name: &str,
+    ) -> Result<&'s Definition, NoDefinition<'a>> {
+        let life = if self.enforces_pins() {
+            PINNED_LIFE
+        } else {
+            DEFINITION_LIFE
+        };
+        self.definition_within(snapshot, name, life)
+    }
+
+    #[inline]
+    pub(super) fn definition_within<'s>(
+        &self,
+        snapshot: Option<&'s Snapshot>,
+        name: &str,
+        life: Duration,
+    ) -> Result<&'s Definition, NoDefinition<'a>> {
+        let snapshot = snapshot.ok_or(NoDefinition::Unlisted)?;
+        if let Some(current) = snapshot.current(name, life, self.context.now.boot_ns) {
+            return Ok(current);
+        }
+        match &self.facts().listed {
+            // The call's own list counts whatever has happened since. Otherwise a server that
+            // announces a change with each list would get no call.
+            Some(Ok(own)) => match snapshot.requested_since(name, own.requested) {
+                Some(listed) => return Ok(listed),
+                None if own.key == snapshot.key => return Err(NoDefinition::Unlisted),
+                // The call has moved to another connection.
+                None => {}
+            },
+            Some(Err(why)) => return Err(NoDefinition::ListFailed(why)),
+            None => {}
+        }
+        Err(NoDefinition::Needs(NeededFact::List(
+            snapshot.key.clone().into(),
+        )))
+    }
+
+    /// Whether the policy lets the gateway list tools in the caller's name.
+    pub(super) fn may_list_tools(&self) -> bool {
+        (self.binding.policy.as_ref())
+            .is_some_and(|policy| policy.check_method("tools/list").is_ok())
+    }
+}

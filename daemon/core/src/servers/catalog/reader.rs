@@ -1,0 +1,72 @@
+//! To whom a server has listed its definitions. It may list others for each account and connection.
+
+use proto::{generation::Generation, mcp::DefinitionKind};
+
+/// A caller, as far as a server can tell it from others.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub struct ListReader<'a> {
+    pub grant: &'a str,
+    /// The scope of the caller's account, if the server tells callers apart.
+    pub account: Option<&'a str>,
+}
+
+/// The connection over which a list has come, or a call will go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ListConnection {
+    /// HTTP without a session. The server sees no difference between grants.
+    Stateless,
+    /// The connection that a grant's clients without a session share.
+    OfGrant,
+    /// A client's session, which may have a process or a replica of another version.
+    OfSession {
+        key: u64,
+        generation: Option<Generation>,
+    },
+}
+
+/// Everything that a server's definitions depend on.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ReaderKey {
+    pub kind: DefinitionKind,
+    /// Empty where grants share their lists.
+    pub(super) grant: Box<str>,
+    account: Option<Box<str>>,
+    /// The number of the server's address, and the connection to it. `None`: any of them.
+    pub(super) route: Option<(u64, ListConnection)>,
+}
+
+impl ReaderKey {
+    /// `source` is [`ListChanges::source`](crate::servers::upstream::ListChanges::source).
+    pub fn new(
+        kind: DefinitionKind,
+        reader: ListReader<'_>,
+        source: u64,
+        connection: ListConnection,
+    ) -> Self {
+        let is_shared = connection == ListConnection::Stateless && reader.account.is_none();
+        Self {
+            kind,
+            grant: if is_shared { "" } else { reader.grant }.into(),
+            account: reader.account.map(Into::into),
+            route: Some((source, connection)),
+        }
+    }
+
+    /// The key of what the server has listed to the same account on any connection.
+    pub fn on_any_connection(&self) -> Self {
+        Self {
+            kind: self.kind,
+            grant: self.account.as_ref().map_or("", |_| &self.grant).into(),
+            account: self.account.clone(),
+            route: None,
+        }
+    }
+
+    pub(super) fn is_of_session(&self) -> bool {
+        matches!(self.route, Some((_, ListConnection::OfSession { .. })))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.grant.len() + self.account.as_deref().map_or(0, str::len)
+    }
+}

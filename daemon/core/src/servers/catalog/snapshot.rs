@@ -1,0 +1,154 @@
+//! What a server has listed to one reader, as of one moment. A call takes one [`Snapshot`], and its
+//! posture, pin, types and deciders all read that one.
+
+use super::{
+    page::{Definition, Page, SCHEMAS_MAX},
+    reader::ReaderKey,
+    store::{List, Stamp},
+};
+use crate::servers::upstream::pages::PAGES_MAX;
+use proto::{
+    mcp::params::ParamHeader,
+    policy::{ArgumentTypes, ToolRisk},
+};
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+/// For how long a page judges calls, because not every server announces its changes.
+pub const DEFINITION_LIFE: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+pub struct Snapshot {
+    pub key: ReaderKey,
+    /// What has come over the reader's own connection.
+    pub(super) own: Option<Arc<Tools>>,
+    /// What has come over any connection of the same account.
+    pub(super) any: Option<Arc<Tools>>,
+    /// When the server was last known to have changed its definitions.
+    pub(super) changed: Stamp,
+}
+
+/// The pages that a server has sent to one reader, the latest request first. The first page that
+/// has a name defines it, so lists need be neither whole nor in order.
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub struct Tools {
+    pub(super) pages: Vec<DatedPage>,
+    /// A last page has come, and no definition was left out.
+    is_whole: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Hash)]
+pub(super) struct DatedPage {
+    pub page: Arc<Page>,
+    pub requested: Stamp,
+    /// When it arrived, by the boot clock.
+    pub arrived_ns: u64,
+}
+
+impl Snapshot {
+    /// The definition that the reader's own connection has shown since the last change, and less
+    /// than `life` ago.
+    #[inline]
+    pub fn current(&self, name: &str, life: Duration, now_ns: u64) -> Option<&Definition> {
+        let (definition, dated) = self.own.as_ref()?.find(name)?;
+        let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
+        (dated.requested >= self.changed && age < life).then_some(definition)
+    }
+
+    /// The definition in a list that was requested on the reader's own connection at `stamp` or later.
+    pub fn requested_since(&self, name: &str, stamp: Stamp) -> Option<&Definition> {
+        let (definition, dated) = self.own.as_ref()?.find(name)?;
+        (dated.requested >= stamp).then_some(definition)
+    }
+
+    /// The best definition that is at hand, for checks that need none and can only deny by it.
+    #[inline]
+    pub fn last_known(&self, name: &str) -> Option<&Definition> {
+        let own = self.own.as_ref().and_then(|own| own.get(name));
+        own.or_else(|| self.of_account(name))
+    }
+
+    /// The latest definition on any connection of the reader's account.
+    pub fn of_account(&self, name: &str) -> Option<&Definition> {
+        self.any.as_ref()?.get(name)
+    }
+}
+
+impl Tools {
+    /// Adds a page, and drops those that it replaces. Returns whether all others still fit.
+    pub(super) fn add(&mut self, new: DatedPage, is_last: bool) -> bool {
+        let is_later = |known: &DatedPage| known.requested > new.requested;
+        self.pages
+            .retain(|known| is_later(known) || !new.page.covers(&known.page));
+        let is_cut = new.page.is_cut;
+        self.pages.insert(self.pages.partition_point(is_later), new);
+        let mut schemas = 0;
+        let fitting = self.pages.iter().take(PAGES_MAX).take_while(|dated| {
+            schemas += dated.page.schemas;
+            schemas <= SCHEMAS_MAX
+        });
+        let fitting = fitting.count();
+        let fits = fitting == self.pages.len() && !is_cut;
+        self.pages.truncate(fitting);
+        self.is_whole = (self.is_whole || is_last) && fits;
+        fits
+    }
+
+    #[inline]
+    fn find(&self, name: &str) -> Option<(&Definition, &DatedPage)> {
+        let mut pages = self.pages.iter();
+        pages.find_map(|dated| Some((dated.page.by_name.get(name)?, dated)))
+    }
+
+    #[inline]
+    fn get(&self, name: &str) -> Option<&Definition> {
+        Some(self.find(name)?.0)
+    }
+
+    /// The names of all tools, if the whole list has passed.
+    pub(super) fn names(&self) -> Option<HashSet<&String>> {
+        let names = self
+            .pages
+            .iter()
+            .flat_map(|dated| dated.page.by_name.keys());
+        self.is_whole.then(|| names.collect())
+    }
+
+    /// How many there are, if the whole list has passed.
+    pub fn count(&self) -> Option<usize> {
+        Some(self.names()?.len())
+    }
+
+    pub fn has(&self, tool: &str) -> bool {
+        self.get(tool).is_some()
+    }
+
+    pub fn types(&self, tool: &str) -> Option<&ArgumentTypes> {
+        self.get(tool)?.types()
+    }
+
+    pub fn schema(&self, tool: &str) -> Option<&[u8]> {
+        self.get(tool).map(Definition::schema)
+    }
+
+    pub fn risk(&self, tool: &str) -> Option<&Arc<ToolRisk>> {
+        self.get(tool).map(Definition::risk)
+    }
+
+    /// The `Mcp-Param-*` headers that a tool declares. `None`: no list has shown this tool.
+    pub fn param_headers(&self, tool: &str) -> Option<&[ParamHeader]> {
+        self.get(tool).map(Definition::param_headers)
+    }
+}
+
+impl List for Tools {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + size_of_val(&self.pages[..])
+    }
+
+    fn parts(&self) -> Vec<Arc<dyn List>> {
+        self.pages
+            .iter()
+            .map(|dated| dated.page.clone() as _)
+            .collect()
+    }
+}
