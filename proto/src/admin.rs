@@ -173,6 +173,12 @@ calls! {
     Viewer Get "/v1/servers/changes" pins::GetChanges => pins::Changes;
     /// Accepts the changed definitions whose digests are the request's body, all or none.
     Admin Document "/v1/servers/accept" pins::AcceptChanges => members::Done;
+    /// Lists the definitions of a server whose doubt is settled.
+    Viewer Get "/v1/servers/settled" pins::GetSettled => pins::Settlements;
+    /// Settles the doubt about the risk of one definition, on every node.
+    Admin Post "/v1/servers/settle" pins::SettleTool => members::Done;
+    /// Takes back the answers that have settled a tool.
+    Admin Post "/v1/servers/unsettle" pins::UnsettleTool => members::Done;
 
     /// Lists the marks that callers have.
     Viewer Get "/v1/marks" marks::GetMarks => marks::MarkList;

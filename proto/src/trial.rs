@@ -51,6 +51,11 @@ pub fn trial_in(
     Ok(report)
 }
 
+/// The policy by which [`trial_in`] decides.
+pub fn policy_in(around: Circumstances<'_>, loaded: &Loaded) -> Result<Policy, String> {
+    one_call::compiled(loaded, around)
+}
+
 /// What the agent gets of a reply, through the reader that the gateway uses.
 fn screened(policy: &Policy, target: Target<'_>, reply: &str) -> Vec<String> {
     let object = Object::read(reply.as_bytes()).unwrap_or_default();

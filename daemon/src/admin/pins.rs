@@ -1,14 +1,21 @@
-//! The definitions of a server that have changed, and their acceptance.
+//! The definitions of a server that have changed or are in doubt, and an admin's answers to them.
 
 use super::{
     AdminError, AdminState, Caller,
     operate::{ChangeError, ChangeResult, audited},
 };
-use crate::view::{PinMode, Server, View};
+use crate::{
+    clock,
+    pins::PinDocument,
+    view::{PinMode, Server, View},
+};
 use http::StatusCode;
 use proto::admin::{
     members::Done,
-    pins::{AcceptChanges, Changes, GetChanges},
+    pins::{
+        AcceptChanges, Changes, GetChanges, GetSettled, SettleTool, Settlement, Settlements,
+        UnsettleTool,
+    },
 };
 use std::sync::Arc;
 
@@ -25,22 +32,26 @@ fn server(state: &AdminState, name: &str) -> Result<Arc<Server>, AdminError> {
     })
 }
 
+async fn stored(state: &AdminState, server: &Server) -> Result<PinDocument, AdminError> {
+    let unread = |why| {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("the pins cannot be read: {why}"),
+        )
+    };
+    Ok(state.pins.store.read(&server.name).await.map_err(unread)?.0)
+}
+
 pub(super) async fn changes(
     state: &AdminState,
     request: GetChanges,
 ) -> Result<Changes, AdminError> {
     let server = server(state, &request.server)?;
-    let read = state.pins.store.read(&server.name).await;
-    let (document, version) = read.map_err(|why| {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("the pins cannot be read: {why}"),
-        )
-    })?;
+    let document = stored(state, &server).await?;
     Ok(Changes {
         server: request.server,
         pin: server.rules.pin.as_str().to_owned(),
-        pinned: version != 0,
+        pinned: document.has_pins(),
         changes: document.changes(),
     })
 }
@@ -83,6 +94,65 @@ pub(super) async fn accept(
         }
     };
     audited(state, caller, "server.accept", Some(&target), change).await
+}
+
+pub(super) async fn settled(
+    state: &AdminState,
+    request: GetSettled,
+) -> Result<Settlements, AdminError> {
+    let server = server(state, &request.server)?;
+    let settled = stored(state, &server).await?.settled().to_vec();
+    Ok(Settlements { settled })
+}
+
+/// The digest is not looked up in a list, because a server may show a definition only to its users.
+pub(super) async fn settle(
+    state: &AdminState,
+    caller: &Caller,
+    request: SettleTool,
+) -> Result<Done, AdminError> {
+    let target = format!("{}/{} {}", request.server, request.tool, request.digest);
+    let change = async {
+        let server = server(state, &request.server).map_err(ChangeError::refused)?;
+        let answer = Settlement::new(&request.tool, &request.digest, clock::now().unix_ms)
+            .map_err(|why| ChangeError::refused((StatusCode::BAD_REQUEST, why.to_owned())))?;
+        state
+            .pins
+            .settle(&server.name, answer)
+            .await
+            .map_err(uncertain)?;
+        Ok(ChangeResult::plain(Done {}))
+    };
+    audited(state, caller, "server.settle", Some(&target), change).await
+}
+
+pub(super) async fn unsettle(
+    state: &AdminState,
+    caller: &Caller,
+    request: UnsettleTool,
+) -> Result<Done, AdminError> {
+    let target = format!("{}/{}", request.server, request.tool);
+    let change = async {
+        let server = server(state, &request.server).map_err(ChangeError::refused)?;
+        let was_settled = state.pins.unsettle(&server.name, request.tool).await;
+        if was_settled.map_err(uncertain)? {
+            return Ok(ChangeResult::plain(Done {}));
+        }
+        let why = format!(
+            "no such tool is settled: see `tollgate server settled {}`",
+            server.name
+        );
+        Err(ChangeError::refused((StatusCode::NOT_FOUND, why)))
+    };
+    audited(state, caller, "server.unsettle", Some(&target), change).await
+}
+
+fn uncertain(why: String) -> ChangeError {
+    let why = format!("the change may or may not be stored: {why}");
+    ChangeError {
+        outcome: "unknown",
+        ..ChangeError::refused((StatusCode::SERVICE_UNAVAILABLE, why))
+    }
 }
 
 /// A sentence for each server that has changed definitions.

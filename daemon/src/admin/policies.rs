@@ -7,7 +7,7 @@ use super::{
     servers,
 };
 use crate::{
-    catalog::{ToolDefinition, risk_of},
+    catalog::{Guess, ToolDefinition, risk_in_trial},
     clock,
     policy_form::draft,
     view::{DefinedIn, View},
@@ -24,10 +24,14 @@ use proto::{
     control::{Control, Kind},
     doc,
     id::ServerName,
-    policy::{self, Baseline, ToolRisk, report},
+    policy::{self, Baseline, report},
     time::rfc3339,
+    trial::policy_in,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 pub(super) fn list(state: &AdminState, view: &View) -> Policies {
     let control = state.cluster.control().borrow().clone();
@@ -139,14 +143,17 @@ pub(super) async fn try_call(
     let baseline = state.views.load().map(|view| view.baseline.clone());
     let server = request.server.clone().unwrap_or_default();
     let listed = state.catalog.last_assessed(&ServerName::new(&server));
+    let active = state
+        .views
+        .load()
+        .and_then(|view| view.servers.get(&*server).cloned());
+    let listed = match active.zip(listed) {
+        Some((server, listed)) => Some(servers::enforced(state, &server, listed).await?),
+        None => None,
+    };
     aside(move || {
         let baseline = baseline.as_deref().map(|baseline| (baseline, &*server));
-        tried(
-            &request,
-            &document,
-            baseline,
-            listed.as_ref().map(|listed| &listed.tools[..]),
-        )
+        tried(&request, &document, baseline, listed.as_deref())
     })
     .await
 }
@@ -167,13 +174,24 @@ pub fn tried(
             (StatusCode::UNPROCESSABLE_ENTITY, why.trim_end().to_owned())
         })?;
     let arguments = request.arguments.as_deref().unwrap_or("{}");
-    let risk = listed.map(|listed| {
-        let tool = listed.iter().find(|tool| tool.name == request.tool);
-        tool.map_or_else(ToolRisk::unlisted, |tool| risk_of(&tool.clone().into()))
-    });
     let around = report::Circumstances {
         baseline,
+        risk: None,
+    };
+    let compiled = LazyCell::new(|| policy_in(around, &loaded).ok());
+    let risk = listed.map(|listed| {
+        let guesses = Vec::from_iter(
+            listed
+                .iter()
+                .map(|tool| (&*tool.name, Guess::of_shown(tool))),
+        );
+        risk_in_trial(&guesses, &request.tool, arguments, |name| {
+            compiled.as_ref()?.declared_rating(name)
+        })
+    });
+    let around = report::Circumstances {
         risk: risk.as_ref(),
+        ..around
     };
     let unix_ms = clock::now().unix_ms;
     let report =
@@ -195,7 +213,7 @@ pub fn tried(
 
 /// Revocations run on this thread, and a document can be long. Work that has begun keeps its turn although its
 /// caller leaves.
-async fn aside<T: Send + 'static>(
+pub(super) async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, AdminError> + Send + 'static,
 ) -> Result<T, AdminError> {
     let failed = |_| {

@@ -180,6 +180,9 @@ handlers! { state, caller, body;
     admin::servers::GetTools as request => super::servers::tools(state, caller, request).await?;
     admin::pins::GetChanges as request => super::pins::changes(state, request).await?;
     admin::pins::AcceptChanges as request => super::pins::accept(state, caller, request, &body).await?;
+    admin::pins::GetSettled as request => super::pins::settled(state, request).await?;
+    admin::pins::SettleTool as request => super::pins::settle(state, caller, request).await?;
+    admin::pins::UnsettleTool as request => super::pins::unsettle(state, caller, request).await?;
 
     admin::marks::GetMarks as request => super::marks::list(state, request).await?;
     admin::marks::ClearMarks as request => super::marks::clear(state, caller, request).await?;

@@ -342,7 +342,7 @@ pub(super) async fn tools(
             return Err((StatusCode::BAD_GATEWAY, why));
         }
     };
-    let page = page_of_tools(&all.tools, &request);
+    let page = page_of_tools(&enforced(state, server, all).await?, &request);
     let overridden = |name: &String| {
         let own = server.rules.overrides.as_ref()?.0.get(name)?;
         let texts = [
@@ -366,6 +366,17 @@ pub(super) async fn tools(
             .collect(),
         ..page
     })
+}
+
+/// A server's tools with the risk that this node enforces.
+pub(super) async fn enforced(
+    state: &AdminState,
+    server: &Server,
+    listed: Arc<AssessedTools>,
+) -> Result<Vec<Tool>, AdminError> {
+    let pins = state.pins.document(&server.name).await;
+    let is_pinned = server.rules.is_pinned();
+    super::policies::aside(move || Ok(listed.enforced(&pins, is_pinned))).await
 }
 
 /// The tools that a request asks for, without overrides.

@@ -164,7 +164,13 @@ fn check(out: &mut Findings, path: &Path, args: &CheckArgs) -> anyhow::Result<bo
                 path.display()
             )
         })?;
-        let problems = live::check(out, &loaded, args.cluster_of.as_deref(), &mut definitions)?;
+        let problems = live::check(
+            out,
+            &loaded,
+            args.cluster_of.as_deref(),
+            args.trial.call.is_some(),
+            &mut definitions,
+        )?;
         fine &= out.problems(problems);
     }
     fine &= args

@@ -2,6 +2,7 @@
 
 pub(super) mod changes;
 pub(super) mod health;
+mod settle;
 
 use super::{
     connections,
@@ -48,6 +49,10 @@ enum Command {
     Diff(changes::Diff),
     /// Accept the new and changed definitions of a server that `diff` has shown
     Accept(changes::Accept),
+    /// Say once that a tool is harmless where the guess of its risk is not sure
+    Settle(settle::Settle),
+    /// List the tools whose doubt is settled
+    Settled(settle::Settled),
     /// Print a link that connects a server with `oauth` to an account
     Connect(connections::Connect),
     /// End a connection to a server, or forget a personal key
@@ -106,6 +111,8 @@ pub fn run(args: ServerArgs) -> anyhow::Result<ExitCode> {
         Command::Test(args) => test(&args),
         Command::Diff(args) => changes::diff(&args),
         Command::Accept(args) => changes::accept(&args),
+        Command::Settle(args) => settle::settle(&args),
+        Command::Settled(args) => settle::list(&args),
         Command::Connect(args) => connections::connect(args),
         Command::Disconnect(args) => connections::disconnect(args),
         Command::Connections(args) => connections::list(args),

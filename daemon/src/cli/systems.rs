@@ -3,11 +3,11 @@
 use anyhow::ensure;
 use clap::ArgMatches;
 
-/// `marks` and the two of `server` are here for the state of wraps.
+/// `marks` and those of `server` are here for the state of wraps.
 #[rustfmt::skip]
 pub(super) const WITHOUT_GATEWAY: &[&str] = &[
     "protect", "wrap", "connect", "login", "logout", "check", "tools", "policy draft", "approvals", "audit", "dashboard",
-    "marks", "server diff", "server accept", "completions", "manual", "schema",
+    "marks", "server diff", "server accept", "server settle", "server settled", "completions", "manual", "schema",
 ];
 
 pub(super) fn ensure_runs_without_gateway(matches: &ArgMatches) -> anyhow::Result<()> {

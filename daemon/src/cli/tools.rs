@@ -5,12 +5,12 @@ use super::{login, remote::RemoteArgs, status::Gateway, table::table, unusable};
 use crate::{
     admin::ClientError,
     bounds::Bounds,
-    catalog::{Assessment, Lister, ToolDefinition, risk_of},
+    catalog::{Guess, Lister, ToolDefinition},
     config, logs,
     view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
 use anyhow::{Context as _, anyhow};
-use proto::{admin::servers::GetTools, id::ServerName, policy::Posture};
+use proto::{admin::servers::GetTools, grant::is_token_shaped, id::ServerName, policy::Posture};
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
@@ -21,6 +21,8 @@ pub(super) const EXAMPLES: &str = "Examples:
   tollgate tools tickets
   tollgate tools https://tickets.example.com/mcp --header 'Authorization: Bearer ${TICKETS_TOKEN}'
   tollgate tools -- npx -y @modelcontextprotocol/server-filesystem ~/notes";
+
+const SEE_ENFORCED: &str = "`tollgate tools SERVER` shows the risks that it enforces";
 
 /// The server whose tools are wanted.
 #[derive(Debug, clap::Args)]
@@ -57,11 +59,31 @@ pub struct ToolsArgs {
     command: Vec<String>,
 }
 
+/// A server's tools, each with what is guessed about it.
+pub(super) type RatedTools = Vec<(ToolDefinition, Guess)>;
+
+/// Where a list has come from, which decides what its risks are worth.
+enum ListSource {
+    /// Nobody knows the risks better than the list says.
+    Final,
+    /// The gateway with this socket may have pins and settled doubts for the server.
+    BesideGateway(PathBuf),
+    /// A gateway's URL shows definitions with prefixes and overrides, and judges by the originals.
+    GatewayUrl,
+}
+
 /// Runs `tollgate tools`.
 pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
+    let (mut tools, source) = args.rated()?;
+    if let (ListSource::BesideGateway(socket), Some(name)) = (&source, &args.server)
+        && let Err(error) = adopt_enforced(&Gateway::at(socket.clone()), name, &mut tools)
+    {
+        remark!("note: {error:#}");
+    }
+    let is_gateway_url = matches!(source, ListSource::GatewayUrl);
     if args.json {
-        let described = args.list()?.into_iter().map(|tool| {
-            let assessed = Assessment::of(&tool);
+        let described = tools.into_iter().map(|(tool, guess)| {
+            let assessed = guess.assessment();
             serde_json::json!({
                 "name": tool.name,
                 "description": tool.description,
@@ -70,33 +92,54 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
                 "class": assessed.class_word(),
                 "risk": assessed.risk.as_str(),
                 "reason": assessed.reason,
-                "only_reads": !Posture::ReadOnly.restricts(risk_of(&tool).worst()),
-                "risky_values": risky_values(&tool),
+                "only_reads": !Posture::ReadOnly.restricts(guess.risk().worst()),
+                "risky_values": risky_values(&guess),
+                "not_sure": guess.is_not_sure(),
+                "settled": guess.is_settled(),
+                "digest": guess.digest.as_deref(),
             })
         });
-        super::status::print_json(&serde_json::json!({ "tools": Value::from_iter(described) }))?;
+        let mut all = serde_json::json!({ "tools": Value::from_iter(described) });
+        if is_gateway_url {
+            all["note"] = format!("these risks are not the gateway's: {SEE_ENFORCED}").into();
+        }
+        super::status::print_json(&all)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let row = |tool: ToolDefinition| {
-        let (assessed, arguments) = (Assessment::of(&tool), arguments(&tool));
-        let (class, risk) = (assessed.class_word(), assessed.risk.as_str());
-        let values = risky_values(&tool);
-        let reason = if values.is_empty() {
-            assessed.reason.to_owned()
-        } else {
-            format!("{}, with {}", assessed.reason, values.join(" or "))
-        };
-        [tool.name, class.into(), arguments, risk.into(), reason]
+    let row = |(tool, guess): (ToolDefinition, Guess)| {
+        let assessed = guess.assessment();
+        let arguments = arguments(&tool);
+        let values = risky_values(&guess);
+        let mut reason = assessed.reason.to_owned();
+        if !values.is_empty() {
+            reason += &format!(", with {}", values.join(" or "));
+        }
+        if guess.is_settled() {
+            reason += "; a doubt about it is settled";
+        }
+        [
+            tool.name,
+            assessed.class_word().into(),
+            arguments,
+            assessed.risk.as_str().into(),
+            reason,
+        ]
     };
-    let rows = args.list()?.into_iter().map(row);
+    let rows = tools.into_iter().map(row);
     let heading = ["TOOL", "CLASS", "ARGUMENTS (* REQUIRED)", "RISK", "BECAUSE"];
-    print!("{}", table(&heading, &[], rows));
+    if is_gateway_url {
+        let rows = rows.map(|[name, class, arguments, ..]| [name, class, arguments]);
+        print!("{}", table(&heading[..3], &[], rows));
+        remark!("note: this is a gateway: {SEE_ENFORCED}");
+    } else {
+        print!("{}", table(&heading, &[], rows));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
 /// The values that alone make a call's risk high, such as `method: delete`.
-fn risky_values(tool: &ToolDefinition) -> Vec<String> {
-    let risk = risk_of(tool);
+fn risky_values(guess: &Guess) -> Vec<String> {
+    let risk = guess.risk();
     let choices = risk
         .choices
         .iter()
@@ -119,26 +162,40 @@ fn risky_values(tool: &ToolDefinition) -> Vec<String> {
 
 impl ToolsArgs {
     pub(super) fn list(&self) -> anyhow::Result<Vec<ToolDefinition>> {
+        Ok(self.rated()?.0.into_iter().map(|(tool, _)| tool).collect())
+    }
+
+    fn rated(&self) -> anyhow::Result<(RatedTools, ListSource)> {
         let bounds = Bounds::default();
         let mut headers = self.headers.clone();
         if self.token_file.is_some() {
             super::connect::add_token(&mut headers, self.token_file.as_deref())?;
         }
-        let tools = match (&self.server, &self.socket) {
+        let (tools, source) = match (&self.server, &self.socket) {
             (None, _) => list_here(&own_command(&self.command, &bounds), &bounds)?,
-            (Some(url), _) if url.contains("://") => list_here(
-                &login::with_account(&self.remote.server(url, &headers)?, self.account.clone()),
-                &bounds,
-            )?,
-            (Some(name), Some(socket)) => list_by_gateway(&Gateway::at(socket.clone()), name)?,
+            (Some(url), _) if url.contains("://") => {
+                let server =
+                    login::with_account(&self.remote.server(url, &headers)?, self.account.clone());
+                let (tools, source) = list_here(&server, &bounds)?;
+                // At one server's path a gateway gives that server's name, so only the token tells.
+                if headers.iter().any(|header| has_grant_token(header)) {
+                    (tools, ListSource::GatewayUrl)
+                } else {
+                    (tools, source)
+                }
+            }
+            (Some(name), Some(socket)) => (
+                list_by_gateway(&Gateway::at(socket.clone()), name)?,
+                ListSource::Final,
+            ),
             (Some(name), None) => self.list_named(name)?,
         };
-        for tool in &tools {
+        for (tool, _) in &tools {
             if let Some(fault) = &tool.fault {
                 remark!("warning: tool {}: {fault}", tool.name);
             }
         }
-        Ok(tools)
+        Ok((tools, source))
     }
 
     /// The server's name and its gateway; none for a URL or a command.
@@ -156,7 +213,7 @@ impl ToolsArgs {
     }
 
     /// A server of the configuration needs no gateway. Any other may be stored in the cluster.
-    fn list_named(&self, name: &str) -> anyhow::Result<Vec<ToolDefinition>> {
+    fn list_named(&self, name: &str) -> anyhow::Result<(RatedTools, ListSource)> {
         let path = self.config.as_deref().unwrap_or(Path::new(DEFAULT_CONFIG));
         let (socket, missing) = if self.config.is_none() && !path.exists() {
             let socket = super::nearby::socket()?;
@@ -174,10 +231,16 @@ impl ToolsArgs {
                     .unix
                     .clone()
                     .filter(|socket| socket.exists());
-                return match socket.filter(|_| server.has_shared_connection()) {
-                    Some(socket) => list_by_gateway(&Gateway::at(socket), name),
-                    None => list_here(server, &view.bounds),
-                };
+                return Ok(match socket {
+                    Some(socket) if server.has_shared_connection() => (
+                        list_by_gateway(&Gateway::at(socket), name)?,
+                        ListSource::Final,
+                    ),
+                    socket => (
+                        list_here(server, &view.bounds)?.0,
+                        socket.map_or(ListSource::Final, ListSource::BesideGateway),
+                    ),
+                });
             }
             let names: Vec<&str> = view.servers.keys().map(|name| &**name).collect();
             let names = Some(names.join(", ")).filter(|names| !names.is_empty());
@@ -186,31 +249,79 @@ impl ToolsArgs {
             (loaded.settings.admin.unix, missing)
         };
         let gateway = Gateway::at(socket.with_context(|| missing.clone())?);
-        list_by_gateway(&gateway, name).map_err(|error| match error.downcast_ref() {
+        let listed = list_by_gateway(&gateway, name).map(|tools| (tools, ListSource::Final));
+        listed.map_err(|error| match error.downcast_ref() {
             Some(ClientError::Rejected { .. }) => error,
             _ => anyhow!("{missing}. For a stored server: {error}"),
         })
     }
 }
 
-fn list_here(server: &Server, bounds: &Bounds) -> anyhow::Result<Vec<ToolDefinition>> {
+/// Whether a header has a grant's token, or names a variable that has one.
+fn has_grant_token(header: &str) -> bool {
+    header.split([' ', ':', '{', '}']).any(|word| {
+        let value = std::env::var(word).unwrap_or_else(|_| word.to_owned());
+        is_token_shaped(value.as_bytes())
+    })
+}
+
+fn list_here(server: &Server, bounds: &Bounds) -> anyhow::Result<(RatedTools, ListSource)> {
     logs::init_for_command();
-    let listed = Lister::start()?.list(server, bounds);
-    listed.context("the server did not list its tools")
+    let listed = Lister::start()?.list_described(server, bounds);
+    let (tools, description) = listed.context("the server did not list its tools")?;
+    let source = if description.is_gateway {
+        ListSource::GatewayUrl
+    } else {
+        ListSource::Final
+    };
+    Ok((guessed(tools), source))
+}
+
+pub(super) fn guessed(tools: Vec<ToolDefinition>) -> RatedTools {
+    let guesses = Vec::from_iter(tools.iter().map(Guess::of));
+    tools.into_iter().zip(guesses).collect()
+}
+
+/// Takes a gateway's risk for each tool that it lists alike. The others keep their guess, because a
+/// file may give the name to another server than the running gateway does.
+pub(super) fn adopt_enforced(
+    gateway: &Gateway,
+    name: &str,
+    tools: &mut RatedTools,
+) -> anyhow::Result<()> {
+    fn texts(tool: &ToolDefinition) -> (&str, &Value, &Value) {
+        (
+            tool.description.as_deref().unwrap_or_default(),
+            &tool.input_schema,
+            &tool.annotations,
+        )
+    }
+    let enforced = list_by_gateway(gateway, name)
+        .context("the risks are guessed without the gateway's pins and settled doubts")?;
+    for (theirs, guess) in enforced {
+        if let Ok(at) = tools.binary_search_by(|(own, _)| own.name.cmp(&theirs.name))
+            && texts(&tools[at].0) == texts(&theirs)
+        {
+            tools[at].1 = guess;
+        }
+    }
+    Ok(())
 }
 
 /// The tools that a server has now. The gateway asks it, with the credentials and as the user that it has there.
-pub(super) fn list_by_gateway(
-    gateway: &Gateway,
-    name: &str,
-) -> anyhow::Result<Vec<ToolDefinition>> {
+pub(super) fn list_by_gateway(gateway: &Gateway, name: &str) -> anyhow::Result<RatedTools> {
     let request = GetTools {
         server: name.to_owned(),
         refresh: true,
         ..GetTools::default()
     };
     let tools = gateway.call(&request)?.tools;
-    Ok(tools.into_iter().map(ToolDefinition::from).collect())
+    let guesses = Vec::from_iter(tools.iter().map(Guess::of_shown));
+    Ok(tools
+        .into_iter()
+        .map(ToolDefinition::from)
+        .zip(guesses)
+        .collect())
 }
 
 pub(super) fn own_command(command: &[String], bounds: &Bounds) -> Server {

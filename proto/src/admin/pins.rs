@@ -1,4 +1,4 @@
-//! Calls about the definitions of a server that have changed.
+//! Calls about the definitions of a server that have changed, or whose risk is not sure.
 
 use crate::mcp::DefinitionKind;
 use schemars::JsonSchema;
@@ -42,4 +42,62 @@ pub struct ChangedDefinition {
     pub old: Option<String>,
     /// This form, as canonical JSON.
     pub new: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GetSettled {
+    pub server: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SettleTool {
+    pub server: String,
+    /// The server's own name of the tool.
+    pub tool: String,
+    /// The digest that the list of tools or an approval gives for its definition.
+    pub digest: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UnsettleTool {
+    pub server: String,
+    /// The server's own name of the tool.
+    pub tool: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Settlements {
+    /// The oldest comes first.
+    pub settled: Vec<Settlement>,
+}
+
+/// A person's answer that the doubt about one definition is unfounded. Pins store it in this form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Settlement {
+    pub tool: String,
+    pub digest: String,
+    /// When the answer was given, RFC 3339.
+    pub time: String,
+}
+
+impl Settlement {
+    const TOOL_BYTES_MAX: usize = 1_024;
+
+    pub fn new(tool: &str, digest: &str, unix_ms: u64) -> Result<Self, &'static str> {
+        let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        if digest.len() != 32 || !digest.bytes().all(is_digit) {
+            return Err("a digest has 32 hexadecimal digits: copy it from the tool's approval");
+        }
+        if tool.len() > Self::TOOL_BYTES_MAX {
+            return Err("the tool's name is too long to be stored: give it a `risk` in its policy");
+        }
+        Ok(Self {
+            tool: tool.to_owned(),
+            digest: digest.to_owned(),
+            time: crate::time::rfc3339(unix_ms),
+        })
+    }
 }

@@ -195,4 +195,48 @@ pub struct Tool {
     /// The URI of the page that shows its results, if it belongs to an MCP App.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page: Option<String>,
+    /// Only a doubt of the guess makes it wait under the posture `ask`.
+    #[serde(default)]
+    pub not_sure: bool,
+    /// A person has settled the doubt about it.
+    #[serde(default)]
+    pub settled: bool,
+    /// The digest of the definition that is or was in doubt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// How postures rate its calls. Gateways of earlier releases leave this out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ratings: Option<ToolRatings>,
+}
+
+/// A call gets the worst of the ratings that apply to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ToolRatings {
+    /// This applies to every call.
+    pub least: CallRating,
+    pub choices: Vec<RatedArgument>,
+    /// This applies to every call until a person settles it.
+    pub doubt: Option<CallRating>,
+    /// The argument that names another tool, whose risk counts too.
+    pub dispatch: Option<String>,
+}
+
+/// An argument that selects what a tool does. A missing or unknown value counts as the worst.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RatedArgument {
+    pub argument: String,
+    pub values: Vec<RatedValue>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RatedValue {
+    pub value: serde_json::Value,
+    pub rating: CallRating,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CallRating {
+    pub risk: Risk,
+    pub only_reads: bool,
+    pub reason: String,
 }

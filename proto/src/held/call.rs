@@ -2,7 +2,7 @@
 
 use super::{
     arguments::{SHOWN_BYTES_MAX, canonical, excerpt, shown, spelled_out},
-    inquiry::Inquiry,
+    inquiry::{DoubtedTool, Inquiry},
     notice::Notice,
     progress::{Confirmation, ForwardedCall, Progress, WrongState},
 };
@@ -194,6 +194,8 @@ impl HeldCall {
                     needs: question.needs,
                 }),
                 life_ms: question.expires_ms,
+                doubt: None,
+                advice: None,
             };
             match question.asked {
                 Asked::User => held.confirmation = Some(inquiry),
@@ -215,6 +217,18 @@ impl HeldCall {
                 message[..message.floor_char_boundary(room)].trim_end_matches(['.', ' '])
             );
             message.truncate(message.floor_char_boundary(TEXT_BYTES_MAX));
+        }
+    }
+
+    /// Offers to settle a doubt in a posture's question. A question that a written rule asks too
+    /// has that rule's name and gets no offer, because it would be asked again.
+    pub fn offer_to_settle(&mut self, doubt: DoubtedTool, advice: String) {
+        let mut all = self.confirmation.iter_mut().chain(&mut self.approvals);
+        if let Some(inquiry) =
+            all.find(|own| [POSTURE_RULE, BASELINE_RULE].contains(&&*own.question.rule))
+        {
+            inquiry.doubt = Some(doubt);
+            inquiry.advice = Some(advice);
         }
     }
 

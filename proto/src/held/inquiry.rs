@@ -1,14 +1,24 @@
 //! One question about a held call.
 
-use super::arguments::readable;
+use super::arguments::{readable, spelled_out};
 use super::notice::Notice;
 use crate::approval::Terms;
-use crate::approval::{Fingerprint, Question};
+use crate::approval::{Fingerprint, Question, TEXT_BYTES_MAX};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 
-/// The one field of a confirmation's form.
+/// The field of a confirmation's form that lets the call run.
 pub(super) const CONSENT: &str = "approve";
+/// The field that also settles the doubt about the tool.
+pub(super) const REMEMBER: &str = "remember";
+
+/// A definition of whose risk the guess is not sure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DoubtedTool {
+    pub name: String,
+    pub digest: String,
+}
 
 #[derive(Clone, Debug)]
 pub struct Inquiry {
@@ -21,6 +31,10 @@ pub struct Inquiry {
     pub excludes_caller: bool,
     /// Set if the question has only an excerpt of the arguments.
     pub whole_arguments: Option<Arc<str>>,
+    /// This is set if only a doubt causes the question.
+    pub doubt: Option<DoubtedTool>,
+    /// A sentence that approvers read. The agent does not, because it might run the command in it.
+    pub advice: Option<String>,
 }
 
 impl Inquiry {
@@ -35,14 +49,31 @@ impl Inquiry {
         } = &*self.question;
         let arguments = readable(self.whole_arguments.as_deref().unwrap_or(arguments));
         let consent = json!({ "type": "boolean", "title": "Let this call run", "default": true });
+        let mut fields = json!({ CONSENT: consent });
+        if let Some(doubt) = &self.doubt {
+            let title = format!("Remember that {} is harmless", spelled_out(&doubt.name));
+            fields[REMEMBER] = json!({ "type": "boolean", "title": title, "default": false });
+        }
         let request = json!({
             "method": "elicitation/create",
             "params": {
                 "message": format!("{message}\n\nTool: {tool}\nArguments: {arguments}"),
-                "requestedSchema": { "type": "object", "properties": { CONSENT: consent } },
+                "requestedSchema": { "type": "object", "properties": fields },
             },
         });
         request.to_string().into()
+    }
+
+    /// The question with its advice, if that fits whole.
+    pub fn for_approvers(&self) -> Arc<Question> {
+        let mut question = self.question.clone();
+        if let Some(advice) = &self.advice {
+            let message = format!("{}. {advice}", question.message.trim_end_matches('.'));
+            if message.len() <= TEXT_BYTES_MAX {
+                Arc::make_mut(&mut question).message = message;
+            }
+        }
+        question
     }
 
     /// For a call whose user has not answered.

@@ -25,6 +25,6 @@ mod progress;
 
 pub use audited::{AUDITED_BYTES_MAX, audited_arguments, has_secret_name};
 pub use call::{Clearance, Hashes, HeldCall, Need, Origin, Setting, Standing};
-pub use inquiry::Inquiry;
+pub use inquiry::{DoubtedTool, Inquiry};
 pub use notice::Notice;
 pub use progress::{ForwardedCall, Progress, Seal, WrongState};

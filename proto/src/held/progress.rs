@@ -1,6 +1,6 @@
 //! How far a held call has come. A client of 2026-07-28 keeps it for the gateway, sealed, as `requestState`.
 
-use super::inquiry::{CONSENT, Inquiry};
+use super::inquiry::{CONSENT, DoubtedTool, Inquiry, REMEMBER};
 use crate::{
     admit::{QUESTION_LIFE_MS, target_of},
     approval::{ApprovalId, Fingerprint},
@@ -31,6 +31,10 @@ pub struct Progress {
     /// The client has declined by itself, as one does that runs without a person.
     #[serde(default)]
     pub(super) is_unseen: bool,
+    /// The definition that the question offers to settle. The server may list another by the time
+    /// of the answer, and that one must stay in doubt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    doubt: Option<DoubtedTool>,
     /// The approvals that this call waits for. It never opens a second one for the same question.
     approvals: Vec<(Fingerprint, ApprovalId)>,
     pub(super) sequel: Option<Sequel>,
@@ -124,6 +128,7 @@ impl Progress {
     /// Notes that the client's user is asked.
     pub fn note_question(&mut self, inquiry: &Inquiry, unix_ms: u64) {
         self.asked_ms = unix_ms;
+        self.doubt.clone_from(&inquiry.doubt);
         self.confirmation = Some((inquiry.fingerprint, Confirmation::Asked));
     }
 
@@ -136,12 +141,20 @@ impl Progress {
         let is_accepted = result.text("action").as_deref() == Some("accept");
         let content = result.child("content");
         let consents = content.get(CONSENT).is_none_or(|field| field == b"true");
+        self.doubt
+            .take_if(|_| content.get(REMEMBER).is_none_or(|field| field != b"true"));
         self.is_unseen = !is_accepted && unix_ms < self.asked_ms + READING_MS;
         *confirmation = if is_accepted && consents {
             Confirmation::Accepted
         } else {
             Confirmation::Declined
         };
+    }
+
+    /// Takes the definition that the user has asked to settle while letting its call run.
+    pub fn take_remembered(&mut self) -> Option<DoubtedTool> {
+        self.doubt
+            .take_if(|_| matches!(self.confirmation, Some((_, Confirmation::Accepted))))
     }
 
     /// The response that makes a client of 2026-07-28 call again, after it has answered `question` if there is one. `None`:

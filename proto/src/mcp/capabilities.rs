@@ -150,6 +150,8 @@ pub struct Description {
     pub capabilities: Value,
     /// Its name and version.
     pub info: Value,
+    /// It has called itself Tollgate. `info` has that name also for a server that gave none.
+    pub is_gateway: bool,
     pub instructions: Option<String>,
 }
 
@@ -174,6 +176,7 @@ impl Description {
         Self {
             capabilities,
             info: info.cloned().unwrap_or_else(own_info),
+            is_gateway: info.is_some_and(|info| info["name"] == own_info()["name"]),
             instructions: result["instructions"].as_str().map(str::to_owned),
         }
     }

@@ -95,6 +95,12 @@ impl Policy {
             })
     }
 
+    /// Whether a posture denies or holds a call with this guess.
+    pub fn restricts_by_risk(&self, tool: &str, arguments: Option<&[u8]>, guess: Rating) -> bool {
+        self.restrictions_of(tool, arguments, || guess)
+            .is_some_and(|found| found.of_baseline.is_some() || !self.shadow)
+    }
+
     /// What the postures have against a call, if anything.
     #[inline(always)]
     pub(super) fn restrictions(

@@ -3,8 +3,11 @@
 use super::findings::Findings;
 use crate::{
     admin::{ClientError, crowded_endpoints},
-    catalog::{Lister, ToolDefinition, shown_name},
-    cli::{status::Gateway, tools::list_by_gateway},
+    catalog::{Lister, shown_name},
+    cli::{
+        status::Gateway,
+        tools::{RatedTools, adopt_enforced, guessed, list_by_gateway},
+    },
     config::{FileProblem, Loaded, PolicyDocument},
     credentials::{AS_EACH_PERSON, USE_LOGIN},
     view::Server,
@@ -27,7 +30,7 @@ use std::{
 };
 
 /// The tools that each server has listed.
-pub(super) type Definitions = BTreeMap<ServerName, Vec<ToolDefinition>>;
+pub(super) type Definitions = BTreeMap<ServerName, RatedTools>;
 
 /// A longer prefix takes more than a third of a shortened name.
 const PREFIX_BYTES_ADVISED: usize = 13;
@@ -38,6 +41,7 @@ pub(super) fn check(
     out: &mut Findings,
     loaded: &Loaded,
     socket: Option<&Path>,
+    needs_risks: bool,
     definitions: &mut Definitions,
 ) -> anyhow::Result<Vec<FileProblem>> {
     let lister = Lister::start()?;
@@ -50,7 +54,7 @@ pub(super) fn check(
             Some((gateway, active)) if server.has_shared_connection() && has(active) => {
                 list_by_gateway(gateway, name)
             }
-            _ => lister.list(server, &view.bounds),
+            _ => lister.list(server, &view.bounds).map(guessed),
         };
         (name.clone(), listed)
     });
@@ -77,8 +81,18 @@ pub(super) fn check(
             {
                 out.remark("warning", format!("server {name}: not checked: {error}"));
             }
-            Ok(found) => {
-                let names: Vec<String> = found.iter().map(|tool| tool.name.clone()).collect();
+            Ok(mut found) => {
+                let is_listed_here = view
+                    .servers
+                    .get(&name)
+                    .is_some_and(|server| !server.has_shared_connection());
+                if let Some((gateway, _)) =
+                    running.as_ref().filter(|_| needs_risks && is_listed_here)
+                    && let Err(error) = adopt_enforced(gateway, &name, &mut found)
+                {
+                    out.remark("note", format!("note: server {name}: {error:#}"));
+                }
+                let names: Vec<String> = found.iter().map(|(tool, _)| tool.name.clone()).collect();
                 definitions.insert(name.clone(), found);
                 out.line(format!(
                     "server {name}: {} tools: {}",
@@ -139,7 +153,7 @@ pub(super) fn check(
             .policies
             .keys()
             .filter(|(name, _)| **name == *policy.name);
-        for tool in own
+        for (tool, _) in own
             .filter_map(|(_, server)| definitions.get(server))
             .flatten()
         {
@@ -177,7 +191,7 @@ pub(super) fn check(
         let tools = servers
             .iter()
             .filter_map(|server| definitions.get(&server.name));
-        let declared = Vec::from_iter(tools.flatten().map(|tool| Declared {
+        let declared = Vec::from_iter(tools.flatten().map(|(tool, _)| Declared {
             kind: TargetKind::Tool,
             name: &tool.name,
             schema: &tool.input_schema,

@@ -2,7 +2,8 @@
 
 use super::{findings::Findings, live::Definitions};
 use crate::{
-    catalog::{ToolDefinition, risk_of},
+    catalog::{Guess, ToolDefinition, risk_in_trial},
+    cli::tools::RatedTools,
     clock,
     config::PolicyDocument,
     file,
@@ -12,12 +13,13 @@ use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     identity::Claims,
     policy::{
-        Target, TargetKind, ToolRisk,
+        Code, Target, TargetKind,
         report::{CallReport, Circumstances, UNDETERMINED},
     },
     trial::{self, Trial},
 };
 use std::{
+    cell::LazyCell,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -30,7 +32,7 @@ const REPLY_BYTES_MAX: u64 = 64 << 20;
 pub(super) struct TrialArgs {
     /// Show what each policy decides about a call of this tool
     #[arg(long, value_name = "TOOL", group = "target")]
-    call: Option<String>,
+    pub(super) call: Option<String>,
     /// Show what each policy decides about reading this resource
     #[arg(long, value_name = "URI", group = "target", conflicts_with = "args")]
     resource: Option<String>,
@@ -164,7 +166,7 @@ impl TrialArgs {
         let mut is_as_expected = true;
         for policy in policies.iter().filter(|policy| is_asked(&policy.name)) {
             super::announce(out, policy);
-            let answers = match answers(policy, &trial, view, given.as_deref(), listed) {
+            let answers = match answers(policy, &trial, view, given.as_ref(), listed) {
                 Ok(answers) => answers,
                 Err(why) => {
                     out.line(why);
@@ -216,7 +218,7 @@ fn answers<'v>(
     policy: &PolicyDocument,
     trial: &Trial<'_>,
     view: Option<&'v View>,
-    given: Option<&[ToolDefinition]>,
+    given: Option<&RatedTools>,
     listed: &Definitions,
 ) -> Result<Vec<(Vec<&'v str>, CallReport)>, String> {
     let bindings = view.iter().flat_map(|view| view.policies.keys());
@@ -227,22 +229,59 @@ fn answers<'v>(
     }
     let mut answers: Vec<(Vec<&str>, CallReport)> = Vec::new();
     for server in servers {
-        let tools = given.or(listed.get(server).map(Vec::as_slice));
-        let risk = tools.map(|tools| {
-            let tool = tools.iter().find(|tool| tool.name == trial.target.name);
-            tool.map_or_else(ToolRisk::unlisted, risk_of)
-        });
-        let around = Circumstances {
-            baseline: view.map(|view| (&*view.baseline, server)),
-            risk: risk.as_ref(),
-        };
-        let answer = trial::trial_in(around, &policy.loaded, trial)?;
+        let answer = answer_at(server, policy, *trial, view, given.or(listed.get(server)))?;
         match answers.iter_mut().find(|(_, other)| *other == answer) {
             Some((servers, _)) => servers.push(server),
             None => answers.push((vec![server], answer)),
         }
     }
     Ok(answers)
+}
+
+/// Decides a request that names its tool as the agents of this server do.
+fn answer_at<'a>(
+    server: &str,
+    policy: &PolicyDocument,
+    mut trial: Trial<'a>,
+    view: Option<&'a View>,
+    tools: Option<&RatedTools>,
+) -> Result<CallReport, String> {
+    let overrides = view.and_then(|view| view.servers.get(server)?.rules.overrides.as_ref());
+    if let Some(overrides) = overrides.filter(|_| trial.target.kind == TargetKind::Tool) {
+        match overrides.own_name(trial.target.name) {
+            Ok(own) => trial.target.name = own,
+            Err(shown) => return Ok(renamed(shown)),
+        }
+    }
+    let around = Circumstances {
+        baseline: view.map(|view| (&*view.baseline, server)),
+        risk: None,
+    };
+    let compiled = LazyCell::new(|| trial::policy_in(around, &policy.loaded).ok());
+    let risk = tools.map(|tools| {
+        let guesses = Vec::from_iter(
+            tools
+                .iter()
+                .map(|(tool, guess)| (&*tool.name, guess.clone())),
+        );
+        risk_in_trial(&guesses, trial.target.name, trial.arguments, |name| {
+            compiled.as_ref()?.declared_rating(name)
+        })
+    });
+    let risk = risk.as_ref();
+    trial::trial_in(Circumstances { risk, ..around }, &policy.loaded, &trial)
+}
+
+fn renamed(shown: &str) -> CallReport {
+    CallReport {
+        admitted: false,
+        code: Code::Hidden.as_str(),
+        rule: Some(("(renamed)".to_owned(), Default::default())),
+        message: Some(format!("This tool is called \"{shown}\" here")),
+        charges: Vec::new(),
+        questions: Vec::new(),
+        effects: Vec::new(),
+    }
 }
 
 fn read_text(path: &Path) -> anyhow::Result<String> {
@@ -253,10 +292,17 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-fn read_definitions(path: &Path) -> anyhow::Result<Vec<ToolDefinition>> {
+fn read_definitions(path: &Path) -> anyhow::Result<RatedTools> {
     #[derive(serde::Deserialize)]
     struct List {
-        tools: Vec<ToolDefinition>,
+        tools: Vec<Entry>,
+    }
+    #[derive(serde::Deserialize)]
+    struct Entry {
+        #[serde(flatten)]
+        tool: ToolDefinition,
+        #[serde(default)]
+        settled: bool,
     }
     let list: List = serde_json::from_str(&read_text(path)?).with_context(|| {
         format!(
@@ -264,5 +310,10 @@ fn read_definitions(path: &Path) -> anyhow::Result<Vec<ToolDefinition>> {
             path.display()
         )
     })?;
-    Ok(list.tools)
+    let rated = list.tools.into_iter().map(|Entry { tool, settled }| {
+        let mut guess = Guess::of(&tool);
+        guess.doubt.take_if(|_| settled);
+        (tool, guess)
+    });
+    Ok(rated.collect())
 }

@@ -2,7 +2,7 @@
 
 use super::work::Work;
 use crate::{
-    catalog::risk_of,
+    catalog::Guess,
     policy_form::{Action, PolicySection},
 };
 use proto::policy::{Glob, Posture, Rating, Risk, ir::Policy};
@@ -34,7 +34,12 @@ pub(super) fn annotate(work: &mut Work, baseline: Posture, except: &[String]) {
         return;
     }
     for tool in tools {
-        let risk = risk_of(&tool.clone().into());
+        let guess = Guess::of_shown(tool);
+        let risk = guess.risk();
+        let of_every_call = guess
+            .doubt
+            .into_iter()
+            .fold(guess.settled.least, Rating::worse);
         let declared = declared(policy, &tool.name)
             .filter(|_| !policy.shadow)
             .map(Rating::declared);
@@ -61,7 +66,7 @@ pub(super) fn annotate(work: &mut Work, baseline: Posture, except: &[String]) {
             continue;
         };
         work.restricted += 1;
-        let calls = if restriction(risk.least).is_some() {
+        let calls = if restriction(of_every_call).is_some() {
             "its calls"
         } else {
             "some of its calls"

@@ -12,6 +12,8 @@ mod marks;
 mod marks_in_time;
 mod masks;
 mod postures;
+mod settled;
+mod shown_risks;
 
 use serde_json::Value;
 use support::setups::rules::policy;

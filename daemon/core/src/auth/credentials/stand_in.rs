@@ -113,6 +113,7 @@ pub fn description() -> Description {
     Description {
         capabilities: Value::from_iter(changing),
         info: mcp::own_info(),
+        is_gateway: true,
         instructions: None,
     }
 }

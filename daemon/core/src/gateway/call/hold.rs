@@ -82,9 +82,7 @@ pub async fn run(
     }
     match request.advance(context, held).await {
         Step::Reply(response) => response,
-        Step::Confirm(inquiry) => {
-            request.in_stream(context.another(), FirstStep::Confirm(*inquiry))
-        }
+        Step::Confirm(inquiry) => request.in_stream(context.another(), FirstStep::Confirm(inquiry)),
     }
 }
 
@@ -205,6 +203,11 @@ impl HeldRequest {
         mut held: Option<Box<HeldCall>>,
     ) -> Step {
         let worker = self.worker.clone();
+        if let Some(doubt) = self.progress.take_remembered()
+            && let Some(client) = &worker.shared.sole_client
+        {
+            Box::pin(client.remember(&worker.shared.pins, &context.caller.server, doubt)).await;
+        }
         let until = clock::tokio_instant() + context.view.approvals.hold;
         let mut cleared: Option<(Box<HeldCall>, Option<SpentApprovals>)> = None;
         for _ in 0..JUDGEMENTS_MAX {

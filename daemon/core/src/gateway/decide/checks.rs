@@ -18,7 +18,10 @@ use crate::{
         },
         route,
     },
-    servers::sessions::{Claims, Session},
+    servers::{
+        catalog::Snapshot,
+        sessions::{Claims, Session},
+    },
     state::limiter::{ReserveError, Unspent},
 };
 use futures_util::future::join_all;
@@ -115,7 +118,7 @@ impl<'a> Checks<'a> {
             session: sole_client.map_or(session_name.as_deref(), |client| Some(&client.session)),
             types: (snapshot.as_ref())
                 .filter(|_| policy.is_some_and(Policy::reads_arguments))
-                .and_then(|snapshot| snapshot.last_known(subject.tool()?)?.types()),
+                .and_then(|snapshot| self.best_definition(snapshot, subject.tool()?)?.types()),
             unix_ms: self.context.now.unix_ms,
         };
         let denied = |denial: &Denial<'_>, recorder: &Recorder| {
@@ -162,11 +165,13 @@ impl<'a> Checks<'a> {
                 return Err(other.unwrap_or_else(|| denied(denial, recorder)));
             }
             Verdict::Admit { charges, shadow } => (charges, shadow.as_ref()),
-            Verdict::Hold(hold) => match rarely(|| self.unapproved(hold, &subject)).await {
-                Ok(None) => (&mut hold.charges, hold.shadow.as_ref()),
-                Ok(Some(call)) => return Ok(Checked::Waits(MissingFact::Approval(call))),
-                Err(denial) => return Err(denied(&denial, recorder)),
-            },
+            Verdict::Hold(hold) => {
+                match rarely(|| self.unapproved(hold, &subject, snapshot.as_deref())).await {
+                    Ok(None) => (&mut hold.charges, hold.shadow.as_ref()),
+                    Ok(Some(call)) => return Ok(Checked::Waits(MissingFact::Approval(call))),
+                    Err(denial) => return Err(denied(&denial, recorder)),
+                }
+            }
         };
         if let Some(denial) = shadow {
             recorder.shadow(denial);
@@ -233,6 +238,7 @@ impl<'a> Checks<'a> {
         &'h self,
         hold: &Hold<'h>,
         subject: &Subject<'_>,
+        snapshot: Option<&Snapshot>,
     ) -> Result<Option<Box<HeldCall>>, Box<Denial<'h>>> {
         let Some(policy) = &self.binding.policy else {
             return Err(Denial::no_policy().into());
@@ -273,6 +279,9 @@ impl<'a> Checks<'a> {
             return Err(denial.into());
         }
         self.explain_marks(hold, &mut call);
+        if let Some(tool) = subject.tool().filter(|_| hold.posture_reason.is_some()) {
+            self.offer_to_settle(policy, tool, snapshot, &mut call);
+        }
         Ok(Some(call.into()))
     }
 

@@ -2,17 +2,30 @@
 
 use super::{checks::Checks, definition::NoDefinition};
 use crate::{
+    base::sys::programs::{quoted, shell_word},
     gateway::{request::context::NeededFact, route::Target},
-    servers::catalog::{Definition, Guess, Snapshot, risk_of_definition},
+    servers::catalog::{CallGuess, Definition, Guess, Snapshot},
     state::pins::OtherForms,
 };
 use proto::{
     admit::{Caller, Subject, admit},
+    held::{DoubtedTool, HeldCall},
     mcp::DefinitionKind,
-    policy::{Code, Denial, Rating, Risk, ToolFacts, ToolRisk, Usage, Verdict},
+    policy::{Code, Denial, Policy, Rating, Risk, ToolFacts, ToolRisk, Usage, Verdict},
     scan::{Value, splice::spelled_like},
 };
-use std::cell::Cell;
+use std::{
+    cell::{Cell, OnceCell},
+    sync::Arc,
+};
+
+/// How a rating treats the doubts that nobody has settled.
+#[derive(Clone, Copy)]
+enum Doubts<'a> {
+    Count,
+    /// The call is rated as if all were settled, and the first of them is noted here.
+    Note(&'a OnceCell<DoubtedTool>),
+}
 
 /// Why the risk of a call is not known.
 enum Unrated<'a> {
@@ -33,7 +46,12 @@ impl<'a> Checks<'a> {
     ) -> Result<Verdict<'a>, NeededFact> {
         let unrated = Cell::new(None);
         let rating = |arguments: Option<&[u8]>| {
-            let rating = self.rating(snapshot, subject.tool().unwrap_or_default(), arguments);
+            let rating = self.rating(
+                snapshot,
+                subject.tool().unwrap_or_default(),
+                arguments,
+                Doubts::Count,
+            );
             rating.unwrap_or_else(|why| {
                 unrated.set(Some(why));
                 Rating::unknown("its risk is not known")
@@ -67,12 +85,55 @@ impl<'a> Checks<'a> {
         }))
     }
 
+    /// Tells those who are asked how to settle a doubt, if the postures have no other objection.
+    #[cold]
+    pub(super) fn offer_to_settle(
+        &self,
+        policy: &Policy,
+        tool: &str,
+        snapshot: Option<&Snapshot>,
+        call: &mut HeldCall,
+    ) {
+        let arguments = self.message.arguments;
+        let first = OnceCell::new();
+        let settled = self.rating(snapshot, tool, arguments, Doubts::Note(&first));
+        let would_pass =
+            settled.is_ok_and(|rating| !policy.restricts_by_risk(tool, arguments, rating));
+        let Some(doubt) = first.into_inner().filter(|_| would_pass) else {
+            return;
+        };
+        let server = self
+            .shared
+            .pins
+            .store
+            .fingerprint()
+            .unwrap_or(&self.binding.server.name);
+        let command = format!(
+            "tollgate server settle {server} {} --digest {}",
+            shell_word(&doubt.name),
+            doubt.digest
+        );
+        let advice = match &self.shared.sole_client {
+            None => format!("If the tool is harmless, an admin can say so once: {command}"),
+            Some(client) => {
+                let state = &client.state_directory;
+                let state = std::path::absolute(state).unwrap_or_else(|_| state.clone());
+                format!(
+                    "If the tool is harmless, say so once: {command} --state {}",
+                    quoted(&state)
+                )
+            }
+        };
+        call.offer_to_settle(doubt, advice);
+    }
+
     #[inline]
     fn rating(
         &self,
         snapshot: Option<&Snapshot>,
         tool: &str,
         arguments: Option<&[u8]>,
+        doubts: Doubts<'_>,
     ) -> Result<Rating, Unrated<'a>> {
         // Such a message starts no call. It continues one, or its client hears why it has no route.
         if !matches!(self.target, Target::Server(_)) {
@@ -91,9 +152,9 @@ impl<'a> Checks<'a> {
             }
             Err(NoDefinition::Unlisted) => return Ok(ToolRisk::unlisted().least),
         };
-        let own = self.own_rating(tool, definition, arguments)?;
+        let own = self.own_rating(tool, definition, arguments, doubts)?;
         match &definition.guess().dispatch {
-            Some(key) => Ok(own.worse(self.rating_of_named(snapshot, key, arguments)?)),
+            Some(key) => Ok(own.worse(self.rating_of_named(snapshot, key, arguments, doubts)?)),
             None => Ok(own),
         }
     }
@@ -105,6 +166,7 @@ impl<'a> Checks<'a> {
         snapshot: Option<&Snapshot>,
         key: &str,
         arguments: Option<&[u8]>,
+        doubts: Doubts<'_>,
     ) -> Result<Rating, Unrated<'a>> {
         // The server might read another spelling of the key.
         let arguments = arguments
@@ -114,7 +176,9 @@ impl<'a> Checks<'a> {
             return Ok(Guess::UNKNOWN_TARGET);
         };
         let guess = match self.definition(snapshot, &name) {
-            Ok(named) if named.guess().dispatch.is_none() => self.own_rating(&name, named, None)?,
+            Ok(named) if named.guess().dispatch.is_none() => {
+                self.own_rating(&name, named, None, doubts)?
+            }
             Ok(_) | Err(_) => Guess::UNKNOWN_TARGET,
         };
         let declared = self
@@ -132,45 +196,83 @@ impl<'a> Checks<'a> {
         tool: &str,
         definition: &Definition,
         arguments: Option<&[u8]>,
+        doubts: Doubts<'_>,
     ) -> Result<Rating, Unrated<'a>> {
-        let listed = definition.guess().of_call(arguments).rating();
-        let has_changed = || {
-            self.context
-                .caller
-                .tool_pins(&self.shared.pins, |pins| pins.has_changed(tool))
-        };
-        if !self.binding.server.rules.is_pinned() || has_changed() == Some(false) {
-            return Ok(listed);
+        match definition.guess().of_call(arguments) {
+            CallGuess::Sure(rating) if self.is_unchanged(tool) => Ok(rating),
+            CallGuess::Sure(_) | CallGuess::NotSure { .. } => {
+                self.rating_by_pins(tool, definition, arguments, doubts)
+            }
         }
-        self.rating_of_changed(tool, definition, arguments, listed)
     }
 
-    /// A definition that has changed cannot lower a risk until it is accepted.
+    #[inline]
+    fn is_unchanged(&self, tool: &str) -> bool {
+        let caller = &self.context.caller;
+        !self.binding.server.rules.is_pinned()
+            || caller.tool_pins(&self.shared.pins, |pins| pins.has_changed(tool)) == Some(false)
+    }
+
+    /// Rates a call of a tool that has changed or is in doubt.
     #[inline(never)]
-    fn rating_of_changed(
+    fn rating_by_pins(
         &self,
         tool: &str,
         definition: &Definition,
         arguments: Option<&[u8]>,
-        listed: Rating,
+        doubts: Doubts<'_>,
     ) -> Result<Rating, Unrated<'a>> {
-        let server = &self.binding.server.name;
-        let pins = self.shared.pins.of(server);
+        let pins = &self.shared.pins;
+        let caller = &self.context.caller;
+        let is_settled = |digest: &str| {
+            caller.tool_pins(pins, |pins| pins.is_settled(tool, digest)) == Some(true)
+        };
+        let may_be_outdated =
+            || self.facts().pins.is_none() && !pins.is_confirmed(&self.binding.server.name);
+        let listed = definition.guess();
+        let guess = match self.other_forms(tool, definition) {
+            Some(others) => listed.enforced(&others, is_settled),
+            None if may_be_outdated() => return Err(Unrated::Needs(NeededFact::Pins)),
+            None => return Err(Unrated::PinsUnread),
+        };
+        let call = guess.of_call(arguments);
+        if let Doubts::Note(first) = doubts {
+            if let (CallGuess::NotSure { .. }, Some(digest)) = (call, &guess.digest) {
+                first.get_or_init(|| DoubtedTool {
+                    name: tool.to_owned(),
+                    digest: digest.to_string(),
+                });
+            }
+            return Ok(guess.settled.of_call(arguments));
+        }
+        let needs_pins = if self.shared.sole_client.is_some() && guess.digest.is_some() {
+            // No task follows the file of a `wrap`, in which an answer may have been taken back.
+            self.facts().pins.is_none()
+        } else {
+            // What raises the risk may have been accepted or settled since this node last asked.
+            call.rating() != listed.settled.of_call(arguments) && may_be_outdated()
+        };
+        if needs_pins {
+            return Err(Unrated::Needs(NeededFact::Pins));
+        }
+        Ok(call.rating())
+    }
+
+    /// The forms that count beside the listed one, because a change cannot lower a risk until it is
+    /// accepted. `None`: the pins have not been read.
+    fn other_forms(&self, tool: &str, definition: &Definition) -> Option<Arc<Vec<Guess>>> {
+        if self.is_unchanged(tool) {
+            return Some(Arc::default());
+        }
+        let pins = self.shared.pins.of(&self.binding.server.name);
         let forms = if !pins.accepts_all(DefinitionKind::Tool, tool, definition.digests()) {
             OtherForms::All
         } else if self.context.caller.list_reader().account.is_none() {
             // Another replica of the server may get the call, and may have the change already.
             OtherForms::Waiting
         } else {
-            return Ok(listed);
+            return Some(Arc::default());
         };
-        match pins.worst_rating_of(forms, tool, arguments, listed, risk_of_definition) {
-            Some(worst) if worst == listed => Ok(worst),
-            // The change may have been accepted since this node has last asked.
-            _ if self.facts().pins.is_none() && !self.shared.pins.is_confirmed(server) => {
-                Err(Unrated::Needs(NeededFact::Pins))
-            }
-            worst => worst.ok_or(Unrated::PinsUnread),
-        }
+        pins.rated_forms(forms, tool, Guess::of_definition)
     }
 }

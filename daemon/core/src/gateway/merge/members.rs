@@ -187,6 +187,7 @@ impl<'a> Members<'a> {
         Description {
             capabilities,
             info: mcp::own_info(),
+            is_gateway: true,
             instructions,
         }
     }

@@ -19,13 +19,15 @@ use crate::{
         sessions::Access,
         upstream::{Connection, duplex::CANCEL_GRACE},
     },
-    state::limiter::Reservation,
+    state::{limiter::Reservation, pins::Pins},
 };
 use proto::{
+    admin::pins::Settlement,
     admit::Subject,
     approval::Approval,
     audit::Record,
-    held::Notice,
+    held::{DoubtedTool, Notice},
+    id::ServerName,
     mcp::{self, Era, Violation},
     policy::{BASELINE_RULE, POSTURE_RULE},
     scan::Envelope,
@@ -129,6 +131,26 @@ impl SoleClient {
                 "{:.80} waits for your approval. In a terminal, run: tollgate approvals approve {}",
                 approval.question.tool, approval.id
             ));
+        }
+    }
+
+    /// Settles a doubt as the user has asked. Only here is an agent's user also the operator.
+    pub(in crate::gateway) async fn remember(
+        &self,
+        pins: &Pins,
+        server: &ServerName,
+        doubt: DoubtedTool,
+    ) {
+        let name = &doubt.name;
+        let stored = match Settlement::new(name, &doubt.digest, clock::now().unix_ms) {
+            Ok(answer) => pins.settle(server, answer).await,
+            Err(why) => Err(why.to_owned()),
+        };
+        match stored {
+            Ok(()) => tell_user(format_args!("the doubt about {name:?} is settled")),
+            Err(why) => tell_user(format_args!(
+                "your answer about {name:?} cannot be remembered: {why}"
+            )),
         }
     }
 

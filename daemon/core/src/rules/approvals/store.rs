@@ -169,9 +169,9 @@ impl ApprovalStore {
     pub async fn ask(&self, inquiry: &Inquiry) -> Result<Approval, ApprovalError> {
         self.keep_arguments(inquiry).await?;
         let id = ApprovalId::new(u32::from_le_bytes(clock::random()));
+        let question = inquiry.for_approvers();
         let Inquiry {
             fingerprint,
-            question,
             life_ms,
             terms,
             ..

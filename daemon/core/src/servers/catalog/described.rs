@@ -1,7 +1,7 @@
 //! Servers' tools as operators see them, with class and risk. The gateway lists them in its own name, and remembers them.
 
 use super::{
-    Assessment, ToolDefinition,
+    Assessment, Guess, ToolDefinition,
     list::{definitions, pages},
     store::{Catalog, List, ListFailure, ListKey},
 };
@@ -12,6 +12,7 @@ use crate::{
         view::{Server, Transport},
     },
     servers::upstream::{Context, Error, ErrorKind},
+    state::pins::{PinDocument, digest_of},
 };
 use proto::{admin::servers::Tool, id::ServerName};
 use std::{
@@ -34,6 +35,8 @@ const RETRY_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug, PartialEq)]
 pub struct AssessedTools {
     pub tools: Vec<Tool>,
+    /// The digest by which pins know each of them.
+    digests: Vec<String>,
     /// The length of their JSON.
     bytes: usize,
 }
@@ -42,6 +45,24 @@ pub struct ListError {
     /// What has happened, and what to do.
     pub advice: String,
     cause: Error,
+}
+
+impl AssessedTools {
+    /// The tools with the risk that postures enforce. Without `is_pinned`, only the settled doubts
+    /// of `pins` count.
+    pub fn enforced(&self, pins: &PinDocument, is_pinned: bool) -> Vec<Tool> {
+        let tools = self.tools.iter().zip(&self.digests).map(|(tool, digest)| {
+            let others = pins.forms_beside(&tool.name, digest).filter(|_| is_pinned);
+            let others = Vec::from_iter(others.map(str::as_bytes).map(Guess::of_definition));
+            if others.is_empty() && tool.digest.is_none() {
+                return tool.clone();
+            }
+            Guess::of_shown(tool)
+                .enforced(&others, |digest| pins.is_settled(&tool.name, digest))
+                .shown(tool.clone().into())
+        });
+        tools.collect()
+    }
 }
 
 impl Catalog {
@@ -140,15 +161,28 @@ pub async fn describe(server: Arc<Server>, context: Context) -> Result<AssessedT
         advice: advice(&server, &cause),
         cause,
     };
-    let pages = listed.map_err(late).flatten().map_err(failed)?;
+    let (pages, _) = listed.map_err(late).flatten().map_err(failed)?;
     // Thousands of tools take a while, and revocations run on this thread.
     let read = spawn_blocking(move || {
-        let tools = definitions(&pages)?.into_iter().map(Tool::from).collect();
+        let (tools, digests) = definitions(&pages)?.into_iter().map(assess).unzip();
         let bytes = pages.iter().map(Vec::len).sum();
-        Ok(AssessedTools { tools, bytes })
+        Ok(AssessedTools {
+            tools,
+            digests,
+            bytes,
+        })
     });
     let read: anyhow::Result<_> = read.await.unwrap_or_else(|error| Err(error.into()));
     read.map_err(|error| failed(Error::broken(format!("{error:#}"))))
+}
+
+fn assess((tool, json): (ToolDefinition, String)) -> (Tool, String) {
+    // A digest is computed recursively, and this reader bounds the depth.
+    if tool.fault.is_some() || serde_json::from_str::<serde_json::Value>(&json).is_err() {
+        return (tool.into(), String::new());
+    }
+    let guess = Guess::of(&tool).with_digest_of(json.as_bytes());
+    (guess.shown(tool), digest_of(json.as_bytes()))
 }
 
 fn advice(server: &Server, error: &Error) -> String {
@@ -179,17 +213,7 @@ fn advice(server: &Server, error: &Error) -> String {
 
 impl From<ToolDefinition> for Tool {
     fn from(tool: ToolDefinition) -> Self {
-        let assessed = Assessment::of(&tool);
-        Self {
-            page: tool.page().map(str::to_owned),
-            class: assessed.class_word().to_owned(),
-            risk: assessed.risk,
-            reason: tool.fault.unwrap_or_else(|| assessed.reason.to_owned()),
-            name: tool.name,
-            description: tool.description.unwrap_or_default(),
-            input_schema: tool.input_schema,
-            annotations: tool.annotations,
-        }
+        Guess::of(&tool).shown(tool)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     },
 };
 use anyhow::{Context as _, anyhow};
-use proto::mcp::{Capabilities, apps::is_page};
+use proto::mcp::{Capabilities, Description, apps::is_page};
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 use std::{collections::BTreeMap, sync::Arc};
@@ -74,12 +74,23 @@ impl Lister {
 
     /// All pages of the server's tools, in the order of their names.
     pub fn list(&self, server: &Server, bounds: &Bounds) -> anyhow::Result<Vec<ToolDefinition>> {
+        Ok(self.list_described(server, bounds)?.0)
+    }
+
+    /// Like [`Self::list`], with what the server says of itself.
+    pub fn list_described(
+        &self,
+        server: &Server,
+        bounds: &Bounds,
+    ) -> anyhow::Result<(Vec<ToolDefinition>, Description)> {
         let context = Context {
             bounds: Arc::new(bounds.clone()),
             ..self.context.clone()
         };
         let listed = self.runtime.block_on(pages(server, &context));
-        definitions(&listed.map_err(|error| anyhow!(error.detail))?)
+        let (pages, description) = listed.map_err(|error| anyhow!(error.detail))?;
+        let tools = definitions(&pages)?.into_iter().map(|(tool, _)| tool);
+        Ok((tools.collect(), description))
     }
 
     /// The entries of other lists, for each method with the key of its result. A method that the
@@ -147,16 +158,19 @@ async fn read_list(
 }
 
 /// Opens a connection, takes all pages of the server's tools, and closes it.
-pub(super) async fn pages(server: &Server, context: &Context) -> Result<Vec<Vec<u8>>, Error> {
+pub(super) async fn pages(
+    server: &Server,
+    context: &Context,
+) -> Result<(Vec<Vec<u8>>, Description), Error> {
     let greeted = Client::open(server, None, Capabilities::default(), context).await?;
     let (client, mut pages) = (greeted.client, Vec::new());
     let listed = client.list_tools(context, |page| pages.push(page)).await;
     client.close(context).await;
-    listed.map(|()| pages)
+    listed.map(|()| (pages, greeted.description))
 }
 
-/// The tools of all pages, in the order of their names.
-pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<ToolDefinition>> {
+/// The tools of all pages with their JSON, in the order of their names.
+pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<(ToolDefinition, String)>> {
     let mut tools = BTreeMap::new();
     let mut number = 0;
     for page in pages {
@@ -165,10 +179,13 @@ pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<ToolDefinitio
         for entry in page.tools {
             number += 1;
             let mut tool = read_entry(entry.get(), number);
-            if tools.get(&tool.name).is_some_and(|other| *other != tool) {
+            if tools
+                .get(&tool.name)
+                .is_some_and(|(other, _)| *other != tool)
+            {
                 tool = faulty(tool.name, "it is listed twice, differently".into());
             }
-            tools.insert(tool.name.clone(), tool);
+            tools.insert(tool.name.clone(), (tool, entry.get().to_owned()));
         }
     }
     Ok(tools.into_values().collect())

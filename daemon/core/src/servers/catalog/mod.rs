@@ -12,6 +12,7 @@
 mod class;
 mod declared;
 mod described;
+mod enforced;
 mod list;
 mod listings;
 mod merged;
@@ -26,6 +27,7 @@ mod store;
 
 pub use class::{Assessment, CallGuess, Guess, ToolClass, risk_of, risk_of_definition};
 pub use described::{AssessedTools, describe};
+pub use enforced::{pinned_tools, risk_in_trial};
 pub use list::{Lister, ToolDefinition};
 pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};

@@ -3,7 +3,7 @@
 use super::served::{ChangesInResult, is_old};
 use crate::base::hash::sha256;
 use proto::{
-    admin::pins::ChangedDefinition,
+    admin::pins::{ChangedDefinition, Settlement},
     held::arguments::canonical,
     mcp::DefinitionKind,
     scan::{Object, Value, value::Type},
@@ -20,6 +20,8 @@ const FORM_BYTES: usize = 256;
 /// Most accepted forms of one definition, and most others that are kept of it.
 const ACCEPTED_MAX: usize = 64;
 const CHANGES_MAX: usize = 8;
+/// Most settled definitions of one server. Beyond them the oldest is in doubt again.
+const SETTLED_MAX: usize = 2_000;
 /// Most changes of one server that wait.
 const WAITING_MAX: usize = 5_000;
 /// A definition that has all its changes takes another in the place of its oldest only this often.
@@ -59,6 +61,9 @@ pub struct PinDocument {
     pub changes_seen: u64,
     pub acceptances: u64,
     kinds: BTreeMap<DefinitionKind, PinsOfKind>,
+    /// The oldest comes first. An earlier release ignores these, and drops them when it writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    settled: Vec<Settlement>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +103,12 @@ pub enum OtherForms {
 /// The digest by which pins know a definition that has passed the scanner.
 pub fn digest_of(json: &[u8]) -> String {
     Definition::new("", json).digest
+}
+
+/// The digest by which a doubt is settled. It leaves out `execution`, which only one era shows, so
+/// that one answer holds for the clients of both.
+pub fn digest_in_any_era(json: &[u8]) -> String {
+    digest_of(&Object::edited_valid(json, |tool| tool.remove("execution")))
 }
 
 impl Definition {
@@ -190,6 +201,44 @@ impl PinDocument {
             server: server.to_owned(),
             ..Self::default()
         }
+    }
+
+    /// Whether any list of the server has been pinned.
+    pub fn has_pins(&self) -> bool {
+        !self.kinds.is_empty()
+    }
+
+    pub fn settled(&self) -> &[Settlement] {
+        &self.settled
+    }
+
+    pub fn is_settled(&self, tool: &str, digest: &str) -> bool {
+        self.settled
+            .iter()
+            .any(|own| own.digest == digest && own.tool == tool)
+    }
+
+    pub(super) fn settle(&mut self, answer: &Settlement) {
+        if self.is_settled(&answer.tool, &answer.digest) {
+            return;
+        }
+        if self.settled.len() >= SETTLED_MAX {
+            self.settled.remove(0);
+        }
+        self.settled.push(answer.clone());
+    }
+
+    pub(super) fn unsettle(&mut self, tool: &str) -> bool {
+        self.settled.extract_if(.., |own| own.tool == tool).count() > 0
+    }
+
+    /// The forms that count for the risk of a tool once a list with this digest has passed.
+    pub fn forms_beside(&self, tool: &str, digest: &str) -> impl Iterator<Item = &str> {
+        let pin = self.pin(DefinitionKind::Tool, tool);
+        let is_accepted = pin.is_some_and(|pin| pin.accepted.iter().any(|own| own == digest));
+        pin.into_iter()
+            .flat_map(Pin::forms)
+            .skip(is_accepted.into())
     }
 
     /// Whether this form is accepted, or would be as a part of the first list.
@@ -538,6 +587,17 @@ mod tests {
                 && !accepts(&document, "c", "1")
                 && document.count_changed() == 1
         );
+    }
+
+    #[test]
+    fn answers_are_left_out_while_there_are_none_and_the_oldest_makes_room() {
+        let mut document = PinDocument::new("s");
+        assert!(json!(document).get("settled").is_none());
+        let digest = |number: usize| format!("{number:032x}");
+        for number in 0..=SETTLED_MAX {
+            document.settle(&Settlement::new("a", &digest(number), 0).unwrap());
+        }
+        assert!(!document.is_settled("a", &digest(0)) && document.is_settled("a", &digest(1)));
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod server;
 mod store;
 
 pub use comparison::{Comparison, comparison, set_digest};
-pub use document::{OtherForms, PinDocument, digest_of};
+pub use document::{OtherForms, PinDocument, digest_in_any_era, digest_of};
 pub use server::{PinStanding, ServerPins, ToolPins};
 pub use store::PinStore;
 
@@ -23,6 +23,7 @@ use dashmap::DashMap;
 use document::Sighting;
 use futures_util::future::join_all;
 use proto::{
+    admin::pins::Settlement,
     id::ServerName,
     mcp::DefinitionKind,
     scan::{KnownList, Value},
@@ -333,9 +334,40 @@ impl Pins {
             }
             unknown
         };
-        let ((document, version), unknown) = self.store.update(server, accept).await?;
+        self.update(server, accept).await
+    }
+
+    /// Settles the doubt about one definition.
+    pub async fn settle(&self, server: &ServerName, answer: Settlement) -> Result<(), String> {
+        self.update(server, move |document| document.settle(&answer))
+            .await
+    }
+
+    /// Takes back the answers for all definitions of a tool. Returns whether there were any.
+    pub async fn unsettle(&self, server: &ServerName, tool: String) -> Result<bool, String> {
+        self.update(server, move |document| document.unsettle(&tool))
+            .await
+    }
+
+    async fn update<T: Send + 'static>(
+        &self,
+        server: &ServerName,
+        change: impl Fn(&mut PinDocument) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let ((document, version), result) = self.store.update(server, change).await?;
         self.adopt(server, &mut lock(&self.of(server).0), document, version);
-        Ok(unknown)
+        Ok(result)
+    }
+
+    /// The copy that this node enforces, brought up to date if the store answers in time.
+    pub async fn document(&self, server: &ServerName) -> PinDocument {
+        if !self.is_confirmed(server) {
+            let _ = timeout(CONFIRM_WAIT, self.confirm(server)).await;
+        }
+        lock(&self.of(server).0)
+            .document
+            .clone()
+            .unwrap_or_default()
     }
 
     /// How many definitions of a server wait to be accepted, as this node has heard last.

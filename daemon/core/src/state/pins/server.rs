@@ -11,6 +11,7 @@ use proto::{
     replies::AcceptedDefinitions,
 };
 use std::{
+    any::{Any, TypeId},
     collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, Mutex},
     time::{Duration, Instant},
@@ -49,7 +50,7 @@ pub(super) struct KnownPins {
     /// Made when a posture first needs it since the document changed.
     tools: Option<Arc<ToolPins>>,
     /// The risks of the forms of each changed tool that has been called since the document changed.
-    risks: HashMap<(String, OtherForms), Vec<ToolRisk>>,
+    risks: HashMap<(String, OtherForms, TypeId), Arc<dyn Any + Send + Sync>>,
     reports: Vec<Instant>,
 }
 
@@ -57,9 +58,17 @@ pub(super) struct KnownPins {
 #[derive(Debug)]
 pub struct ToolPins {
     changed: HashSet<String>,
+    /// The digests of the settled definitions of each tool.
+    settled: HashMap<String, Vec<String>>,
 }
 
 impl ToolPins {
+    pub fn is_settled(&self, tool: &str, digest: &str) -> bool {
+        self.settled
+            .get(tool)
+            .is_some_and(|all| all.iter().any(|own| own == digest))
+    }
+
     /// Whether a tool has several forms, of which not all are accepted.
     #[inline]
     pub fn has_changed(&self, tool: &str) -> bool {
@@ -180,7 +189,14 @@ impl ServerPins {
         let document = known.document.as_ref()?;
         let tools = known.tools.get_or_insert_with(|| {
             let changed = document.changed_tools().cloned().collect();
-            ToolPins { changed }.into()
+            let mut settled = HashMap::<_, Vec<_>>::new();
+            for answer in document.settled() {
+                settled
+                    .entry(answer.tool.clone())
+                    .or_default()
+                    .push(answer.digest.clone());
+            }
+            ToolPins { changed, settled }.into()
         });
         Some(tools.clone())
     }
@@ -226,26 +242,30 @@ impl ServerPins {
         listed: Rating,
         risk_of: fn(&[u8]) -> ToolRisk,
     ) -> Option<Rating> {
-        let known = &mut *lock(&self.0);
-        let mut texts = known
-            .document
-            .as_ref()?
-            .forms_of_changed_tool(tool, forms)
-            .peekable();
-        if texts.peek().is_none() {
-            return Some(listed);
-        }
-        let rate = || texts.map(|text| risk_of(text.as_bytes())).collect();
-        let risks = known
-            .risks
-            .entry((tool.to_owned(), forms))
-            .or_insert_with(rate)
-            .iter();
+        let risks = self.rated_forms(forms, tool, risk_of)?;
         Some(
             risks
+                .iter()
                 .map(|risk| risk.of_call(arguments))
                 .fold(listed, Rating::worse),
         )
+    }
+
+    /// Rates the chosen forms of a changed tool, once for each document. The caller chooses the
+    /// type, because pins do not know the guess. `None`: the pins have not been read.
+    pub fn rated_forms<T: Any + Send + Sync>(
+        &self,
+        forms: OtherForms,
+        tool: &str,
+        rate: fn(&[u8]) -> T,
+    ) -> Option<Arc<Vec<T>>> {
+        let known = &mut *lock(&self.0);
+        let texts = known.document.as_ref()?.forms_of_changed_tool(tool, forms);
+        let rated = known
+            .risks
+            .entry((tool.to_owned(), forms, TypeId::of::<T>()))
+            .or_insert_with(|| Arc::new(Vec::from_iter(texts.map(|text| rate(text.as_bytes())))));
+        rated.clone().downcast().ok()
     }
 
     /// Whether the pins have been read, and no other form of this tool can raise its risk.

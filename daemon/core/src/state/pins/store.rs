@@ -109,6 +109,11 @@ impl PinStore {
             .collect())
     }
 
+    /// The fingerprint that names a store in a directory.
+    pub fn fingerprint(&self) -> Option<&str> {
+        self.file.name.file_stem()?.to_str()
+    }
+
     pub(super) fn is_in_cluster(&self) -> bool {
         self.storage.handle().is_some()
     }

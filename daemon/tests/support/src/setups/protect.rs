@@ -152,7 +152,7 @@ impl Drop for DashboardProcess {
 }
 
 /// The two ends of a terminal: the person's, and the program's.
-fn terminal() -> (File, File) {
+pub fn terminal() -> (File, File) {
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     grantpt(&master).and_then(|()| unlockpt(&master)).unwrap();
     let name = ptsname(&master, []).unwrap();

@@ -32,7 +32,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
 /// What a stream begins with.
 pub(super) enum FirstStep {
     Wait(Option<Box<HeldCall>>),
-    Confirm(Inquiry),
+    Confirm(Box<Inquiry>),
 }
 
 impl HeldRequest {
@@ -50,7 +50,7 @@ impl HeldRequest {
             let replying = async {
                 let mut step = match first {
                     FirstStep::Wait(held) => self.advance(&mut context, held).await,
-                    FirstStep::Confirm(inquiry) => Step::Confirm(inquiry.into()),
+                    FirstStep::Confirm(inquiry) => Step::Confirm(inquiry),
                 };
                 loop {
                     match step {

@@ -3,7 +3,9 @@
 use super::{
     Signs, ToolClass, ToolDefinition, dispatch::Dispatch, risk::not_sure, table::WeightTable,
 };
+use crate::state::pins::digest_in_any_era;
 use proto::policy::{Rating, Risk, ToolRisk};
+use std::sync::Arc;
 
 const UNREADABLE: Rating = Rating {
     risk: Risk::High,
@@ -20,6 +22,8 @@ pub struct Guess {
     pub settled: ToolRisk,
     /// A high rating for the calls that `settled` lets pass, if the guess is not sure of them.
     pub doubt: Option<Rating>,
+    /// The digest by which the doubt is settled, if the whole definition was at hand.
+    pub digest: Option<Arc<str>>,
     /// The top-level argument that names another tool of the same server, which this one calls.
     pub dispatch: Option<String>,
 }
@@ -59,7 +63,49 @@ impl Guess {
     pub fn of_definition(json: &[u8]) -> Self {
         let tool = ToolDefinition::read(json).ok();
         let tool = tool.or_else(|| serde_json::from_slice(json).ok());
-        tool.as_ref().map_or_else(Self::unreadable, Self::of)
+        tool.as_ref()
+            .map_or_else(Self::unreadable, Self::of)
+            .with_digest_of(json)
+    }
+
+    pub(in crate::servers::catalog) fn with_digest_of(mut self, json: &[u8]) -> Self {
+        self.digest = self.doubt.map(|_| digest_in_any_era(json).into());
+        self
+    }
+
+    /// What postures enforce for this definition, given the other forms of its tool that pins keep.
+    /// A sure harm of any form counts. A doubt counts until its own form or this one is settled.
+    pub fn enforced(&self, others: &[Self], is_settled: impl Fn(&str) -> bool) -> Self {
+        let is_answered = |form: &Self| form.digest.as_deref().is_some_and(&is_settled);
+        let mut all = self.clone();
+        all.doubt.take_if(|_| is_answered(self));
+        for other in others {
+            all.settled.least = all.settled.least.worse(other.settled.least);
+            for choice in &other.settled.choices {
+                if !all.settled.choices.contains(choice) {
+                    all.settled.choices.push(choice.clone());
+                }
+            }
+            // Only the tool that this definition's argument names is looked up.
+            if other.dispatch.is_some() && other.dispatch != self.dispatch {
+                all.settled.least = all.settled.least.worse(Self::UNKNOWN_TARGET);
+            }
+            if self.doubt.or(all.doubt).is_none() && other.doubt.is_some() {
+                all.doubt = other.doubt.filter(|_| !is_answered(other));
+                all.digest.clone_from(&other.digest);
+            }
+        }
+        all
+    }
+
+    /// Whether nothing but a doubt makes calls of the tool wait.
+    pub fn is_not_sure(&self) -> bool {
+        self.dispatch.is_none() && matches!(self.of_call(None), CallGuess::NotSure { .. })
+    }
+
+    /// Whether [`Self::enforced`] has found an answer to its doubt.
+    pub fn is_settled(&self) -> bool {
+        self.digest.is_some() && self.doubt.is_none()
     }
 
     /// The tool's own part of a call's risk, without that of a tool which `dispatch` names.
@@ -98,6 +144,7 @@ impl Guess {
             class: None,
             settled: UNREADABLE.into(),
             doubt: None,
+            digest: None,
             dispatch: None,
         }
     }
@@ -133,6 +180,7 @@ impl Guess {
             class,
             settled,
             doubt,
+            digest: None,
             dispatch,
         }
     }

@@ -3,7 +3,7 @@
 
 use super::{Entry, Wraps, refusal, trail};
 use crate::{
-    catalog::ToolDefinition,
+    catalog::pinned_tools,
     cli::{import::protect::shown, wrap::block_on},
     clock,
     pins::PinStore,
@@ -184,23 +184,21 @@ impl Entry {
         ))
     }
 
-    /// Each in the form with the highest risk, which is the one that counts.
     pub(super) fn tools(&self) -> anyhow::Result<Vec<Tool>> {
-        let (document, version) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
-        ensure!(version != 0, "its client has not asked for its tools yet");
-        let tools = document.tools().filter_map(|forms| {
-            let read = forms.filter_map(|text| ToolDefinition::read(text.as_bytes()).ok());
-            read.map(Tool::from).max_by_key(|tool| tool.risk)
-        });
-        Ok(tools.collect())
+        let (document, _) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
+        ensure!(
+            document.has_pins(),
+            "its client has not asked for its tools yet"
+        );
+        Ok(pinned_tools(&document))
     }
 
     pub(super) fn changes(&self) -> anyhow::Result<Changes> {
-        let (document, version) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
+        let (document, _) = block_on(self.pins()?.read(""))?.map_err(|why| anyhow!(why))?;
         Ok(Changes {
             server: self.title.clone(),
             pin: "watch".to_owned(),
-            pinned: version != 0,
+            pinned: document.has_pins(),
             changes: document.changes(),
         })
     }
