@@ -140,6 +140,9 @@ pub enum Request {
     },
     /// Reads what ended nodes have taken with them, and what silent ones hold; linearizable.
     Losses,
+    /// Has the leader recall what nodes hold of a counter. Their answers also report what they have
+    /// spent. It writes nothing to the log.
+    Recall(CounterKey),
 }
 
 impl Request {
@@ -152,7 +155,8 @@ impl Request {
             Request::LeaseBatch { .. }
             | Request::Allow { .. }
             | Request::Release { .. }
-            | Request::Losses => ALLOWANCE_RULES,
+            | Request::Losses
+            | Request::Recall(_) => ALLOWANCE_RULES,
             Request::Location(_) | Request::Locate(_) => LOCATION_RULES,
             Request::Approval(change) if change.has_details() => DETAILS_RULES,
             Request::DetailedApprovals(_)

@@ -111,7 +111,7 @@ pub enum Fault {
     /// Ledger: each session of a node may hold as much as the first. Caught by: crashes lose no
     /// more than the bound.
     LossesIgnored,
-    /// Ledger: a reset forgets what nodes hold. Caught by: charged <= max.
+    /// Ledger: a reset forgets what nodes hold. Caught by: nothing is leased past max.
     ResetForgetsHeld,
     /// Replica: a lowered `max` is announced once. Caught by: a lowered max takes effect.
     LoweredMaxNotRepeated,

@@ -639,6 +639,7 @@ fn exchanges_of_rules_7() -> Vec<(Request, Response)> {
             Response::Done { at: AT },
         ),
         (Request::Losses, Response::Losses(vec![loss])),
+        (Request::Recall(KEY), Response::Done { at: AT }),
     ]
 }
 

@@ -1,12 +1,15 @@
 //! Quota of which it is not known whether it was spent: what nodes have taken with them, and whole
 //! windows after a recovery.
 
-use super::{Handle, REQUEST_TIMEOUT, error_of};
+use super::{Handle, REQUEST_TIMEOUT, error_of, expect_done};
 use crate::{
     error::Error,
     wire::{ALLOWANCE_RULES, Loss, Operate, Request, Response, SPENT_RULES, UsedUp},
 };
-use proto::{command::MemberRefusal, limit::Identity};
+use proto::{
+    command::MemberRefusal,
+    limit::{CounterKey, Identity},
+};
 use std::sync::atomic::Ordering;
 
 impl Handle {
@@ -46,6 +49,13 @@ impl Handle {
             Response::Losses(losses) => Ok(losses),
             other => Err(error_of(other)),
         }
+    }
+
+    /// Has all nodes return what they hold of a counter, and does not wait for them. The cluster
+    /// must apply [`ALLOWANCE_RULES`].
+    pub async fn recall(&self, key: CounterKey) -> Result<(), Error> {
+        let until_ns = self.deadline_ns(REQUEST_TIMEOUT);
+        expect_done(self.send_request(Request::Recall(key), until_ns).await?)
     }
 
     /// Opens the windows that count as used up: of these limits, or of all.

@@ -7,6 +7,7 @@ use super::{
         InFlightEntry, PendingProposal, PendingRead, ProposalPart, QueuedRequest, ReadKind,
         Requester,
     },
+    recalls::recall_all,
 };
 use crate::{
     codec,
@@ -152,8 +153,12 @@ impl Replica {
                 let members = self.members();
                 self.respond(requester, members);
             }
-            Request::Operate(_) if role != Role::Voter => {
+            Request::Operate(_) | Request::Recall(_) if role != Role::Voter => {
                 self.respond(requester, Response::Forbidden)
+            }
+            Request::Recall(key) => {
+                recall_all(key, self.machine.ledger(), &mut self.effects.pushes);
+                self.respond(requester, Response::Done { at: self.at() });
             }
             Request::Operate(operate) => self.operate(requester, operate, now),
             Request::Hello {

@@ -165,10 +165,8 @@ impl LeaseRecalls {
                 self.notify_renewed(*key, ledger, pushes);
             }
             (Command::Reset { key }, Reply::Done) => {
-                // The answers show how much of what stays deducted was spent before the reset.
-                if let Some(identity) = ledger.identity_of(*key) {
-                    pushes.extend(recalls_of(identity, *key, ledger).into_iter().flatten());
-                }
+                // Before version 7 of the rules, nodes would spend uncounted what they hold.
+                recall_all(*key, ledger, pushes);
                 self.notify_renewed(*key, ledger, pushes);
             }
             (
@@ -319,6 +317,13 @@ impl LeaseRecalls {
         {
             pause.until_ns = 0;
         }
+    }
+}
+
+/// Asks every holder of a counter that the ledger knows to return its unused quota.
+pub(super) fn recall_all(key: CounterKey, ledger: &Ledger, pushes: &mut Vec<(NodeId, Push)>) {
+    if let Some(identity) = ledger.identity_of(key) {
+        pushes.extend(recalls_of(identity, key, ledger).into_iter().flatten());
     }
 }
 

@@ -156,18 +156,15 @@ const TABLE: [(Fault, &[Disturbance], &str); 47] = [
     (Fault::SilentHolderTakenForLedger, &[], TRUE_DENIAL),
     (Fault::SilentHolderTakenForSpent, &[], TRUE_DENIAL),
     (Fault::LossesIgnored, &[], BOUNDED_LOSS),
-    (
-        Fault::ResetForgetsHeld,
-        &[Disturbance::Operate, Disturbance::Partition],
-        "charged <= max",
-    ),
+    (Fault::ResetForgetsHeld, &[], "nothing is leased past max"),
     (Fault::LoweredMaxNotRepeated, &[], LOWERED),
     (Fault::SilentHolderAwaited, &[], NO_VAIN_WAIT),
 ];
 
 /// Some invariants are checked in one kind of run only, so the other seeds need not be run.
-fn can_show(plan: &Plan, invariant: &str) -> bool {
+fn can_show(plan: &Plan, fault: Fault, invariant: &str) -> bool {
     match invariant {
+        _ if fault == Fault::ResetForgetsHeld => plan.incident == Some(Incident::Reset),
         ELECTION_DENIES_NOBODY | TRUE_DENIAL | NO_VAIN_WAIT => {
             plan.incident == Some(Incident::LeaderKilled)
         }
@@ -200,7 +197,7 @@ fn every_planted_fault_is_caught_by_the_invariant_that_is_named() {
         let mut others = std::collections::BTreeSet::new();
         let caught = (first..=SEEDS).find_map(|seed| {
             let mut plan = Plan::new(seed);
-            if !can_show(&plan, invariant) {
+            if !can_show(&plan, fault, invariant) {
                 return None;
             }
             plan.need(disturbances);

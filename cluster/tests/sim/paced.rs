@@ -8,6 +8,7 @@ use super::{
     scenes::Scene,
     world::World,
 };
+use cluster::wire::Operate;
 use proto::limit::lease::{QuotaDenial, WAIT_MAX_NS};
 
 pub const FEW_WAIT: &str = "paced calls do not wait";
@@ -40,15 +41,18 @@ pub enum Incident {
     LeaderKilled,
     /// One voter gets a smaller `max`.
     Lowered,
+    /// An operator resets the counter that is later used up.
+    Reset,
 }
 
 impl Incident {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::None,
         Self::Restart,
         Self::Crashes,
         Self::LeaderKilled,
         Self::Lowered,
+        Self::Reset,
     ];
 }
 
@@ -115,7 +119,9 @@ impl World {
 
     fn charged(&self, index: usize) -> u64 {
         let window = self.plan.limits[0].window().id(self.ledger_ms());
-        self.check.accounts.standing(index, window).0 as u64
+        let (charged, allowed, _) = self.check.accounts.standing(index, window);
+        let forgiven = allowed.saturating_sub(self.plan.limits[0].max.into());
+        charged.saturating_sub(forgiven) as u64
     }
 
     pub fn incident(&mut self, step: u64) {
@@ -145,6 +151,10 @@ impl World {
                     max: LOWERED_MAX,
                 };
                 self.later(0, configure);
+            }
+            (Some(Incident::Reset), _) => {
+                let key = self.plan.keys[0].key;
+                self.operate_on(leader, Operate::Reset { key });
             }
             (Some(Incident::Crashes), step) if step < 2 * CRASHES => {
                 let victim = if step == 0 { other } else { self.paced.victim };
@@ -220,10 +230,12 @@ impl World {
         }
     }
 
-    /// Every other node misses the first announcement of a lowered `max`.
+    /// Every other node misses the first announcement of a lowered `max` or a reset.
     pub fn misses_pushes(&self, host: usize) -> bool {
-        self.plan.incident == Some(Incident::Lowered)
-            && self.paced.start_ns > 0
+        matches!(
+            self.plan.incident,
+            Some(Incident::Lowered | Incident::Reset)
+        ) && self.paced.start_ns > 0
             && host.is_multiple_of(2)
             && self.since_incident_ns().is_some_and(|ns| ns < SECOND)
     }

@@ -136,9 +136,26 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
         }
         Command::Reset { counter, .. } => {
             let counter = find(gateway, counter.unwrap_or_default())?.counter;
-            gateway.show(&Reset { counter }, |_| {
-                "the counter's window begins anew\n".to_owned()
-            })?;
+            let reset = Reset {
+                counter: counter.clone(),
+            };
+            gateway.show(&reset, |_| "the counter's window begins anew\n".to_owned())?;
+            // The window may have ended meanwhile, and then nobody holds anything of it.
+            let holders = find(gateway, counter)
+                .into_iter()
+                .flat_map(|found| found.holders);
+            for Holder {
+                node,
+                leased,
+                spent,
+                ..
+            } in holders.filter(|one| one.leased != one.spent)
+            {
+                remark!(
+                    "note: {node} has reported {spent} of its {leased} as spent, and the rest still \
+                     counts against the limit until that node returns it"
+                );
+            }
             Ok(ExitCode::SUCCESS)
         }
     }

@@ -111,7 +111,9 @@ struct Chosen {
 async fn reset(visit: Visit) -> Reply {
     let Chosen { counter } = visit.form()?;
     let done = visit.call(Reset { counter }).await;
-    visit.go_back(done.map(|_| "The window starts anew.".to_owned()))
+    visit.go_back(
+        done.map(|_| "The window starts anew. What a silent node holds still counts.".to_owned()),
+    )
 }
 
 async fn credit(visit: Visit) -> Reply {

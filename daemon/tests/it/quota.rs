@@ -1,6 +1,7 @@
 //! What operators learn and change about quota that no running node can account for.
 
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use support::{
     nodes::Node,
     setups::quota::{MAX, policy, shown},
@@ -149,4 +150,32 @@ fn the_status_names_a_removed_node_that_has_taken_quota_with_it() {
         "{status}{}",
         told(&removed)
     );
+}
+
+#[test]
+fn a_reset_beside_a_silent_node_and_a_busy_caller_opens_the_limit_once() {
+    let upstream = upstream();
+    let (voter, mut client, token) = voter_and_client(&upstream.url(), [100; 2]);
+    // The client has spent one unit, and dies with another.
+    eventually("the client's call is reported", || {
+        shown(voter.gate(), "agent")["counters"][0]["used"] == "1"
+    });
+    client.kill();
+    let drain = || (0..300).take_while(|_| is_admitted(&voter, &token)).count();
+    assert_eq!(drain(), 98);
+    let agent = voter.gate().client("s", &token);
+    let is_over = AtomicBool::new(false);
+    let (reset, meanwhile) = std::thread::scope(|scope| {
+        let caller = scope.spawn(|| {
+            let calls = (0..100_000).take_while(|_| !is_over.load(Relaxed));
+            calls
+                .filter(|_| agent.call("echo", json!({})).denial().is_none())
+                .count()
+        });
+        let reset = told(&ask(voter.gate(), &["limits", "reset", "agent"]));
+        is_over.store(true, Relaxed);
+        (reset, caller.join().unwrap())
+    });
+    assert!(reset.contains("edge has reported 1 of its 2"), "{reset}");
+    assert_eq!(meanwhile + drain(), 99);
 }

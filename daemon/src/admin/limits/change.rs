@@ -11,7 +11,7 @@ use crate::admin::{
 };
 use ::cluster::{
     handle::{Error, Handle, OperateResult},
-    wire::{Operate, Row},
+    wire::{ALLOWANCE_RULES, Operate, Row},
 };
 use http::StatusCode;
 use proto::{
@@ -74,29 +74,30 @@ pub(in crate::admin) async fn reset(
     audited(state, caller, action, target, change).await
 }
 
-/// Forgets what was spent of a counter. The ledger forgets only what nodes have reported, and its
-/// recall makes them report the rest, so a second step may be needed. What a silent node holds
-/// stays deducted.
+/// Forgets what was spent of a counter. What a silent node holds stays deducted.
 pub(in crate::admin) async fn reset_counter(
     cluster: &Handle,
     key: CounterKey,
 ) -> Result<(), Error> {
-    cluster.operate(Operate::Reset { key }).await?;
-    let is_held = |row: Row| row.holders.iter().any(|node| node.leased > node.spent);
-    let recalled = async {
-        while find(cluster, key).await.is_some_and(is_held) {
-            sleep(RECALL_PAUSE).await;
-        }
-    };
-    let _ = timeout(RECALL_WAIT, recalled).await;
-    if find(cluster, key).await.is_some_and(|row| row.spent() > 0) {
+    if cluster.applies_rules(ALLOWANCE_RULES).await? {
+        // The ledger forgets only what nodes have reported, and a recall makes them report.
+        cluster.recall(key).await?;
+        let _ = timeout(RECALL_WAIT, recalled(cluster, key)).await;
         cluster.operate(Operate::Reset { key }).await?;
+    } else {
+        // Earlier rules also forget what nodes hold, so calls after the command should not find it.
+        cluster.operate(Operate::Reset { key }).await?;
+        let _ = timeout(RECALL_WAIT, recalled(cluster, key)).await;
     }
     Ok(())
 }
 
-async fn find(cluster: &Handle, key: CounterKey) -> Option<Row> {
-    cluster.counters(one(key)).await.ok()?.0.pop()
+/// Ends when no node holds quota of a counter.
+async fn recalled(cluster: &Handle, key: CounterKey) {
+    let holds = |row: &Row| row.holders.iter().any(|node| node.leased > node.spent);
+    while (cluster.counters(one(key)).await).is_ok_and(|(rows, ..)| rows.iter().any(holds)) {
+        sleep(RECALL_PAUSE).await;
+    }
 }
 
 fn one(key: CounterKey) -> Counters {
