@@ -11,6 +11,7 @@ mod apply;
 mod approvals;
 mod approvers;
 mod auth;
+mod blocking;
 mod call_as;
 mod client;
 mod cluster;

@@ -376,7 +376,7 @@ pub(super) async fn enforced(
 ) -> Result<Vec<Tool>, AdminError> {
     let pins = state.pins.document(&server.name).await;
     let is_pinned = server.rules.is_pinned();
-    super::policies::aside(move || Ok(listed.enforced(&pins, is_pinned))).await
+    super::blocking::aside(move || Ok(listed.enforced(&pins, is_pinned))).await
 }
 
 /// The tools that a request asks for, without overrides.

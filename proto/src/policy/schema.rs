@@ -226,9 +226,12 @@ impl<'s> Reader<'s, '_> {
         self.searches_left = self.searches_left.checked_sub(1)?;
         let pointer = reference.as_str()?;
         let mut steps = pointer.strip_prefix("#/")?.split('/');
-        let target = steps.try_fold(self.root, |inside, step| match inside.kind() {
-            Type::Array => inside.elements().nth(step.parse().ok()?),
-            _ => inside.get(&step.replace("~1", "/").replace("~0", "~")),
+        let target = steps.try_fold(self.root, |inside, step| {
+            if inside.kind() == Type::Array {
+                inside.elements().nth(step.parse().ok()?)
+            } else {
+                inside.get(&step.replace("~1", "/").replace("~0", "~"))
+            }
         })?;
         self.expansion_left = self.expansion_left.checked_sub(target.raw().len())?;
         Some(target)

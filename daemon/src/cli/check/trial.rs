@@ -13,7 +13,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     identity::Claims,
     policy::{
-        Code, Target, TargetKind,
+        Target, TargetKind,
         report::{CallReport, Circumstances, UNDETERMINED},
     },
     trial::{self, Trial},
@@ -238,7 +238,7 @@ fn answers<'v>(
     Ok(answers)
 }
 
-/// Decides a request that names its tool as the agents of this server do.
+/// Decides a request that names its tool as this server or its agents do.
 fn answer_at<'a>(
     server: &str,
     policy: &PolicyDocument,
@@ -248,10 +248,10 @@ fn answer_at<'a>(
 ) -> Result<CallReport, String> {
     let overrides = view.and_then(|view| view.servers.get(server)?.rules.overrides.as_ref());
     if let Some(overrides) = overrides.filter(|_| trial.target.kind == TargetKind::Tool) {
-        match overrides.own_name(trial.target.name) {
-            Ok(own) => trial.target.name = own,
-            Err(shown) => return Ok(renamed(shown)),
-        }
+        // Policies have the server's own name, so tests of them may use it too.
+        trial.target.name = overrides
+            .own_name(trial.target.name)
+            .unwrap_or(trial.target.name);
     }
     let around = Circumstances {
         baseline: view.map(|view| (&*view.baseline, server)),
@@ -270,18 +270,6 @@ fn answer_at<'a>(
     });
     let risk = risk.as_ref();
     trial::trial_in(Circumstances { risk, ..around }, &policy.loaded, &trial)
-}
-
-fn renamed(shown: &str) -> CallReport {
-    CallReport {
-        admitted: false,
-        code: Code::Hidden.as_str(),
-        rule: Some(("(renamed)".to_owned(), Default::default())),
-        message: Some(format!("This tool is called \"{shown}\" here")),
-        charges: Vec::new(),
-        questions: Vec::new(),
-        effects: Vec::new(),
-    }
 }
 
 fn read_text(path: &Path) -> anyhow::Result<String> {

@@ -93,6 +93,12 @@ impl Settle {
             .digest
             .clone()
             .map_or_else(|| self.shown_digest(), Ok)?;
+        if self.digest.is_some() && !self.is_listed_with(&digest) {
+            remark!(
+                "warning: the gateway's own list has no doubted tool with this name and digest, so \
+                 the answer counts only for callers to whom the server shows such a definition"
+            );
+        }
         self.gateway
             .call(&SettleTool {
                 server,
@@ -100,6 +106,13 @@ impl Settle {
                 digest,
             })
             .map(drop)
+    }
+
+    fn is_listed_with(&self, digest: &str) -> bool {
+        let mut tools = list_by_gateway(&self.gateway, &self.server)
+            .into_iter()
+            .flatten();
+        tools.any(|(tool, guess)| tool.name == self.tool && guess.digest.as_deref() == Some(digest))
     }
 
     /// Shows the definition that the gateway lists, and returns its digest if the person agrees.

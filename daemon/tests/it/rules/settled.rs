@@ -159,6 +159,8 @@ fn only_an_admin_settles_and_the_trail_names_them() {
     let refusal = |tool| told(&ask(&office.gate, &["server", "settle", "s", tool]));
     assert!(refusal("delete_note").contains("no doubt"));
     let shown = refusal("click");
+    let misspelt = ["server", "settle", "s", "clik", "--digest", digest(&shown)];
+    assert!(told(&ask(&office.gate, &misspelt)).contains("no doubted tool"));
     for (role, tool, digest, status) in [
         (AdminRole::Approver, "click", digest(&shown), 403),
         (AdminRole::Operator, "click", digest(&shown), 403),

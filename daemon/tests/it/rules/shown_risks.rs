@@ -108,7 +108,7 @@ fn check_resolves_renamed_and_called_tools_as_the_gateway_does() {
         assert_checked(&gate, tool, &arguments, expected);
         assert_eq!(waits(&client, tool, arguments), expected == "hold");
     }
-    assert_checked(&gate, "list_notes", &json!({}), "deny");
+    assert_checked(&gate, "list_notes", &json!({}), "allow");
 }
 
 #[test]

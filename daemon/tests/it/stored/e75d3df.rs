@@ -42,9 +42,9 @@ fn serve_and_check_changed_grants(home: &Home, config: &str) {
         assert_eq!(reply.status, 401, "{token}: {}", reply.text());
     }
 
-    // The stored policy's posture is `read-only`, and its `risk` overrules the guess about `echo`.
+    // The stored policy's posture is `read-only`, and its `risk` says that `echo` only reads.
     assert_has(
-        call("narrowed", "narrowed", "fail").text(),
+        call("narrowed", "narrowed", "generate_image").text(),
         &["Only reading is allowed"],
     );
     let echoed = call("narrowed", "narrowed", "echo");

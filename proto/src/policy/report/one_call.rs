@@ -379,7 +379,7 @@ impl CallReport {
         };
         if let Some((rule, at)) = &self.rule {
             let _ = write!(out, " by {rule}");
-            if ![BASELINE_RULE, "(renamed)"].contains(&&**rule) {
+            if rule != BASELINE_RULE {
                 let _ = write!(out, " at {file}:{at}");
             }
         }

@@ -69,12 +69,26 @@ impl<'a> Checks<'a> {
         snapshot: Option<&'s Snapshot>,
         name: &str,
     ) -> Result<&'s Definition, NoDefinition<'a>> {
-        let life = if self.enforces_pins() {
+        self.definition_within(snapshot, name, self.life())
+    }
+
+    /// The same definition, or else the last one that is known, for checks that can only deny by it.
+    #[inline]
+    pub(super) fn best_definition<'s>(
+        &self,
+        snapshot: &'s Snapshot,
+        name: &str,
+    ) -> Option<&'s Definition> {
+        let current = snapshot.current(name, self.life(), self.context.now.boot_ns);
+        current.or_else(|| snapshot.last_known(name))
+    }
+
+    fn life(&self) -> Duration {
+        if self.enforces_pins() {
             PINNED_LIFE
         } else {
             DEFINITION_LIFE
-        };
-        self.definition_within(snapshot, name, life)
+        }
     }
 
     #[inline]

@@ -248,7 +248,8 @@ impl<'a> Checks<'a> {
             }
             Ok(_) | Err(NoDefinition::Needs(_) | NoDefinition::Unlisted) => {}
         }
-        let schema = tools.and_then(|tools| Some(tools.last_known(target.name)?.schema()));
+        let schema =
+            tools.and_then(|tools| Some(self.best_definition(tools, target.name)?.schema()));
         Ok(contradiction(arguments, schema).map(|why| Denial::new(Code::Rule, rule, why)))
     }
 

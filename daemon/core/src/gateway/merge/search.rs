@@ -126,8 +126,9 @@ async fn may_have(members: &Members<'_>, binding: &Binding, tool: &str) -> bool 
         let entry = listing.entries.iter().find(|entry| entry.own == tool);
         entry.map(|entry| !entry.is_for_page_alone())
     };
+    let hides_by_risk = binding.policy.iter().any(|policy| policy.hides_by_risk());
     let may_be_incomplete =
-        |listing: &Listing| listing.ttl_ms.is_none() || !listing.flaws.is_empty();
+        |listing: &Listing| hides_by_risk || listing.ttl_ms.is_none() || !listing.flaws.is_empty();
     let is_shown = binding
         .policy
         .as_ref()

@@ -39,6 +39,7 @@ impl Catalog {
     ) {
         let page = DatedPage {
             page: self.share(server, Page::of(key.kind, result)),
+            route: key.route,
             requested,
             arrived_ns: clock::boot_ns(),
         };

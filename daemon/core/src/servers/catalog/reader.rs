@@ -24,6 +24,9 @@ pub enum ListConnection {
     },
 }
 
+/// The number of a server's address, and a connection to it.
+pub(super) type Route = (u64, ListConnection);
+
 /// Everything that a server's definitions depend on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReaderKey {
@@ -31,8 +34,8 @@ pub struct ReaderKey {
     /// Empty where grants share their lists.
     pub(super) grant: Box<str>,
     account: Option<Box<str>>,
-    /// The number of the server's address, and the connection to it. `None`: any of them.
-    pub(super) route: Option<(u64, ListConnection)>,
+    /// `None`: any of them.
+    pub(super) route: Option<Route>,
 }
 
 impl ReaderKey {
@@ -43,10 +46,9 @@ impl ReaderKey {
         source: u64,
         connection: ListConnection,
     ) -> Self {
-        let is_shared = connection == ListConnection::Stateless && reader.account.is_none();
         Self {
             kind,
-            grant: if is_shared { "" } else { reader.grant }.into(),
+            grant: reader.grant.into(),
             account: reader.account.map(Into::into),
             route: Some((source, connection)),
         }
@@ -60,6 +62,11 @@ impl ReaderKey {
             account: self.account.clone(),
             route: None,
         }
+    }
+
+    /// Whether a list of another reader of its account may judge its calls.
+    pub(super) fn is_stateless(&self) -> bool {
+        matches!(self.route, Some((_, ListConnection::Stateless)))
     }
 
     pub(super) fn is_of_session(&self) -> bool {

@@ -3,7 +3,7 @@
 
 use super::{
     page::{Definition, Page, SCHEMAS_MAX},
-    reader::ReaderKey,
+    reader::{ReaderKey, Route},
     store::{List, Stamp},
 };
 use crate::servers::upstream::pages::PAGES_MAX;
@@ -39,6 +39,7 @@ pub struct Tools {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct DatedPage {
     pub page: Arc<Page>,
+    pub route: Option<Route>,
     pub requested: Stamp,
     /// When it arrived, by the boot clock.
     pub arrived_ns: u64,
@@ -49,9 +50,13 @@ impl Snapshot {
     /// than `life` ago.
     #[inline]
     pub fn current(&self, name: &str, life: Duration, now_ns: u64) -> Option<&Definition> {
-        let (definition, dated) = self.own.as_ref()?.find(name)?;
-        let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
-        (dated.requested >= self.changed && age < life).then_some(definition)
+        let of_others = self.any.as_ref().filter(|_| self.key.is_stateless());
+        self.own.iter().chain(of_others).find_map(|tools| {
+            let (definition, dated) = tools.find(name)?;
+            let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
+            let is_current = dated.requested >= self.changed && age < life;
+            (is_current && dated.route == self.key.route).then_some(definition)
+        })
     }
 
     /// The definition in a list that was requested on the reader's own connection at `stamp` or later.
@@ -60,7 +65,7 @@ impl Snapshot {
         (dated.requested >= stamp).then_some(definition)
     }
 
-    /// The best definition that is at hand, for checks that need none and can only deny by it.
+    /// The reader's last definition however old, or else its account's.
     #[inline]
     pub fn last_known(&self, name: &str) -> Option<&Definition> {
         let own = self.own.as_ref().and_then(|own| own.get(name));

@@ -239,7 +239,12 @@ impl Catalog {
     pub fn turn(&self, server: &ServerName, key: &ReaderKey) -> Arc<Mutex<()>> {
         let mut lists = self.servers.entry(server.clone()).or_default();
         lists.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-        lists.turns.entry(key.clone()).or_default().clone()
+        let key = if key.is_stateless() {
+            key.on_any_connection()
+        } else {
+            key.clone()
+        };
+        lists.turns.entry(key).or_default().clone()
     }
 
     pub(super) fn declared<T: List>(&self, server: &ServerName, key: &ReaderKey) -> Option<Arc<T>> {

@@ -230,19 +230,7 @@ impl ServerPins {
         listed: Rating,
         risk_of: fn(&[u8]) -> ToolRisk,
     ) -> Option<Rating> {
-        self.worst_rating_of(OtherForms::All, tool, arguments, listed, risk_of)
-    }
-
-    /// Like [`Self::worst_rating`], for the chosen forms.
-    pub fn worst_rating_of(
-        &self,
-        forms: OtherForms,
-        tool: &str,
-        arguments: Option<&[u8]>,
-        listed: Rating,
-        risk_of: fn(&[u8]) -> ToolRisk,
-    ) -> Option<Rating> {
-        let risks = self.rated_forms(forms, tool, risk_of)?;
+        let risks = self.rated_forms(OtherForms::All, tool, risk_of)?;
         Some(
             risks
                 .iter()
