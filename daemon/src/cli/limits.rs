@@ -144,16 +144,12 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
             let holders = find(gateway, counter)
                 .into_iter()
                 .flat_map(|found| found.holders);
-            for Holder {
-                node,
-                leased,
-                spent,
-                ..
-            } in holders.filter(|one| one.leased != one.spent)
-            {
+            let holding = holders.filter(|one| one.leased != one.spent);
+            let nodes = Vec::from_iter(holding.map(|one| one.node)).join(", ");
+            if !nodes.is_empty() {
                 remark!(
-                    "note: {node} has reported {spent} of its {leased} as spent, and the rest still \
-                     counts against the limit until that node returns it"
+                    "note: what is held at {nodes} counts in the new window, with the calls that \
+                     were not reported yet; `tollgate status` names nodes that do not answer"
                 );
             }
             Ok(ExitCode::SUCCESS)
