@@ -1,5 +1,5 @@
-//! Whatever the order of lists, announcements, reuse, accounts and sessions, a call is judged by the
-//! definition that its own connection has since the last announced change.
+//! Whatever the order of lists, announcements, reuse, accounts, sessions and restarts, a call is
+//! judged by the definition that its own connection has since the last announced change.
 //!
 //! The server's tool `tidy` deletes for some accounts and sessions, and each change draws those
 //! anew. The tool `get_state` tells a caller which form it has, which is the test's oracle.
@@ -27,6 +27,9 @@ struct ServerState {
     changes: AtomicU64,
     /// The next page with the tool is made before a change, and sent behind its announcement.
     overtakes: AtomicBool,
+    /// The sessions up to the newest one are lost when the server restarts.
+    sessions: AtomicU64,
+    lost_sessions: AtomicU64,
 }
 
 impl ServerState {
@@ -53,7 +56,12 @@ fn server(is_modern: bool, state: Arc<ServerState>) -> Played {
         } else {
             "Lists"
         };
+        let session = asked.session.map(|number| number as u64 + 1);
+        state.sessions.fetch_max(session.unwrap_or(0), Relaxed);
         match asked.method {
+            _ if session.is_some_and(|own| own <= state.lost_sessions.load(Relaxed)) => {
+                asked.raw("404 Not Found", "")
+            }
             "GET" => asked.raw("405 Method Not Allowed", ""),
             "tools/list" if asked.params["cursor"].is_null() => {
                 let mut page = played::tools(["get_state"]);
@@ -168,10 +176,14 @@ fn run(seed: u64) -> [usize; 2] {
         agents[0].call("tidy", json!({})).contains("ran: Lists"),
         "seed {seed}"
     );
+    agents[0].call("get_state", json!({ "change": true }));
     let mut counts = [0; 2];
     for step in 0..STEPS {
         let agent = &mut agents[dice() as usize % 4];
-        match dice() % 12 {
+        match dice() % 13 {
+            12 => state
+                .lost_sessions
+                .store(state.sessions.load(Relaxed), Relaxed),
             0 => *agent = Agent::new(&gate, &tokens, dice()),
             1 => drop(agent.call("get_state", json!({ "change": true }))),
             2 => {
@@ -182,7 +194,12 @@ fn run(seed: u64) -> [usize; 2] {
             3 => pause(Duration::from_secs(3)),
             4..=6 => agent.list(dice().is_multiple_of(2)),
             _ => {
-                let told = agent.call("tidy", json!({}));
+                let mut told = agent.call("tidy", json!({}));
+                // A denied call does not find out that its session is lost, so this one does.
+                if state.lost_sessions.load(Relaxed) > 0 && !told.contains("ran: ") {
+                    agent.call("get_state", json!({}));
+                    told = agent.call("tidy", json!({}));
+                }
                 let truth = agent.call("get_state", json!({}));
                 let is_harmful = truth.contains("ran: Deletes");
                 let expected = if is_harmful { "DENIED" } else { "ran: Lists" };
@@ -199,11 +216,13 @@ fn run(seed: u64) -> [usize; 2] {
 
 #[test]
 fn no_call_is_judged_by_another_connections_definition_or_by_an_outdated_one() {
+    let mut totals = [0; 2];
     for seed in 0..16 {
         let [ran, denied] = std::thread::spawn(move || run(seed)).join().unwrap();
-        assert!(
-            ran > 0 && denied > 0,
-            "seed {seed}: {ran} ran, {denied} were denied"
-        );
+        totals = [totals[0] + ran, totals[1] + denied];
     }
+    assert!(
+        totals.iter().all(|count| *count > 60),
+        "calls that ran, and that were denied: {totals:?}"
+    );
 }

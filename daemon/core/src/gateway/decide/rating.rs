@@ -179,6 +179,10 @@ impl<'a> Checks<'a> {
             Ok(named) if named.guess().dispatch.is_none() => {
                 self.own_rating(&name, named, None, doubts)?
             }
+            Err(NoDefinition::ListFailed(why)) => return Err(Unrated::ListFailed(why)),
+            Err(NoDefinition::Needs(fact)) if self.may_list_tools() => {
+                return Err(Unrated::Needs(fact));
+            }
             Ok(_) | Err(_) => Guess::UNKNOWN_TARGET,
         };
         let declared = self

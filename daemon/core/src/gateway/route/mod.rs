@@ -103,6 +103,13 @@ impl Target {
     /// The connection whose lists say what the server does with this message.
     #[inline]
     pub fn list_connection(&self, session: Option<&Session>) -> ListConnection {
+        if let Self::Server(ServerRoute {
+            link: ServerLink::Bridge(bridge),
+            ..
+        }) = self
+        {
+            return ListConnection::Bridge(bridge.number);
+        }
         let is_stateless = |direct: &Connection| !direct.is_held() && direct.session_id().is_none();
         match session {
             _ if self.direct().is_some_and(is_stateless) => ListConnection::Stateless,

@@ -15,8 +15,10 @@ pub struct ListReader<'a> {
 pub enum ListConnection {
     /// HTTP without a session. The server sees no difference between grants.
     Stateless,
-    /// The connection that a grant's clients without a session share.
+    /// The only connection of a grant, such as the command of `wrap`.
     OfGrant,
+    /// The bridge with this number, which clients share.
+    Bridge(u64),
     /// A client's session, which may have a process or a replica of another version.
     OfSession {
         key: u64,
@@ -69,8 +71,15 @@ impl ReaderKey {
         matches!(self.route, Some((_, ListConnection::Stateless)))
     }
 
+    /// Whether its connection ends some day, and then has a successor with another key.
     pub(super) fn is_of_session(&self) -> bool {
-        matches!(self.route, Some((_, ListConnection::OfSession { .. })))
+        matches!(
+            self.route,
+            Some((
+                _,
+                ListConnection::OfSession { .. } | ListConnection::Bridge(_)
+            ))
+        )
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -8,6 +8,9 @@ use super::{
 };
 
 const IDENTIFIERS: &str = "name id slug";
+/// Other words for what is called, and the verbs with which a name says that it calls.
+const CALLEES: &str = "function method operation action";
+const CALLS: &str = "call dispatch invoke";
 const INPUTS: &str = "argument arg kwarg parameter param input payload";
 
 /// How a call says which tool it is for.
@@ -28,12 +31,14 @@ impl<'a> Signs<'a> {
         if !takes(INPUTS) {
             return None;
         }
-        let is_about_tools =
-            mentions_another_tool(&self.name) || mentions_another_tool(&self.first_sentence);
-        let names = self
-            .arguments
-            .iter()
-            .filter(|argument| argument.names_tool(is_about_tools));
+        let is_about_tools = mentions_another_tool(&self.name)
+            || mentions_another_tool(&self.first_sentence)
+            || self.name.0.first().is_some_and(|verb| is_in(verb, CALLS));
+        let passes_object = (self.arguments.iter())
+            .any(|own| own.is_object && own.nesting == Nesting::Top && own.name.has(INPUTS));
+        let names = self.arguments.iter().filter(|argument| {
+            argument.names_tool(is_about_tools) || passes_object && argument.names_any_operation()
+        });
         match Vec::from_iter(names)[..] {
             [] => None,
             [only] if only.nesting == Nesting::Top && !takes("server") => {
@@ -45,6 +50,16 @@ impl<'a> Signs<'a> {
 }
 
 impl Argument<'_> {
+    /// Whether it chooses what is done, from operations that its schema does not list.
+    fn names_any_operation(&self) -> bool {
+        let is_callee = match &self.name.0[..] {
+            [only] => is_in(only, CALLEES),
+            [kind, last] => is_in(kind, CALLEES) && is_in(last, IDENTIFIERS),
+            _ => false,
+        };
+        is_callee && self.takes_any_text && self.nesting == Nesting::Top
+    }
+
     fn names_tool(&self, is_about_tools: bool) -> bool {
         let is_text = self.takes_any_text || !self.values.is_empty();
         is_text

@@ -139,6 +139,21 @@ fn a_tool_that_calls_others_by_name_waits_while_that_tool_is_not_known() {
             json!({ "name": { "description": "Which tool" }, "input": {} }),
             Some("name"),
         ),
+        (
+            "dispatch",
+            json!({ "name": {}, "params": {} }),
+            Some("name"),
+        ),
+        (
+            "notes",
+            json!({ "operation": {}, "params": { "type": "object" } }),
+            Some("operation"),
+        ),
+        (
+            "use",
+            json!({ "action_id": {}, "args": { "type": "object" } }),
+            Some("action_id"),
+        ),
         ("use", json!({ "calls": { "items": call } }), None),
         ("use", json!({ "server": {}, "tool": {}, "args": {} }), None),
     ] {

@@ -79,6 +79,8 @@ pub struct Requester {
 }
 
 pub struct Bridge {
+    /// Tells it from an earlier connection, whose server may have had other definitions.
+    pub number: u64,
     pub client: Client,
     pub description: Description,
     /// Clients of several grants use it: what the server does not address to a request reaches none of them.
@@ -110,6 +112,7 @@ impl Bridge {
     ) -> Arc<Self> {
         let (ended, mut end) = watch::channel(false);
         let bridge = Arc::new(Self {
+            number: u64::from_le_bytes(crate::base::clock::random()),
             client: greeted.client,
             description: greeted.description,
             is_common,
