@@ -169,8 +169,11 @@ impl Guess {
             }
             None => None,
         };
+        // MCP calls it destructive to overwrite a file, which postures take for an ordinary edit.
+        let edits_file = signs.by_name() == Some(ToolClass::Write) && signs.name.has("file");
+        let is_hint_explained = edits_file || settled.worst().risk >= Risk::High;
         // Servers set this hint for a click too, so it is no more than a doubt.
-        let is_hinted = signs.hints["destructiveHint"] == true && settled.worst().risk < Risk::High;
+        let is_hinted = signs.hints["destructiveHint"] == true && !is_hint_explained;
         // The harm of a tool that calls others is theirs, and is judged by their definitions.
         let doubt = doubt.filter(|_| settled.least.risk < Risk::High && dispatch.is_none());
         let doubt = is_hinted

@@ -197,6 +197,7 @@ fn a_destructive_hint_is_a_doubt_unless_a_known_harm_explains_it() {
     assert_eq!((rating.risk, settled.risk), (Risk::High, Risk::Medium));
     assert!(rating.reason.contains("`destructiveHint`"));
     assert_eq!(hinted("delete_note", json!({})).doubt, None);
+    assert_eq!(hinted("edit_file", json!({})).doubt, None);
     let action = json!({ "action": { "enum": ["append", "delete"] } });
     assert_eq!(hinted("edit_note", action).doubt, None);
 }
