@@ -24,7 +24,8 @@ pub(super) struct LoweredLimits {
 }
 
 impl LoweredLimits {
-    /// Starts with a round that no earlier leader has used, given the index of this one's first entry.
+    /// Starts with a round that no earlier leader has used, given the index of this one's first
+    /// entry.
     pub(super) fn new(index: u64) -> Self {
         Self {
             round: index,

@@ -138,7 +138,8 @@ impl Replica {
         }
     }
 
-    /// For how long this leader has not heard from a node. It knows nothing of the time before it led.
+    /// For how long this leader has not heard from a node. It knows nothing of the time before it
+    /// led.
     pub(super) fn silence_ns(&self, node: NodeId, now: Now) -> u64 {
         let since_ns = self
             .leadership

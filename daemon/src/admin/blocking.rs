@@ -3,8 +3,8 @@
 use super::error::AdminError;
 use http::StatusCode;
 
-/// Revocations run on this thread, and a document can be long. Work that has begun keeps its turn although its
-/// caller leaves.
+/// Revocations run on this thread, and a document can be long. Work that has begun keeps its turn
+/// although its caller leaves.
 pub(super) async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, AdminError> + Send + 'static,
 ) -> Result<T, AdminError> {

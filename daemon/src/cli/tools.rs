@@ -308,7 +308,8 @@ pub(super) fn adopt_enforced(
     Ok(())
 }
 
-/// The tools that a server has now. The gateway asks it, with the credentials and as the user that it has there.
+/// The tools that a server has now. The gateway asks it, with the credentials and as the user that
+/// it has there.
 pub(super) fn list_by_gateway(gateway: &Gateway, name: &str) -> anyhow::Result<RatedTools> {
     let request = GetTools {
         server: name.to_owned(),

@@ -109,7 +109,8 @@ impl Ledger {
         })
     }
 
-    /// The limits of which some node defines a larger `max` than the active one, in ascending order.
+    /// The limits of which some node defines a larger `max` than the active one, in ascending
+    /// order.
     pub fn overruled_limits(&self) -> impl Iterator<Item = Identity> {
         let limits = self.limits.iter();
         limits.filter_map(|(identity, limit)| limit.overruled().next().map(|_| *identity))

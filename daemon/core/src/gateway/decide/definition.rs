@@ -72,7 +72,8 @@ impl<'a> Checks<'a> {
         self.definition_within(snapshot, name, self.life())
     }
 
-    /// The same definition, or else the last one that is known, for checks that can only deny by it.
+    /// The same definition, or else the last one that is known, for checks that can only deny by
+    /// it.
     #[inline]
     pub(super) fn best_definition<'s>(
         &self,

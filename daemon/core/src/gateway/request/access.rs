@@ -214,8 +214,8 @@ impl Caller {
         )
     }
 
-    /// Reads what its server's pins say about tools, mostly without a lock. `None`: the node has not
-    /// read them yet.
+    /// Reads what its server's pins say about tools, mostly without a lock. `None`: the node has
+    /// not read them yet.
     #[inline]
     pub fn tool_pins<T>(&self, pins: &Pins, read: impl FnOnce(&ToolPins) -> T) -> Option<T> {
         let mut last = self.recent.pins.borrow_mut();

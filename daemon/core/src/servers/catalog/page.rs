@@ -1,5 +1,5 @@
-//! One page of a server's tools or prompts, read once. All that follows from a definition is derived
-//! here, when it is first needed, and shared by every reader of an equal page.
+//! One page of a server's tools or prompts, read once. All that follows from a definition is
+//! derived here, when it is first needed, and shared by every reader of an equal page.
 
 use super::{
     class::Guess,

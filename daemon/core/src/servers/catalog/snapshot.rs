@@ -59,7 +59,8 @@ impl Snapshot {
         })
     }
 
-    /// The definition in a list that was requested on the reader's own connection at `stamp` or later.
+    /// The definition in a list that was requested on the reader's own connection at `stamp` or
+    /// later.
     pub fn requested_since(&self, name: &str, stamp: Stamp) -> Option<&Definition> {
         let (definition, dated) = self.own.as_ref()?.find(name)?;
         (dated.requested >= stamp).then_some(definition)

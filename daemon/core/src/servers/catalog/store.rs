@@ -220,7 +220,8 @@ impl Catalog {
         Stamp(self.stamp.fetch_add(1, AcqRel) + 1)
     }
 
-    /// Notes that a server has changed its definitions. No list that was requested before is current.
+    /// Notes that a server has changed its definitions. No list that was requested before is
+    /// current.
     pub fn outdate_declared(&self, server: &ServerName) {
         // The lock comes first, so that whoever sees the new stamp also sees the change.
         let mut lists = self.servers.entry(server.clone()).or_default();

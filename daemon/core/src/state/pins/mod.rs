@@ -105,7 +105,8 @@ impl Pins {
         self.changes.load(Acquire)
     }
 
-    /// Calls `listener` whenever this node learns of a changed definition, whichever node has seen it.
+    /// Calls `listener` whenever this node learns of a changed definition, whichever node has seen
+    /// it.
     pub(crate) fn on_change(&self, listener: impl Fn(&ServerName) + Send + Sync + 'static) {
         self.listener.get_or_init(|| Box::new(listener));
     }
