@@ -5,30 +5,68 @@ use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
 /// Builds a digest that is the same on every platform.
-pub(crate) struct Digest(SipHasher13);
+pub(crate) struct Digest {
+    hasher: SipHasher13,
+    /// The hasher takes a record faster in one piece than word by word, with the same result.
+    buffer: [u8; 96],
+    buffered: usize,
+}
 
 impl Digest {
     /// Starts the digest of a kind of record.
+    #[inline(always)]
     pub(crate) fn new(kind: &str) -> Self {
-        let mut digest = Self(SipHasher13::new_with_keys(0, kind.len() as u64));
-        digest.0.write(kind.as_bytes());
-        digest
+        let digest = Self {
+            hasher: SipHasher13::new_with_keys(0, kind.len() as u64),
+            buffer: [0; 96],
+            buffered: 0,
+        };
+        digest.append(kind.as_bytes())
     }
-    pub(crate) fn word(mut self, word: u64) -> Self {
-        self.0.write(&word.to_le_bytes());
-        self
+    #[inline(always)]
+    pub(crate) fn word(self, word: u64) -> Self {
+        self.append(&word.to_le_bytes())
     }
-    pub(crate) fn wide(mut self, wide: u128) -> Self {
-        self.0.write(&wide.to_le_bytes());
-        self
+    #[inline(always)]
+    pub(crate) fn wide(self, wide: u128) -> Self {
+        self.append(&wide.to_le_bytes())
     }
     /// Includes the length, so that different lists of byte strings have different digests.
-    pub(crate) fn bytes(mut self, bytes: &[u8]) -> Self {
-        self.0.write(&(bytes.len() as u64).to_le_bytes());
-        self.0.write(bytes);
+    pub(crate) fn bytes(self, bytes: &[u8]) -> Self {
+        self.word(bytes.len() as u64).append(bytes)
+    }
+    #[inline(always)]
+    pub(crate) fn finish(mut self) -> u64 {
+        self.hasher.write(&self.buffer[..self.buffered]);
+        self.hasher.finish()
+    }
+
+    #[inline(always)]
+    fn append(mut self, bytes: &[u8]) -> Self {
+        let end = self.buffered.saturating_add(bytes.len());
+        if let Some(room) = self.buffer.get_mut(self.buffered..end) {
+            room.copy_from_slice(bytes);
+            self.buffered = end;
+        } else {
+            self.hasher.write(&self.buffer[..self.buffered]);
+            self.hasher.write(bytes);
+            self.buffered = 0;
+        }
         self
     }
-    pub(crate) fn finish(self) -> u64 {
-        self.0.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_any_length_has_the_hash_of_its_bytes() {
+        for length in 0..200_u64 {
+            let text = vec![7; length as usize];
+            let whole = [b"row", &length.to_le_bytes()[..], &text, &[0xff; 16]].concat();
+            let digest = Digest::new("row").bytes(&text).wide(u128::MAX).finish();
+            assert_eq!(digest, SipHasher13::new_with_keys(0, 3).hash(&whole));
+        }
     }
 }

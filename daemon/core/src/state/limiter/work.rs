@@ -48,7 +48,7 @@ impl LimiterState {
         let mut session = self.handle.session();
         loop {
             let now = (self.clock)();
-            let due_ns = self.timers.first().map_or(u64::MAX, |first| first.0);
+            let due_ns = self.timers.next_ns().unwrap_or(u64::MAX);
             let pause = Duration::from_nanos(due_ns.saturating_sub(now.boot_ns)).min(SLEEP_MAX);
             tokio::select! {
                 () = sleep(pause) => {}
@@ -77,17 +77,11 @@ impl LimiterState {
 
     /// Processes due counters and sends what they have to say.
     pub(super) fn process_due(self: &Arc<Self>, now: Now) {
-        for _ in 0..DUE_MAX {
-            let Some(first) = self.timers.first().filter(|first| first.0 <= now.boot_ns) else {
-                break;
-            };
-            let counter = self
-                .counters
-                .get(&first.1)
-                .map(|found| found.value().clone());
+        for (due_ns, key) in self.timers.due(now.boot_ns, DUE_MAX) {
+            let counter = self.counters.get(&key).map(|found| found.value().clone());
             match counter {
-                Some(counter) => self.process_counter(&counter, first.0, now),
-                None => self.timers.forget(first),
+                Some(counter) => self.process_counter(&counter, due_ns, now),
+                None => self.timers.forget(due_ns, key),
             }
         }
         self.send_outbox();
