@@ -20,8 +20,6 @@ const FORM_BYTES: usize = 256;
 /// Most accepted forms of one definition, and most others that are kept of it.
 const ACCEPTED_MAX: usize = 64;
 const CHANGES_MAX: usize = 8;
-/// Most settled definitions of one server. Beyond them the oldest is in doubt again.
-const SETTLED_MAX: usize = 2_000;
 /// Most changes of one server that wait.
 const WAITING_MAX: usize = 5_000;
 /// A definition that has all its changes takes another in the place of its oldest only this often.
@@ -63,7 +61,7 @@ pub struct PinDocument {
     kinds: BTreeMap<DefinitionKind, PinsOfKind>,
     /// The oldest comes first. An earlier release ignores these, and drops them when it writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    settled: Vec<Settlement>,
+    pub(super) settled: Vec<Settlement>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,24 +89,9 @@ struct Change {
     turns: u8,
 }
 
-/// Which forms of a changed tool count for the risk of a call, beside the listed one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum OtherForms {
-    /// Those that wait to be accepted.
-    Waiting,
-    /// Those, and the one that was accepted last.
-    All,
-}
-
 /// The digest by which pins know a definition that has passed the scanner.
 pub fn digest_of(json: &[u8]) -> String {
     Definition::new("", json).digest
-}
-
-/// The digest by which a doubt is settled. It leaves out `execution`, which only one era shows, so
-/// that one answer holds for the clients of both.
-pub fn digest_in_any_era(json: &[u8]) -> String {
-    digest_of(&Object::edited_valid(json, |tool| tool.remove("execution")))
 }
 
 impl Definition {
@@ -208,37 +191,24 @@ impl PinDocument {
         !self.kinds.is_empty()
     }
 
-    pub fn settled(&self) -> &[Settlement] {
-        &self.settled
-    }
-
-    pub fn is_settled(&self, tool: &str, digest: &str) -> bool {
-        self.settled
-            .iter()
-            .any(|own| own.digest == digest && own.tool == tool)
-    }
-
-    pub(super) fn settle(&mut self, answer: &Settlement) {
-        if self.is_settled(&answer.tool, &answer.digest) {
-            return;
-        }
-        if self.settled.len() >= SETTLED_MAX {
-            self.settled.remove(0);
-        }
-        self.settled.push(answer.clone());
-    }
-
-    pub(super) fn unsettle(&mut self, tool: &str) -> bool {
-        self.settled.extract_if(.., |own| own.tool == tool).count() > 0
-    }
-
-    /// The forms that count for the risk of a tool once a list with this digest has passed.
+    /// The forms that count for the risk of a tool beside the listed one, which has this digest.
+    /// These are the forms that wait, and the one that was accepted last unless the listed one is
+    /// accepted too. So a change cannot lower a risk until it is accepted.
     pub fn forms_beside(&self, tool: &str, digest: &str) -> impl Iterator<Item = &str> {
-        let pin = self.pin(DefinitionKind::Tool, tool);
-        let is_accepted = pin.is_some_and(|pin| pin.accepted.iter().any(|own| own == digest));
-        pin.into_iter()
+        self.forms_of(tool)
+            .skip(self.has_accepted(tool, digest).into())
+    }
+
+    /// The form of a tool that was accepted last, and those that wait.
+    pub(super) fn forms_of(&self, tool: &str) -> impl Iterator<Item = &str> {
+        self.pin(DefinitionKind::Tool, tool)
+            .into_iter()
             .flat_map(Pin::forms)
-            .skip(is_accepted.into())
+    }
+
+    pub(super) fn has_accepted(&self, tool: &str, digest: &str) -> bool {
+        self.pin(DefinitionKind::Tool, tool)
+            .is_some_and(|pin| pin.accepted.iter().any(|own| own == digest))
     }
 
     /// Whether this form is accepted, or would be as a part of the first list.
@@ -278,21 +248,6 @@ impl PinDocument {
         let known = self.kinds.get(&DefinitionKind::Tool).into_iter();
         let pins = known.flat_map(|known| &known.pins);
         pins.filter_map(|(name, pin)| pin.has_changed().then_some(name))
-    }
-
-    /// The chosen forms of a tool, if it is one of [`Self::changed_tools`].
-    pub(super) fn forms_of_changed_tool(
-        &self,
-        name: &str,
-        forms: OtherForms,
-    ) -> impl Iterator<Item = &str> {
-        let changed = self
-            .pin(DefinitionKind::Tool, name)
-            .filter(|pin| pin.has_changed());
-        changed.into_iter().flat_map(move |pin| {
-            let skips_accepted = forms == OtherForms::Waiting && pin.text.is_some();
-            pin.forms().skip(skips_accepted.into())
-        })
     }
 
     /// Whether a definition waits to be accepted. `None`: the server has never listed it.
@@ -590,17 +545,6 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_left_out_while_there_are_none_and_the_oldest_makes_room() {
-        let mut document = PinDocument::new("s");
-        assert!(json!(document).get("settled").is_none());
-        let digest = |number: usize| format!("{number:032x}");
-        for number in 0..=SETTLED_MAX {
-            document.settle(&Settlement::new("a", &digest(number), 0).unwrap());
-        }
-        assert!(!document.is_settled("a", &digest(0)) && document.is_settled("a", &digest(1)));
-    }
-
-    #[test]
     fn the_order_of_members_is_no_change() {
         let [one, other] = [
             r#"{"name":"a","title":"\u0041"}"#,
@@ -639,12 +583,7 @@ mod tests {
             let found = document.changes().into_iter().map(|change| change.current);
             assert_eq!(Vec::from_iter(found), current.repeat(2), "{description}");
         }
-        assert_eq!(
-            document
-                .forms_of_changed_tool("new", OtherForms::All)
-                .count(),
-            2
-        );
+        assert_eq!(document.forms_of("new").count(), 2);
     }
 
     #[test]

@@ -8,11 +8,13 @@ mod comparison;
 mod document;
 mod served;
 mod server;
+mod settled;
 mod store;
 
 pub use comparison::{Comparison, comparison, set_digest};
-pub use document::{OtherForms, PinDocument, digest_in_any_era, digest_of};
+pub use document::{PinDocument, digest_of};
 pub use server::{PinStanding, ServerPins, ToolPins};
+pub use settled::digest_in_any_era;
 pub use store::PinStore;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! What one node knows of one server's pins.
 
 use super::{
-    document::{BYTES_MAX, Definition, OtherForms, PinDocument, Sighting},
+    document::{BYTES_MAX, Definition, PinDocument, Sighting},
     served::{ChangesInResult, ServedChanges},
 };
 use crate::{base::clock, lock};
@@ -50,8 +50,15 @@ pub(super) struct KnownPins {
     /// Made when a posture first needs it since the document changed.
     tools: Option<Arc<ToolPins>>,
     /// The risks of the forms of each changed tool that has been called since the document changed.
-    risks: HashMap<(String, OtherForms, TypeId), Arc<dyn Any + Send + Sync>>,
+    risks: HashMap<RatedFormsKey, Arc<dyn Any + Send + Sync>>,
     reports: Vec<Instant>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RatedFormsKey {
+    tool: String,
+    is_listed_form_accepted: bool,
+    rating: TypeId,
 }
 
 /// What postures need to know of a server's pins for each call.
@@ -230,7 +237,10 @@ impl ServerPins {
         listed: Rating,
         risk_of: fn(&[u8]) -> ToolRisk,
     ) -> Option<Rating> {
-        let risks = self.rated_forms(OtherForms::All, tool, risk_of)?;
+        if self.is_unchanged(tool) {
+            return Some(listed);
+        }
+        let risks = self.rated_forms_beside(tool, "", risk_of)?;
         Some(
             risks
                 .iter()
@@ -239,19 +249,25 @@ impl ServerPins {
         )
     }
 
-    /// Rates the chosen forms of a changed tool, once for each document. The caller chooses the
-    /// type, because pins do not know the guess. `None`: the pins have not been read.
-    pub fn rated_forms<T: Any + Send + Sync>(
+    /// Rates [`PinDocument::forms_beside`], once for each document. The caller chooses the type,
+    /// because pins do not know the guess. `None`: the pins have not been read.
+    pub fn rated_forms_beside<T: Any + Send + Sync>(
         &self,
-        forms: OtherForms,
         tool: &str,
+        digest: &str,
         rate: fn(&[u8]) -> T,
     ) -> Option<Arc<Vec<T>>> {
         let known = &mut *lock(&self.0);
-        let texts = known.document.as_ref()?.forms_of_changed_tool(tool, forms);
+        let document = known.document.as_ref()?;
+        let texts = document.forms_beside(tool, digest);
+        let key = RatedFormsKey {
+            tool: tool.to_owned(),
+            is_listed_form_accepted: document.has_accepted(tool, digest),
+            rating: TypeId::of::<T>(),
+        };
         let rated = known
             .risks
-            .entry((tool.to_owned(), forms, TypeId::of::<T>()))
+            .entry(key)
             .or_insert_with(|| Arc::new(Vec::from_iter(texts.map(|text| rate(text.as_bytes())))));
         rated.clone().downcast().ok()
     }
