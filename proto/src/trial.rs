@@ -7,7 +7,7 @@ use crate::{
     held::audited_arguments,
     mcp::{self, Era},
     policy::{
-        Loaded, Policy, Target,
+        Baseline, KnownTools, Loaded, Policy, Target,
         report::{CallReport, Circumstances, one_call},
     },
     replies::{Awaited, Reader, ReplyRules, RequestKind, ResponseKind},
@@ -26,8 +26,25 @@ pub fn trial_in(
     loaded: &Loaded,
     trial: &Trial<'_>,
 ) -> Result<CallReport, String> {
-    let policy = one_call::compiled(loaded, around)?;
-    let mut report = one_call::judged(loaded, &policy, trial, around.risk, |message, facts| {
+    trial_at_server(around.baseline, around.tools(), loaded, trial)
+}
+
+/// Tries a call with all of its server's tools, so that a tool which it calls by name counts too.
+/// `baseline` comes with the name of the server.
+pub fn trial_at_server(
+    baseline: Option<(&Baseline, &str)>,
+    tools: Option<&dyn KnownTools>,
+    loaded: &Loaded,
+    trial: &Trial<'_>,
+) -> Result<CallReport, String> {
+    let policy = one_call::compiled(
+        loaded,
+        Circumstances {
+            baseline,
+            risk: None,
+        },
+    )?;
+    let mut report = one_call::judged(loaded, &policy, trial, tools, |message, facts| {
         let subject =
             Subject::of(message, Era::Legacy, None, &[]).map_err(|_| "this is no call")?;
         let caller = admit::Caller {
@@ -35,7 +52,10 @@ pub fn trial_in(
             unix_ms: trial.unix_ms,
             ..Default::default()
         };
-        let verdict = admit::admit(&subject, Some(&policy), &caller, facts);
+        let mut verdict = admit::admit(&subject, Some(&policy), &caller, facts);
+        if let Some((tool, tools)) = subject.tool().zip(tools) {
+            verdict = policy.with_named_tool(verdict, tool, message.arguments, tools, false);
+        }
         Ok(one_call::of_verdict(loaded, trial.target, verdict))
     })?;
     let arguments = Some(trial.arguments.trim_ascii().as_bytes());
@@ -49,11 +69,6 @@ pub fn trial_in(
             .extend(screened(&policy, trial.target, reply));
     }
     Ok(report)
-}
-
-/// The policy by which [`trial_in`] decides.
-pub fn policy_in(around: Circumstances<'_>, loaded: &Loaded) -> Result<Policy, String> {
-    one_call::compiled(loaded, around)
 }
 
 /// What the agent gets of a reply, through the reader that the gateway uses.

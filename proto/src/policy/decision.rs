@@ -126,12 +126,12 @@ impl<'a> Hold<'a> {
 impl Policy {
     /// Whether it has a list of denied methods.
     pub fn denies_by_name(&self) -> bool {
-        matches!(self.methods, Methods::Deny(_))
+        matches!(*self.methods, Methods::Deny(_))
     }
 
     /// Whether that list has this method. A list of allowed methods says nothing about what a method is called in another era.
     pub fn names_as_denied(&self, method: &str) -> bool {
-        matches!(&self.methods, Methods::Deny(names) if names.find(method).is_some())
+        matches!(&*self.methods, Methods::Deny(names) if names.find(method).is_some())
     }
 }
 
@@ -143,6 +143,15 @@ impl Denial<'_> {
             "(no policy)",
             "This grant has no policy for this server, so every call is denied",
         )
+    }
+
+    #[cold]
+    pub(super) fn hidden(tool: &str) -> Denial<'static> {
+        let message = format!(
+            "The tool {} is hidden by the policy",
+            super::text::quoted(tool)
+        );
+        Denial::new(Code::Hidden, "(hidden)", message)
     }
 
     pub fn unreachable(limit: &Limit) -> Denial<'_> {

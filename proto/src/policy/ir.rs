@@ -603,6 +603,13 @@ impl Policy {
         names
     }
 
+    /// Whether it denies every call of some tool.
+    pub(super) fn withholds_tools(&self) -> bool {
+        self.unlisted == Unlisted::Deny
+            || !self.hide.is_empty()
+            || self.steps().any(|(_, step)| step.always_denies())
+    }
+
     /// The tool and the name of each counter that a condition reads.
     pub(super) fn read_counters(&self) -> impl Iterator<Item = (Option<&str>, &str)> {
         let conditions = self.steps().flat_map(|(_, step)| step.what.conditions());

@@ -8,6 +8,7 @@
 //!
 //! - `report`: what `tollgate check` prints
 //! - `conformance`: would a server read these arguments as an outside decider does?
+//! - `dispatch`: what the tool that a call names adds to its verdict
 //! - `evaluate`, `posture`, `guards`, `sections`, `decision`, `hold`: a call is admitted with its charges, held for a person, or denied with a reason
 //! - `compile`, `arguments`, `condition`, `value`, `call`, `schema`, `keys`, `uses`: what evaluation works on
 //! - `dialect`: how the three dialects are read
@@ -28,6 +29,7 @@ mod conformance;
 mod decision;
 pub mod dialect;
 mod directory;
+mod dispatch;
 mod evaluate;
 mod guarded_files;
 mod guards;
@@ -57,6 +59,7 @@ pub use compile::{Policy, compile};
 pub use conformance::contradiction;
 pub use decision::{Code, Denial, Hold, RPC_DENIED, Verdict};
 pub use dialect::{Loaded, load};
+pub use dispatch::{KnownTools, NamedTool};
 pub use evaluate::METHODS_ALWAYS;
 pub use guards::PreparedArguments;
 pub use hold::Question;

@@ -37,6 +37,21 @@ const OF_GUARDED_FILE: Restriction = Restriction {
 pub(super) struct Restrictions {
     own: Option<Restriction>,
     of_baseline: Option<Restriction>,
+    /// They are those of the tool that the call names.
+    is_named: bool,
+}
+
+impl Restrictions {
+    pub(super) fn has_baseline(&self) -> bool {
+        self.of_baseline.is_some()
+    }
+
+    pub(super) fn of_named_tool(self) -> Self {
+        Self {
+            is_named: true,
+            ..self
+        }
+    }
 }
 
 impl Restriction {
@@ -49,13 +64,19 @@ impl Restriction {
         })
     }
 
-    fn denial(&self) -> Denial<'static> {
+    fn denial(&self, is_named: bool) -> Denial<'static> {
+        let cause = if is_named {
+            " because of the tool that it names"
+        } else {
+            ""
+        };
         let reason = self.rating.reason;
         if self.posture == Posture::ReadOnly {
-            let message = format!("Only reading is allowed, and this call may do more: {reason}");
+            let message =
+                format!("Only reading is allowed, and this call may do more{cause}: {reason}");
             Denial::new(Code::Rule, self.rule, message)
         } else {
-            let message = format!("This call needs a person's approval: {reason}");
+            let message = format!("This call needs a person's approval{cause}: {reason}");
             Denial::new(Code::Approval, self.rule, message)
         }
     }
@@ -68,9 +89,16 @@ impl Policy {
         self.postures.is_some()
     }
 
+    /// Whether its posture or the baseline's denies or holds any call by its risk.
+    pub fn enforces_posture(&self) -> bool {
+        self.postures.as_ref().is_some_and(|postures| {
+            !postures.baseline.is_open() || !postures.own.is_open() && !self.shadow
+        })
+    }
+
     /// The rating that a `risk` in the policy gives a tool.
     #[inline]
-    pub fn declared_rating(&self, tool: &str) -> Option<Rating> {
+    fn declared_rating(&self, tool: &str) -> Option<Rating> {
         let risks = Some(&self.postures.as_ref()?.risks).filter(|risks| !risks.is_empty())?;
         Some(Rating::declared(*risks.find(tool)?))
     }
@@ -86,19 +114,13 @@ impl Policy {
 
     /// Whether `read-only` denies a call of this tool with this guess.
     pub fn denies_by_risk(&self, tool: &str, guess: Rating) -> bool {
-        self.restrictions_of(tool, None, || guess)
+        self.restrictions_of(Some(tool), None, || guess)
             .is_some_and(|found| {
                 let enforced = found.own.filter(|_| !self.shadow).into_iter();
                 enforced
                     .chain(found.of_baseline)
                     .any(|one| one.posture == Posture::ReadOnly)
             })
-    }
-
-    /// Whether a posture denies or holds a call with this guess.
-    pub fn restricts_by_risk(&self, tool: &str, arguments: Option<&[u8]>, guess: Rating) -> bool {
-        self.restrictions_of(tool, arguments, || guess)
-            .is_some_and(|found| found.of_baseline.is_some() || !self.shadow)
     }
 
     /// What the postures have against a call, if anything.
@@ -108,23 +130,27 @@ impl Policy {
         call: &ToolCall<'_>,
         usage: &dyn Usage,
     ) -> Option<Restrictions> {
-        self.restrictions_of(call.tool, call.arguments, || usage.rating(call.arguments))
+        self.restrictions_of(Some(call.tool), call.arguments, || {
+            usage.rating(call.arguments)
+        })
     }
 
+    /// Without the name of the tool, neither a `risk` nor an exception applies.
     #[inline(always)]
-    fn restrictions_of(
+    pub(super) fn restrictions_of(
         &self,
-        tool: &str,
+        tool: Option<&str>,
         arguments: Option<&[u8]>,
         guess: impl FnOnce() -> Rating,
     ) -> Option<Restrictions> {
         let postures = self.postures.as_ref()?;
         let guess = LazyCell::new(guess);
-        let declared = self.declared_rating(tool);
+        let declared = tool.and_then(|tool| self.declared_rating(tool));
         let own = Restriction::of(postures.own, POSTURE_RULE, || {
             declared.unwrap_or_else(|| *guess)
         });
-        let is_excepted = !postures.except.is_empty() && postures.except.find(tool).is_some();
+        let is_excepted = !postures.except.is_empty()
+            && tool.is_some_and(|tool| postures.except.find(tool).is_some());
         let baseline = if is_excepted {
             Posture::Open
         } else {
@@ -140,7 +166,7 @@ impl Policy {
         let is_guarded =
             arguments.is_some_and(|json| match guarded_files::named(parts, Value::new(json)) {
                 Named::Nothing => false,
-                Named::Ancestor => !guess.only_reads && guarded_files::relocates(tool),
+                Named::Ancestor => !guess.only_reads && tool.is_none_or(guarded_files::relocates),
                 Named::Folder => !guess.only_reads,
                 Named::File => true,
             });
@@ -149,7 +175,11 @@ impl Policy {
             _ if is_guarded => Some(OF_GUARDED_FILE),
             other => other,
         };
-        (own.is_some() || of_baseline.is_some()).then_some(Restrictions { own, of_baseline })
+        (own.is_some() || of_baseline.is_some()).then_some(Restrictions {
+            own,
+            of_baseline,
+            is_named: false,
+        })
     }
 
     /// A posture only restricts: it denies or holds what `verdict` lets pass.
@@ -158,17 +188,18 @@ impl Policy {
         &'a self,
         mut verdict: Verdict<'a>,
         found: Restrictions,
-        call: &ToolCall<'a>,
-        usage: &dyn Usage,
+        tool: &str,
+        asks_user: bool,
     ) -> Verdict<'a> {
         let Restrictions {
             mut own,
             of_baseline,
+            is_named,
         } = found;
         if let Some(recorded) = own.take_if(|_| self.shadow)
             && let Verdict::Admit { shadow, .. } = &mut verdict
         {
-            shadow.get_or_insert_with(|| recorded.denial());
+            shadow.get_or_insert_with(|| recorded.denial(is_named));
         }
         let Some(strictest) = own
             .into_iter()
@@ -177,7 +208,7 @@ impl Policy {
         else {
             return verdict;
         };
-        let denial = strictest.denial();
+        let denial = strictest.denial(is_named);
         let message = denial.message.to_string();
         let mut hold = match verdict {
             _ if strictest.posture == Posture::ReadOnly => return Verdict::Deny(denial),
@@ -185,7 +216,7 @@ impl Policy {
             Verdict::Hold(hold) => hold,
             Verdict::Admit { charges, shadow } => Box::new(Hold {
                 charges,
-                hide: self.hidden_arguments(call.tool),
+                hide: self.hidden_arguments(tool),
                 shadow,
                 ..Hold::default()
             }),
@@ -194,7 +225,7 @@ impl Policy {
         hold.add(Question {
             rule: strictest.rule,
             message,
-            asked: if usage.asks_user() {
+            asked: if asks_user {
                 Asked::User
             } else {
                 Asked::Approvers

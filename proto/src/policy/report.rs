@@ -3,12 +3,14 @@
 //! Each report is structured data that can also be written as text.
 
 mod compare;
+mod dispatchers;
 mod guards;
 pub(crate) mod one_call;
 mod risks;
 mod schemas;
 
 pub use compare::{Change, CounterChange, compare};
+pub use dispatchers::{Dispatcher, bypassed_rules};
 pub use guards::sentences as guard_sentences;
 pub use one_call::{CallReport, Circumstances, UNDETERMINED, call, call_in};
 pub use risks::{baseline_effects, compare_baselines};

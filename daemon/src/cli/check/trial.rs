@@ -1,25 +1,19 @@
 //! `tollgate check --call`, `--resource` and `--prompt`: what policies make of one request.
 
-use super::{findings::Findings, live::Definitions};
+use super::{dispatchers::bypassed_rules, findings::Findings, live::Definitions};
 use crate::{
-    catalog::{Guess, ToolDefinition, risk_in_trial},
-    cli::tools::RatedTools,
-    clock,
-    config::PolicyDocument,
-    file,
-    view::View,
+    catalog::GuessedTools, cli::tools::RatedTools, clock, config::PolicyDocument, file, view::View,
 };
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
     identity::Claims,
     policy::{
         Target, TargetKind,
-        report::{CallReport, Circumstances, UNDETERMINED},
+        report::{CallReport, UNDETERMINED},
     },
     trial::{self, Trial},
 };
 use std::{
-    cell::LazyCell,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -128,11 +122,10 @@ impl TrialArgs {
             .transpose()
             .map_err(|what| anyhow!("--claims needs a JSON object; this is {what}"))?;
         let reply = self.reply.as_deref().map(read_text).transpose()?;
-        let given = self
-            .definitions
-            .as_deref()
-            .map(read_definitions)
-            .transpose()?;
+        let read = |path: &Path| {
+            super::definitions::read(&read_text(path)?).with_context(|| path.display().to_string())
+        };
+        let given = self.definitions.as_deref().map(read).transpose()?;
         let marks: Vec<String> = self
             .marks
             .iter()
@@ -166,6 +159,10 @@ impl TrialArgs {
         let mut is_as_expected = true;
         for policy in policies.iter().filter(|policy| is_asked(&policy.name)) {
             super::announce(out, policy);
+            if let Some(tools) = &given {
+                let is_fetched = view.is_some_and(|view| !view.baseline.posture.is_open());
+                out.problems(bypassed_rules(policy, tools, is_fetched));
+            }
             let answers = match answers(policy, &trial, view, given.as_ref(), listed) {
                 Ok(answers) => answers,
                 Err(why) => {
@@ -253,23 +250,14 @@ fn answer_at<'a>(
             .own_name(trial.target.name)
             .unwrap_or(trial.target.name);
     }
-    let around = Circumstances {
-        baseline: view.map(|view| (&*view.baseline, server)),
-        risk: None,
-    };
-    let compiled = LazyCell::new(|| trial::policy_in(around, &policy.loaded).ok());
-    let risk = tools.map(|tools| {
-        let guesses = Vec::from_iter(
-            tools
-                .iter()
-                .map(|(tool, guess)| (&*tool.name, guess.clone())),
-        );
-        risk_in_trial(&guesses, trial.target.name, trial.arguments, |name| {
-            compiled.as_ref()?.declared_rating(name)
-        })
-    });
-    let risk = risk.as_ref();
-    trial::trial_in(Circumstances { risk, ..around }, &policy.loaded, &trial)
+    let baseline = view.map(|view| (&*view.baseline, server));
+    let tools = tools.cloned().map(GuessedTools);
+    trial::trial_at_server(
+        baseline,
+        tools.as_ref().map(|tools| tools as _),
+        &policy.loaded,
+        &trial,
+    )
 }
 
 fn read_text(path: &Path) -> anyhow::Result<String> {
@@ -278,30 +266,4 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
     let text = proto::doc::decode(&bytes)
         .map_err(|problem| anyhow!("{}: {}", path.display(), problem.message))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-fn read_definitions(path: &Path) -> anyhow::Result<RatedTools> {
-    #[derive(serde::Deserialize)]
-    struct List {
-        tools: Vec<Entry>,
-    }
-    #[derive(serde::Deserialize)]
-    struct Entry {
-        #[serde(flatten)]
-        tool: ToolDefinition,
-        #[serde(default)]
-        settled: bool,
-    }
-    let list: List = serde_json::from_str(&read_text(path)?).with_context(|| {
-        format!(
-            "{} is no list of tools: write one with `tollgate tools --json`",
-            path.display()
-        )
-    })?;
-    let rated = list.tools.into_iter().map(|Entry { tool, settled }| {
-        let mut guess = Guess::of(&tool);
-        guess.doubt.take_if(|_| settled);
-        (tool, guess)
-    });
-    Ok(rated.collect())
 }

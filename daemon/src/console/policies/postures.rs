@@ -61,7 +61,14 @@ pub(super) fn annotate(work: &mut Work, baseline: Posture, except: &[String]) {
             restricting.max_by_key(|(posture, ..)| *posture)
         };
         let is_stopped = matches!(form.row(&tool.name).action, Action::Deny | Action::Hide);
-        let Some((posture, source, rating)) = restriction(risk.worst()).filter(|_| !is_stopped)
+        // Neither a `risk` nor an exception covers the tools that this one calls by name.
+        let of_named = guess.dispatch.as_ref().map(|_| {
+            let (posture, source) = (baseline, "baseline").max((own, "posture"));
+            (posture, source, Guess::UNKNOWN_TARGET)
+        });
+        let Some((posture, source, rating)) = restriction(risk.worst())
+            .or(of_named)
+            .filter(|_| !is_stopped)
         else {
             continue;
         };

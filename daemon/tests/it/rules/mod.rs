@@ -6,6 +6,7 @@ mod callers;
 mod credentials;
 mod deciders;
 mod definitions;
+mod dispatchers;
 mod items;
 mod long_replies;
 mod marks;

@@ -252,7 +252,7 @@ fn a_tool_that_calls_another_is_judged_by_that_one_too() {
     for (arguments, reason) in [
         (json!({ "name": "delete_note" }), "it deletes"),
         (json!({ "name": "list_runs" }), "it deletes"),
-        (json!({ "name": "list_others" }), "any other tool"),
+        (json!({ "name": "list_others" }), "does not list it"),
         (json!({ "name": "call_tool" }), "any other tool"),
         (
             json!({ "name": "list_notes", "Name": "delete_note" }),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use support::{dashboard::Tab, setups::rules::done, *};
 
 #[track_caller]
-fn assert_checked(gate: &Gate, tool: &str, arguments: &Value, expected: &str) {
+pub(super) fn assert_checked(gate: &Gate, tool: &str, arguments: &Value, expected: &str) {
     let file = gate.path("tollgate.yaml");
     let output = tollgate(&[
         "check",

@@ -6,9 +6,9 @@ use crate::{
     identity::Claims,
     limit::{CounterKey, Kind, Limit},
     policy::{
-        BASELINE_RULE, Baseline, CallerFacts, Code, Denial, Loaded, POSTURE_RULE, Policy, Question,
-        Rating, Risk, Target, TargetKind, ToolCall, ToolFacts, ToolRisk, Usage, Verdict, compile,
-        ir, text,
+        BASELINE_RULE, Baseline, CallerFacts, Code, Denial, KnownTools, Loaded, POSTURE_RULE,
+        Policy, Question, Rating, Risk, Target, TargetKind, ToolCall, ToolFacts, ToolRisk, Usage,
+        Verdict, compile, ir, text,
     },
     scan::{self, Body, Bounds, Envelope},
 };
@@ -34,6 +34,12 @@ pub struct Circumstances<'a> {
     pub baseline: Option<(&'a Baseline, &'a str)>,
     /// What is guessed from the tool's definition.
     pub risk: Option<&'a ToolRisk>,
+}
+
+impl Circumstances<'_> {
+    pub(crate) fn tools(&self) -> Option<&dyn KnownTools> {
+        self.risk.map(|risk| risk as _)
+    }
 }
 
 /// The code of a report about a call that a posture decides by a definition which was not given.
@@ -69,7 +75,7 @@ pub(crate) fn judged(
     loaded: &Loaded,
     policy: &Policy,
     trial: &Trial<'_>,
-    risk: Option<&ToolRisk>,
+    tools: Option<&dyn KnownTools>,
     judge: impl Fn(&Envelope<'_>, &dyn Usage) -> Result<CallReport, String>,
 ) -> Result<CallReport, String> {
     let (target, sent) = (
@@ -98,8 +104,8 @@ pub(crate) fn judged(
         };
         judge(&read(&forwarded, arguments)?, &facts)
     };
-    let mut report = match risk {
-        Some(risk) => judge_with(&|arguments| risk.of_call(arguments))?,
+    let mut report = match tools {
+        Some(tools) => judge_with(&|arguments| tools.rating(target.name, arguments))?,
         None => {
             let mildest = judge_with(&|_| Rating::declared(Risk::Low))?;
             let gravest = judge_with(&|_| Rating::declared(Risk::Critical))?;
@@ -195,7 +201,7 @@ pub fn call_in(
         unix_ms,
     };
     let policy = compiled(loaded, around)?;
-    judged(loaded, &policy, &trial, around.risk, |message, facts| {
+    judged(loaded, &policy, &trial, around.tools(), |message, facts| {
         let call = ToolCall {
             tool,
             arguments: message.arguments,

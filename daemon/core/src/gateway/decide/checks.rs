@@ -112,22 +112,32 @@ impl<'a> Checks<'a> {
         let snapshot = policy.and_then(|policy| self.snapshot(policy, &subject, session));
         let limited = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session_name = limited.map(|session| session.name.text());
+        // A posture looks the definition up by itself.
+        let definition = (snapshot.as_ref())
+            .filter(|_| {
+                policy.is_some_and(|policy| policy.reads_arguments() || !policy.has_posture())
+            })
+            .and_then(|snapshot| self.best_definition(snapshot, subject.tool()?));
         let caller = Caller {
             grant: self.context.caller.owner(),
             keys: Some(&binding.keys),
             session: sole_client.map_or(session_name.as_deref(), |client| Some(&client.session)),
-            types: (snapshot.as_ref())
-                .filter(|_| policy.is_some_and(Policy::reads_arguments))
-                .and_then(|snapshot| self.best_definition(snapshot, subject.tool()?)?.types()),
+            types: definition.and_then(|definition| definition.types()),
             unix_ms: self.context.now.unix_ms,
         };
         let denied = |denial: &Denial<'_>, recorder: &Recorder| {
             let body = subject.denied(denial, policy, id, self.era, recorder.request());
             LocalReply::denied(denial, id.is_some(), body)
         };
-        let (has_rules, has_posture) =
-            (self.view.rules.any, policy.is_some_and(Policy::has_posture));
-        let mut verdict = if has_rules || has_posture {
+        let has_rules = self.view.rules.any;
+        let is_plain = !has_rules
+            && !policy.is_some_and(Policy::has_posture)
+            && definition
+                .or_else(|| Some(snapshot.as_ref()?.last_known(subject.tool()?)?.0))
+                .is_none_or(|definition| definition.guess().dispatch.is_none());
+        let mut verdict = if is_plain {
+            admit(&subject, policy, &caller, limiter.usage())
+        } else {
             let judged = if has_rules {
                 self.judge(&subject, &caller, snapshot.as_deref(), recorder)
             } else {
@@ -137,13 +147,21 @@ impl<'a> Checks<'a> {
                 Ok(verdict) => verdict,
                 Err(fact) => return self.wait_for(fact, of_grant.as_ref(), recorder),
             }
-        } else {
-            admit(&subject, policy, &caller, limiter.usage())
         };
-        if (has_rules || has_posture)
-            && let Some(reason) = verdict.posture_reason()
+        if let Some(snapshot) = &snapshot
+            && caller.types.is_none()
+            && policy.is_some_and(Policy::reads_arguments)
+            && let Some(tool) = subject.tool().filter(|tool| snapshot.is_outdated(tool))
+            && let Err(fact) = self.renew_types(snapshot, tool, &mut verdict)
         {
+            return self.wait_for(fact, of_grant.as_ref(), recorder);
+        }
+        if !is_plain && let Some(reason) = verdict.posture_reason() {
             recorder.notes().reason = Some(reason.to_owned());
+            if let (Verdict::Deny(_), Some(policy), Some(tool)) = (&verdict, policy, subject.tool())
+            {
+                self.tell_how_to_settle(policy, tool, snapshot.as_deref());
+            }
         }
         let (charges, shadow) = match &mut verdict {
             Verdict::Deny(denial) => {

@@ -15,6 +15,7 @@ pub mod prepare;
 mod rating;
 pub mod reply_rules;
 pub mod rules;
+mod settling;
 pub mod step_up;
 
 pub use admitted::Admitted;

@@ -1,18 +1,19 @@
-//! Finds the risk of a call for a posture, from the definitions that its server has listed.
+//! Evaluates a policy with what the definitions of a server's tools say: the risk of a call, and
+//! the tool that it calls by name.
 
 use super::{checks::Checks, definition::NoDefinition};
 use crate::{
-    base::sys::programs::{quoted, shell_word},
     gateway::{request::context::NeededFact, route::Target},
     servers::catalog::{CallGuess, Definition, Guess, Snapshot},
-    state::pins::OtherForms,
 };
 use proto::{
     admit::{Caller, Subject, admit},
-    held::{DoubtedTool, HeldCall},
+    held::DoubtedTool,
     mcp::DefinitionKind,
-    policy::{Code, Denial, Policy, Rating, Risk, ToolFacts, ToolRisk, Usage, Verdict},
-    scan::{Value, splice::spelled_like},
+    policy::{
+        Code, Denial, KnownTools, NamedTool, Policy, Rating, Risk, ToolFacts, ToolRisk, Usage,
+        Verdict,
+    },
 };
 use std::{
     cell::{Cell, OnceCell},
@@ -34,8 +35,64 @@ enum Unrated<'a> {
     PinsUnread,
 }
 
+impl Unrated<'_> {
+    #[cold]
+    fn verdict<'v>(self) -> Result<Verdict<'v>, NeededFact> {
+        let why = match self {
+            Self::Needs(fact) => return Err(fact),
+            Self::ListFailed(why) => format!("its server's list of tools has failed: {why}"),
+            Self::PinsUnread => "its accepted definition cannot be read now".to_owned(),
+        };
+        let message = format!("The risk of this call is not known, because {why}");
+        Ok(Verdict::Deny(Denial {
+            retry_after_ms: Some(1_000),
+            ..Denial::new(Code::Unreachable, "(gateway)", message)
+        }))
+    }
+}
+
+/// The server's tools as one call's snapshot and the pins have them.
+struct ToolsOfCall<'s, 'a> {
+    checks: &'s Checks<'a>,
+    snapshot: Option<&'s Snapshot>,
+    doubts: Doubts<'s>,
+    /// Set when a rating was asked for that cannot be given.
+    unrated: Cell<Option<Unrated<'a>>>,
+}
+
+impl ToolsOfCall<'_, '_> {
+    /// An outdated definition counts too, so that an announced change opens no way to a tool.
+    fn known(&self, tool: &str) -> Option<&Definition> {
+        let snapshot = self.snapshot.filter(|_| self.checks.starts_call())?;
+        self.checks
+            .best_definition(snapshot, tool)
+            .or_else(|| Some(snapshot.last_known(tool)?.0))
+    }
+}
+
+impl KnownTools for ToolsOfCall<'_, '_> {
+    #[inline]
+    fn rating(&self, tool: &str, arguments: Option<&[u8]>) -> Rating {
+        let rating = self
+            .checks
+            .rating(self.snapshot, tool, arguments, self.doubts);
+        rating.unwrap_or_else(|why| {
+            self.unrated.set(Some(why));
+            Rating::unknown("its risk is not known")
+        })
+    }
+
+    fn dispatch(&self, tool: &str) -> Option<&str> {
+        self.known(tool)?.guess().dispatch.as_deref()
+    }
+
+    fn is_listed(&self, tool: &str) -> bool {
+        self.known(tool).is_some()
+    }
+}
+
 impl<'a> Checks<'a> {
-    /// Evaluates the policy with its postures, or says what must be found out first.
+    /// Evaluates the policy with the definitions of tools, or says what must be found out first.
     #[inline(never)]
     pub(super) fn evaluate_rated(
         &self,
@@ -44,87 +101,93 @@ impl<'a> Checks<'a> {
         others: &dyn Usage,
         snapshot: Option<&Snapshot>,
     ) -> Result<Verdict<'a>, NeededFact> {
-        let unrated = Cell::new(None);
-        let rating = |arguments: Option<&[u8]>| {
-            let rating = self.rating(
-                snapshot,
-                subject.tool().unwrap_or_default(),
-                arguments,
-                Doubts::Count,
-            );
-            rating.unwrap_or_else(|why| {
-                unrated.set(Some(why));
-                Rating::unknown("its risk is not known")
-            })
-        };
+        let tools = self.tools(snapshot, Doubts::Count);
         let facts = ToolFacts {
             others,
-            rating: &rating,
+            rating: &|arguments| tools.rating(subject.tool().unwrap_or_default(), arguments),
             asks_user: &|| self.asks_user,
         };
-        let verdict = admit(subject, self.binding.policy.as_deref(), caller, &facts);
-        let why = match unrated.take() {
-            None => return Ok(verdict),
-            Some(Unrated::Needs(fact)) => return Err(fact),
-            // Another rule has decided, or the posture only records.
-            Some(_)
-                if verdict.posture_reason().is_none()
-                    || matches!(verdict, Verdict::Admit { .. }) =>
+        let policy = self.binding.policy.as_deref();
+        let mut verdict = admit(subject, policy, caller, &facts);
+        if let Some((policy, tool)) = policy.zip(subject.tool())
+            && !matches!(verdict, Verdict::Deny(_))
+        {
+            let definition = snapshot.and_then(|snapshot| self.best_definition(snapshot, tool));
+            // A `risk` or an exception does not say whether its tool calls others.
+            if definition.is_none()
+                && policy.enforces_posture()
+                && let Err(why) = self.rating(snapshot, tool, None, Doubts::Count)
             {
-                return Ok(verdict);
+                return why.verdict();
             }
-            Some(Unrated::ListFailed(why)) => {
-                format!("its server's list of tools has failed: {why}")
+            if definition
+                .or_else(|| tools.known(tool))
+                .is_some_and(|known| known.guess().dispatch.is_some())
+            {
+                verdict = policy.with_named_tool(
+                    verdict,
+                    tool,
+                    self.message.arguments,
+                    &tools,
+                    self.asks_user,
+                );
             }
-            Some(Unrated::PinsUnread) => "its accepted definition cannot be read now".to_owned(),
-        };
-        let message = format!("The risk of this call is not known, because {why}");
-        Ok(Verdict::Deny(Denial {
-            retry_after_ms: Some(1_000),
-            ..Denial::new(Code::Unreachable, "(gateway)", message)
-        }))
+        }
+        match tools.unrated.take() {
+            Some(Unrated::Needs(fact)) => Err(fact),
+            // Otherwise another rule has decided, or the posture only records.
+            Some(why)
+                if verdict.posture_reason().is_some()
+                    && !matches!(verdict, Verdict::Admit { .. }) =>
+            {
+                why.verdict()
+            }
+            Some(_) | None => Ok(verdict),
+        }
     }
 
-    /// Tells those who are asked how to settle a doubt, if the postures have no other objection.
-    #[cold]
-    pub(super) fn offer_to_settle(
+    /// The tool that a call of `tool` names, if that is known to call others.
+    pub(super) fn named_tool(
+        &self,
+        snapshot: Option<&Snapshot>,
+        tool: &str,
+    ) -> Option<NamedTool<'a>> {
+        NamedTool::of(
+            &self.tools(snapshot, Doubts::Count),
+            tool,
+            self.message.arguments,
+        )
+    }
+
+    /// The first doubt about a call, if the postures have no other objection to it.
+    pub(super) fn decisive_doubt(
         &self,
         policy: &Policy,
         tool: &str,
         snapshot: Option<&Snapshot>,
-        call: &mut HeldCall,
-    ) {
-        let arguments = self.message.arguments;
+    ) -> Option<DoubtedTool> {
         let first = OnceCell::new();
-        let settled = self.rating(snapshot, tool, arguments, Doubts::Note(&first));
-        let would_pass =
-            settled.is_ok_and(|rating| !policy.restricts_by_risk(tool, arguments, rating));
-        let Some(doubt) = first.into_inner().filter(|_| would_pass) else {
-            return;
-        };
-        let server = self
-            .shared
-            .pins
-            .store
-            .fingerprint()
-            .unwrap_or(&self.binding.server.name);
-        let command = format!(
-            "tollgate server settle {server} {} --digest {}",
-            shell_word(&doubt.name),
-            doubt.digest
-        );
-        let advice = match &self.shared.sole_client {
-            None => format!("If the tool is harmless, an admin can say so once: {command}"),
-            Some(client) => {
-                let state = &client.state_directory;
-                let state = std::path::absolute(state).unwrap_or_else(|_| state.clone());
-                format!(
-                    "If the tool is harmless, say so once: {command} --state {}",
-                    quoted(&state)
-                )
-            }
-        };
-        call.offer_to_settle(doubt, advice);
+        let tools = self.tools(snapshot, Doubts::Note(&first));
+        let would_pass = !policy.restricts_by_risk(tool, self.message.arguments, &tools);
+        first.into_inner().filter(|_| would_pass)
+    }
+
+    fn tools<'s>(
+        &'s self,
+        snapshot: Option<&'s Snapshot>,
+        doubts: Doubts<'s>,
+    ) -> ToolsOfCall<'s, 'a> {
+        ToolsOfCall {
+            checks: self,
+            snapshot,
+            doubts,
+            unrated: Cell::new(None),
+        }
+    }
+
+    /// Any other message continues a call, or its client hears why it has no route.
+    fn starts_call(&self) -> bool {
+        matches!(self.target, Target::Server(_))
     }
 
     #[inline]
@@ -135,8 +198,7 @@ impl<'a> Checks<'a> {
         arguments: Option<&[u8]>,
         doubts: Doubts<'_>,
     ) -> Result<Rating, Unrated<'a>> {
-        // Such a message starts no call. It continues one, or its client hears why it has no route.
-        if !matches!(self.target, Target::Server(_)) {
+        if !self.starts_call() {
             return Ok(Rating::declared(Risk::Low));
         }
         let definition = match self.definition(snapshot, tool) {
@@ -152,56 +214,6 @@ impl<'a> Checks<'a> {
             }
             Err(NoDefinition::Unlisted) => return Ok(ToolRisk::unlisted().least),
         };
-        let own = self.own_rating(tool, definition, arguments, doubts)?;
-        match &definition.guess().dispatch {
-            Some(key) => Ok(own.worse(self.rating_of_named(snapshot, key, arguments, doubts)?)),
-            None => Ok(own),
-        }
-    }
-
-    /// Rates the most harmful call of the tool that the argument `key` names.
-    #[cold]
-    fn rating_of_named(
-        &self,
-        snapshot: Option<&Snapshot>,
-        key: &str,
-        arguments: Option<&[u8]>,
-        doubts: Doubts<'_>,
-    ) -> Result<Rating, Unrated<'a>> {
-        // The server might read another spelling of the key.
-        let arguments = arguments
-            .map(Value::new)
-            .filter(|all| spelled_like(*all, key).count() == 1);
-        let Some(name) = arguments.and_then(|all| all.get(key)?.as_str()) else {
-            return Ok(Guess::UNKNOWN_TARGET);
-        };
-        let guess = match self.definition(snapshot, &name) {
-            Ok(named) if named.guess().dispatch.is_none() => {
-                self.own_rating(&name, named, None, doubts)?
-            }
-            Err(NoDefinition::ListFailed(why)) => return Err(Unrated::ListFailed(why)),
-            Err(NoDefinition::Needs(fact)) if self.may_list_tools() => {
-                return Err(Unrated::Needs(fact));
-            }
-            Ok(_) | Err(_) => Guess::UNKNOWN_TARGET,
-        };
-        let declared = self
-            .binding
-            .policy
-            .as_ref()
-            .and_then(|policy| policy.declared_rating(&name));
-        Ok(declared.map_or(guess, |declared| guess.worse(declared)))
-    }
-
-    /// Rates a call without the tools that it names.
-    #[inline]
-    fn own_rating(
-        &self,
-        tool: &str,
-        definition: &Definition,
-        arguments: Option<&[u8]>,
-        doubts: Doubts<'_>,
-    ) -> Result<Rating, Unrated<'a>> {
         match definition.guess().of_call(arguments) {
             CallGuess::Sure(rating) if self.is_unchanged(tool) => Ok(rating),
             CallGuess::Sure(_) | CallGuess::NotSure { .. } => {
@@ -234,7 +246,7 @@ impl<'a> Checks<'a> {
         let may_be_outdated =
             || self.facts().pins.is_none() && !pins.is_confirmed(&self.binding.server.name);
         let listed = definition.guess();
-        let guess = match self.other_forms(tool, definition) {
+        let guess = match self.pinned_guesses(tool, definition) {
             Some(others) => listed.enforced(&others, is_settled),
             None if may_be_outdated() => return Err(Unrated::Needs(NeededFact::Pins)),
             None => return Err(Unrated::PinsUnread),
@@ -262,21 +274,20 @@ impl<'a> Checks<'a> {
         Ok(call.rating())
     }
 
-    /// The forms that count beside the listed one, because a change cannot lower a risk until it is
-    /// accepted. `None`: the pins have not been read.
-    fn other_forms(&self, tool: &str, definition: &Definition) -> Option<Arc<Vec<Guess>>> {
+    /// The guesses about the forms that count beside the listed one. `None`: the pins have not been
+    /// read.
+    fn pinned_guesses(&self, tool: &str, definition: &Definition) -> Option<Arc<Vec<Guess>>> {
         if self.is_unchanged(tool) {
             return Some(Arc::default());
         }
         let pins = self.shared.pins.of(&self.binding.server.name);
-        let forms = if !pins.accepts_all(DefinitionKind::Tool, tool, definition.digests()) {
-            OtherForms::All
-        } else if self.context.caller.list_reader().account.is_none() {
-            // Another replica of the server may get the call, and may have the change already.
-            OtherForms::Waiting
-        } else {
+        let digests = definition.digests();
+        // What a server shows to other accounts is no change of this one's accepted form.
+        if self.context.caller.list_reader().account.is_some()
+            && pins.accepts_all(DefinitionKind::Tool, tool, digests)
+        {
             return Some(Arc::default());
-        };
-        pins.rated_forms(forms, tool, Guess::of_definition)
+        }
+        pins.rated_forms_beside(tool, digests.first()?, Guess::of_definition)
     }
 }

@@ -17,7 +17,9 @@ use proto::{
     admit::{self, Subject},
     held::{audited_arguments, has_secret_name},
     mcp::DefinitionKind,
-    policy::{CallerFacts, Code, Denial, Policy, Target, TargetKind, Verdict, contradiction},
+    policy::{
+        CallerFacts, Code, Denial, NamedTool, Policy, Target, TargetKind, Verdict, contradiction,
+    },
 };
 use std::{cell::Cell, time::Duration};
 
@@ -185,14 +187,33 @@ impl<'a> Checks<'a> {
         let Some(Target { kind: noun, name }) = target else {
             return Ok(None);
         };
-        let noun = noun.noun();
-        let is_accepted = |listed: &Definition| pins.accepts_all(kind, name, listed.digests());
-        let accepted = match self.definition(snapshot, name).map(is_accepted) {
-            Ok(false) => self
-                .definition_within(snapshot, name, CHANGED_LIFE)
-                .map(is_accepted),
-            other => other,
+        let is_accepted = |name: &str| {
+            let accepts = |listed: &Definition| pins.accepts_all(kind, name, listed.digests());
+            match self.definition(snapshot, name).map(accepts) {
+                Ok(false) => self
+                    .definition_within(snapshot, name, CHANGED_LIFE)
+                    .map(accepts),
+                other => other,
+            }
         };
+        let mut noun = noun.noun();
+        let mut accepted = is_accepted(name);
+        if matches!(accepted, Ok(true)) && kind == DefinitionKind::Tool {
+            match self.named_tool(snapshot, name) {
+                Some(NamedTool::Name(named)) => {
+                    noun = "call's named tool";
+                    accepted = match is_accepted(&named) {
+                        // The tools behind a search are in no list, so none could ever be accepted.
+                        Err(NoDefinition::Unlisted) => Ok(true),
+                        other => other,
+                    };
+                }
+                Some(NamedTool::Unclear) => {
+                    return Ok(Some(Denial::new(Code::Rule, "(pin)", NamedTool::UNCLEAR)));
+                }
+                Some(NamedTool::Missing) | None => {}
+            }
+        }
         let why = match accepted {
             // Without a stored pin, the next start would accept whatever the server then lists.
             Ok(true) if pins.has_unstored(kind) => {

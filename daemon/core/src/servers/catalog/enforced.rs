@@ -5,7 +5,7 @@ use super::{Guess, ToolClass, ToolDefinition};
 use crate::{lock, state::pins::PinDocument};
 use proto::{
     admin::servers::{CallRating, RatedArgument, RatedValue, Tool, ToolRatings},
-    policy::{Choice, Rating, Risk, ToolRisk},
+    policy::{Choice, KnownTools, Rating, ToolRisk},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Mutex};
@@ -95,44 +95,42 @@ pub fn pinned_tools(pins: &PinDocument) -> Vec<Tool> {
     tools.collect()
 }
 
-/// The risk by which a call is tried without a gateway, with that of a tool which it calls by name.
-/// `declared` gives the rating that the policy has for such a tool.
-pub fn risk_in_trial(
-    listed: &[(&str, Guess)],
-    tool: &str,
-    arguments: &str,
-    declared: impl Fn(&str) -> Option<Rating>,
-) -> ToolRisk {
-    let Some((_, guess)) = listed.iter().find(|(name, _)| *name == tool) else {
-        return ToolRisk::unlisted();
-    };
-    let mut risk = guess.settled.clone();
-    if let Some(key) = &guess.dispatch {
-        let arguments: Value = serde_json::from_str(arguments).unwrap_or_default();
-        let callable = listed.iter().filter(|(_, named)| named.dispatch.is_none());
-        let rated = callable.map(|(name, named)| {
-            let own = named.of_call(None).rating();
-            (
-                Value::from(*name),
-                declared(name).map_or(own, |other| own.worse(other)),
-            )
-        });
-        // The policy's `set` may still change the name. An unknown name gets the worst of these
-        // ratings, so harmful tools that the call does not name must not lend it their reason.
-        let rated =
-            rated.filter(|(name, rating)| rating.risk < Risk::High || arguments[key] == *name);
-        let unknown = (Value::Null, Guess::UNKNOWN_TARGET);
-        risk.choices.push(Choice {
-            argument: key.clone(),
-            values: [unknown].into_iter().chain(rated).collect(),
-        });
+/// A server's tools, each with its guess, for trials and drafts.
+#[derive(Clone, Debug)]
+pub struct GuessedTools(pub Vec<(ToolDefinition, Guess)>);
+
+impl GuessedTools {
+    /// Reads what a gateway says of its server's tools.
+    pub fn of_shown(tools: &[Tool]) -> Self {
+        Self(
+            tools
+                .iter()
+                .map(|tool| (tool.clone().into(), Guess::of_shown(tool)))
+                .collect(),
+        )
     }
-    // A doubt comes last, because a known harm of the same risk is the better reason.
-    risk.choices.extend(guess.doubt.map(|doubt| Choice {
-        argument: String::new(),
-        values: vec![(Value::Null, doubt)],
-    }));
-    risk
+
+    fn guess(&self, name: &str) -> Option<&Guess> {
+        let found = self.0.iter().find(|(tool, _)| tool.name == name);
+        found.map(|(_, guess)| guess)
+    }
+}
+
+impl KnownTools for GuessedTools {
+    fn rating(&self, tool: &str, arguments: Option<&[u8]>) -> Rating {
+        self.guess(tool)
+            .map_or(ToolRisk::unlisted().least, |guess| {
+                guess.of_call(arguments).rating()
+            })
+    }
+
+    fn dispatch(&self, tool: &str) -> Option<&str> {
+        self.guess(tool)?.dispatch.as_deref()
+    }
+
+    fn is_listed(&self, tool: &str) -> bool {
+        self.guess(tool).is_some()
+    }
 }
 
 fn sent(rating: Rating) -> CallRating {

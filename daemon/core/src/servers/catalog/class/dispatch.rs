@@ -1,7 +1,7 @@
 //! Recognises a tool that takes another tool's name and arguments, and so can do all that one does.
 
 use super::{
-    Signs,
+    Signs, ToolDefinition,
     arguments::{Argument, Nesting},
     prose,
     words::{Words, is_in},
@@ -14,15 +14,23 @@ const CALLS: &str = "call dispatch invoke";
 const INPUTS: &str = "argument arg kwarg parameter param input payload";
 
 /// How a call says which tool it is for.
-pub(super) enum Dispatch<'a> {
+pub(super) enum Dispatch {
     /// By this top-level argument.
-    By(&'a str),
-    /// By a name inside another value, by several names, or by a name at another server.
+    By(String),
+    /// By a name inside another value, by several names, by a name at another server, or by the
+    /// name of an operation that is no tool.
     Untraceable,
 }
 
-impl<'a> Signs<'a> {
-    pub(super) fn dispatch(&self) -> Option<Dispatch<'a>> {
+impl ToolDefinition {
+    /// Whether it is guessed to call other tools, even in a way that cannot be followed.
+    pub fn calls_others(&self) -> bool {
+        Signs::of(self).is_some_and(|signs| signs.dispatch().is_some())
+    }
+}
+
+impl Signs<'_> {
+    pub(super) fn dispatch(&self) -> Option<Dispatch> {
         let takes = |list| {
             self.arguments
                 .iter()
@@ -41,15 +49,19 @@ impl<'a> Signs<'a> {
         });
         match Vec::from_iter(names)[..] {
             [] => None,
-            [only] if only.nesting == Nesting::Top && !takes("server") => {
-                Some(Dispatch::By(only.key))
+            [only]
+                if only.nesting == Nesting::Top
+                    && !takes("server")
+                    && (is_about_tools || only.names_tool(false)) =>
+            {
+                Some(Dispatch::By(only.key.clone()))
             }
             _ => Some(Dispatch::Untraceable),
         }
     }
 }
 
-impl Argument<'_> {
+impl Argument {
     /// Whether it chooses what is done, from operations that its schema does not list.
     fn names_any_operation(&self) -> bool {
         let is_callee = match &self.name.0[..] {
@@ -68,7 +80,7 @@ impl Argument<'_> {
                 [.., kind, last] => kind == "tool" && is_in(last, IDENTIFIERS),
                 [only] => {
                     is_in(only, IDENTIFIERS)
-                        && (is_about_tools || prose(self.description, "").has("tool"))
+                        && (is_about_tools || prose(&self.description, "").has("tool"))
                 }
                 [] => false,
             }

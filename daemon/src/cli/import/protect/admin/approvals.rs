@@ -1,11 +1,14 @@
 //! The approvals of all wraps as one list.
 
 use super::{Wraps, policies, refusal};
-use crate::cli::{
-    approvals::directory,
-    import::protect::exceptions::{self, StoredException},
+use crate::{
+    catalog::GuessedTools,
+    cli::{
+        approvals::directory,
+        import::protect::exceptions::{self, StoredException},
+    },
 };
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use http::StatusCode;
 use proto::{
     admin::{
@@ -13,7 +16,8 @@ use proto::{
         editor::TryCall,
     },
     approval::ApprovalId,
-    policy::{BASELINE_RULE, GUARDED_FILE_REASON},
+    policy::{BASELINE_RULE, GUARDED_FILE_REASON, NamedTool},
+    scan::Object,
 };
 use std::path::{Path, PathBuf};
 
@@ -102,6 +106,19 @@ pub(super) fn always_allow(wraps: &Wraps, id: &str) -> anyhow::Result<()> {
     let entry = wraps.entry_in(&path).filter(|_| is_of_posture);
     let entry = entry.context("only the baseline's posture has exceptions")?;
     let server = &entry.server;
+    let tools = GuessedTools::of_shown(&entry.tools().unwrap_or_default());
+    let arguments = approval.arguments.as_deref().map(str::as_bytes);
+    let arguments = arguments.filter(|json| Object::read(json).is_some());
+    // The exception for a tool that calls others covers none of those.
+    match NamedTool::of(&tools, &approval.tool, arguments) {
+        Some(NamedTool::Name(name)) => {
+            exceptions::add(server, StoredException::new(server, &name)?)?
+        }
+        Some(NamedTool::Missing | NamedTool::Unclear) => {
+            bail!("it is not clear which tool it calls: name that in `tollgate protect --allow`")
+        }
+        None => {}
+    }
     exceptions::add(server, StoredException::new(server, &approval.tool)?)?;
     let again = TryCall {
         tool: approval.tool,

@@ -1,0 +1,76 @@
+//! Tells people how to settle the doubt that stops a call. The agent is never told, because one
+//! with a shell would run the command.
+
+use super::checks::Checks;
+use crate::{
+    base::{
+        logs::tell_user,
+        sys::programs::{quoted, shell_word},
+    },
+    servers::catalog::Snapshot,
+};
+use proto::{
+    held::{DoubtedTool, HeldCall},
+    policy::Policy,
+};
+
+impl Checks<'_> {
+    /// Adds the advice to the question about a call that a posture holds.
+    #[cold]
+    pub(super) fn offer_to_settle(
+        &self,
+        policy: &Policy,
+        tool: &str,
+        snapshot: Option<&Snapshot>,
+        call: &mut HeldCall,
+    ) {
+        if let Some(doubt) = self.decisive_doubt(policy, tool, snapshot) {
+            let advice = self.advice(&doubt);
+            call.offer_to_settle(doubt, advice);
+        }
+    }
+
+    /// Advises the user of a `wrap` about a call that a posture denies, for which nobody is asked.
+    #[cold]
+    pub(super) fn tell_how_to_settle(
+        &self,
+        policy: &Policy,
+        tool: &str,
+        snapshot: Option<&Snapshot>,
+    ) {
+        if self.shared.sole_client.is_some()
+            && let Some(doubt) = self.decisive_doubt(policy, tool, snapshot)
+        {
+            tell_user(format_args!(
+                "the risk of {:?} is in doubt. {}",
+                doubt.name,
+                self.advice(&doubt)
+            ));
+        }
+    }
+
+    fn advice(&self, doubt: &DoubtedTool) -> String {
+        let server = &self.binding.server;
+        let id = self.shared.pins.store.fingerprint().unwrap_or(&server.name);
+        // The command looks for the definition in a gateway's own list, or in the pins of a `wrap`.
+        let can_be_found = match self.shared.sole_client {
+            None => self.context.caller.list_reader().account.is_none(),
+            Some(_) => server.rules.is_pinned(),
+        };
+        let command = format!(
+            "tollgate server settle {id} {} --digest {}{}",
+            shell_word(&doubt.name),
+            doubt.digest,
+            if can_be_found { "" } else { " --unlisted" }
+        );
+        let Some(client) = &self.shared.sole_client else {
+            return format!("If the tool is harmless, an admin can say so once: {command}");
+        };
+        let state = &client.state_directory;
+        let state = std::path::absolute(state).unwrap_or_else(|_| state.clone());
+        format!(
+            "If the tool is harmless, say so once: {command} --state {}",
+            quoted(&state)
+        )
+    }
+}
