@@ -4,7 +4,7 @@ mod entry;
 
 use self::entry::DraftEntry;
 use super::{ALL_TOOLS, Field, PolicyForm, PolicySection, Refusal, text::Step, value, write::HIDE};
-use crate::catalog::{ToolClass, ToolDefinition};
+use crate::catalog::{Guess, ToolClass, ToolDefinition};
 use proto::{
     mask::{DataKind, MaskSide},
     policy::Posture,
@@ -40,7 +40,7 @@ pub fn draft(
     dialect: Dialect,
     arguments: impl Fn(&ToolDefinition) -> String,
 ) -> String {
-    written(tools, dialect, None, arguments)
+    draft_of_guesses(&guessed(tools), dialect, None, arguments)
 }
 
 /// What a posture decides about these tools, as rules in the native format.
@@ -49,11 +49,20 @@ pub fn draft_of_posture(
     posture: Posture,
     arguments: impl Fn(&ToolDefinition) -> String,
 ) -> String {
-    written(tools, Dialect::Native, Some(posture), arguments)
+    draft_of_guesses(&guessed(tools), Dialect::Native, Some(posture), arguments)
 }
 
-fn written(
-    tools: &[ToolDefinition],
+fn guessed(tools: &[ToolDefinition]) -> Vec<(ToolDefinition, Guess)> {
+    tools
+        .iter()
+        .map(|tool| (tool.clone(), Guess::of(tool)))
+        .collect()
+}
+
+/// A draft by these guesses, which may include a gateway's pins and settled doubts. A `posture`
+/// needs the native dialect.
+pub(crate) fn draft_of_guesses(
+    tools: &[(ToolDefinition, Guess)],
     dialect: Dialect,
     posture: Option<Posture>,
     arguments: impl Fn(&ToolDefinition) -> String,
@@ -63,7 +72,7 @@ fn written(
     );
     let (mut hidden, mut listed) = (String::new(), String::new());
     let mut pages = BTreeSet::new();
-    for tool in tools {
+    for (tool, guess) in tools {
         if let Some(fault) = &tool.fault {
             text += comment(&format!("Denied by default: {}: {fault}", tool.name)).trim_start();
             continue;
@@ -80,7 +89,7 @@ fn written(
         let description = tool.description.as_deref().unwrap_or("no description");
         let about =
             comment(&format!("{}: {description}", class.as_str())) + &comment(&arguments(tool));
-        match DraftEntry::of(tool, dialect, posture) {
+        match DraftEntry::of(tool, guess, dialect, posture) {
             DraftEntry::Hidden => hidden += &format!("{about}  - {name}\n"),
             DraftEntry::Denied(rules) => listed += &format!("{about}  {name}: {rules}\n"),
             DraftEntry::Listed(rules) => {

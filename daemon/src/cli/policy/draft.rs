@@ -4,7 +4,7 @@ use crate::{
     audit::read::when,
     cli::tools::{ToolsArgs, arguments},
     policy_form::{
-        draft::{Dialect, draft, draft_of_posture},
+        draft::{Dialect, draft_of_guesses},
         recorded_use::RecordedUse,
     },
 };
@@ -37,10 +37,7 @@ pub(super) fn run(args: &DraftArgs) -> anyhow::Result<ExitCode> {
     }
     let tools = args.server.list()?;
     ensure!(!tools.is_empty(), "the server has no tools");
-    let document = match args.posture {
-        Some(posture) => draft_of_posture(&tools, posture, arguments),
-        None => draft(&tools, args.dialect, arguments),
-    };
+    let document = draft_of_guesses(&tools, args.dialect, args.posture, arguments);
     print(args, &document)
 }
 

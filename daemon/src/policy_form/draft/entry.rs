@@ -1,7 +1,7 @@
 //! What a draft says about one tool.
 
 use super::{Dialect, is_plain_name};
-use crate::catalog::{ToolClass, ToolDefinition, risk_of};
+use crate::catalog::{Guess, ToolClass, ToolDefinition};
 use proto::policy::{Choice, Posture, Rating, Risk, ToolRisk};
 use serde_json::{Value, json};
 
@@ -15,8 +15,13 @@ pub(super) enum DraftEntry {
 
 impl DraftEntry {
     /// With a posture it has that one's decisions, and nothing else.
-    pub(super) fn of(tool: &ToolDefinition, dialect: Dialect, posture: Option<Posture>) -> Self {
-        let risk = risk_of(tool);
+    pub(super) fn of(
+        tool: &ToolDefinition,
+        guess: &Guess,
+        dialect: Dialect,
+        posture: Option<Posture>,
+    ) -> Self {
+        let risk = guess.risk();
         match posture {
             None => Self::by_class(ToolClass::of_mildest_call(tool), &risk, dialect),
             Some(Posture::Open) => Self::Listed(native(None)),

@@ -3,7 +3,7 @@
 use super::{Entry, Wraps, refusal};
 use crate::{
     admin,
-    catalog::ToolDefinition,
+    catalog::GuessedTools,
     cli::{
         import::{
             changes::{Access, Changes},
@@ -132,8 +132,9 @@ impl Entry {
     }
 
     pub(super) fn draft(&self) -> anyhow::Result<Drafted> {
-        let tools = Vec::from_iter(self.tools()?.into_iter().map(ToolDefinition::from));
-        let document = draft::draft(&tools, draft::Dialect::Native, |_| String::new());
+        let tools = GuessedTools::of_shown(&self.tools()?);
+        let document =
+            draft::draft_of_guesses(&tools.0, draft::Dialect::Native, None, |_| String::new());
         Ok(Drafted { document })
     }
 
