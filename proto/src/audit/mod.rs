@@ -174,6 +174,22 @@ pub struct Operation {
     pub detail: Option<String>,
 }
 
+impl Operation {
+    /// A change that has been made outside the control plane.
+    pub fn done(unix_ms: u64, by: &str, action: &'static str, target: String) -> Self {
+        Self {
+            unix_ms,
+            by: by.to_owned(),
+            person: None,
+            action,
+            target: Some(target),
+            outcome: "done",
+            version: None,
+            detail: None,
+        }
+    }
+}
+
 /// The number of further rejections in one second for one reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suppressed {

@@ -13,7 +13,7 @@ use crate::{
     lock,
 };
 use proto::{
-    audit::{Record, UncleanEnd, journal},
+    audit::{Operation, Record, UncleanEnd, journal},
     id::{RequestId, ServerName},
     limit::Limit,
 };
@@ -120,6 +120,17 @@ impl DirectoryTrail {
         });
         let mut line = Vec::with_capacity(1_024);
         record.write_line_naming(&charged.cloned().collect::<Vec<_>>(), &mut line);
+        self.write_line(line);
+    }
+
+    /// Records a change that the user has made.
+    pub fn write_operation(&self, operation: &Operation) {
+        let mut line = Vec::new();
+        operation.write_line(&mut line);
+        self.write_line(line);
+    }
+
+    fn write_line(&self, line: Vec<u8>) {
         let mut unwritten = lock(&self.unwritten);
         if unwritten.len() < UNWRITTEN_MAX {
             unwritten.push_back(line);

@@ -41,12 +41,7 @@ pub(in crate::cli) fn answer(
     yes: bool,
     note: &str,
 ) -> anyhow::Result<Approval> {
-    let user = ["USER", "LOGNAME", "USERNAME"]
-        .map(std::env::var)
-        .into_iter()
-        .flatten()
-        .next();
-    let by = user.unwrap_or_else(platform::sys::own_user_label);
+    let by = user_name();
     let answered = with_store(directory, async |store| {
         store.answer(id, &by, yes, note).await.context(id)
     })?;
@@ -56,6 +51,16 @@ pub(in crate::cli) fn answer(
         "{id}: it is used: the call is on its way or has run. If it cannot be sent, your refusal holds"
     );
     Ok(answered)
+}
+
+/// The name under which this user's answers are recorded.
+pub(in crate::cli) fn user_name() -> String {
+    let names = ["USER", "LOGNAME", "USERNAME"].map(std::env::var);
+    names
+        .into_iter()
+        .flatten()
+        .next()
+        .unwrap_or_else(platform::sys::own_user_label)
 }
 
 fn shown(directory: &Path, stored: &proto::approval::Approval) -> Approval {

@@ -1,5 +1,6 @@
 //! `tollgate server settle` and `tollgate server settled`
 
+use super::wrap_answers::WrapAnswers;
 use crate::{
     cli::{
         status::Gateway,
@@ -8,12 +9,11 @@ use crate::{
         wrap::{all_states, block_on},
     },
     clock,
-    pins::{PinStore, Pins},
+    pins::PinStore,
 };
 use anyhow::{Context as _, Error, ensure};
 use proto::{
     admin::pins::{GetSettled, SettleTool, Settlement, UnsettleTool},
-    id::ServerName,
     printable,
 };
 use serde_json::json;
@@ -23,6 +23,9 @@ use std::{
     path::{Path, PathBuf},
     process::ExitCode,
 };
+
+const NOT_FOUND: &str = "nothing was settled, because no doubted tool with this name and digest \
+    was found; if the server shows that definition only to some callers, add --unlisted";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -39,9 +42,12 @@ pub(super) struct Settle {
     server: String,
     /// The server's own name of the tool
     tool: String,
-    /// Settle the definition with this digest, instead of the one that the gateway lists now
+    /// Settle the definition with this digest, without showing it first
     #[arg(long, value_name = "DIGEST")]
     digest: Option<String>,
+    /// Store the answer without looking for its definition, which only some callers may see
+    #[arg(long, requires = "digest")]
+    unlisted: bool,
     /// Take back the answers for this tool
     #[arg(long, conflicts_with = "digest")]
     undo: bool,
@@ -73,6 +79,8 @@ pub(super) fn settle(args: &Settle) -> anyhow::Result<ExitCode> {
     }
     let state = if args.undo {
         "is in doubt again"
+    } else if args.unlisted {
+        "is settled wherever its definition has this digest, which was not checked"
     } else {
         "is settled for this definition"
     };
@@ -93,10 +101,12 @@ impl Settle {
             .digest
             .clone()
             .map_or_else(|| self.shown_digest(), Ok)?;
-        if self.digest.is_some() && !self.is_listed_with(&digest) {
-            remark!(
-                "warning: the gateway's own list has no doubted tool with this name and digest, so \
-                 the answer counts only for callers to whom the server shows such a definition"
+        if self.digest.is_some() && !self.unlisted {
+            let tools = list_by_gateway(&self.gateway, &self.server).context(NOT_FOUND)?;
+            let mut named = tools.iter().filter(|(listed, _)| listed.name == tool);
+            ensure!(
+                named.any(|(_, guess)| guess.digest.as_deref() == Some(&digest)),
+                NOT_FOUND
             );
         }
         self.gateway
@@ -106,13 +116,6 @@ impl Settle {
                 digest,
             })
             .map(drop)
-    }
-
-    fn is_listed_with(&self, digest: &str) -> bool {
-        let mut tools = list_by_gateway(&self.gateway, &self.server)
-            .into_iter()
-            .flatten();
-        tools.any(|(tool, guess)| tool.name == self.tool && guess.digest.as_deref() == Some(digest))
     }
 
     /// Shows the definition that the gateway lists, and returns its digest if the person agrees.
@@ -148,15 +151,9 @@ impl Settle {
             id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit()),
             "with --state, SERVER is the id that an approval or `tollgate server settled` shows"
         );
-        let pins = Pins::new(PinStore::by_fingerprint(directory, id, id));
-        let server = ServerName::new(crate::wrap::NAME);
+        let answers = WrapAnswers::open(directory, PinStore::by_fingerprint(directory, id, id))?;
         if self.undo {
-            let was_settled = block_on(pins.unsettle(&server, self.tool.clone()))?;
-            ensure!(
-                was_settled.map_err(Error::msg)?,
-                "no such tool is settled: see `tollgate server settled`"
-            );
-            return Ok(());
+            return answers.unsettle(&self.tool);
         }
         let digest = self
             .digest
@@ -164,9 +161,10 @@ impl Settle {
             .context("add the --digest that `tollgate approvals` shows for the call")?;
         let answer =
             Settlement::new(&self.tool, digest, clock::now().unix_ms).map_err(Error::msg)?;
+        ensure!(self.unlisted || answers.has_form(&answer)?, NOT_FOUND);
         // An agent with a shell could otherwise answer for its own tools.
         self.confirm("a person settles a tool of `tollgate wrap`: run this in a terminal")?;
-        block_on(pins.settle(&server, answer))?.map_err(Error::msg)
+        answers.settle(answer)
     }
 
     fn confirm(&self, without_terminal: &str) -> anyhow::Result<()> {

@@ -24,6 +24,7 @@ use proto::{
     admin::{
         EndSession, GetSessions, SessionRow,
         control::{Delete, Resource},
+        pins::SettleTool,
         servers::{
             GetHealth, GetTools, Health, HealthState, Risk, TestServer, Tested, Tool, Tools,
         },
@@ -49,6 +50,7 @@ pub(super) fn router() -> Router {
         .route("/servers/change", get(form::change))
         .route("/servers/definitions", get(changes::show))
         .route("/servers/accept", post(changes::accept))
+        .route("/servers/settle", post(settle))
         .route("/servers/save", post(save::save))
         .route("/servers/test", post(test))
         .route("/servers/connect", post(connections::connect))
@@ -270,7 +272,7 @@ fn tool_card(
             "No tool has this in its name."
         }),
         Some(Ok(found)) => html! {
-            (table(&[("Tool", ""), ("Class", "wide"), ("Risk", ""), ("Why", "wider")], html! { @for tool in &found.tools { (tool_row(tool, found.overrides.get(&tool.name))) } }))
+            (table(&[("Tool", ""), ("Class", "wide"), ("Risk", ""), ("Why", "wider")], html! { @for tool in &found.tools { (tool_row(visit, name, tool, found.overrides.get(&tool.name))) } }))
             (listing.pager(visit, found.total))
         },
     };
@@ -281,7 +283,12 @@ fn tool_card(
     )
 }
 
-fn tool_row(tool: &Tool, overrides: Option<&BTreeMap<String, String>>) -> Markup {
+fn tool_row(
+    visit: &Visit,
+    server: &str,
+    tool: &Tool,
+    overrides: Option<&BTreeMap<String, String>>,
+) -> Markup {
     let tone = match tool.risk {
         Risk::Low => Tone::Good,
         Risk::Medium => Tone::Warn,
@@ -312,8 +319,25 @@ fn tool_row(tool: &Tool, overrides: Option<&BTreeMap<String, String>>) -> Markup
                 }
             }
             td.wide.nowrap { (ui::text(&tool.class)) }
-            td { (ui::badge(tone, tool.risk.as_str())) }
+            td { (ui::badge(tone, tool.risk.as_str())) (settle_button(visit, server, tool)) }
             td.wider.muted.small { (ui::message(&tool.reason)) }
+        }
+    }
+}
+
+/// The form has the digest, so that it settles only the definition that was shown.
+fn settle_button(visit: &Visit, server: &str, tool: &Tool) -> Markup {
+    let digest = tool
+        .digest
+        .as_ref()
+        .filter(|_| tool.not_sure && visit.may::<SettleTool>());
+    html! {
+        @if let Some(digest) = digest {
+            form method="post" action=(visit.url("servers/settle")) data-in-place data-steady id={ "settle-" (digest) } {
+                (visit.token()) (visit.return_here())
+                (hidden("name", server)) (hidden("tool", &tool.name)) (hidden("digest", digest))
+                button.button.small title="The guess is not sure. Say that this definition is harmless" { "Settle" }
+            }
         }
     }
 }
@@ -366,6 +390,29 @@ fn verdict(tested: Tested) -> Result<String, Failure> {
 async fn test(visit: Visit) -> Reply {
     let resources::Named { name } = visit.form()?;
     visit.go_back(visit.call(TestServer { name }).await.and_then(verdict))
+}
+
+async fn settle(visit: Visit) -> Reply {
+    #[derive(serde::Deserialize)]
+    struct Form {
+        name: String,
+        tool: String,
+        digest: String,
+    }
+    let Form {
+        name: server,
+        tool,
+        digest,
+    } = visit.form()?;
+    let done = visit
+        .call(SettleTool {
+            server,
+            tool,
+            digest,
+        })
+        .await;
+    visit
+        .go_back(done.map(|_| "The doubt is settled for the definition that was shown.".to_owned()))
 }
 
 async fn delete(visit: Visit) -> Reply {

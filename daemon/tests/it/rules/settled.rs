@@ -5,9 +5,11 @@ use proto::admin::people::AdminRole;
 use serde_json::{Value, json};
 use std::{
     io::Write as _,
+    process::Output,
     sync::{Arc, Mutex},
 };
 use support::{
+    dashboard::{Tab, between},
     piped::Piped,
     played::{Played, played},
     setups::{
@@ -103,7 +105,58 @@ fn is_held(response: &Value) -> bool {
 
 /// Runs the command that the newest approval advises.
 pub(super) fn settle(gate: &Gate) {
-    done(gate, advised(&done(gate, "approvals list")));
+    let approvals = done(gate, "approvals list");
+    let words = Vec::from_iter(advised(&approvals).split(' '));
+    eventually("the gateway's own list has the definition", || {
+        ask(gate, &words).status.success()
+    });
+}
+
+/// Presses the only button that settles on a server's page.
+pub(super) fn press_settle(tab: &Tab, server: &str) {
+    let path = format!("servers/show?name={server}");
+    eventually("the tools are shown", || {
+        tab.page(&path).contains("delete_note")
+    });
+    let page = tab.page(&path);
+    assert_eq!(page.matches("servers/settle").count(), 1, "{page}");
+    let form = between(&page, "servers/settle", "</form>");
+    let field = |name| {
+        (
+            name,
+            between(form, &format!(r#"name="{name}" value=""#), "\""),
+        )
+    };
+    let page = tab.submit(
+        "servers/settle",
+        &["name", "tool", "digest", "return"].map(field),
+    );
+    assert!(
+        page.contains("is settled") && !page.contains("servers/settle"),
+        "{page}"
+    );
+}
+
+/// Runs a command at a terminal, where a person agrees.
+fn agree(home: &Home, words: &[&str]) -> Output {
+    let (mut keyboard, input) = terminal();
+    keyboard.write_all(b"y\n").unwrap();
+    home.command(words).stdin(input).output().unwrap()
+}
+
+fn advised_words(text: &str) -> Vec<&str> {
+    advised(text)
+        .split(' ')
+        .map(|word| word.trim_matches(['\'', '"']))
+        .collect()
+}
+
+fn recorded_actions(home: &Home) -> Vec<String> {
+    let trail = home.output(&["audit", "--wrap", "--json"]);
+    let lines = trail.lines().map(|line| line.parse::<Value>().unwrap());
+    lines
+        .filter_map(|line| Some(line["action"].as_str()?.to_owned()))
+        .collect()
 }
 
 fn advised(approvals: &str) -> &str {
@@ -247,6 +300,7 @@ fn the_user_of_a_wrap_can_have_a_yes_remembered_only_for_a_doubt() {
     for mut wrap in [wrap, browser.wrap(&home, "watch", &forms)] {
         assert!(!is_held(&wrap.call("click", &json!({}))));
     }
+    assert_eq!(recorded_actions(&home), ["server.settle"]);
 }
 
 #[test]
@@ -256,18 +310,97 @@ fn a_person_at_a_terminal_settles_for_a_client_that_cannot_ask() {
     let mut wrap = browser.wrap(&home, "off", &json!({}));
     assert!(is_held(&wrap.call("click", &json!({}))));
     let approvals = home.output(&["approvals", "list"]);
-    let words = advised(&approvals).split(' ');
-    let mut words = Vec::from_iter(words.map(|word| word.trim_matches(['\'', '"'])));
+    let mut words = advised_words(&approvals);
     assert!(told(&home.command(&words).output().unwrap()).contains("in a terminal"));
-    let (mut keyboard, input) = terminal();
-    keyboard.write_all(b"y\n").unwrap();
-    let output = home.command(&words).stdin(input).output().unwrap();
+    let output = agree(&home, &words);
     assert!(output.status.success(), "{output:?}");
     assert!(!is_held(&wrap.call("click", &json!({}))));
     assert!(home.output(&["server", "settled"]).contains(words[2]));
-    words.splice(4..6, ["--undo"]);
+    words.splice(4..7, ["--undo"]);
     home.output(&words);
     assert!(is_held(&wrap.call("click", &json!({}))));
+    assert_eq!(
+        recorded_actions(&home),
+        ["server.settle", "server.unsettle"]
+    );
+}
+
+#[test]
+fn under_read_only_a_wrap_tells_only_its_user_how_to_settle() {
+    let browser = Browser::start(false);
+    browser.change("name", "view_wallet");
+    browser.change("annotations", json!({}));
+    let home = Home::with(&json!({}));
+    std::fs::write(
+        home.path("policy.json"),
+        policy(json!({ "posture": "read-only" })).to_string(),
+    )
+    .unwrap();
+    let mut wrap = browser.wrap(&home, "watch", &json!({}));
+    for tool in ["view_wallet", "delete_note"] {
+        let response = wrap.call(tool, &json!({}));
+        assert!(
+            code(&response) == Some("rule") && !response.to_string().contains("settle"),
+            "{response}"
+        );
+    }
+    let (_, log) = wrap.finish();
+    let mut words = advised_words(&log);
+    assert!(agree(&home, &words).status.success());
+    assert!(!is_held(
+        &browser
+            .wrap(&home, "watch", &json!({}))
+            .call("view_wallet", &json!({}))
+    ));
+    words[3] = "list_notes";
+    assert!(!agree(&home, &words).status.success());
+}
+
+#[test]
+fn a_digest_that_is_not_found_is_stored_only_on_request() {
+    let browser = Browser::start(true);
+    let (gate, _) = browser.gateway(&json!({}));
+    let line = format!("server settle s click --digest {:032}", 0);
+    assert!(
+        !ask(&gate, &Vec::from_iter(line.split(' ')))
+            .status
+            .success()
+    );
+    assert_eq!(done(&gate, "server settled s"), "no tool is settled\n");
+    assert!(done(&gate, &format!("{line} --unlisted")).contains("not checked"));
+    assert!(done(&gate, "server settled s").contains("click"));
+}
+
+#[test]
+fn an_admin_settles_in_the_dashboard() {
+    let browser = Browser::start(true);
+    let (gate, client) = browser.gateway(&json!({}));
+    press_settle(&Tab::open(&gate), "s");
+    assert!(!waits(&client, "click", json!({})));
+}
+
+#[test]
+fn a_draft_asks_nothing_about_a_settled_tool() {
+    let browser = Browser::start(true);
+    let (gate, client) = browser.gateway(&json!({}));
+    let file = gate.path("tollgate.yaml");
+    let is_free = || {
+        let by_file = tollgate(&[
+            "policy",
+            "draft",
+            "s",
+            "--posture",
+            "ask",
+            "-c",
+            file.to_str().unwrap(),
+        ]);
+        [done(&gate, "policy draft s --posture ask"), told(&by_file)]
+            .map(|draft| draft.contains(r#""click": {}"#))
+    };
+    assert!(waits(&client, "click", json!({})));
+    assert_eq!(is_free(), [false; 2]);
+    settle(&gate);
+    assert_eq!(is_free(), [true; 2]);
 }
 
 #[test]

@@ -25,7 +25,7 @@ use proto::{
     admin::pins::Settlement,
     admit::Subject,
     approval::Approval,
-    audit::Record,
+    audit::{Operation, Record},
     held::{DoubtedTool, Notice},
     id::ServerName,
     mcp::{self, Era, Violation},
@@ -143,9 +143,22 @@ impl SoleClient {
     ) {
         let name = &doubt.name;
         let stored = match Settlement::new(name, &doubt.digest, clock::now().unix_ms) {
+            Ok(_) if !self.trail.as_ref().is_none_or(DirectoryTrail::flush) => {
+                Err("the audit trail cannot be written".to_owned())
+            }
             Ok(answer) => pins.settle(server, answer).await,
             Err(why) => Err(why.to_owned()),
         };
+        if let (Ok(()), Some(trail)) = (&stored, &self.trail) {
+            let id = pins.store.fingerprint().unwrap_or(server);
+            let target = format!("{id}/{name} {}", doubt.digest);
+            trail.write_operation(&Operation::done(
+                clock::now().unix_ms,
+                "client",
+                "server.settle",
+                target,
+            ));
+        }
         match stored {
             Ok(()) => tell_user(format_args!("the doubt about {name:?} is settled")),
             Err(why) => tell_user(format_args!(

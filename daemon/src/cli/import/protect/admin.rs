@@ -19,7 +19,7 @@ use proto::admin::{
     approvals::{AnswerApproval, GetApproval, GetApprovals},
     control::{List, Put, Search, Show},
     editor::{DraftPolicy, GetPolicies, GetPolicy, TryCall},
-    pins::{AcceptChanges, GetChanges},
+    pins::{AcceptChanges, GetChanges, SettleTool},
     policies::ComparePolicy,
     servers::{GetHealth, GetTools},
     trail::{GetAudit, GetUsage},
@@ -145,6 +145,7 @@ calls! { wraps, document;
     GetTools as request => crate::admin::page_of_tools(&wraps.entry(&request.server)?.tools()?, &request);
     GetChanges as request => wraps.entry(&request.server)?.changes()?;
     AcceptChanges as request => wraps.entry(&request.server)?.accept(document)?;
+    SettleTool as request => wraps.entry(&request.server)?.settle(&request)?;
 
     GetPolicies as _ => policies::list(&wraps);
     GetPolicy as request => wraps.entry(&request.name)?.policy()?;

@@ -4,7 +4,7 @@
 use super::{Entry, Wraps, refusal, trail};
 use crate::{
     catalog::pinned_tools,
-    cli::{import::protect::shown, wrap::block_on},
+    cli::{import::protect::shown, server::wrap_answers::WrapAnswers, wrap::block_on},
     clock,
     pins::PinStore,
 };
@@ -14,7 +14,7 @@ use proto::{
     admin::{
         control::{Resource, Resources, Search, SearchPage, Show, Shown},
         members::Done,
-        pins::Changes,
+        pins::{Changes, SettleTool, Settlement},
         servers::{GetHealth, Health, HealthList, HealthState, Tool},
         trail::{AuditLine, GetAudit},
     },
@@ -201,6 +201,13 @@ impl Entry {
             pinned: document.has_pins(),
             changes: document.changes(),
         })
+    }
+
+    pub(super) fn settle(&self, request: &SettleTool) -> anyhow::Result<Done> {
+        let answer = Settlement::new(&request.tool, &request.digest, clock::now().unix_ms);
+        WrapAnswers::open(&self.server.state(), self.pins()?)?
+            .settle(answer.map_err(|why| anyhow!(why))?)?;
+        Ok(Done {})
     }
 
     pub(super) fn accept(&self, digests: &[u8]) -> anyhow::Result<Done> {
