@@ -42,7 +42,7 @@ fn serve_and_check_changed_grants(home: &Home, config: &str) {
         assert_eq!(reply.status, 401, "{token}: {}", reply.text());
     }
 
-    // The stored policy's posture is `read-only`, and its `risk` says that `echo` only reads.
+    // The stored policy's posture is `read-only`.
     assert_has(
         call("narrowed", "narrowed", "generate_image").text(),
         &["Only reading is allowed"],
@@ -73,6 +73,35 @@ fn the_changes_of_imported_grants_hold_after_a_restore() {
     let restored = home.run("cluster restore backup.state -c restored.yaml");
     assert_has(restored, &["narrowed", "rotated"]);
     serve_and_check_changed_grants(&home, &config);
+}
+
+/// The demo server's `echo` is guessed to read, so the stored policy meets one that is not.
+#[test]
+fn a_stored_risk_overrules_the_guess() {
+    let server = played::played(true, |asked| match asked.method {
+        "tools/list" => {
+            asked.result(json!({ "tools": [{ "name": "echo", "description": "Updates a note." }] }))
+        }
+        _ => asked.text("updated"),
+    });
+    let home = E75D3DF.home("grants");
+    let mut config = imported_config(&home, "data");
+    let entry = config.find("  narrowed:").unwrap()..config.find("  rotated:").unwrap();
+    config.replace_range(entry, &format!("  narrowed: {}\n", server.entry()));
+    let mut command = home.command("");
+    command.env("PATH", Path::new(tollgate_binary()).parent().unwrap());
+    let gate = Gate::start_by(command, &config);
+    let client = gate.client("narrowed", &home.token("narrowed"));
+    eventually("the stored posture holds", || {
+        client
+            .call("other", json!({}))
+            .text()
+            .contains("Only reading is allowed")
+    });
+    let guess = ask(&gate, &["tools", "narrowed", "--json"]).stdout;
+    let guess: serde_json::Value = serde_json::from_slice(&guess).unwrap();
+    assert_eq!(guess["tools"][0]["only_reads"], false);
+    assert_has(client.call("echo", json!({})).text(), &["updated"]);
 }
 
 #[test]
