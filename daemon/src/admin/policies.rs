@@ -8,7 +8,7 @@ use super::{
     servers,
 };
 use crate::{
-    catalog::{Guess, ToolDefinition, risk_in_trial},
+    catalog::GuessedTools,
     clock,
     policy_form::draft,
     view::{DefinedIn, View},
@@ -24,15 +24,11 @@ use proto::{
     },
     control::{Control, Kind},
     doc,
-    id::ServerName,
-    policy::{self, Baseline, report},
+    policy::{self, Baseline, Target, TargetKind, report},
     time::rfc3339,
-    trial::policy_in,
+    trial::{Trial, trial_at_server},
 };
-use std::{
-    cell::LazyCell,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn list(state: &AdminState, view: &View) -> Policies {
     let control = state.cluster.control().borrow().clone();
@@ -129,8 +125,9 @@ pub(super) async fn draft(
     };
     let tools = servers::tools(state, caller, all).await?.tools;
     aside(move || {
-        let tools: Vec<ToolDefinition> = tools.into_iter().map(Into::into).collect();
-        let document = draft::draft(&tools, draft::Dialect::Native, |_| String::new());
+        let tools = GuessedTools::of_shown(&tools);
+        let document =
+            draft::draft_of_guesses(&tools.0, draft::Dialect::Native, None, |_| String::new());
         Ok(Drafted { document })
     })
     .await
@@ -143,15 +140,7 @@ pub(super) async fn try_call(
 ) -> Result<Tried, AdminError> {
     let baseline = state.views.load().map(|view| view.baseline.clone());
     let server = request.server.clone().unwrap_or_default();
-    let listed = state.catalog.last_assessed(&ServerName::new(&server));
-    let active = state
-        .views
-        .load()
-        .and_then(|view| view.servers.get(&*server).cloned());
-    let listed = match active.zip(listed) {
-        Some((server, listed)) => Some(servers::enforced(state, &server, listed).await?),
-        None => None,
-    };
+    let listed = servers::known_tools(state, &server).await?;
     aside(move || {
         let baseline = baseline.as_deref().map(|baseline| (baseline, &*server));
         tried(&request, &document, baseline, listed.as_deref())
@@ -174,29 +163,20 @@ pub fn tried(
             let why = report::problems_text(&problems, "policy");
             (StatusCode::UNPROCESSABLE_ENTITY, why.trim_end().to_owned())
         })?;
-    let arguments = request.arguments.as_deref().unwrap_or("{}");
-    let around = report::Circumstances {
-        baseline,
-        risk: None,
+    let trial = Trial {
+        target: Target {
+            kind: TargetKind::Tool,
+            name: &request.tool,
+        },
+        arguments: request.arguments.as_deref().unwrap_or("{}"),
+        marks: &[],
+        claims: None,
+        reply: None,
+        unix_ms: clock::now().unix_ms,
     };
-    let compiled = LazyCell::new(|| policy_in(around, &loaded).ok());
-    let risk = listed.map(|listed| {
-        let guesses = Vec::from_iter(
-            listed
-                .iter()
-                .map(|tool| (&*tool.name, Guess::of_shown(tool))),
-        );
-        risk_in_trial(&guesses, &request.tool, arguments, |name| {
-            compiled.as_ref()?.declared_rating(name)
-        })
-    });
-    let around = report::Circumstances {
-        risk: risk.as_ref(),
-        ..around
-    };
-    let unix_ms = clock::now().unix_ms;
-    let report =
-        report::call_in(around, &loaded, &request.tool, arguments, unix_ms).map_err(bad)?;
+    let tools = listed.map(GuessedTools::of_shown);
+    let tools = tools.as_ref().map(|tools| tools as _);
+    let report = trial_at_server(baseline, tools, &loaded, &trial).map_err(bad)?;
     // Rules such as `(default deny)` are not written anywhere.
     let written = report
         .rule

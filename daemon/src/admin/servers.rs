@@ -368,6 +368,21 @@ pub(super) async fn tools(
     })
 }
 
+/// A server's current tools, if an operator has asked for them before.
+pub(super) async fn known_tools(
+    state: &AdminState,
+    name: &str,
+) -> Result<Option<Vec<Tool>>, AdminError> {
+    if let Some(view) = state.views.load()
+        && let Some(server) = view.servers.get(name)
+        && state.catalog.last_assessed(&server.name).is_some()
+        && let Ok(listed) = listed(state, &view, server, None).await
+    {
+        return enforced(state, server, listed).await.map(Some);
+    }
+    Ok(None)
+}
+
 /// A server's tools with the risk that this node enforces.
 pub(super) async fn enforced(
     state: &AdminState,

@@ -145,7 +145,7 @@ fn a_denied_subscription_is_denied_in_both_eras_and_roots_are_emptied_in_every_s
 
 #[test]
 fn declared_types_count_in_a_list_of_any_length_and_apart_for_each_grant() {
-    let (servers, _) = answering(|request| {
+    let (mut servers, _) = answering(|request| {
         let schema = |kind: &Value| json!({ "properties": { "force": { "type": kind }, "a": {}, "b": {}, "c": {} } });
         let many = (0..5_000).map(
             |n| json!({ "name": format!("tool{n}"), "inputSchema": schema(&json!("string")) }),
@@ -158,6 +158,8 @@ fn declared_types_count_in_a_list_of_any_length_and_apart_for_each_grant() {
             false => json!({ "content": [] }),
         }
     });
+    // Pins would take the second form for a change, and the gateway would list without a cursor.
+    servers["s"]["pin"] = json!("off");
     let tokens = [new_token(), new_token()];
     let rule = json!({ "push": { "deny_if": [{ "conditions": [{ "path": "args.force", "op": "eq", "value": "always" }] }] } });
     let gate = Gate::start(&config(&servers, &rule, &[&tokens[0], &tokens[1]]));

@@ -18,6 +18,7 @@ use std::{
     Default,
     PartialEq,
     Eq,
+    Hash,
     Deserialize,
     Serialize,
     schemars::JsonSchema,

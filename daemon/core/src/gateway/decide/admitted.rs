@@ -22,6 +22,7 @@ use crate::{
         route::{ClientProtocol, Target},
     },
     servers::{
+        catalog::PageRequest,
         sessions::Session,
         upstream::{Call, Connection, ExpectedReply},
     },
@@ -35,7 +36,7 @@ use proto::{
     id::RequestId,
     mcp::{self, Capabilities, Era, bridge, merged::Naming},
     replies::ResponseKind,
-    scan::{Envelope, Sender, splice},
+    scan::{Envelope, Sender, Value, splice},
 };
 use std::{rc::Rc, time::Instant};
 
@@ -119,7 +120,13 @@ impl Admitted {
                     .flatten(),
                 list_origin: (!calls_tool).then(|| {
                     let connection = message.target.list_connection(protocol.session.as_ref());
-                    (connection, worker.shared.catalog.stamp()).into()
+                    let params = envelope.params.map(Value::new);
+                    let cursor = params.and_then(|params| params.get("cursor")?.as_str());
+                    let request = PageRequest {
+                        stamp: worker.shared.catalog.stamp(),
+                        begins_list: cursor.is_none(),
+                    };
+                    (connection, request).into()
                 }),
                 is_translated,
                 shares_tasks: calls_tool

@@ -1,10 +1,13 @@
-//! Finds the definition that judges a call: the one that the call's own connection has listed since
-//! the server's last change. Without such a definition, the gateway lists first.
+//! Finds the definition that judges a call: the one in the latest list that its own connection has
+//! had since the server's last change. Without such a definition, the gateway lists first.
 
 use super::checks::Checks;
 use crate::{
     base::view::PinMode,
-    gateway::request::context::{Facts, NeededFact},
+    gateway::{
+        request::context::{Facts, NeededFact},
+        route::Target,
+    },
     servers::{
         catalog::{DEFINITION_LIFE, Definition, Snapshot},
         sessions::Session,
@@ -13,7 +16,7 @@ use crate::{
 use proto::{
     admit::Subject,
     mcp::DefinitionKind,
-    policy::{Policy, TargetKind},
+    policy::{Code, Denial, Policy, TargetKind, Verdict},
 };
 use std::{rc::Rc, time::Duration};
 
@@ -41,6 +44,7 @@ impl<'a> Checks<'a> {
     ) -> Option<Rc<Snapshot>> {
         let is_needed = policy.reads_arguments()
             || policy.has_posture()
+            || policy.withholds_tools()
             || self.view.rules.any && (self.enforces_pins() || !policy.uses.deciders.is_empty());
         let kind = match is_needed.then(|| subject.target())??.kind {
             TargetKind::Tool => DefinitionKind::Tool,
@@ -72,8 +76,8 @@ impl<'a> Checks<'a> {
         self.definition_within(snapshot, name, self.life())
     }
 
-    /// The same definition, or else the last one that is known, for checks that can only deny by
-    /// it.
+    /// The definition for checks that can only deny by it. To save a list, they also take one that
+    /// is older, or of the account's other connections, but never an outdated one.
     #[inline]
     pub(super) fn best_definition<'s>(
         &self,
@@ -81,7 +85,40 @@ impl<'a> Checks<'a> {
         name: &str,
     ) -> Option<&'s Definition> {
         let current = snapshot.current(name, self.life(), self.context.now.boot_ns);
-        current.or_else(|| snapshot.last_known(name))
+        current.or_else(|| match snapshot.last_known(name)? {
+            (latest, true) => Some(latest),
+            (_, false) => self.definition(Some(snapshot), name).ok(),
+        })
+    }
+
+    /// Keeps a call from passing only because its tool's types are outdated: it needs a list, and is
+    /// denied if that fails.
+    #[cold]
+    pub(super) fn renew_types(
+        &self,
+        snapshot: &Snapshot,
+        tool: &str,
+        verdict: &mut Verdict<'_>,
+    ) -> Result<(), NeededFact> {
+        let policy = self.binding.policy.as_deref();
+        let starts_call = matches!(self.target, Target::Server(_)) && !self.is_resumed;
+        if !starts_call || matches!(verdict, Verdict::Deny(_)) {
+            return Ok(());
+        }
+        match self.definition(Some(snapshot), tool) {
+            Err(NoDefinition::Needs(fact)) if self.may_list_tools() => return Err(fact),
+            Err(NoDefinition::ListFailed(why)) if !policy.is_some_and(Policy::is_shadow) => {
+                let message = format!(
+                    "The types of this tool's arguments are not known, because its server's list of tools has failed: {why}"
+                );
+                *verdict = Verdict::Deny(Denial {
+                    retry_after_ms: Some(1_000),
+                    ..Denial::new(Code::Unreachable, "(gateway)", message)
+                });
+            }
+            Ok(_) | Err(_) => {}
+        }
+        Ok(())
     }
 
     fn life(&self) -> Duration {

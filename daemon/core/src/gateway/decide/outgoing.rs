@@ -16,7 +16,7 @@ use crate::{
         route::{ClientProtocol, Target},
     },
     servers::{
-        catalog::ListConnection,
+        catalog::{ListConnection, PageRequest},
         sessions::{ServerLink, ServerRoute, Session, Ticket},
         upstream::{Call, Connection, Context, bridge::Requester, client::Client},
     },
@@ -309,7 +309,10 @@ pub async fn learn_tools(
         return;
     };
     let catalog = &worker.shared.catalog;
-    let requested = catalog.stamp();
+    let requested = PageRequest {
+        stamp: catalog.stamp(),
+        begins_list: false,
+    };
     let note = |page: Vec<u8>| {
         let response = mcp::result(b"0", &page);
         if scan::read(&response, &context.bounds.scan(), Sender::Server).is_ok() {

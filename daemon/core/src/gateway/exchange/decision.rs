@@ -9,7 +9,7 @@ use crate::{
         tenancy::Tenancy,
     },
     servers::{
-        catalog::{ListConnection, Stamp},
+        catalog::{ListConnection, PageRequest},
         sessions::{Claims, Session},
         upstream::{Context, client::Client},
     },
@@ -62,9 +62,8 @@ pub struct ServerPath {
     pub client: Option<Client>,
     /// See [`Target::generation`](crate::gateway::route::Target::generation).
     pub generation: Option<Generation>,
-    /// For a request that is no call: the connection that takes it, and the catalog's stamp before
-    /// it is sent.
-    pub list_origin: Option<Box<(ListConnection, Stamp)>>,
+    /// For a request that is no call: the connection that takes it, and its place among the lists.
+    pub list_origin: Option<Box<(ListConnection, PageRequest)>>,
     /// The client is Legacy and the server Modern.
     pub is_translated: bool,
     /// The reply may be a task, at a server where other grants could name it.

@@ -11,7 +11,7 @@ use crate::{
         view::{Binding, PinMode, Server},
     },
     gateway::request::{account, state::SharedState},
-    servers::catalog::{Instructions, LIST_WAIT, ListKey, ListKind},
+    servers::catalog::{Instructions, LIST_WAIT, ListForm, ListId, ListKind},
 };
 use futures_util::future::join_all;
 use proto::{
@@ -60,11 +60,7 @@ async fn of_server(members: &Members<'_>, binding: &Binding) -> Option<String> {
             .await
             .map(cut);
     }
-    let key = ListKey {
-        server: server.name.clone(),
-        reader: format!("{DISCOVER} {scope}"),
-        is_of_session: false,
-    };
+    let key = ListId::new(&server.name, &scope, ListForm::Instructions);
     // No process is started that the client's first list would not start. With `search`, that list starts none.
     let is_listed = Members::may(binding, ListKind::Tools.method())
         && !(members.client.is_modern && members.lacks_session(binding) == Some(true))

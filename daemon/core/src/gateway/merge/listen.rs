@@ -27,7 +27,7 @@ use crate::{
     },
     net::http_io::Response,
     servers::{
-        catalog::{LIST_WAIT, ListKey, ListKind},
+        catalog::{LIST_WAIT, ListId, ListKind},
         sessions::Session,
         upstream::messages::{Messages, event},
     },
@@ -196,7 +196,7 @@ impl Subscription {
     /// Follows the caller's servers until the session ends. A new view interrupts only those whose part of it has changed,
     /// because an HTTP server drops what it sends while its stream is closed.
     async fn run(&self, worker: &Rc<Worker>, client: &ClientInfo, mut current: Rc<RequestContext>) {
-        let mut followed: Vec<(ListKey, AbortHandle)> = Vec::new();
+        let mut followed: Vec<(ListId, AbortHandle)> = Vec::new();
         let mut following = FuturesUnordered::new();
         loop {
             let members = Members::new(worker, &current, client);

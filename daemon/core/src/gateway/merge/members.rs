@@ -5,7 +5,6 @@ use crate::{
     base::{
         clock,
         drain::{Drain, Phase},
-        hash::fingerprint,
         permit::Permits,
         view::{Binding, Endpoint, State},
     },
@@ -20,7 +19,7 @@ use crate::{
     },
     net::http_io::Response,
     servers::{
-        catalog::{FetchedList, LIST_WAIT, ListKey, ListKind, Listing},
+        catalog::{FetchedList, LIST_WAIT, ListForm, ListId, ListKind, Listing},
         sessions::{Claims, Session, Unavailable},
         upstream::{
             messages::Messages,
@@ -284,40 +283,30 @@ impl<'a> Members<'a> {
     }
 
     /// Everything that a list on a shared connection depends on.
-    pub fn shared_key(&self, binding: &Binding, kind: ListKind) -> ListKey {
-        let grant = &self.context.caller.grant.id;
-        ListKey {
-            server: binding.server.name.clone(),
-            reader: format!("{grant} {}", self.list_form(binding, kind)),
-            is_of_session: false,
+    pub fn shared_key(&self, binding: &Binding, kind: ListKind) -> ListId {
+        let server = &binding.server;
+        let form = ListForm::Listing {
+            kind,
+            prefix: server.prefix.clone(),
+            policy_revision: binding.policy.as_ref().map(|own| own.revision.clone()),
+            capabilities: self.client.capabilities.bits,
+            extensions: self.client.capabilities.extensions.clone(),
+            overrides: server.rules.overrides.clone(),
+            pin: server.rules.pin,
+        };
+        ListId {
+            grant: Some((*self.context.caller.grant.id).into()),
+            ..ListId::new(&server.name, &account::scope(self.context, server), form)
         }
     }
 
-    /// The same without the grant.
-    pub fn list_form(&self, binding: &Binding, kind: ListKind) -> String {
-        let server = &binding.server;
-        let policy = binding.policy.as_ref().map(|policy| &policy.revision);
-        let Capabilities { bits, extensions } = &self.client.capabilities;
-        let extensions = extensions.as_deref().map(fingerprint);
-        let scope = account::scope(self.context, server);
-        let prefix = &server.prefix;
-        let overrides = server
-            .rules
-            .overrides
-            .as_ref()
-            .map(|overrides| fingerprint(&format!("{overrides:?}")));
-        let pin = server.rules.pin.as_str();
-        format!("{kind:?} {scope} {prefix} {policy:?} {bits} {extensions:?} {overrides:?} {pin}")
-    }
-
     /// The key of the list that this client gets.
-    pub fn key(&self, binding: &Binding, kind: ListKind) -> ListKey {
+    pub fn key(&self, binding: &Binding, kind: ListKind) -> ListId {
         let mut key = self.shared_key(binding, kind);
         if let Some(session) = &self.client.session
             && (self.own(binding).is_some() || self.shares_roots(binding))
         {
-            key.reader = format!("session {} {}", session.name, key.reader);
-            key.is_of_session = true;
+            key.session = Some(session.key);
         }
         key
     }
@@ -327,9 +316,9 @@ impl<'a> Members<'a> {
     }
 
     /// A session that has no list of its own connection yet gets that of the shared one.
-    fn last_with(&self, key: &ListKey, binding: &Binding, kind: ListKind) -> Option<Arc<Listing>> {
+    fn last_with(&self, key: &ListId, binding: &Binding, kind: ListKind) -> Option<Arc<Listing>> {
         let catalog = &self.worker.shared.catalog;
-        let shared_key = || key.is_of_session.then(|| self.shared_key(binding, kind));
+        let shared_key = || key.session.map(|_| self.shared_key(binding, kind));
         catalog.last(key).or_else(|| catalog.last(&shared_key()?))
     }
 
@@ -348,7 +337,7 @@ impl<'a> Members<'a> {
         let reuse = reuse.filter(|_| !listings.is_requested(&key));
         let last = self.last_with(&key, binding, kind);
         let has_whole = last.as_ref().is_some_and(|last| last.flaws.is_empty());
-        let is_own = key.is_of_session;
+        let is_own = key.session.is_some();
         let asked = binding.clone();
         let fetch = self.in_background(async move |members| {
             if is_own && members.own(&asked).is_none() {

@@ -6,7 +6,7 @@ use crate::{
         clock,
         view::{Binding, OAuthMode, PinMode, State},
     },
-    servers::catalog::{FetchedList, ListKey, ListKind, ListVersion, Listing},
+    servers::catalog::{FetchedList, ListId, ListKind, ListVersion, Listing, ReuseTerms},
 };
 use std::{
     sync::Arc,
@@ -23,7 +23,7 @@ const SESSION_START_MS: u64 = 10_000;
 pub struct Reuse<'a> {
     members: &'a Members<'a>,
     binding: &'a Binding,
-    reader: String,
+    key: ListId,
     version: ListVersion,
     began: Instant,
 }
@@ -34,7 +34,7 @@ impl<'a> Reuse<'a> {
         members: &'a Members<'a>,
         binding: &'a Binding,
         kind: ListKind,
-        key: &ListKey,
+        key: &ListId,
     ) -> Option<Self> {
         let shared = &members.worker.shared;
         let server = &binding.server;
@@ -53,29 +53,30 @@ impl<'a> Reuse<'a> {
         let judges_by_list = server.rules.pin == PinMode::Enforce
             || binding.policy.iter().any(|policy| policy.has_posture());
         let needs_own_list = is_shared && judges_by_list;
-        if !may_live || is_connectable || needs_own_list || key.is_of_session {
+        if !may_live || is_connectable || needs_own_list || key.session.is_some() {
             return None;
         }
         let is_for_account = server.auth().is_some_and(|auth| auth.differs_by_caller());
+        let mut key = key.clone();
+        key.grant.take_if(|_| !is_for_account);
         Some(Self {
             members,
             binding,
-            reader: if is_for_account {
-                key.reader.clone()
-            } else {
-                members.list_form(binding, kind)
-            },
+            key,
             version: ListVersion {
                 view: members.context.view.revision,
                 pins: shared.pins.of(&server.name).revision(),
-                changes: profile.list_changes.count(),
+                changes: match kind {
+                    ListKind::Tools | ListKind::Prompts => shared.catalog.changed(&server.name).0,
+                    ListKind::Resources | ListKind::Templates => profile.list_changes.count(),
+                },
             },
             began: clock::instant(),
         })
     }
 
     /// The list that may be shown. It becomes the last one with this key, for further pages.
-    pub fn take(&self, key: &ListKey) -> Option<FetchedList> {
+    pub fn take(&self, key: &ListId) -> Option<FetchedList> {
         let Members {
             worker,
             context,
@@ -85,9 +86,11 @@ impl<'a> Reuse<'a> {
         if (client.session.iter()).any(|session| session.began_before(start_ms)) {
             return None;
         }
-        let reusable = &worker.shared.listings.reusable;
-        let (listing, age) = reusable.get((&key.server, &self.reader), self.version)?;
-        worker.shared.catalog.adopt(key, listing.clone());
+        let catalog = &worker.shared.catalog;
+        let (listing, age) = catalog.reusable::<Listing>(&self.key, self.version)?;
+        if *key != self.key {
+            catalog.adopt(key, listing.clone());
+        }
         Some(FetchedList {
             age_ms: age.as_millis() as u64,
             ..FetchedList::current(listing)
@@ -103,12 +106,12 @@ impl<'a> Reuse<'a> {
         } else {
             server.rules.list_ttl.unwrap_or(hint)
         };
-        let reusable = &self.members.worker.shared.listings.reusable;
-        reusable.keep(
-            (&server.name, self.reader),
-            listing,
-            (self.version, self.began),
+        let terms = ReuseTerms {
+            version: self.version,
+            requested: self.began,
             life,
-        );
+        };
+        let catalog = &self.members.worker.shared.catalog;
+        catalog.keep_for_reuse(&self.key, listing.clone(), terms);
     }
 }

@@ -6,8 +6,8 @@
 use super::{
     page::{Page, SCHEMAS_MAX},
     reader::{ListConnection, ListReader, ReaderKey},
-    snapshot::{DEFINITION_LIFE, DatedPage, Snapshot, Tools},
-    store::{Catalog, Stamp},
+    snapshot::{DEFINITION_LIFE, DatedPage, PageRequest, Snapshot, Tools},
+    store::Catalog,
 };
 use crate::{base::clock, servers::upstream::DefinitionKeeper};
 use proto::{id::ServerName, mcp::DefinitionKind, scan::Value};
@@ -29,24 +29,31 @@ impl Catalog {
         }
     }
 
-    /// Notes the result of a list that was requested at this stamp. It may be one page of several.
+    /// Notes the result of a list. It may be one page of several.
     pub fn note_page(
         &self,
         server: &ServerName,
         key: ReaderKey,
-        requested: Stamp,
+        request: PageRequest,
         result: Value<'_>,
     ) {
+        let (page, is_new) = self.share(server, Page::of(key.kind, result));
+        if is_new {
+            self.note_new_page(server);
+        }
         let page = DatedPage {
-            page: self.share(server, Page::of(key.kind, result)),
+            page,
             route: key.route,
-            requested,
+            requested: request.stamp,
             arrived_ns: clock::boot_ns(),
         };
         let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
         let mut fits = true;
         for key in [key.on_any_connection(), key] {
             self.declare(server, key, |tools: &mut Tools| {
+                if request.begins_list {
+                    tools.began = tools.began.max(request.stamp);
+                }
                 fits &= tools.add(page.clone(), cursor.is_none())
             });
         }
@@ -74,7 +81,7 @@ impl Catalog {
         reader: ListReader<'_>,
     ) -> Option<(Arc<Tools>, Duration)> {
         let mut tools = Arc::unwrap_or_clone(self.tools_for(server, reader)?);
-        let changed = self.changed(server);
+        let changed = self.changed(server).max(tools.began);
         let left = |dated: &DatedPage| {
             let age = Duration::from_nanos(clock::boot_ns().saturating_sub(dated.arrived_ns));
             DEFINITION_LIFE
@@ -93,7 +100,11 @@ impl Catalog {
 
     /// Notes a result of `tools/list` that has come over none of the gateway's connections.
     pub fn note_for(&self, server: &ServerName, reader: ListReader<'_>, result: Value<'_>) {
-        self.note_page(server, key_of(reader), self.stamp(), result);
+        let request = PageRequest {
+            stamp: self.stamp(),
+            begins_list: false,
+        };
+        self.note_page(server, key_of(reader), request, result);
     }
 
     /// The names of the tools of each server whose whole list has passed, for any reader.
@@ -231,7 +242,10 @@ mod tests {
         let catalog = Catalog::default();
         let server = ServerName::new("s");
         let ann = reader("ann", None);
-        let early = catalog.stamp();
+        let early = PageRequest {
+            stamp: catalog.stamp(),
+            begins_list: true,
+        };
         catalog.outdate_declared(&server);
         note(
             &catalog,

@@ -1,9 +1,15 @@
-//! Servers' tools as operators see them, with class and risk. The gateway lists them in its own name, and remembers them.
+//! Servers' tools as operators see them, with class and risk.
+//!
+//! The gateway lists them in its own name, and reads them into the same pages that judge calls. If
+//! a reader has another page, the server counts as changed, and the next call lists first. Only
+//! that list reaches the pins: this one is made without a client's account and capabilities, so it
+//! could pin forms that no agent gets.
 
 use super::{
-    Assessment, Guess, ToolDefinition,
-    list::{definitions, pages},
-    store::{Catalog, List, ListFailure, ListKey},
+    Assessment, DEFINITION_LIFE, Guess, ListForm, ListId, ToolDefinition, Tools,
+    list::{definitions, faulty, pages},
+    page::Page,
+    store::{Catalog, List, ListFailure, Stamp},
 };
 use crate::{
     base::{
@@ -12,10 +18,16 @@ use crate::{
         view::{Server, Transport},
     },
     servers::upstream::{Context, Error, ErrorKind},
-    state::pins::{PinDocument, digest_of},
+    state::pins::PinDocument,
 };
-use proto::{admin::servers::Tool, id::ServerName};
+use proto::{
+    admin::servers::Tool,
+    id::ServerName,
+    mcp::{self, DefinitionKind},
+    scan::{self, Sender, Value},
+};
 use std::{
+    collections::{HashMap, HashSet},
     hash::{Hash, Hasher},
     sync::Arc,
     time::Duration,
@@ -24,19 +36,20 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 /// How long a server may take to start and to list its tools.
 const LIST_WAIT: Duration = Duration::from_secs(30);
-/// An older list is still shown, while the server is asked again.
-const FRESH: Duration = Duration::from_secs(300);
 /// For how long a failure is the answer.
 const FAILURE_FRESH: Duration = Duration::from_secs(3);
-/// How long a page waits for a server that failed the last time.
+/// How long the dashboard waits for a server that has failed, or whose list is merely old.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
 
 /// A server's tools in the order of their names, each with its class and risk.
 #[derive(Debug, PartialEq)]
 pub struct AssessedTools {
     pub tools: Vec<Tool>,
-    /// The digest by which pins know each of them.
-    digests: Vec<String>,
+    pages: Vec<Arc<Page>>,
+    /// For each tool that can be read, the index of its page.
+    places: Vec<Option<usize>>,
+    /// No change up to this moment outdates it.
+    as_of: Stamp,
     /// The length of their JSON.
     bytes: usize,
 }
@@ -51,13 +64,15 @@ impl AssessedTools {
     /// The tools with the risk that postures enforce. Without `is_pinned`, only the settled doubts
     /// of `pins` count.
     pub fn enforced(&self, pins: &PinDocument, is_pinned: bool) -> Vec<Tool> {
-        let tools = self.tools.iter().zip(&self.digests).map(|(tool, digest)| {
-            let others = pins.forms_beside(&tool.name, digest).filter(|_| is_pinned);
-            let others = Vec::from_iter(others.map(str::as_bytes).map(Guess::of_definition));
-            if others.is_empty() && tool.digest.is_none() {
+        let tools = self.tools.iter().zip(&self.places).map(|(tool, place)| {
+            let Some(listed) = place.and_then(|at| self.pages[at].by_name.get(&tool.name)) else {
                 return tool.clone();
-            }
-            Guess::of_shown(tool)
+            };
+            let others = is_pinned.then(|| pins.forms_beside(&tool.name, &listed.digests()[0]));
+            let others = others.into_iter().flatten().map(str::as_bytes);
+            let others = Vec::from_iter(others.map(Guess::of_definition));
+            listed
+                .guess()
                 .enforced(&others, |digest| pins.is_settled(&tool.name, digest))
                 .shown(tool.clone().into())
         });
@@ -71,8 +86,8 @@ impl Catalog {
         self.last(&key(server))
     }
 
-    /// A server's tools, or why there are none and what to do. Without `age_max` any list that is known will do, so that a
-    /// policy can be edited while its server is down.
+    /// A server's current tools, or why there are none and what to do. Without `age_max` the last
+    /// list stands in for one that fails, so that a policy can be edited while its server is down.
     pub async fn assessed(
         self: &Arc<Self>,
         server: &Arc<Server>,
@@ -88,40 +103,90 @@ impl Catalog {
         let failure = last
             .as_ref()
             .and_then(|last| Some(last.failure.clone()?.why));
-        let usual_age = failure.as_ref().map_or(FRESH, |_| FAILURE_FRESH);
-        let is_fresh =
-            last.is_some_and(|last| clock::since(last.at) < age_max.unwrap_or(usual_age));
-        let pending =
-            (!is_fresh).then(|| self.request(&key, ask(server.clone(), context, metrics)));
-        match (self.last(&key), pending, failure) {
-            (Some(list), ..) if age_max.is_none() => Ok(list),
-            (Some(list), None, None) => Ok(list),
-            (_, None, failure) => Err(failure.unwrap_or_default()),
-            (_, Some(mut pending), Some(failure)) if age_max.is_none() => {
-                timeout(RETRY_WAIT, pending.reply())
-                    .await
-                    .unwrap_or(Err(failure))
+        let life = failure.as_ref().map_or(DEFINITION_LIFE, |_| FAILURE_FRESH);
+        let is_recent = last.is_some_and(|last| clock::since(last.at) < age_max.unwrap_or(life));
+        let news = self.last_news(&server.name);
+        let known = self.last_assessed(&server.name);
+        let current = async {
+            // A request that is under way may be from before a change. The next one is not.
+            loop {
+                let fetch = ask(
+                    self.clone(),
+                    server.clone(),
+                    context.clone(),
+                    metrics.clone(),
+                );
+                let list = self.request(&key, fetch).reply::<AssessedTools>().await?;
+                if list.as_of >= news {
+                    return Ok(list);
+                }
             }
-            (_, Some(mut pending), _) => pending.reply().await,
+        };
+        let listed = match failure.map(Err).or(known.clone().map(Ok)) {
+            Some(Ok(list)) if list.as_of < news => current.await,
+            Some(last) if is_recent => last,
+            Some(last) if age_max.is_none() => timeout(RETRY_WAIT, current).await.unwrap_or(last),
+            Some(_) | None => current.await,
+        };
+        listed.or_else(|why| known.filter(|_| age_max.is_none()).ok_or(why))
+    }
+
+    /// Reads the results of a list that was requested at this stamp.
+    fn assess(
+        &self,
+        server: &ServerName,
+        results: &[Vec<u8>],
+        requested: Stamp,
+        bounds: &scan::Bounds,
+    ) -> anyhow::Result<AssessedTools> {
+        let kind = DefinitionKind::Tool;
+        let sound = (results.iter()).filter(|result| {
+            scan::read(&mcp::result(b"0", result), bounds, Sender::Server).is_ok()
+        });
+        let pages = sound.map(|result| self.share(server, Page::of(kind, Value::new(result))).0);
+        let pages = Vec::from_iter(pages);
+        let mut by_name = HashMap::new();
+        for (at, page) in pages.iter().enumerate() {
+            by_name.extend(page.by_name.iter().map(|(name, own)| (name, (at, own))));
         }
+        let shown = |tool: ToolDefinition| match by_name.get(&tool.name) {
+            _ if tool.fault.is_some() => (Tool::from(tool), None),
+            Some((at, listed)) => (listed.guess().shown(tool), Some(*at)),
+            None => (
+                faulty(tool.name, "its list cannot be read strictly".into()).into(),
+                None,
+            ),
+        };
+        let (tools, places) = definitions(results)?.into_iter().map(shown).unzip();
+        // Equal pages are one copy.
+        let own: HashSet<_> = pages.iter().map(Arc::as_ptr).collect();
+        let as_of = self.outdate_if(server, requested, |key, theirs: &Tools, changed| {
+            let mut latest = (theirs.pages.iter()).filter(|dated| theirs.is_latest(dated, changed));
+            key.kind == kind && latest.any(|dated| !own.contains(&Arc::as_ptr(&dated.page)))
+        });
+        let bytes = results.iter().map(Vec::len).sum();
+        Ok(AssessedTools {
+            tools,
+            pages,
+            places,
+            as_of,
+            bytes,
+        })
     }
 }
 
-fn key(server: &ServerName) -> ListKey {
-    ListKey {
-        server: server.clone(),
-        reader: "operators".into(),
-        is_of_session: false,
-    }
+fn key(server: &ServerName) -> ListId {
+    ListId::new(server, "", ListForm::AssessedTools)
 }
 
 /// Lists a server's tools. The outcome counts for its health.
 async fn ask(
+    catalog: Arc<Catalog>,
     server: Arc<Server>,
     context: Context,
     metrics: Arc<ServerMetrics>,
 ) -> Result<AssessedTools, ListFailure> {
-    let listed = describe(server, context).await;
+    let listed = describe_in(catalog, server, context).await;
     let now_ms = clock::now().unix_ms;
     match &listed {
         Ok(_) => metrics.health.succeeded(now_ms),
@@ -144,6 +209,10 @@ impl List for AssessedTools {
     fn bytes(&self) -> usize {
         self.bytes
     }
+
+    fn parts(&self) -> Vec<Arc<dyn List>> {
+        self.pages.iter().map(|page| page.clone() as _).collect()
+    }
 }
 
 impl Hash for AssessedTools {
@@ -153,8 +222,17 @@ impl Hash for AssessedTools {
     }
 }
 
-/// Connects to a server and lists its tools.
+/// Connects to a server and lists its tools, without any effect on calls.
 pub async fn describe(server: Arc<Server>, context: Context) -> Result<AssessedTools, ListError> {
+    describe_in(Arc::default(), server, context).await
+}
+
+async fn describe_in(
+    catalog: Arc<Catalog>,
+    server: Arc<Server>,
+    context: Context,
+) -> Result<AssessedTools, ListError> {
+    let requested = catalog.stamp();
     let listed = timeout(LIST_WAIT, Box::pin(pages(&server, &context))).await;
     let late = |_| Error::unsent(ErrorKind::Timeout, format!("nothing within {LIST_WAIT:?}"));
     let failed = |cause: Error| ListError {
@@ -162,27 +240,12 @@ pub async fn describe(server: Arc<Server>, context: Context) -> Result<AssessedT
         cause,
     };
     let (pages, _) = listed.map_err(late).flatten().map_err(failed)?;
+    let name = server.name.clone();
+    let bounds = context.bounds.scan();
     // Thousands of tools take a while, and revocations run on this thread.
-    let read = spawn_blocking(move || {
-        let (tools, digests) = definitions(&pages)?.into_iter().map(assess).unzip();
-        let bytes = pages.iter().map(Vec::len).sum();
-        Ok(AssessedTools {
-            tools,
-            digests,
-            bytes,
-        })
-    });
+    let read = spawn_blocking(move || catalog.assess(&name, &pages, requested, &bounds));
     let read: anyhow::Result<_> = read.await.unwrap_or_else(|error| Err(error.into()));
     read.map_err(|error| failed(Error::broken(format!("{error:#}"))))
-}
-
-fn assess((tool, json): (ToolDefinition, String)) -> (Tool, String) {
-    // A digest is computed recursively, and this reader bounds the depth.
-    if tool.fault.is_some() || serde_json::from_str::<serde_json::Value>(&json).is_err() {
-        return (tool.into(), String::new());
-    }
-    let guess = Guess::of(&tool).with_digest_of(json.as_bytes());
-    (guess.shown(tool), digest_of(json.as_bytes()))
 }
 
 fn advice(server: &Server, error: &Error) -> String {

@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 const DEPTH_MAX: usize = 64;
 
 /// A tool as its server describes it.
-#[derive(Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ToolDefinition {
     pub name: String,
@@ -89,8 +89,7 @@ impl Lister {
         };
         let listed = self.runtime.block_on(pages(server, &context));
         let (pages, description) = listed.map_err(|error| anyhow!(error.detail))?;
-        let tools = definitions(&pages)?.into_iter().map(|(tool, _)| tool);
-        Ok((tools.collect(), description))
+        Ok((definitions(&pages)?, description))
     }
 
     /// The entries of other lists, for each method with the key of its result. A method that the
@@ -169,8 +168,8 @@ pub(super) async fn pages(
     listed.map(|()| (pages, greeted.description))
 }
 
-/// The tools of all pages with their JSON, in the order of their names.
-pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<(ToolDefinition, String)>> {
+/// The tools of all pages, in the order of their names.
+pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<ToolDefinition>> {
     let mut tools = BTreeMap::new();
     let mut number = 0;
     for page in pages {
@@ -179,13 +178,10 @@ pub(super) fn definitions(pages: &[Vec<u8>]) -> anyhow::Result<Vec<(ToolDefiniti
         for entry in page.tools {
             number += 1;
             let mut tool = read_entry(entry.get(), number);
-            if tools
-                .get(&tool.name)
-                .is_some_and(|(other, _)| *other != tool)
-            {
+            if tools.get(&tool.name).is_some_and(|other| *other != tool) {
                 tool = faulty(tool.name, "it is listed twice, differently".into());
             }
-            tools.insert(tool.name.clone(), (tool, entry.get().to_owned()));
+            tools.insert(tool.name.clone(), tool);
         }
     }
     Ok(tools.into_values().collect())
@@ -221,7 +217,7 @@ fn read_entry(json: &str, number: usize) -> ToolDefinition {
     })
 }
 
-fn faulty(name: String, why: String) -> ToolDefinition {
+pub(super) fn faulty(name: String, why: String) -> ToolDefinition {
     ToolDefinition {
         name,
         fault: Some(why),

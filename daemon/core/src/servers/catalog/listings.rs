@@ -6,8 +6,9 @@
 use super::{
     merged::{ListKind, Listing},
     names::NameOwners,
-    reusable::ReusableLists,
-    store::{Catalog, List, ListFailure, ListKey},
+    requested::AsListId,
+    store::{Catalog, List, ListFailure},
+    text_keys::ReusableLists,
 };
 use crate::base::{clock, hash::fingerprint, view::Server};
 use dashmap::DashMap;
@@ -73,21 +74,21 @@ pub struct Listings {
 impl Listings {
     pub fn new(catalog: Arc<Catalog>) -> Self {
         Self {
+            reusable: ReusableLists(catalog.clone()),
             catalog,
             unanswered: DashMap::new(),
             turns: DashMap::new(),
             warned: DashMap::new(),
             names: NameOwners::default(),
-            reusable: ReusableLists::default(),
         }
     }
 
     /// When the server was last asked.
-    pub fn asked(&self, key: &ListKey) -> Option<Instant> {
+    pub fn asked(&self, key: &impl AsListId) -> Option<Instant> {
         self.catalog.requested_at(key)
     }
 
-    pub fn is_requested(&self, key: &ListKey) -> bool {
+    pub fn is_requested(&self, key: &impl AsListId) -> bool {
         self.catalog.pending(key).is_some()
     }
 
@@ -102,7 +103,7 @@ impl Listings {
     /// `first_wait` while nothing is known of it: it may be starting.
     pub async fn fetch<T: List + Hash + PartialEq>(
         &self,
-        key: &ListKey,
+        key: &impl AsListId,
         (server, method): (&Server, &'static str),
         first_wait: Duration,
         fetch: impl Future<Output = Result<T, String>> + 'static,
@@ -111,7 +112,7 @@ impl Listings {
         let was_late = before
             .as_ref()
             .is_some_and(|before| before.took > LIST_WAIT);
-        let mut pending = self.catalog.request(key, async {
+        let mut pending = self.catalog.request(&key.as_list_id(), async {
             let late = |_| Err("it did not answer in time".to_owned());
             let fetched = timeout(FETCH_MAX, fetch).await.unwrap_or_else(late);
             fetched.map_err(|why| ListFailure {
@@ -146,7 +147,7 @@ impl Listings {
     }
 
     /// Waits until the server is no longer being asked, and returns whether it has replied.
-    pub async fn settled(&self, key: &ListKey) -> bool {
+    pub async fn settled(&self, key: &impl AsListId) -> bool {
         match self.catalog.pending(key) {
             Some(mut pending) => pending.reply::<Listing>().await.is_ok(),
             None => (self.catalog.last_request(key)).is_some_and(|last| last.failure.is_none()),
@@ -202,6 +203,5 @@ impl Listings {
         self.warned
             .retain(|_, at| clock::since(*at) < WARNING_PAUSE);
         self.names.sweep();
-        self.reusable.sweep();
     }
 }

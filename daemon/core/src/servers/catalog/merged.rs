@@ -27,7 +27,7 @@ const OVERHEAD_BYTES: usize = 256;
 /// Most sentences about what a list lacks.
 const FLAWS_MAX: usize = 8;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ListKind {
     Tools,
     Prompts,

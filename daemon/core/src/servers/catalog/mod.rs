@@ -7,7 +7,7 @@
 //!   reader's calls.
 //! - A [`Listing`] has a server's entries as an endpoint for several shows them. [`Listings`] requests them, and decides how
 //!   long a client waits.
-//! - [`AssessedTools`] has a server's tools with class and risk, for operators.
+//! - [`AssessedTools`] shows operators the same definitions, with class and risk.
 
 mod class;
 mod declared;
@@ -20,21 +20,23 @@ mod names;
 mod page;
 mod rank;
 mod reader;
+mod requested;
 mod result;
-mod reusable;
 mod snapshot;
 mod store;
+mod text_keys;
 
 pub use class::{Assessment, CallGuess, Guess, ToolClass, risk_of, risk_of_definition};
 pub use described::{AssessedTools, describe};
-pub use enforced::{pinned_tools, risk_in_trial};
+pub use enforced::{GuessedTools, pinned_tools};
 pub use list::{Lister, ToolDefinition};
 pub use listings::{FetchedList, LIST_WAIT, Listings};
 pub use merged::{Instructions, ListEntry, ListKind, Listing, may_be_shortened, shown_name};
 pub use page::{Definition, mildest_ratings};
 pub use rank::ranked;
 pub use reader::{ListConnection, ListReader, ReaderKey};
+pub use requested::{AsListId, ListForm, ListId, ListVersion, ReuseTerms};
 pub use result::ToolResult;
-pub use reusable::ListVersion;
-pub use snapshot::{DEFINITION_LIFE, Snapshot, Tools};
-pub use store::{Catalog, List, ListKey, Stamp};
+pub use snapshot::{DEFINITION_LIFE, PageRequest, Snapshot, Tools};
+pub use store::{Catalog, List, Stamp};
+pub use text_keys::ListKey;

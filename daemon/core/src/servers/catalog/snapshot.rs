@@ -32,6 +32,8 @@ pub struct Snapshot {
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub struct Tools {
     pub(super) pages: Vec<DatedPage>,
+    /// When the first page of the latest list was requested.
+    pub(super) began: Stamp,
     /// A last page has come, and no definition was left out.
     is_whole: bool,
 }
@@ -45,16 +47,25 @@ pub(super) struct DatedPage {
     pub arrived_ns: u64,
 }
 
+/// The request for one page of a list.
+#[derive(Clone, Copy, Debug)]
+pub struct PageRequest {
+    /// The catalog's stamp before it was sent.
+    pub stamp: Stamp,
+    /// It has no cursor, so the reader's earlier pages stop being current.
+    pub begins_list: bool,
+}
+
 impl Snapshot {
-    /// The definition that the reader's own connection has shown since the last change, and less
-    /// than `life` ago.
+    /// The definition in the latest list of the reader's own connection, if that has come since the
+    /// last change and less than `life` ago.
     #[inline]
     pub fn current(&self, name: &str, life: Duration, now_ns: u64) -> Option<&Definition> {
         let of_others = self.any.as_ref().filter(|_| self.key.is_stateless());
         self.own.iter().chain(of_others).find_map(|tools| {
             let (definition, dated) = tools.find(name)?;
             let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
-            let is_current = dated.requested >= self.changed && age < life;
+            let is_current = tools.is_latest(dated, self.changed) && age < life;
             (is_current && dated.route == self.key.route).then_some(definition)
         })
     }
@@ -66,11 +77,19 @@ impl Snapshot {
         (dated.requested >= stamp).then_some(definition)
     }
 
-    /// The reader's last definition however old, or else its account's.
+    /// The reader's last definition however old, or else its account's, and whether neither a
+    /// change nor another list has come since.
     #[inline]
-    pub fn last_known(&self, name: &str) -> Option<&Definition> {
-        let own = self.own.as_ref().and_then(|own| own.get(name));
-        own.or_else(|| self.of_account(name))
+    pub fn last_known(&self, name: &str) -> Option<(&Definition, bool)> {
+        self.own.iter().chain(&self.any).find_map(|tools| {
+            let (definition, dated) = tools.find(name)?;
+            Some((definition, tools.is_latest(dated, self.changed)))
+        })
+    }
+
+    #[inline]
+    pub fn is_outdated(&self, name: &str) -> bool {
+        matches!(self.last_known(name), Some((_, false)))
     }
 
     /// The latest definition on any connection of the reader's account.
@@ -97,6 +116,13 @@ impl Tools {
         self.pages.truncate(fitting);
         self.is_whole = (self.is_whole || is_last) && fits;
         fits
+    }
+
+    /// Whether a page is of the latest list, and from after the server's last change. Other pages
+    /// are kept, because they show that a tool has types for which a call must list.
+    #[inline]
+    pub(super) fn is_latest(&self, page: &DatedPage, changed: Stamp) -> bool {
+        page.requested >= self.began && page.requested >= changed
     }
 
     #[inline]

@@ -4,7 +4,10 @@
 //! [`List`], and the state of the request for a newer one. Slots with equal lists share one copy. Finding and filling a slot
 //! take the same time however many readers a server has.
 
-use super::reader::ReaderKey;
+use super::{
+    reader::ReaderKey,
+    requested::{AsListId, ListId, ListVersion, ReuseTerms},
+};
 use crate::base::{clock, tasks::spawn_local, view::Server};
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
@@ -34,7 +37,9 @@ const LOG: &str = "daemon::catalog::store";
 const BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 const BYTES_AFTER_TRIM: usize = BYTES_MAX / 4 * 3;
 /// What a slot takes beside its key and its list, roughly.
-const SLOT_BYTES: usize = 192;
+const SLOT_BYTES: usize = 256;
+/// What a [`ListId`] takes with its texts, roughly. A client's extensions are the longest of them.
+const LIST_ID_BYTES: usize = 640;
 /// A list of a session's own connection is of no use to the next session, so it is kept for this long only.
 const SESSION_LIST_LIFE: Duration = Duration::from_secs(600);
 
@@ -51,7 +56,7 @@ pub trait List: Any + Send + Sync + std::fmt::Debug {
 
 /// A moment in the order of a catalog's changes. A clock could give two of them the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Stamp(u64);
+pub struct Stamp(pub(crate) u64);
 
 #[derive(Debug, Default)]
 pub struct Catalog {
@@ -68,10 +73,12 @@ struct ServerLists {
     declared: Slots<ReaderKey>,
     /// When the server was last known to have changed its definitions.
     changed: Stamp,
+    /// When it last sent a reader a page that the node did not have.
+    new_page: Stamp,
     /// Locked while a call waits for a list of this reader.
     turns: HashMap<ReaderKey, Arc<Mutex<()>>, RandomState>,
     /// What the gateway has requested.
-    requested: Slots<Box<str>>,
+    requested: Slots<ListId>,
     /// Each different list of these slots, by its digest.
     different: HashMap<u64, Weak<dyn List>, RandomState>,
     /// The server's configuration when an operator last asked for its tools.
@@ -89,19 +96,9 @@ struct Slot {
     last: Option<FinishedRequest>,
     /// The request that is under way. All who need the list wait for the same reply.
     request: Option<watch::Receiver<Option<Outcome>>>,
-    is_of_session: bool,
+    reuse: Option<ReuseTerms>,
     /// What it takes with its key, roughly.
     bytes: usize,
-}
-
-/// Names a list that the gateway requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListKey {
-    pub server: ServerName,
-    /// Everything else that the list depends on.
-    pub reader: String,
-    /// The list comes over a session's own connection.
-    pub is_of_session: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -126,39 +123,53 @@ pub(super) struct PendingList {
 
 impl Catalog {
     /// The last good list with this key.
-    pub fn last<T: List>(&self, key: &ListKey) -> Option<Arc<T>> {
+    pub fn last<T: List>(&self, key: &impl AsListId) -> Option<Arc<T>> {
         self.read(key, |slot| downcast(slot.list.clone()?))
     }
 
-    pub(super) fn last_request(&self, key: &ListKey) -> Option<FinishedRequest> {
+    pub(super) fn last_request(&self, key: &impl AsListId) -> Option<FinishedRequest> {
         self.read(key, |slot| slot.last.clone())
     }
 
-    pub(super) fn requested_at(&self, key: &ListKey) -> Option<Instant> {
+    pub(super) fn requested_at(&self, key: &impl AsListId) -> Option<Instant> {
         self.read(key, |slot| Some(slot.used))
     }
 
-    pub(super) fn pending(&self, key: &ListKey) -> Option<PendingList> {
+    pub(super) fn pending(&self, key: &impl AsListId) -> Option<PendingList> {
         self.read(key, Slot::pending)
     }
 
-    fn read<T>(&self, key: &ListKey, read: impl FnOnce(&Slot) -> Option<T>) -> Option<T> {
-        read(self.servers.get(&key.server)?.requested.get(&*key.reader)?)
+    /// The list that may be shown again, with its age.
+    pub fn reusable<T: List>(
+        &self,
+        key: &ListId,
+        version: ListVersion,
+    ) -> Option<(Arc<T>, Duration)> {
+        self.read(key, |slot| {
+            slot.reuse.filter(|terms| terms.version == version)?;
+            downcast(slot.list.clone()?).zip(slot.reusable_age())
+        })
+    }
+
+    pub(super) fn has_reusable(&self, server: &ServerName) -> bool {
+        let is_reusable = |slot: &Slot| slot.reusable_age().is_some();
+        (self.servers.get(server)).is_some_and(|lists| lists.requested.values().any(is_reusable))
+    }
+
+    fn read<T>(&self, key: &impl AsListId, read: impl FnOnce(&Slot) -> Option<T>) -> Option<T> {
+        let key = &*key.as_list_id();
+        read(self.servers.get(&key.server)?.requested.get(key)?)
     }
 
     /// Runs `fetch` in a task of its own, unless a request for this list is under way. A failure leaves the last good list.
     pub(super) fn request<T: List + Hash + PartialEq>(
         self: &Arc<Self>,
-        key: &ListKey,
+        key: &ListId,
         fetch: impl Future<Output = Result<T, ListFailure>> + 'static,
     ) -> PendingList {
         self.trim_if_full();
         let mut lists = self.servers.entry(key.server.clone()).or_default();
-        let slot = self.slot(
-            &mut lists.requested,
-            key.reader[..].into(),
-            key.reader.len(),
-        );
+        let slot = self.slot(&mut lists.requested, key.clone(), LIST_ID_BYTES);
         if let Some(pending) = slot.pending() {
             return pending;
         }
@@ -166,16 +177,15 @@ impl Catalog {
         let began = clock::tokio_instant();
         slot.used = began;
         slot.request = Some(outcome.clone());
-        slot.is_of_session = key.is_of_session;
         let catalog = self.clone();
         let key = key.clone();
         spawn_local(async move {
             let fetched = fetch.await;
             let outcome: Outcome =
-                fetched.map(|list| catalog.share(&key.server, Arc::new(list)) as _);
+                fetched.map(|list| catalog.share(&key.server, Arc::new(list)).0 as _);
             // The slot may have been forgotten meanwhile, and another may have its key.
             if let Some(mut lists) = catalog.servers.get_mut(&key.server)
-                && let Some(slot) = lists.requested.get_mut(&*key.reader)
+                && let Some(slot) = lists.requested.get_mut(&key)
                 && slot.used == began
             {
                 slot.finish(&outcome);
@@ -186,25 +196,30 @@ impl Catalog {
     }
 
     /// Makes a list that was requested for another reader the last one with this key.
-    pub fn adopt(&self, key: &ListKey, list: Arc<dyn List>) {
+    pub fn adopt(&self, key: &impl AsListId, list: Arc<dyn List>) {
+        self.put(&key.as_list_id(), list, None);
+    }
+
+    pub fn keep_for_reuse(&self, key: &ListId, list: Arc<dyn List>, terms: ReuseTerms) {
+        self.put(key, list, Some(terms));
+    }
+
+    fn put(&self, key: &ListId, list: Arc<dyn List>, reuse: Option<ReuseTerms>) {
         self.trim_if_full();
         let mut lists = self.servers.entry(key.server.clone()).or_default();
-        let slot = self.slot(
-            &mut lists.requested,
-            key.reader[..].into(),
-            key.reader.len(),
-        );
+        let slot = self.slot(&mut lists.requested, key.clone(), LIST_ID_BYTES);
         slot.list = Some(list);
+        slot.reuse = reuse;
         if slot.request.is_none() {
             slot.used = clock::tokio_instant();
         }
     }
 
     /// Forgets the list with this key if its server was configured differently when this was last called.
-    pub(super) fn forget_if_changed(&self, key: &ListKey, server: &Arc<Server>) {
+    pub(super) fn forget_if_changed(&self, key: &ListId, server: &Arc<Server>) {
         let mut lists = self.servers.entry(key.server.clone()).or_default();
         if lists.configuration.replace(server.clone()).as_ref() != Some(server) {
-            lists.requested.remove(&*key.reader);
+            lists.requested.remove(key);
         }
     }
 
@@ -226,6 +241,41 @@ impl Catalog {
         // The lock comes first, so that whoever sees the new stamp also sees the change.
         let mut lists = self.servers.entry(server.clone()).or_default();
         lists.changed = self.next_stamp();
+    }
+
+    /// Takes a list that was requested at this stamp for a change, if it differs from a reader's.
+    /// `differs` also gets the stamp of the last change. Returns the moment as of which the list
+    /// is current, because the change that it has shown does not outdate the list itself.
+    pub(super) fn outdate_if<T: List>(
+        &self,
+        server: &ServerName,
+        requested: Stamp,
+        differs: impl Fn(&ReaderKey, &T, Stamp) -> bool,
+    ) -> Stamp {
+        let mut lists = self.servers.entry(server.clone()).or_default();
+        let is_overtaken = lists.changed.max(lists.new_page) > requested;
+        if lists.declared.iter().any(|(key, slot)| {
+            let list = slot.list.clone().and_then(downcast::<T>);
+            list.is_some_and(|list| differs(key, &list, lists.changed))
+        }) {
+            lists.changed = self.next_stamp();
+        }
+        if is_overtaken {
+            requested
+        } else {
+            self.stamp()
+        }
+    }
+
+    pub(super) fn note_new_page(&self, server: &ServerName) {
+        let mut lists = self.servers.entry(server.clone()).or_default();
+        lists.new_page = self.next_stamp();
+    }
+
+    /// When a server last changed its definitions, or sent a page that the node did not have.
+    pub(super) fn last_news(&self, server: &ServerName) -> Stamp {
+        let lists = self.servers.get(server);
+        lists.map_or(Stamp(0), |lists| lists.changed.max(lists.new_page))
     }
 
     /// When a server was last known to have changed its definitions.
@@ -284,7 +334,6 @@ impl Catalog {
         change: impl FnOnce(&mut T),
     ) {
         let mut lists = self.servers.entry(server.clone()).or_default();
-        let is_of_session = key.is_of_session();
         let key_bytes = key.bytes();
         let slot = self.slot(&mut lists.declared, key, key_bytes);
         let mut list: Arc<T> = slot.list.take().and_then(downcast).unwrap_or_default();
@@ -294,27 +343,26 @@ impl Catalog {
             .fetch_add(list.bytes().saturating_sub(before), Relaxed);
         slot.list = Some(list);
         slot.used = clock::tokio_instant();
-        slot.is_of_session = is_of_session;
         drop(lists);
         self.next_stamp();
         self.trim_if_full();
     }
 
-    /// The one copy of all lists of this server that equal this one.
+    /// The one copy of all lists of this server that equal this one, and whether it is new.
     pub(super) fn share<T: List + Hash + PartialEq>(
         &self,
         server: &ServerName,
         list: Arc<T>,
-    ) -> Arc<T> {
+    ) -> (Arc<T>, bool) {
         let digest = digest(&list);
         let mut lists = self.servers.entry(server.clone()).or_default();
         let known = lists.different.get(&digest).and_then(Weak::upgrade);
         if let Some(known) = known.and_then(downcast).filter(|known| *known == list) {
-            return known;
+            return (known, false);
         }
         self.bytes.fetch_add(list.bytes(), Relaxed);
         lists.different.insert(digest, Arc::downgrade(&list) as _);
-        list
+        (list, true)
     }
 
     fn slot<'s, K: Hash + Eq>(
@@ -331,7 +379,7 @@ impl Catalog {
                 used: clock::tokio_instant(),
                 last: None,
                 request: None,
-                is_of_session: false,
+                reuse: None,
                 bytes,
             }
         })
@@ -343,13 +391,14 @@ impl Catalog {
         has_server: impl Fn(&ServerName) -> bool,
         has_reader: impl Fn(&ReaderKey, &ServerName) -> bool,
     ) {
-        let is_needed =
-            |slot: &Slot| !slot.is_of_session || clock::since(slot.used) < SESSION_LIST_LIFE;
+        let is_recent = |slot: &Slot| clock::since(slot.used) < SESSION_LIST_LIFE;
         self.servers.retain(|server, lists| {
+            lists.declared.retain(|reader, slot| {
+                (!reader.is_of_session() || is_recent(slot)) && has_reader(reader, server)
+            });
             lists
-                .declared
-                .retain(|reader, slot| is_needed(slot) && has_reader(reader, server));
-            lists.requested.retain(|_, slot| is_needed(slot));
+                .requested
+                .retain(|key, slot| key.session.is_none() || is_recent(slot));
             lists.different.retain(|_, list| list.strong_count() > 0);
             has_server(server)
         });
@@ -406,7 +455,7 @@ impl Catalog {
 
 enum SlotKey {
     Declared(ReaderKey),
-    Requested(Box<str>),
+    Requested(ListId),
 }
 
 /// The readers of these slots, each with the bytes that it adds to the newer ones.
@@ -435,7 +484,13 @@ impl Slot {
         Some(PendingList { began, outcome })
     }
 
+    fn reusable_age(&self) -> Option<Duration> {
+        let terms = self.reuse?;
+        Some(clock::since(terms.requested)).filter(|age| *age < terms.life)
+    }
+
     fn finish(&mut self, outcome: &Outcome) {
+        self.reuse = None;
         self.list = outcome.clone().ok().or(self.list.take());
         self.request = None;
         self.last = Some(FinishedRequest {
@@ -470,7 +525,7 @@ fn downcast<T: List>(list: Arc<dyn List>) -> Option<Arc<T>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::servers::catalog::{ListConnection, ListReader};
+    use crate::servers::catalog::{ListConnection, ListForm, ListKey, ListReader};
     use tokio::task::LocalSet;
 
     /// A list with this number that takes a tenth of the memory.
@@ -509,7 +564,7 @@ mod tests {
 
     fn declare(catalog: &Catalog, server: &str, reader: usize, list: Large) {
         let server = ServerName::new(server);
-        let list = catalog.share(&server, Arc::new(list));
+        let (list, _) = catalog.share(&server, Arc::new(list));
         catalog.declare(&server, reader_key(reader), |own: &mut Own| {
             own.0 = Some(list)
         });
@@ -525,12 +580,46 @@ mod tests {
         catalog.servers.iter().map(|lists| live(&lists)).sum()
     }
 
-    fn key(reader: usize) -> ListKey {
-        ListKey {
+    fn key(reader: usize) -> ListId {
+        ListId::new(&ServerName::new("s"), &reader.to_string(), ListForm::Other)
+    }
+
+    #[test]
+    fn a_list_is_reused_under_its_own_key_and_version_until_another_takes_its_slot() {
+        let catalog = Catalog::default();
+        let version = |changes| ListVersion {
+            view: 1,
+            pins: 1,
+            changes,
+        };
+        let terms = ReuseTerms {
+            version: version(0),
+            requested: clock::instant(),
+            life: Duration::MAX,
+        };
+        let reused = |reader, changes| catalog.reusable::<Large>(&key(reader), version(changes));
+        catalog.keep_for_reuse(&key(0), Arc::new(Large(0)), terms);
+        assert!(reused(0, 0).is_some() && reused(0, 1).is_none() && reused(1, 0).is_none());
+        let by_text = ListKey {
             server: ServerName::new("s"),
-            reader: reader.to_string(),
+            reader: "0".into(),
             is_of_session: false,
-        }
+        };
+        assert!(catalog.has_reusable(&by_text.server));
+        catalog.adopt(&by_text, Arc::new(Large(1)));
+        assert!(reused(0, 0).is_none() && !catalog.has_reusable(&by_text.server));
+    }
+
+    #[test]
+    fn a_list_that_shows_a_change_is_current_unless_another_change_has_overtaken_it() {
+        let catalog = Catalog::default();
+        let server = ServerName::new("s");
+        declare(&catalog, "s", 0, Large(0));
+        let requested = catalog.next_stamp();
+        let compare = |differs| catalog.outdate_if(&server, requested, |_, _: &Own, _| differs);
+        assert!(compare(false) >= requested && catalog.changed(&server) < requested);
+        assert!(compare(true) >= catalog.changed(&server) && catalog.changed(&server) > requested);
+        assert!(compare(true) < catalog.changed(&server));
     }
 
     #[test]
