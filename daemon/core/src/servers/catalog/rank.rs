@@ -2,7 +2,7 @@
 
 use super::merged::ListEntry;
 use foldhash::fast::FixedState;
-use proto::scan::Value;
+use proto::{scan::Value, schema::Schema};
 use rust_stemmers::{Algorithm, Stemmer};
 use std::{collections::HashMap, hash::BuildHasher, sync::LazyLock};
 
@@ -75,12 +75,14 @@ impl Terms {
             json.get("title")
                 .or_else(|| json.get("annotations")?.get("title")),
         );
-        let properties = json
-            .get("inputSchema")
-            .and_then(|schema| schema.get("properties"));
-        let arguments = properties.iter().flat_map(Value::members);
-        let arguments =
-            arguments.map(|(name, schema)| format!("{name} {} ", text(schema.get("description"))));
+        let schema = json.get("inputSchema").unwrap_or(Value::new(b"{}"));
+        let schema = Schema::read(schema.raw());
+        let mut arguments = String::new();
+        for (member, shape) in schema.members(Schema::ROOT) {
+            if arguments.len() < FIELD_BYTES_MAX {
+                arguments += &format!("{} {} ", member.name, shape.description());
+            }
+        }
         let prefix = tool
             .shown
             .as_deref()
@@ -91,7 +93,7 @@ impl Terms {
             (PREFIX, prefix.unwrap_or_default()),
             (SUMMARY, &format!("{title} {summary}")),
             (DETAILS, details),
-            (ARGUMENTS, &arguments.collect::<String>()),
+            (ARGUMENTS, &arguments),
         ] {
             let terms = terms(text);
             let length = 1.0 - LENGTH_EFFECT + LENGTH_EFFECT * terms.len() as f32 / usual;
