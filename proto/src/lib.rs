@@ -23,6 +23,7 @@
 //! - `mask`: which values of this message are secrets or personal data?
 //! - `limit`: is there quota?
 //! - `mcp`: does this request follow its protocol version?
+//! - `schema`: which arguments does a tool declare?
 //! - `scan`: what is this message?
 //! - `trace`: which span does a request belong to?
 //! - `http1`: where does this HTTP/1.1 message end, and what does its head say?
@@ -69,6 +70,7 @@ pub mod printable;
 pub mod replies;
 pub mod rng;
 pub mod scan;
+pub mod schema;
 pub mod tagged_id;
 pub mod time;
 pub mod trace;

@@ -10,7 +10,13 @@ use crate::{
     view::{DefinedIn, Rlimits, RunAs, Server, State, StdioTarget, Transport},
 };
 use anyhow::{Context as _, anyhow};
-use proto::{admin::servers::GetTools, grant::is_token_shaped, id::ServerName, policy::Posture};
+use proto::{
+    admin::servers::GetTools,
+    grant::is_token_shaped,
+    id::ServerName,
+    policy::Posture,
+    schema::{Schema, Types},
+};
 use serde_json::Value;
 use std::{
     path::{Path, PathBuf},
@@ -74,12 +80,7 @@ enum ListSource {
 
 /// Runs `tollgate tools`.
 pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
-    let (mut tools, source) = args.rated()?;
-    if let (ListSource::BesideGateway(socket), Some(name)) = (&source, &args.server)
-        && let Err(error) = adopt_enforced(&Gateway::at(socket.clone()), name, &mut tools)
-    {
-        remark!("note: {error:#}");
-    }
+    let (tools, source) = args.rated()?;
     let is_gateway_url = matches!(source, ListSource::GatewayUrl);
     if args.json {
         let described = tools.into_iter().map(|(tool, guess)| {
@@ -161,8 +162,8 @@ fn risky_values(guess: &Guess) -> Vec<String> {
 }
 
 impl ToolsArgs {
-    pub(super) fn list(&self) -> anyhow::Result<Vec<ToolDefinition>> {
-        Ok(self.rated()?.0.into_iter().map(|(tool, _)| tool).collect())
+    pub(super) fn list(&self) -> anyhow::Result<RatedTools> {
+        Ok(self.rated()?.0)
     }
 
     fn rated(&self) -> anyhow::Result<(RatedTools, ListSource)> {
@@ -171,7 +172,7 @@ impl ToolsArgs {
         if self.token_file.is_some() {
             super::connect::add_token(&mut headers, self.token_file.as_deref())?;
         }
-        let (tools, source) = match (&self.server, &self.socket) {
+        let (mut tools, source) = match (&self.server, &self.socket) {
             (None, _) => list_here(&own_command(&self.command, &bounds), &bounds)?,
             (Some(url), _) if url.contains("://") => {
                 let server =
@@ -190,6 +191,11 @@ impl ToolsArgs {
             ),
             (Some(name), None) => self.list_named(name)?,
         };
+        if let (ListSource::BesideGateway(socket), Some(name)) = (&source, &self.server)
+            && let Err(error) = adopt_enforced(&Gateway::at(socket.clone()), name, &mut tools)
+        {
+            remark!("note: {error:#}");
+        }
         for (tool, _) in &tools {
             if let Some(fault) = &tool.fault {
                 remark!("warning: tool {}: {fault}", tool.name);
@@ -351,30 +357,15 @@ pub(super) fn own_command(command: &[String], bounds: &Bounds) -> Server {
 
 /// For example `path*: string, tail: number`.
 pub(super) fn arguments(tool: &ToolDefinition) -> String {
-    let schema = &tool.input_schema;
-    let properties = schema["properties"].as_object().into_iter().flatten();
-    let described = properties.map(|(name, property)| {
-        let is_required = elements(&schema["required"]).any(|required| required == name);
-        format!(
-            "{name}{}: {}",
-            if is_required { "*" } else { "" },
-            type_name(property)
-        )
+    let json = tool.input_schema.to_string();
+    let schema = Schema::read(json.as_bytes());
+    let described = schema.members(Schema::ROOT).map(|(member, shape)| {
+        let star = if member.is_required { "*" } else { "" };
+        let types = match shape.types {
+            Types::ANY => "any".to_owned(),
+            types => Vec::from_iter(types.names()).join("|"),
+        };
+        format!("{}{star}: {types}", member.name)
     });
     described.collect::<Vec<_>>().join(", ")
-}
-
-fn type_name(schema: &Value) -> String {
-    let named = elements(&schema["type"]).chain([&schema["type"]]);
-    let named = named.filter_map(Value::as_str).map(str::to_owned);
-    let choices = elements(&schema["anyOf"]).chain(elements(&schema["oneOf"]));
-    let names: Vec<String> = named.chain(choices.map(type_name)).collect();
-    match names.is_empty() {
-        true => "any".to_owned(),
-        false => names.join("|"),
-    }
-}
-
-fn elements(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }

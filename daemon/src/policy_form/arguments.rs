@@ -1,6 +1,7 @@
 //! The arguments of a tool that conditions can test, read from its schema.
 
 use super::{row::Effect, value::quoted};
+use proto::schema::{Schema, ShapeId, Types};
 use serde_json::Value;
 
 /// Most arguments that are offered for one tool. Others can be named in the text.
@@ -72,22 +73,17 @@ impl Kind {
         found.map_or(Self::Unknown, |argument| argument.kind)
     }
 
-    fn of(schema: &Value, path: &str) -> Self {
-        let mut types = match &schema["type"] {
-            Value::Array(types) => types.iter().filter_map(Value::as_str).collect(),
-            one => Vec::from_iter(one.as_str()),
-        };
-        types.retain(|name| *name != "null");
+    fn of(types: Types, path: &str) -> Self {
         let name = path.rsplit('.').next().unwrap_or(path).to_lowercase();
         let name = name.trim_end_matches("[*]").trim_end_matches('s');
         let files = ["path", "file", "filename", "dir", "directory", "folder"];
-        match types[..] {
-            ["string"] if files.iter().any(|word| name.ends_with(word)) => Self::File,
-            ["string"] => Self::Text,
-            ["number" | "integer"] => Self::Number,
-            ["boolean"] => Self::Boolean,
-            ["array"] => Self::List,
-            ["object"] => Self::Object,
+        match types.single() {
+            Some("string") if files.iter().any(|word| name.ends_with(word)) => Self::File,
+            Some("string") => Self::Text,
+            Some("number" | "integer") => Self::Number,
+            Some("boolean") => Self::Boolean,
+            Some("array") => Self::List,
+            Some("object") => Self::Object,
             _ => Self::Unknown,
         }
     }
@@ -95,19 +91,21 @@ impl Kind {
 
 /// The arguments of an `inputSchema`: the outer ones first, so that the bound cuts off only the deepest.
 pub fn arguments(schema: &Value) -> Vec<Argument> {
+    let json = schema.to_string();
+    let schema = Schema::read(json.as_bytes());
     let mut found = Vec::new();
-    let mut level = vec![("args".to_owned(), schema)];
+    let mut level = vec![("args".to_owned(), Schema::ROOT)];
     for depth in 0..DEPTH_MAX {
-        let inner = level.iter().flat_map(|(path, outer)| inside(path, outer));
+        let inner = level
+            .iter()
+            .flat_map(|(path, outer)| inside(path, &schema, *outer));
         let inner = inner.filter(|(path, ..)| path.len() <= PATH_BYTES_MAX);
         let mut next = Vec::new();
         for (path, own, required) in inner.take(ARGUMENTS_MAX - found.len()) {
-            let own = resolved(own, schema);
-            let choices = own["enum"].as_array().into_iter().flatten();
-            let choices = choices.filter_map(Value::as_str);
+            let choices = schema[own].values().filter_map(|value| value.as_str());
             let choices = choices.filter(|choice| choice.len() <= CHOICE_BYTES_MAX);
             found.push(Argument {
-                kind: Kind::of(own, &path),
+                kind: Kind::of(schema[own].types, &path),
                 path: path.clone(),
                 required: required && depth == 0,
                 choices: choices.take(CHOICES_MAX).map(String::from).collect(),
@@ -120,30 +118,17 @@ pub fn arguments(schema: &Value) -> Vec<Argument> {
 }
 
 /// The members or elements of a value, each with its path and whether it is required.
-fn inside<'s>(path: &str, schema: &'s Value) -> Vec<(String, &'s Value, bool)> {
-    let members = schema["properties"].as_object().into_iter().flatten();
-    let members = members.take(ARGUMENTS_MAX).map(|(name, member)| {
+fn inside(path: &str, schema: &Schema<'_>, id: ShapeId) -> Vec<(String, ShapeId, bool)> {
+    let members = schema.members(id).take(ARGUMENTS_MAX).map(|(member, _)| {
+        let name = &*member.name;
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-$".contains(c);
         let path = match !name.is_empty() && name.chars().all(is_plain) {
             true => format!("{path}.{name}"),
             false => format!("{path}[{}]", quoted(name)),
         };
-        let mut required = schema["required"].as_array().into_iter().flatten();
-        (path, member, required.any(|r| r.as_str() == Some(name)))
+        (path, member.shape, member.is_required)
     });
-    let elements = schema.get("items").filter(|_| path != "args");
+    let elements = schema[id].items.filter(|_| path != "args");
     let elements = elements.map(|items| (format!("{path}[*]"), items, false));
     members.chain(elements).collect()
-}
-
-/// Looks through what generators wrap around a type: "this or null", and a reference into the same schema.
-fn resolved<'s>(schema: &'s Value, root: &'s Value) -> &'s Value {
-    let choices = schema["anyOf"].as_array().into_iter().flatten();
-    let mut choices = choices.filter(|choice| choice["type"] != "null");
-    let schema = match (choices.next(), choices.next()) {
-        (Some(only), None) => only,
-        _ => schema,
-    };
-    let pointer = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#'));
-    pointer.and_then(|to| root.pointer(to)).unwrap_or(schema)
 }

@@ -75,6 +75,7 @@ mod review;
 mod roles;
 mod room;
 mod rules;
+mod schema_spellings;
 mod server_health;
 mod service;
 mod sessions;

@@ -40,6 +40,7 @@ impl ParamHeader {
 }
 
 /// The headers that an input schema declares. The schema must have been scanned, which bounds its depth.
+/// MCP allows a mark only where `properties` alone lead, so no reference is followed.
 pub fn declared(schema: Value<'_>) -> Vec<ParamHeader> {
     let own = schema.get("x-mcp-header").and_then(|name| name.as_str());
     let mut headers = Vec::from_iter(own.map(|name| ParamHeader {

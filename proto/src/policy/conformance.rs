@@ -4,14 +4,16 @@
 //! case. Nothing else of JSON Schema is checked, since a server rejects such a value and does not
 //! change it.
 
-use crate::names::{Folded, fold};
+use crate::{
+    names::{Folded, fold},
+    scan::value::Type,
+    schema::{Schema, ShapeId, Types},
+};
 use serde_json::{Map, Value};
-use std::{collections::HashMap, ptr};
+use std::collections::HashMap;
 
 /// Most comparisons of a value with a schema for one call.
 const STEPS_MAX: usize = 1_000_000;
-/// Deeper `$ref`s and combinations are left open. They may be a loop.
-const NESTING_MAX: usize = 16;
 /// Most characters of a path in a message.
 const PATH_CHARS_MAX: usize = 200;
 
@@ -24,20 +26,20 @@ pub fn contradiction(arguments: &[u8], schema: Option<&[u8]>) -> Option<String> 
                 .to_owned(),
         );
     };
-    let root: Value = serde_json::from_slice(schema.unwrap_or(b"{}")).unwrap_or_default();
+    let schema = Schema::read(schema.unwrap_or(b"{}"));
     let found = arguments.as_object().and_then(colliding_keys);
-    let declares = |key: &String| root["properties"].get(key).is_some();
+    let declares = |key: &String| schema[Schema::ROOT].member(key).is_some();
     if let Some([one, other]) = found.filter(|keys| !keys.iter().copied().all(declares)) {
         return Some(format!(
             "`{one:.64}` and `{other:.64}` differ only in case, `_` or `-`, and some servers read either: send the key once"
         ));
     }
     let mut comparison = Comparison {
-        root: &root,
+        schema: &schema,
         steps: 0,
         names: HashMap::new(),
     };
-    let found = comparison.check(&arguments, vec![&root]);
+    let found = comparison.check(&arguments, Schema::ROOT);
     if comparison.steps > STEPS_MAX {
         return Some(
             "The arguments are too many to compare with the tool's schema: send fewer at a time"
@@ -56,163 +58,79 @@ fn colliding_keys(object: &Map<String, Value>) -> Option<[&String; 2]> {
 type Fault = (String, String);
 
 struct Comparison<'s> {
-    root: &'s Value,
+    schema: &'s Schema<'s>,
     steps: usize,
-    /// The names that each object's schema declares, by their folded forms.
-    names: HashMap<*const Value, HashMap<Folded, &'s String>>,
+    /// The names that each object's shape declares, by their folded forms.
+    names: HashMap<ShapeId, HashMap<Folded, &'s str>>,
 }
 
-impl<'s> Comparison<'s> {
-    /// Finds the first value that none of its schemas allows.
-    fn check(&mut self, value: &Value, mut schemas: Vec<&'s Value>) -> Option<Fault> {
-        // A schema that only describes a value does not lift another's type.
-        schemas.retain(|schema| !self.is_open(schema));
+impl Comparison<'_> {
+    /// Finds the first value that its shape does not allow.
+    fn check(&mut self, value: &Value, id: ShapeId) -> Option<Fault> {
+        self.steps += 1;
         // Clients send null for an argument that they leave out.
-        if schemas.is_empty() || value.is_null() || self.steps > STEPS_MAX {
+        if value.is_null() || self.steps > STEPS_MAX {
             return None;
         }
+        let shape = &self.schema[id];
         let here = |why: String| Some((String::new(), why));
-        let kind = type_of(value);
-        let mut parts = Vec::new();
-        for schema in &schemas {
-            self.permits(schema, kind, 0, &mut parts);
-        }
+        let (kind, name) = type_of(value);
         match value {
-            _ if parts.is_empty() => here(format!(
-                "has the type {kind}, which the tool's schema does not declare there: send the declared type"
+            _ if shape.is_cut => here(
+                "cannot be compared with the tool's schema, which is too large or too deep there: leave it out".to_owned(),
+            ),
+            _ if !shape.types.contains(kind) => here(format!(
+                "has the type {name}, which the tool's schema does not declare there: send the declared type"
             )),
+            _ if shape.types == Types::ANY && shape.members.is_empty() && shape.items.is_none() => None,
             Value::String(text) if text.trim_start().starts_with(['[', '{']) => {
-                let kind = type_of(&serde_json::from_str(text).ok()?);
-                schemas
-                    .iter()
-                    .find(|schema| self.permits(schema, kind, 0, &mut Vec::new()))?;
+                let (kind, name) = type_of(&serde_json::from_str(text).ok()?);
+                shape.types.contains(kind).then_some(())?;
                 here(format!(
-                    "is a string that servers may parse as an {kind}: send the {kind} instead"
+                    "is a string that servers may parse as an {name}: send the {name} instead"
                 ))
             }
             Value::Array(items) => items.iter().enumerate().find_map(|(at, item)| {
-                let schemas = parts.iter().map(|schema| {
-                    let own = schema["prefixItems"].get(at).or(schema["items"].get(at));
-                    own.unwrap_or(&schema["items"])
-                });
-                let (path, why) = self.check(item, schemas.collect())?;
+                let (path, why) = self.check(item, shape.prefix.get(at).copied().or(shape.items)?)?;
                 Some((format!("[{at}]{path}"), why))
             }),
             Value::Object(members) => members.iter().find_map(|(key, member)| {
-                let (path, why) = self.check_member(key, member, &parts)?;
+                let (path, why) = self.check_member(key, member, id)?;
                 Some((format!(".{key}{path}"), why))
             }),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
         }
     }
 
-    fn check_member(&mut self, key: &str, member: &Value, objects: &[&'s Value]) -> Option<Fault> {
-        self.steps += objects.len();
-        (self.steps <= STEPS_MAX).then_some(())?;
-        let declared = Vec::from_iter(
-            objects
-                .iter()
-                .filter_map(|schema| schema["properties"].get(key)),
-        );
-        if !declared.is_empty() {
+    fn check_member(&mut self, key: &str, member: &Value, id: ShapeId) -> Option<Fault> {
+        let object = &self.schema[id];
+        if let Some(declared) = object.member(key) {
             return self.check(member, declared);
         }
-        let folded = fold(key.as_bytes());
-        for schema in objects {
-            let declared = schema["properties"]
-                .as_object()
-                .into_iter()
-                .flat_map(Map::keys);
-            let names = self.names.entry(ptr::from_ref(*schema));
-            let names = names
-                .or_insert_with(|| declared.map(|name| (fold(name.as_bytes()), name)).collect());
-            let why = match names.get(&folded) {
-                Some(meant) => format!(
-                    "differs from `{meant:.64}` only in case, `_` or `-`, and some servers read it as that: spell it so"
-                ),
-                None if key == "__proto__" && !names.is_empty() => {
-                    "gives its members to the object around it in some servers: leave it out"
-                        .to_owned()
-                }
-                None => continue,
-            };
-            return Some((String::new(), why));
-        }
-        self.check(
-            member,
-            objects
-                .iter()
-                .map(|schema| &schema["additionalProperties"])
-                .collect(),
-        )
-    }
-
-    /// Whether a schema allows every type, and says nothing about what a value holds.
-    fn is_open(&mut self, schema: &'s Value) -> bool {
-        let mut parts = Vec::new();
-        let kinds = ["string", "number", "boolean", "array", "object"];
-        let has_inside = |part: &&Value| part.get("properties").or(part.get("items")).is_some();
-        kinds
-            .into_iter()
-            .all(|kind| self.permits(schema, kind, 0, &mut parts))
-            && !parts.iter().any(has_inside)
-    }
-
-    /// Whether a schema allows this type. If so, it and those of its subschemas that do are added to `parts`.
-    fn permits(
-        &mut self,
-        schema: &'s Value,
-        kind: &str,
-        depth: usize,
-        parts: &mut Vec<&'s Value>,
-    ) -> bool {
-        self.steps += 1;
-        if !allows(schema, kind) {
-            return false;
-        }
-        let known = parts.len();
-        parts.push(schema);
-        if depth == NESTING_MAX || self.steps > STEPS_MAX {
-            return true;
-        }
-        let pointer = schema["$ref"]
-            .as_str()
-            .and_then(|reference| reference.strip_prefix('#'));
-        let referred = pointer.and_then(|pointer| self.root.pointer(pointer));
-        let mut permits = |part: &'s Value| self.permits(part, kind, depth + 1, parts);
-        let mut all = referred
-            .into_iter()
-            .chain(schema["allOf"].as_array().into_iter().flatten());
-        let mut choices = ["anyOf", "oneOf"]
-            .into_iter()
-            .filter_map(|key| schema[key].as_array());
-        let is_permitted = all.all(&mut permits)
-            && choices.all(|choice| choice.iter().filter(|part| permits(part)).count() > 0);
-        if !is_permitted {
-            parts.truncate(known);
-        }
-        is_permitted
+        let declared = object.members.iter();
+        let declared = declared.map(|own| (fold(own.name.as_bytes()), &*own.name));
+        let names = self.names.entry(id).or_insert_with(|| declared.collect());
+        let why = match names.get(&fold(key.as_bytes())) {
+            Some(meant) => format!(
+                "differs from `{meant:.64}` only in case, `_` or `-`, and some servers read it as that: spell it so"
+            ),
+            None if key == "__proto__" && !names.is_empty() => {
+                "gives its members to the object around it in some servers: leave it out".to_owned()
+            }
+            None => return self.check(member, object.others?),
+        };
+        Some((String::new(), why))
     }
 }
 
-fn allows(schema: &Value, kind: &str) -> bool {
-    let is_kind = |name: &Value| name == kind || name == "integer" && kind == "number";
-    match (&schema["type"], &schema["enum"], schema.get("const")) {
-        (Value::Array(names), ..) => names.iter().any(is_kind),
-        (name @ Value::String(_), ..) => is_kind(name),
-        (_, Value::Array(values), _) => values.iter().any(|value| type_of(value) == kind),
-        (_, _, constant) => constant.is_none_or(|value| type_of(value) == kind),
-    }
-}
-
-fn type_of(value: &Value) -> &'static str {
+fn type_of(value: &Value) -> (Type, &'static str) {
     match value {
-        Value::Null => "null",
-        Value::Bool(_) => "boolean",
-        Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(_) => "array",
-        Value::Object(_) => "object",
+        Value::Null => (Type::Null, "null"),
+        Value::Bool(_) => (Type::Bool, "boolean"),
+        Value::Number(_) => (Type::Number, "number"),
+        Value::String(_) => (Type::String, "string"),
+        Value::Array(_) => (Type::Array, "array"),
+        Value::Object(_) => (Type::Object, "object"),
     }
 }
 
@@ -233,6 +151,9 @@ mod tests {
                 "bounded": { "type": "integer", "anyOf": [{ "minimum": 1 }, { "const": 0 }] },
                 "described": { "allOf": [{ "$ref": "#/properties/replicas" }, { "description": "How many" }] },
                 "level": { "enum": [1, 2] },
+                "deep": (0..40).fold(json!({}), |inner, _| json!({ "allOf": [inner] })),
+                "pair": { "type": "array", "prefixItems": [{ "type": "string" }], "items": { "type": "integer" } },
+                "counts": { "type": "object", "additionalProperties": { "type": "integer" } },
                 "loop": { "$ref": "#/properties/loop" },
             },
             "$defs": { "Spec": { "type": "object", "properties": { "max_age": { "type": "number" } } } },
@@ -265,6 +186,9 @@ mod tests {
             (json!({ "bounded": "50" }), "args.bounded has"),
             (json!({ "described": "50" }), "args.described has"),
             (json!({ "to": vec![""; STEPS_MAX] }), "send fewer"),
+            (json!({ "deep": 1 }), "args.deep cannot be compared"),
+            (json!({ "pair": ["1", "2"] }), "args.pair[1] has"),
+            (json!({ "counts": { "a": "1" } }), "args.counts.a has"),
             (json!({ "level": "2" }), "args.level has"),
             (json!({ "Replicas": 50 }), "differs from `replicas`"),
             (json!({ "other": 1, "Other": 2 }), "send the key once"),

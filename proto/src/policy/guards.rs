@@ -12,6 +12,7 @@ use crate::{
     mask::{FindCounts, Mask, MaskSide, Masker},
     names::fold,
     scan::{Object, Value},
+    schema::References,
 };
 use smallvec::SmallVec;
 use std::{ops::Range, sync::Arc};
@@ -279,7 +280,7 @@ impl Policy {
                         remove_property(
                             schema,
                             fixed.path.segments(),
-                            Value::new(&root),
+                            &mut References::new(Value::new(&root)),
                             &mut (0..SUBSCHEMAS_MAX),
                         )
                     }),
@@ -332,15 +333,15 @@ fn with_value(object: &[u8], path: &[Segment], value: &[u8]) -> Option<Vec<u8>> 
 fn remove_property(
     schema: &mut Object<'_>,
     path: &[Segment],
-    root: Value<'_>,
+    root: &mut References<'_>,
     visits: &mut Range<u8>,
 ) {
     let [Segment::Key(key), rest @ ..] = path else {
         return;
     };
     while let Some(reference) = schema.text("$ref")
-        && let Some(pointer) = reference.strip_prefix("#/")
-        && let Some(defined) = pointer.split('/').try_fold(root, |part, key| part.get(key))
+        && reference != "#"
+        && let Some(defined) = root.target(&reference)
         && let Some(defined) = Object::of_valid(defined.raw())
         && visits.next().is_some()
     {

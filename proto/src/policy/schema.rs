@@ -1,15 +1,17 @@
 //! The types that a tool's `inputSchema` declares for its arguments.
 
-use crate::scan::{Value, value::Type};
+use crate::{
+    scan::{Value, value::Type},
+    schema::{Schema, ShapeId, Types},
+};
+use std::collections::BTreeSet;
 
-/// Deeper schemas are left open: each level passes over all that is in it.
+/// Deeper values are left open.
 const DEPTH_MAX: usize = 8;
-/// Most references and combinations that lead to one value. Further ones are left open.
-const LINKS_MAX: usize = 4;
-/// References may make a schema this many times as long as it is written.
+/// Further copies of shapes may take this many times the memory of the schema's text.
 const EXPANSION_MAX: usize = 8;
-/// Most bytes that are searched for the targets of one schema's references.
-const SEARCHED_MAX: usize = 4 << 20;
+/// What one part takes in memory, roughly. A longer name counts as further parts.
+const PART_BYTES: usize = 64;
 
 /// The types that a schema allows for a value and for what is in it. Where it leaves them open, every type is allowed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -20,111 +22,17 @@ pub struct ArgumentTypes {
     items: Option<Box<ArgumentTypes>>,
 }
 
-/// A set of types: a bit for each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Types(u8);
-
-impl Types {
-    const ANY: Types = Types(u8::MAX);
-
-    /// Reads the keyword `type`: a name, or a list of names.
-    fn read(declared: Value<'_>) -> Self {
-        let names: Vec<_> = if declared.kind() == Type::Array {
-            declared.elements().map(|name| name.as_str()).collect()
-        } else {
-            vec![declared.as_str()]
-        };
-        let bits = names.iter().map(|name| match name.as_deref()? {
-            "null" => Some(Self::bit(Type::Null)),
-            "boolean" => Some(Self::bit(Type::Bool)),
-            "integer" | "number" => Some(Self::bit(Type::Number)),
-            "string" => Some(Self::bit(Type::String)),
-            "array" => Some(Self::bit(Type::Array)),
-            "object" => Some(Self::bit(Type::Object)),
-            _ => None,
-        });
-        let all: Option<Vec<u8>> = bits.collect();
-        all.map_or(Self::ANY, |bits| {
-            Types(bits.iter().fold(0, |all, bit| all | bit))
-        })
-    }
-
-    fn bit(kind: Type) -> u8 {
-        1 << kind as u8
-    }
-
-    pub(super) fn contains(self, kind: Type) -> bool {
-        self.0 & Self::bit(kind) != 0
-    }
-
-    /// As a sentence has them: `an array or an object`.
-    pub(super) fn names(self) -> String {
-        let kinds = [
-            Type::Bool,
-            Type::Number,
-            Type::String,
-            Type::Array,
-            Type::Object,
-        ];
-        let names = kinds
-            .into_iter()
-            .filter(|kind| self.contains(*kind))
-            .map(kind_name);
-        names.collect::<Vec<_>>().join(" or ")
-    }
-}
-
 impl ArgumentTypes {
     /// Reads a JSON Schema. `parts` is how many schemas within schemas may still be kept; `None` if there are more.
     pub fn read(schema: Value<'_>, parts: &mut usize) -> Option<Self> {
-        let mut reader = Reader {
-            root: schema,
+        let mut unfolding = Unfolding {
+            schema: &Schema::read(schema.raw()),
             parts,
-            expansion_left: schema.raw().len().saturating_mul(EXPANSION_MAX),
-            searches_left: SEARCHED_MAX / schema.raw().len().max(1),
-            open_references: Vec::new(),
+            copies_left: schema.raw().len().saturating_mul(EXPANSION_MAX) / PART_BYTES,
+            seen: BTreeSet::new(),
+            outer: Vec::new(),
         };
-        reader.read(schema, 0, 0)
-    }
-
-    fn of(allowed: Types) -> Self {
-        Self {
-            allowed,
-            properties: Box::default(),
-            items: None,
-        }
-    }
-
-    /// What satisfies both. Where both describe the inside of a value, the first one counts.
-    fn and(self, other: Self) -> Self {
-        let has_properties = !self.properties.is_empty();
-        Self {
-            allowed: Types(self.allowed.0 & other.allowed.0),
-            properties: if has_properties {
-                self.properties
-            } else {
-                other.properties
-            },
-            items: self.items.or(other.items),
-        }
-    }
-
-    /// What satisfies either. The inside of a value is left open if both allow its type.
-    fn or(self, other: Self) -> Self {
-        let allows = |kind| (self.allowed.contains(kind), other.allowed.contains(kind));
-        Self {
-            allowed: Types(self.allowed.0 | other.allowed.0),
-            properties: match allows(Type::Object) {
-                (true, false) => self.properties,
-                (false, true) => other.properties,
-                _ => Box::default(),
-            },
-            items: match allows(Type::Array) {
-                (true, false) => self.items,
-                (false, true) => other.items,
-                _ => None,
-            },
-        }
+        unfolding.types("", Schema::ROOT)
     }
 
     pub(super) fn allowed(&self) -> Types {
@@ -144,98 +52,55 @@ impl ArgumentTypes {
     }
 }
 
-struct Reader<'s, 'p> {
-    root: Value<'s>,
-    parts: &'p mut usize,
-    expansion_left: usize,
-    searches_left: usize,
-    /// The references that lead to the present schema. A recursive model is read once.
-    open_references: Vec<&'s [u8]>,
+/// Turns shapes into a tree, which a call can follow without a lookup.
+struct Unfolding<'a> {
+    schema: &'a Schema<'a>,
+    parts: &'a mut usize,
+    copies_left: usize,
+    seen: BTreeSet<ShapeId>,
+    /// The shapes around the present one.
+    outer: Vec<ShapeId>,
 }
 
-impl<'s> Reader<'s, '_> {
-    fn read(&mut self, schema: Value<'s>, depth: usize, links: usize) -> Option<ArgumentTypes> {
-        *self.parts = self.parts.checked_sub(1)?;
-        let mut types = ArgumentTypes::of(Types::ANY);
-        let mut combined = types.clone();
-        let mut listed = Types::ANY;
-        let mut has_prefix = false;
-        for (key, value) in schema
-            .members()
-            .take_while(|_| depth < DEPTH_MAX && links <= LINKS_MAX)
-        {
-            match &*key {
-                // In older drafts it replaces everything beside it.
-                "$ref" => return self.referred(value, depth, links + 1),
-                "type" => types.allowed = Types::read(value),
-                "const" => listed = Types(Types::bit(value.kind())),
-                "enum" => {
-                    let bits = value.elements().map(|one| Types::bit(one.kind()));
-                    listed = bits.reduce(|all, bit| all | bit).map_or(Types::ANY, Types);
-                }
-                "allOf" | "anyOf" | "oneOf" => {
-                    let join = if key == "allOf" {
-                        ArgumentTypes::and
-                    } else {
-                        ArgumentTypes::or
-                    };
-                    let each = value.elements().map(|one| self.read(one, depth, links + 1));
-                    let joined = each.collect::<Option<Vec<_>>>()?.into_iter().reduce(join);
-                    combined = joined.into_iter().fold(combined, ArgumentTypes::and);
-                }
-                "prefixItems" => has_prefix = true,
-                "items" => types.items = Some(self.read(value, depth + 1, 0)?.into()),
-                "properties" => {
-                    let properties = value.members().map(|(name, schema)| {
-                        Some(((*name).into(), self.read(schema, depth + 1, 0)?))
-                    });
-                    types.properties = properties.collect::<Option<_>>()?;
-                    types.properties.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-                }
-                _ => {}
-            }
-        }
-        // Then `items` describes only the elements after those.
-        types.items = types.items.filter(|_| !has_prefix);
-        // Some servers list the values of an array's elements beside `type: array`.
-        if types.allowed == Types::ANY {
-            types.allowed = listed;
-        }
-        Some(types.and(combined))
-    }
-
-    fn referred(
-        &mut self,
-        reference: Value<'s>,
-        depth: usize,
-        links: usize,
-    ) -> Option<ArgumentTypes> {
-        let Some(target) = self.target_of(reference) else {
-            return Some(ArgumentTypes::of(Types::ANY));
-        };
-        self.open_references.push(reference.raw());
-        let types = self.read(target, depth, links);
-        self.open_references.pop();
-        types
-    }
-
-    fn target_of(&mut self, reference: Value<'s>) -> Option<Value<'s>> {
-        if self.open_references.contains(&reference.raw()) {
-            return None;
-        }
-        self.searches_left = self.searches_left.checked_sub(1)?;
-        let pointer = reference.as_str()?;
-        let mut steps = pointer.strip_prefix("#/")?.split('/');
-        let target = steps.try_fold(self.root, |inside, step| {
-            if inside.kind() == Type::Array {
-                inside.elements().nth(step.parse().ok()?)
+impl Unfolding<'_> {
+    fn types(&mut self, name: &str, id: ShapeId) -> Option<ArgumentTypes> {
+        *self.parts = self.parts.checked_sub(1 + name.len() / PART_BYTES)?;
+        let shape = &self.schema[id];
+        let mut types = ArgumentTypes {
+            allowed: if shape.is_certain {
+                shape.types
             } else {
-                inside.get(&step.replace("~1", "/").replace("~0", "~"))
+                Types::ANY
+            },
+            properties: Box::default(),
+            items: None,
+        };
+        if self.outer.len() == DEPTH_MAX || self.outer.contains(&id) {
+            return Some(types);
+        }
+        if !self.seen.insert(id) {
+            match self.copies_left.checked_sub(shape.members.len()) {
+                Some(left) => self.copies_left = left,
+                None => return Some(types),
             }
-        })?;
-        self.expansion_left = self.expansion_left.checked_sub(target.raw().len())?;
-        Some(target)
+        }
+        self.outer.push(id);
+        types.properties = (shape.members.iter())
+            .map(|own| Some(((*own.name).into(), self.types(&own.name, own.shape)?)))
+            .collect::<Option<_>>()?;
+        if let Some(items) = shape.items.filter(|_| shape.prefix.is_empty()) {
+            types.items = Some(self.types("", items)?.into());
+        }
+        self.outer.pop();
+        Some(types)
     }
+}
+
+/// As a sentence has them: `an array or an object`.
+pub(super) fn kind_names(types: Types) -> String {
+    use Type::{Array, Bool, Number, Object};
+    let kinds = [Bool, Number, Type::String, Array, Object].into_iter();
+    Vec::from_iter(kinds.filter(|kind| types.contains(*kind)).map(kind_name)).join(" or ")
 }
 
 /// As a sentence has it.
@@ -266,12 +131,14 @@ mod tests {
                 "ids":{"type":"array","items":{"type":"integer"}},
                 "pair":{"type":"array","items":{"type":"string"},"prefixItems":[{"type":"integer"}]},
                 "any":{"anyOf":[{"type":"integer"},{}]},
-                "other":{"$ref":"#/$defs/x","type":"string"},
+                "other":{"$ref":"#/$defs/x"},
+                "beside":{"$ref":"#/$defs/x","type":"string"},
+                "against":{"$ref":"#/properties/ids","type":"string"},
                 "odd":{"type":"file"},
                 "true":true}}"##,
         );
-        let names = |types: Option<&ArgumentTypes>| types.unwrap().allowed().names();
-        let any = Types::ANY.names();
+        let names = |types: Option<&ArgumentTypes>| kind_names(types.unwrap().allowed());
+        let any = kind_names(Types::ANY);
         assert_eq!(names(types.property("opts")), "an object");
         let force = types
             .property("opts")
@@ -282,7 +149,8 @@ mod tests {
             "a number"
         );
         assert_eq!(types.property("pair").unwrap().items(), None);
-        for open in ["any", "other", "odd", "true"] {
+        assert_eq!(names(types.property("beside")), "a string");
+        for open in ["any", "other", "against", "odd", "true"] {
             assert_eq!(names(types.property(open)), any, "{open}");
         }
         assert_eq!(types.property("absent"), None);
@@ -305,7 +173,8 @@ mod tests {
                 r#"{{"$defs":{{"Model":{model}}},"properties":{{"p":{spelling}}}}}"#
             ));
             let outer = types.property("p").unwrap();
-            let names = [outer, outer.property("count").unwrap()].map(|one| one.allowed().names());
+            let names =
+                [outer, outer.property("count").unwrap()].map(|one| kind_names(one.allowed()));
             assert_eq!(names, ["an object", "a number"], "{spelling}");
         }
     }
@@ -319,6 +188,13 @@ mod tests {
         let models = Vec::from_iter((0..3).map(model)).join(",");
         let schema = format!(r##"{{"$ref":"#/$defs/0","$defs":{{{models}}}}}"##);
         assert!(ArgumentTypes::read(Value::new(schema.as_bytes()), &mut 3_000).is_some());
+    }
+
+    #[test]
+    fn a_model_that_contains_itself_many_times_is_copied_within_a_bound() {
+        let members = Vec::from_iter((0..20).map(|at| format!(r##""{at}":{{"$ref":"#"}}"##)));
+        let schema = format!(r#"{{"properties":{{{}}}}}"#, members.join(","));
+        assert!(ArgumentTypes::read(Value::new(schema.as_bytes()), &mut 500).is_some());
     }
 
     #[test]

@@ -3,9 +3,12 @@
 use super::{
     number::{Decimal, NumberError},
     pattern::INPUT_BYTES_MAX,
-    schema::{Types, kind_name},
+    schema::{kind_name, kind_names},
 };
-use crate::scan::{Value, value::Type};
+use crate::{
+    scan::{Value, value::Type},
+    schema::Types,
+};
 use serde::de::IgnoredAny;
 use std::borrow::Cow;
 
@@ -108,7 +111,7 @@ impl ValueRefusal {
             ValueRefusal::Undeclared(found, types) => format!(
                 "{path} is {}, but the tool's schema declares {}: send that",
                 kind_name(*found),
-                types.names()
+                kind_names(*types)
             ),
             ValueRefusal::Passage(found, wanted) => format!(
                 "{path} leads through {}; send {wanted} there",

@@ -1,6 +1,6 @@
 //! `tollgate check --live`: the names and paths in policies against what servers list now.
 
-use super::findings::Findings;
+use super::{dispatchers::bypassed_rules, findings::Findings};
 use crate::{
     admin::{ClientError, crowded_endpoints},
     catalog::{Lister, shown_name},
@@ -10,17 +10,18 @@ use crate::{
     },
     config::{FileProblem, Loaded, PolicyDocument},
     credentials::{AS_EACH_PERSON, USE_LOGIN},
-    view::Server,
+    view::{PinMode, Server},
 };
 use anyhow::bail;
 use proto::{
     admin::{GetView, View},
-    doc::Problem,
+    doc::{Problem, Severity},
     id::ServerName,
     policy::{
         Glob, TargetKind,
         report::{self, Declared},
     },
+    schema::Schema,
 };
 use serde_json::{Value, json};
 use std::{
@@ -153,15 +154,23 @@ pub(super) fn check(
             .policies
             .keys()
             .filter(|(name, _)| **name == *policy.name);
+        let mut has_dispatcher = false;
+        for (_, name) in own.clone() {
+            let Some((server, tools)) = view.servers.get(name).zip(definitions.get(name)) else {
+                continue;
+            };
+            let is_fetched =
+                server.rules.pin == PinMode::Enforce || !view.baseline.posture.is_open();
+            problems.extend(bypassed_rules(policy, tools, is_fetched));
+            has_dispatcher |= tools.iter().any(|(_, guess)| guess.dispatch.is_some());
+        }
         for (tool, _) in own
             .filter_map(|(_, server)| definitions.get(server))
             .flatten()
         {
-            let arguments: Vec<&str> = tool.input_schema["properties"]
-                .as_object()
-                .into_iter()
-                .flat_map(|all| all.keys().map(String::as_str))
-                .collect();
+            let json = tool.input_schema.to_string();
+            let schema = Schema::read(json.as_bytes());
+            let arguments = schema.argument_names();
             let found =
                 report::unguarded_arguments(&policy.loaded, &tool.name, &arguments).into_iter();
             problems.extend(found.map(|problem| FileProblem {
@@ -183,6 +192,10 @@ pub(super) fn check(
         };
         let known: BTreeSet<&str> = known.into_iter().flatten().map(String::as_str).collect();
         let mut unmatched = report::unmatched(&policy.loaded, &known);
+        // A server need not list the tools that one of its tools calls by name.
+        for problem in unmatched.iter_mut().filter(|_| has_dispatcher) {
+            problem.severity = Severity::Note;
+        }
         let servers = view
             .policies
             .keys()

@@ -2,6 +2,7 @@
 
 use crate::console::ui::field::{Field, Problems};
 use maud::{Markup, html};
+use proto::schema::Schema;
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
@@ -14,67 +15,49 @@ const OTHERS: &str = "others";
 /// What a form has sent, by the names of its fields.
 pub(super) type Typed = HashMap<String, String>;
 
-struct ArgumentField<'s> {
-    name: &'s str,
-    schema: &'s Value,
+struct ArgumentField {
+    name: String,
     /// It differs between tools, so that what was typed for one does not reach another.
     id: String,
     is_required: bool,
-}
-
-fn elements(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn fields<'s>(tool: &str, schema: &'s Value) -> impl Iterator<Item = ArgumentField<'s>> {
-    let properties = schema["properties"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .take(FIELDS_MAX);
-    properties.map(move |(name, property)| ArgumentField {
-        name,
-        schema: property,
-        id: format!("a{}", crate::hash::fingerprint(&format!("{tool} {name}"))),
-        is_required: elements(&schema["required"]).any(|required| required == name),
-    })
-}
-
-impl ArgumentField<'_> {
     /// Its one type besides `null`; empty if it has several, or none.
-    fn kind(&self) -> &str {
-        let choices = elements(&self.schema["anyOf"])
-            .chain([self.schema])
-            .map(|choice| &choice["type"]);
-        let kinds = choices
-            .flat_map(|kind| elements(kind).chain([kind]))
-            .filter_map(Value::as_str);
-        match kinds.filter(|kind| *kind != "null").collect::<Vec<_>>()[..] {
-            [only] => only,
-            _ => "",
-        }
-    }
-
+    kind: &'static str,
     /// The values to choose from, as they would be typed.
-    fn choices(&self) -> Vec<String> {
-        let typed = |value: &Value| {
-            value
-                .as_str()
-                .filter(|_| self.kind() == "string")
-                .map_or_else(|| value.to_string(), str::to_owned)
-        };
-        match self.kind() {
-            "boolean" => vec!["true".into(), "false".into()],
-            _ => elements(&self.schema["enum"])
-                .take(FIELDS_MAX)
-                .map(typed)
-                .collect(),
-        }
-    }
+    choices: Vec<String>,
+    hint: String,
+}
 
+fn fields(tool: &str, schema: &Value) -> Vec<ArgumentField> {
+    let json = schema.to_string();
+    let schema = Schema::read(json.as_bytes());
+    let fields = schema.members(Schema::ROOT).map(|(member, shape)| {
+        let name = member.name.to_string();
+        let kind = shape.types.single().unwrap_or_default();
+        let listed = shape.values().take(FIELDS_MAX).map(|value| {
+            let text = value.as_str().filter(|_| kind == "string");
+            text.unwrap_or_else(|| String::from_utf8_lossy(value.raw()))
+        });
+        ArgumentField {
+            id: format!("a{}", crate::hash::fingerprint(&format!("{tool} {name}"))),
+            name,
+            is_required: member.is_required,
+            kind,
+            choices: match kind {
+                "boolean" => vec!["true".into(), "false".into()],
+                // Another alternative may allow values that are not listed.
+                _ if kind.is_empty() || shape.takes_any_text => Vec::new(),
+                _ => listed.map(String::from).collect(),
+            },
+            hint: shape.description().chars().take(HINT_CHARS).collect(),
+        }
+    });
+    fields.take(FIELDS_MAX).collect()
+}
+
+impl ArgumentField {
     fn read(&self, typed: &str) -> Result<Value, &'static str> {
         let json = serde_json::from_str::<Value>(typed).ok();
-        match self.kind() {
+        match self.kind {
             "string" => Ok(typed.into()),
             "number" | "integer" => json
                 .filter(Value::is_number)
@@ -90,24 +73,18 @@ impl ArgumentField<'_> {
     }
 
     fn show(&self, typed: &Typed, problems: &Problems) -> Markup {
-        let choices = self.choices();
+        let Self { choices, hint, .. } = self;
         let options: Vec<_> = [("", "not given")]
             .into_iter()
             .chain(choices.iter().map(|choice| (&**choice, &**choice)))
             .collect();
-        let hint: String = self.schema["description"]
-            .as_str()
-            .unwrap_or_default()
-            .chars()
-            .take(HINT_CHARS)
-            .collect();
         let field = Field::new(
             &self.id,
-            self.name,
+            &self.name,
             typed.get(&self.id).map_or("", String::as_str),
         )
         .problems(problems);
-        let field = match self.kind() {
+        let field = match self.kind {
             _ if !choices.is_empty() => field.select(&options),
             "array" | "object" => field.area(3).placeholder("JSON"),
             "number" | "integer" => field.placeholder("a number"),
@@ -116,7 +93,7 @@ impl ArgumentField<'_> {
         let field = if hint.is_empty() {
             field
         } else {
-            field.hint(&hint)
+            field.hint(hint)
         };
         html! { @if self.is_required { (field) } @else { (field.optional()) } }
     }
@@ -136,7 +113,7 @@ pub(super) fn read(tool: &str, schema: &Value, typed: &Typed, problems: &mut Pro
     let mut arguments = Map::new();
     for field in fields(tool, schema) {
         let value = given(&field.id).and_then(|text| problems.check(&field.id, field.read(text)));
-        arguments.extend(value.map(|value| (field.name.to_owned(), value)));
+        arguments.extend(value.map(|value| (field.name, value)));
     }
     if let Some(text) = given(OTHERS) {
         let others = serde_json::from_str::<Map<_, _>>(text)
@@ -156,17 +133,19 @@ mod tests {
         let schema = json!({ "properties": {
             "text": { "anyOf": [{ "type": "string" }, { "type": "null" }] },
             "number": { "type": ["integer", "null"] },
+            "same": { "$ref": "#/properties/text" },
             "any": {},
             "list": { "type": "array" },
         } });
         let mut typed: Typed = fields("t", &schema)
+            .into_iter()
             .map(|field| (field.id, "5".into()))
             .collect();
         typed.insert(OTHERS.into(), r#"{"more": true}"#.into());
         let mut problems = Problems::default();
         assert_eq!(
             read("t", &schema, &typed, &mut problems),
-            json!({ "text": "5", "number": 5, "any": 5, "more": true })
+            json!({ "text": "5", "number": 5, "same": "5", "any": 5, "more": true })
         );
         assert!(!problems.is_empty(), "5 is no list");
     }

@@ -8,6 +8,7 @@ use crate::{
         ir::{Amount, Guards, SourceLocation, Step, Subject, TargetKind, Test},
         path::{Path, Segment},
     },
+    schema::Schema,
 };
 use serde_json::Value;
 
@@ -100,20 +101,22 @@ pub fn unmatched_paths(loaded: &Loaded, declared: &[Declared<'_>]) -> Vec<Proble
         all.map(|(name, steps, guards)| (part.kind, name, paths_of(steps, guards)))
     });
     let entries = entries.filter(|(.., paths)| !paths.is_empty());
+    let texts = Vec::from_iter(declared.iter().map(|one| one.schema.to_string()));
+    let schemas = Vec::from_iter(texts.iter().map(|text| Schema::read(text.as_bytes())));
     let mut problems = Vec::new();
     for (kind, name, paths) in entries.take(PAIRS_MAX / declared.len().max(1)) {
         let glob = Glob::new(name);
         let matched = declared
             .iter()
-            .filter(|one| one.kind == kind && glob.matches(one.name));
+            .zip(&schemas)
+            .filter(|(one, _)| one.kind == kind && glob.matches(one.name));
         let matched = Vec::from_iter(matched);
-        let Some(first) = matched.first() else {
+        let Some((first, schema)) = matched.first() else {
             continue;
         };
-        let is_unmatched = |path: &Path| !matched.iter().any(|one| may_have(one.schema, path));
+        let is_unmatched = |path: &Path| !matched.iter().any(|(_, own)| may_have(own, path));
         for (path, place) in paths.into_iter().filter(|(path, _)| is_unmatched(path)) {
-            let arguments = first.schema["properties"].as_object().into_iter().flatten();
-            let arguments = Vec::from_iter(arguments.map(|(name, _)| &**name)).join(", ");
+            let arguments = schema.argument_names().join(", ");
             let message = format!(
                 "no {} that this rule is for has the argument {path}; `{}` has {}",
                 kind.noun(),
@@ -160,19 +163,17 @@ fn paths_of<'p>(steps: &'p [Step], guards: &'p Guards) -> Vec<(&'p Path, &'p Sou
 }
 
 /// Only a schema that lists its properties, and is not open to others, rules a path out.
-fn may_have(mut schema: &Value, path: &Path) -> bool {
+fn may_have(schema: &Schema<'_>, path: &Path) -> bool {
+    let mut shape = &schema[Schema::ROOT];
     for segment in path.segments() {
-        let is_open = !matches!(
-            schema["additionalProperties"],
-            Value::Null | Value::Bool(false)
-        );
-        schema = match (segment, schema["properties"].as_object()) {
-            (Segment::Key(key), Some(properties)) => match properties.get(key) {
-                Some(property) => property,
-                None => return is_open,
-            },
-            (Segment::Key(_), None) | (Segment::Each, _) => &schema["items"],
+        let member = match segment {
+            Segment::Key(key) => shape.member(key),
+            Segment::Each => None,
         };
+        match member.or(shape.items) {
+            Some(inner) => shape = &schema[inner],
+            None => return matches!(segment, Segment::Each) || !shape.is_closed,
+        }
     }
     true
 }

@@ -92,7 +92,7 @@ struct Signs<'a> {
     first_verb: Option<String>,
     /// The words of the name and of the description.
     about: Words,
-    arguments: Vec<Argument<'a>>,
+    arguments: Vec<Argument>,
     vocabulary: Vocabulary,
     /// The verbs with which clauses of the description say that the tool writes.
     writing_verbs: Vec<&'static str>,
@@ -218,7 +218,7 @@ impl<'a> Signs<'a> {
         each.chain(pays.then_some(Financial)).max()
     }
 
-    fn of_argument(&self, argument: &Argument<'_>) -> Option<ToolClass> {
+    fn of_argument(&self, argument: &Argument) -> Option<ToolClass> {
         let selected = argument
             .actions()
             .iter()
@@ -236,13 +236,13 @@ impl<'a> Signs<'a> {
     /// The class of an argument that takes any text.
     fn of_text(
         &self,
-        argument: &Argument<'_>,
+        argument: &Argument,
         name_reads: bool,
         is_dispatcher: bool,
     ) -> Option<ToolClass> {
         let name = &argument.name;
         let last = name.0.last().filter(|_| argument.takes_any_text)?;
-        let own = prose(argument.description, "");
+        let own = prose(&argument.description, "");
         let says = |list| own.has(list) || self.about.has(list);
         if name.has("sql") && is_in(last, "sql query statement")
             || is_in(last, "query queries statement")

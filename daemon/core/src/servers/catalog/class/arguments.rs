@@ -1,24 +1,18 @@
-//! Reads a tool's schema into one form, a flat list of arguments.
-//!
-//! SDKs spell one meaning in many ways. References, `allOf`, alternatives, nullable types and the
-//! items of arrays are all merged here, so that no other part of the guess knows JSON Schema.
+//! Flattens a tool's schema into a list of arguments. An array or a map counts as its elements.
 
 use super::{
     ToolClass,
     words::{Words, beginning},
 };
-use percent_encoding::percent_decode_str;
-use serde_json::Value;
-use std::{
-    collections::{BTreeMap, HashSet, VecDeque},
-    ptr, slice,
+use proto::{
+    scan::value::Type,
+    schema::{Schema, Shape, ShapeId},
 };
+use serde_json::Value;
+use std::collections::{BTreeMap, HashSet, VecDeque};
 
-/// Most levels of arguments inside arguments.
-const DEPTH_MAX: usize = 16;
-/// Most subschemas and bytes of text that are read, since a call may be waiting for the guess.
-/// What several references lead to counts for each of them.
-const PARTS_MAX: usize = 16_384;
+/// Most bytes of text that are read, since a call may be waiting for the guess. What several
+/// arguments share counts for each of them.
 const BYTES_MAX: usize = 1 << 20;
 const ARGUMENTS_MAX: usize = 2048;
 /// Most bytes in the values of all selectors, each of which is rated like a tool.
@@ -36,13 +30,13 @@ pub(super) enum Nesting {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Argument<'a> {
-    pub key: &'a str,
+pub(super) struct Argument {
+    pub key: String,
     pub name: Words,
-    pub description: &'a str,
+    pub description: String,
     pub nesting: Nesting,
     /// The texts that its schema lists.
-    pub values: Vec<&'a str>,
+    pub values: Vec<String>,
     pub takes_any_text: bool,
     pub is_flag: bool,
     pub is_object: bool,
@@ -52,136 +46,93 @@ pub(super) struct Argument<'a> {
 
 /// All arguments, the outer ones first. `None`: the schema is beyond a bound, or refers to
 /// something that it does not contain.
-pub(super) fn read(root: &Value) -> Option<Vec<Argument<'_>>> {
+pub(super) fn read(root: &Value) -> Option<Vec<Argument>> {
+    let json = serde_json::to_vec(root).ok()?;
     let mut reader = Reader {
-        root,
-        parts_left: PARTS_MAX,
+        schema: &Some(Schema::read(&json)).filter(Schema::is_readable)?,
         bytes_left: BYTES_MAX,
     };
     let mut arguments = Vec::new();
-    // A model is opened once for each nesting, so a recursive one comes to an end.
-    let mut opened = HashSet::new();
-    let mut objects = VecDeque::from([(reader.parts(vec![root])?, Nesting::Top, 0)]);
-    while let Some((object, nesting, depth)) = objects.pop_front() {
-        let mut members = BTreeMap::<_, Vec<_>>::new();
-        let unopened = object
-            .iter()
-            .filter(|part| opened.insert((ptr::from_ref(**part), nesting)));
-        for (key, schema) in unopened
-            .filter_map(|part| part["properties"].as_object())
-            .flatten()
-        {
-            members.entry(key).or_default().push(schema);
+    // A member is read once for each nesting, so a recursive model comes to an end.
+    let mut seen = HashSet::new();
+    let mut objects = VecDeque::from([(reader.with_elements(vec![Schema::ROOT])?, Nesting::Top)]);
+    while let Some((object, nesting)) = objects.pop_front() {
+        let mut members = BTreeMap::<&str, Vec<_>>::new();
+        let all = object.iter().flat_map(|shape| &shape.members);
+        for member in all.filter(|member| seen.insert((member.shape, nesting))) {
+            members.entry(&member.name).or_default().push(member.shape);
         }
-        if depth == DEPTH_MAX && !members.is_empty() {
-            return None;
-        }
-        for (key, schemas) in members {
-            let parts = reader.parts(schemas)?;
-            let argument = reader.argument(key, &parts, nesting)?;
-            objects.push_back((parts, argument.nesting.max(Nesting::InObject), depth + 1));
-            arguments.push(argument);
+        for (key, ids) in members {
+            let shapes = reader.with_elements(ids)?;
+            let argument = reader.argument(key, &shapes, nesting)?;
+            objects.push_back((shapes, argument.nesting.max(Nesting::InObject)));
+            (arguments.len() < ARGUMENTS_MAX).then(|| arguments.push(argument))?;
         }
     }
     let actions = arguments.iter().flat_map(Argument::actions);
     let action_bytes: usize = actions.map(|action| action.len() + 1).sum();
-    (arguments.len() <= ARGUMENTS_MAX && action_bytes <= ACTION_BYTES_MAX).then_some(arguments)
+    (action_bytes <= ACTION_BYTES_MAX).then_some(arguments)
 }
 
 struct Reader<'a> {
-    root: &'a Value,
-    parts_left: usize,
+    schema: &'a Schema<'a>,
     bytes_left: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// These schemas, and all that describe the same value or its elements.
-    fn parts(&mut self, schemas: Vec<&'a Value>) -> Option<Vec<&'a Value>> {
-        let mut waiting = VecDeque::from(schemas);
+    fn with_elements(&mut self, ids: Vec<ShapeId>) -> Option<Vec<&'a Shape<'a>>> {
+        let mut waiting = VecDeque::from(ids);
         let mut seen = HashSet::new();
-        let mut parts = Vec::new();
-        while let Some(part) = waiting.pop_front() {
-            self.parts_left = self.parts_left.checked_sub(1)?;
-            if !seen.insert(ptr::from_ref(part)) {
-                continue;
-            }
-            if let Some(reference) = part["$ref"].as_str() {
-                self.count(reference)?;
-                let pointer = percent_decode_str(reference.strip_prefix('#')?);
-                waiting.push_back(self.root.pointer(&pointer.decode_utf8_lossy())?);
-            }
-            let combined = ["allOf", "anyOf", "oneOf", "then", "else"].into_iter();
-            waiting.extend(
-                combined
-                    .flat_map(|key| each(&part[key]))
-                    .chain(elements(part)),
-            );
-            parts.push(part);
-        }
-        Some(parts)
-    }
-
-    fn argument(
-        &mut self,
-        key: &'a str,
-        parts: &[&'a Value],
-        nesting: Nesting,
-    ) -> Option<Argument<'a>> {
-        let description = parts.iter().find_map(|part| part["description"].as_str());
-        let mut argument = Argument {
-            key,
-            name: Words::of(self.count(key)?),
-            description: self.count(beginning(description.unwrap_or_default()))?,
-            nesting,
-            ..Argument::default()
-        };
-        let mut is_number = false;
-        for part in parts {
-            // JSON Schema has seven types.
-            let is = |kind: &str| each(&part["type"]).iter().take(7).any(|own| own == kind);
-            let listed = each(part.get("enum").unwrap_or(&part["const"]));
-            self.bytes_left = self.bytes_left.checked_sub(listed.len())?;
-            let room = VALUES_MAX + 1 - argument.values.len();
-            for text in listed.iter().filter_map(Value::as_str).take(room) {
-                argument.values.push(self.count(text)?);
-            }
-            let is_combined = ["$ref", "allOf", "anyOf", "oneOf"]
-                .iter()
-                .any(|key| part.get(key).is_some());
-            argument.takes_any_text |= is("string") && listed.is_empty() && !is_combined;
-            argument.is_flag |= is("boolean") || listed.iter().any(Value::is_boolean);
-            argument.is_object |= is("object") || part["properties"].is_object();
-            is_number |= is("integer") || is("number");
-            if is("array") || elements(part).next().is_some() {
-                argument.nesting = Nesting::InList;
+        let mut shapes = Vec::new();
+        while let Some(id) = waiting.pop_front() {
+            let shape = &self.schema[id];
+            self.count(1 + shape.members.len())?;
+            if seen.insert(id) {
+                waiting.extend(elements(shape));
+                shapes.push(shape);
             }
         }
-        let has_other_type = is_number || argument.is_flag || argument.is_object;
-        argument.takes_any_text |= argument.values.is_empty() && !has_other_type;
-        Some(argument)
+        Some(shapes)
     }
 
-    fn count(&mut self, text: &'a str) -> Option<&'a str> {
-        self.bytes_left = self.bytes_left.checked_sub(text.len())?;
-        Some(text)
+    fn argument(&mut self, key: &str, shapes: &[&Shape<'_>], nesting: Nesting) -> Option<Argument> {
+        let mut descriptions = shapes.iter().map(|shape| shape.description());
+        let description = descriptions.find(|own| !own.is_empty()).unwrap_or_default();
+        self.count(key.len() + description.len())?;
+        let mut values = Vec::new();
+        for value in shapes.iter().flat_map(|shape| shape.values()) {
+            let text = (values.len() <= VALUES_MAX)
+                .then(|| value.as_str())
+                .flatten();
+            self.count(1 + text.as_deref().map_or(0, str::len))?;
+            values.extend(text.map(String::from));
+        }
+        let is = |kind| shapes.iter().any(|shape| shape.mentioned.contains(kind));
+        let has_other_type = is(Type::Number) || is(Type::Bool) || is(Type::Object);
+        let is_list = is(Type::Array) || shapes.iter().any(|own| elements(own).next().is_some());
+        Some(Argument {
+            key: key.to_owned(),
+            name: Words::of(key),
+            description: beginning(&description).to_owned(),
+            nesting: if is_list { Nesting::InList } else { nesting },
+            takes_any_text: shapes.iter().any(|shape| shape.takes_any_text)
+                || values.is_empty() && !has_other_type,
+            values,
+            is_flag: is(Type::Bool),
+            is_object: is(Type::Object),
+            class_of_text: None,
+        })
+    }
+
+    fn count(&mut self, bytes: usize) -> Option<()> {
+        self.bytes_left = self.bytes_left.checked_sub(bytes)?;
+        Some(())
     }
 }
 
-/// The schemas of the elements of an array or a map. A model that allows further members is no map.
-fn elements(schema: &Value) -> impl Iterator<Item = &Value> {
-    let of_map = schema.get("additionalProperties");
-    let of_map = of_map.filter(|inner| inner.is_object() && schema["properties"].is_null());
-    let of_array = ["items", "prefixItems"].into_iter();
-    of_array.flat_map(|key| each(&schema[key])).chain(of_map)
-}
-
-/// Many keywords take either one value or a list.
-fn each(value: &Value) -> &[Value] {
-    match value {
-        Value::Null => &[],
-        Value::Array(values) => values,
-        one => slice::from_ref(one),
-    }
+fn elements(shape: &Shape<'_>) -> impl Iterator<Item = ShapeId> {
+    let of_array = shape.items.iter().chain(&shape.prefix).copied();
+    of_array.chain(shape.others.filter(|_| shape.is_map))
 }
 
 #[cfg(test)]
@@ -211,10 +162,9 @@ mod tests {
     #[test]
     fn a_schema_beyond_a_bound_is_unreadable() {
         let deep = |depth| (0..depth).fold(json!({}), |inner, _| object(1, |_| inner.clone()));
-        assert!(read(&deep(DEPTH_MAX)).is_some());
-        assert!(read(&deep(DEPTH_MAX + 1)).is_none());
+        assert!(read(&deep(32)).is_some());
+        assert!(read(&deep(33)).is_none());
         assert!(read(&object(ARGUMENTS_MAX + 1, |_| json!({}))).is_none());
-        assert!(read(&json!({ "anyOf": vec![true; PARTS_MAX] })).is_none());
         let action = json!({ "const": "a".repeat(ACTION_BYTES_MAX) });
         assert!(read(&json!({ "properties": { "action": action } })).is_none());
         let mut long = object(100, |_| json!({ "$ref": "#/$defs/Long" }));

@@ -14,7 +14,7 @@ use serde_json::Value;
 const NAME_WORDS_MAX: usize = 16;
 const HTTP_METHODS: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 
-impl Argument<'_> {
+impl Argument {
     /// Whether it selects what a tool does. An `auth_method` does not.
     pub(super) fn is_selector(&self) -> bool {
         match &self.name.0[..] {
@@ -25,7 +25,7 @@ impl Argument<'_> {
     }
 
     /// The actions that it selects among.
-    pub(super) fn actions(&self) -> &[&str] {
+    pub(super) fn actions(&self) -> &[String] {
         if self.is_selector() {
             &self.values
         } else {
@@ -77,12 +77,12 @@ impl Signs<'_> {
         }
     }
 
-    fn choice(&self, argument: &Argument<'_>) -> Option<Choice> {
+    fn choice(&self, argument: &Argument) -> Option<Choice> {
         if argument.nesting != Nesting::Top || argument.class_of_text.is_some() {
             return None;
         }
         let values = if (1..=VALUES_MAX).contains(&argument.actions().len()) {
-            let rated = |value: &&str| (Value::from(*value), self.rating_of_value(value));
+            let rated = |value: &String| (Value::from(&**value), self.rating_of_value(value));
             argument.actions().iter().map(rated).collect()
         } else if argument.is_flag && self.of_argument(argument).is_some() {
             let on = self.rating_of_action(&argument.name.0, Destructive, None);
@@ -91,7 +91,7 @@ impl Signs<'_> {
             return None;
         };
         Some(Choice {
-            argument: argument.key.to_owned(),
+            argument: argument.key.clone(),
             values,
         })
     }

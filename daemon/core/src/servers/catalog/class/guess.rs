@@ -162,7 +162,7 @@ impl Guess {
             .max(Some(signs.class()));
         let mut settled = signs.risk(choices);
         let dispatch = match dispatch {
-            Some(Dispatch::By(argument)) => Some(argument.to_owned()),
+            Some(Dispatch::By(argument)) => Some(argument),
             Some(Dispatch::Untraceable) => {
                 settled.least = settled.least.worse(Self::UNKNOWN_TARGET);
                 None

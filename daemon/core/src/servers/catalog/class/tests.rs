@@ -147,12 +147,12 @@ fn a_tool_that_calls_others_by_name_waits_while_that_tool_is_not_known() {
         (
             "notes",
             json!({ "operation": {}, "params": { "type": "object" } }),
-            Some("operation"),
+            None,
         ),
         (
             "use",
             json!({ "action_id": {}, "args": { "type": "object" } }),
-            Some("action_id"),
+            None,
         ),
         ("use", json!({ "calls": { "items": call } }), None),
         ("use", json!({ "server": {}, "tool": {}, "args": {} }), None),

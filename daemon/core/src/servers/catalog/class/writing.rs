@@ -72,14 +72,14 @@ fn verb(
     (is_action && is_own).then_some(verb)
 }
 
-impl Argument<'_> {
+impl Argument {
     /// The word which says that it names a file to write.
     fn written_file(&self) -> Option<&'static str> {
         if !self.takes_any_text {
             return None;
         }
         let name = &self.name;
-        let own = prose(self.description, "");
+        let own = prose(&self.description, "");
         let is_file = name.has(FILES)
             && name
                 .0
