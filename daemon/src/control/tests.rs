@@ -104,6 +104,19 @@ fn a_grant_of_the_cluster_may_use_servers_and_policies_of_both() {
 }
 
 #[test]
+fn a_policy_is_compiled_once_for_all_of_its_servers() {
+    let mut control = log();
+    let both = r#"{"theirs": "some", "mine": "some"}"#;
+    put(&mut control, Kind::Grant, "twice", &grant(3, both));
+    let view = ViewBuilder::default().build(&files(FILES), &control, 1);
+    let servers = &held(&view, 3).unwrap().servers;
+    let [mine, theirs] =
+        ["mine", "theirs"].map(|name| &servers[name].policy.as_ref().unwrap().limits[0]);
+    assert!(Arc::ptr_eq(&mine.rule, &theirs.rule));
+    assert_ne!(mine.identity, theirs.identity);
+}
+
+#[test]
 fn what_did_not_change_is_the_same_in_the_next_view() {
     let (files, mut control) = (files(FILES), log());
     let mut builder = ViewBuilder::default();

@@ -1,5 +1,8 @@
 //! Compiles a policy for fast evaluation: exact names in a map, globs sorted by length, limits hashed.
 
+mod server;
+
+use self::server::LimitName;
 use super::{
     arguments::PathTree,
     condition::{Argument, Condition, Quantifier, ValueTest},
@@ -12,9 +15,7 @@ use super::{
     validate,
 };
 use crate::limit::{
-    CounterKey, HashKey, Kind, Limit, Scope,
-    amount::UNITS_MAX,
-    identity::{IdentityParts, counter_key},
+    CounterKey, HashKey, Limit, Scale, Scope, amount::UNITS_MAX, identity::Identity,
 };
 use crate::names::Names;
 use siphasher::sip::SipHasher24;
@@ -23,7 +24,7 @@ use std::{collections::HashMap, hash::Hasher, sync::Arc};
 /// Longest label, bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
 
-/// Where a policy is used. It is compiled once for each server.
+/// Where a policy is used. [`Policy::for_server`] takes it to further servers.
 #[derive(Clone, Copy)]
 pub struct Site<'a> {
     pub server: &'a str,
@@ -33,22 +34,28 @@ pub struct Site<'a> {
     pub sessions_per_grant: u32,
 }
 
-#[derive(Debug)]
+/// A policy on one server. What grows with its entries is shared between servers, except for the
+/// limits, which rules therefore name by their index.
+#[derive(Clone, Debug)]
 pub struct Policy {
     pub name: Arc<str>,
     /// A hash of the policy's meaning, 16 hexadecimal digits: it changes whenever the meaning does.
     pub revision: Arc<str>,
     /// All limits, including companions.
     pub limits: Vec<Arc<Limit>>,
+    /// For each limit that is not a section's, its name, and its counter's key if that is the same
+    /// for every call.
+    limit_names: Arc<[LimitName]>,
+    pub(super) fixed_keys: Vec<Option<CounterKey>>,
     pub(super) server: Arc<str>,
     pub(super) secret: HashKey,
     /// The names and globs of tools in its document.
-    pub(super) names: Vec<(String, ir::SourceLocation)>,
-    pub(super) hidden: Names<()>,
-    pub(super) tools: Names<Plan>,
+    pub(super) names: Arc<[(String, ir::SourceLocation)]>,
+    pub(super) hidden: Arc<Names<()>>,
+    pub(super) tools: Arc<Names<Plan>>,
     /// The steps for tools that are not listed; `None` = they are denied.
     pub(super) unlisted: Option<Plan>,
-    pub(super) methods: Methods,
+    pub(super) methods: Arc<Methods>,
     /// Whether a limit that is known to be used up denies at its position among the rules.
     pub(super) limits_in_place: bool,
     pub(super) shadow: bool,
@@ -59,20 +66,21 @@ pub struct Policy {
     pub(super) terse: bool,
     pub(super) reads_arguments: bool,
     pub(super) asks_people: bool,
+    pub(super) withholds_tools: bool,
     /// The arguments that any of its rules hides.
-    pub(super) hidden_paths: Vec<Path>,
-    pub(super) approvers: std::collections::BTreeSet<String>,
+    pub(super) hidden_paths: Arc<[Path]>,
+    pub(super) approvers: Arc<std::collections::BTreeSet<String>>,
     /// See [`Policy::list_revision`].
     pub(super) list_revision: u64,
     pub(super) kind: TargetKind,
     /// Set in `resources`.
-    pub(super) uris: Option<Box<UriPatterns>>,
+    pub(super) uris: Option<Arc<UriPatterns>>,
     pub(super) resources: Option<Box<Policy>>,
     pub(super) prompts: Option<Box<Policy>>,
     /// The guards of `all_tools`, the part of them that covers resources and prompts too, and those of the entries.
     pub(super) all_guards: Guards,
     pub(super) item_guards: Guards,
-    pub(super) entry_guards: Names<Guards>,
+    pub(super) entry_guards: Arc<Names<Guards>>,
     /// What it needs of the gateway, with its sections.
     pub uses: Uses,
     /// The key of the digits in placeholders.
@@ -80,10 +88,10 @@ pub struct Policy {
 }
 
 /// The postures of a policy and of the baseline.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Postures {
     pub own: Posture,
-    pub risks: Names<Risk>,
+    pub risks: Arc<Names<Risk>>,
     pub baseline: Posture,
     /// The tools to which the baseline's posture does not apply.
     pub except: Names<()>,
@@ -96,7 +104,7 @@ impl Postures {
         let except = baseline.iter().flat_map(|baseline| &baseline.except);
         let postures = Self {
             own: policy.posture,
-            risks: Names::new(policy.risks.iter().map(|own| (&*own.name, own.risk))),
+            risks: Names::new(policy.risks.iter().map(|own| (&*own.name, own.risk))).into(),
             baseline: baseline
                 .map(|baseline| baseline.posture)
                 .unwrap_or_default(),
@@ -111,7 +119,7 @@ impl Postures {
 }
 
 /// What a call to one tool must pass.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Plan {
     /// In the order of evaluation.
     pub steps: Box<[Arc<Step>]>,
@@ -155,7 +163,9 @@ pub(super) enum Amount {
 
 #[derive(Debug)]
 pub(super) struct LimitCharge {
-    pub limit: Arc<Limit>,
+    /// The limit's index among the policy's.
+    pub index: usize,
+    pub scale: Scale,
     pub keys_max: u32,
     /// A rule keeps the key from approvers, so no list of counters may show it.
     pub is_key_hidden: bool,
@@ -163,8 +173,6 @@ pub(super) struct LimitCharge {
     /// The rule ids for denials because the amount or the key cannot be read.
     pub amount_rule: Arc<str>,
     pub key_rule: Arc<str>,
-    /// The counter's key, if it is the same for every call.
-    pub fixed: Option<CounterKey>,
     /// The limit's index among the policy's, if each grant has one counter of it.
     pub of_grant: Option<usize>,
 }
@@ -188,6 +196,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         policy,
         site,
         limits: Vec::new(),
+        limit_names: Vec::new(),
         counters: HashMap::new(),
         read: policy.read_counters().collect(),
     };
@@ -214,13 +223,6 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
             .transpose()
     };
     let (resources, prompts) = (section(&policy.resources)?, section(&policy.prompts)?);
-    let mut limits = compiler.limits;
-    limits.extend(
-        resources
-            .iter()
-            .chain(&prompts)
-            .flat_map(|section| section.limits.clone()),
-    );
     let approvals = || {
         policy
             .parts()
@@ -234,7 +236,7 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
         || postures
             .as_ref()
             .is_some_and(|all| all.baseline == Posture::Ask || !all.guarded_files.is_empty());
-    Ok(Policy {
+    let mut compiled = Policy {
         postures,
         shadows_guards: policy.shadows_guards(),
         kind: policy.kind,
@@ -249,29 +251,34 @@ pub fn compile(policy: &ir::Policy, site: Site<'_>) -> Result<Policy, Vec<crate:
             audit_args: policy.guards.audit_args.clone(),
             ..Guards::default()
         },
-        entry_guards: Names::new(guarded.map(|entry| (&*entry.name, entry.guards.clone()))),
+        entry_guards: Names::new(guarded.map(|entry| (&*entry.name, entry.guards.clone()))).into(),
         uses: Uses::of(policy),
         mask_key: site.secret.clone(),
         name: site.policy.into(),
         revision: revision(policy),
         server: site.server.into(),
         secret: site.secret.clone(),
-        names: policy.names(),
-        hidden: Names::new(policy.hide.iter().map(|hidden| (hidden.name.as_str(), ()))),
-        tools: Names::new(tools),
+        names: policy.names().into(),
+        hidden: Names::new(policy.hide.iter().map(|hidden| (hidden.name.as_str(), ()))).into(),
+        tools: Names::new(tools).into(),
         unlisted: (policy.unlisted == ir::Unlisted::Allow).then(|| plan(policy, &[], &all, shared)),
-        methods: methods(&policy.methods),
+        methods: methods(&policy.methods).into(),
         limits_in_place: policy.dialect != Dialect::Native,
         shadow: policy.shadow,
         list_denied: policy.list_denied,
         terse: policy.terse,
         reads_arguments,
         asks_people,
+        withholds_tools: policy.withholds_tools(),
         hidden_paths: approvals().flat_map(|rule| rule.hide.clone()).collect(),
-        approvers: policy.approvers().map(str::to_owned).collect(),
+        approvers: Arc::new(policy.approvers().map(str::to_owned).collect()),
         list_revision: list_revision(policy),
-        limits,
-    })
+        limits: compiler.limits,
+        limit_names: compiler.limit_names.into(),
+        fixed_keys: Vec::new(),
+    };
+    compiled.move_to(site.server);
+    Ok(compiled)
 }
 
 /// Sorts the steps into the order of evaluation (docs/src/policies.md).
@@ -357,7 +364,8 @@ struct Compiler<'p> {
     policy: &'p ir::Policy,
     site: Site<'p>,
     limits: Vec<Arc<Limit>>,
-    counters: HashMap<CounterName<'p>, (Arc<Limit>, CounterKey)>,
+    limit_names: Vec<LimitName>,
+    counters: HashMap<CounterName<'p>, usize>,
     /// The counters that conditions read.
     read: std::collections::HashSet<CounterName<'p>>,
 }
@@ -373,9 +381,7 @@ impl<'p> Compiler<'p> {
             takes.push(self.charge(tool, step, &companion));
         }
         if let (Some(take), None) = (takes.first(), &limit.key) {
-            let key = take.fixed.unwrap_or(CounterKey(0));
-            self.counters
-                .insert((tool, &limit.counter), (take.limit.clone(), key));
+            self.counters.insert((tool, &limit.counter), take.index);
         }
         takes
     }
@@ -383,35 +389,19 @@ impl<'p> Compiler<'p> {
     fn charge(&mut self, tool: Option<&str>, step: &ir::Step, limit: &ir::Limit) -> LimitCharge {
         let site = &self.site;
         let is_read = self.read.contains(&(tool, limit.counter.as_str()));
-        let tool = &match (self.policy.kind, tool.unwrap_or("*")) {
+        let tool = match (self.policy.kind, tool.unwrap_or("*")) {
             (TargetKind::Tool, name) => name.to_owned(),
             (kind @ (TargetKind::Resource | TargetKind::Prompt), name) => {
                 format!("{} {name}", kind.noun())
             }
         };
-        let identity = IdentityParts {
-            // A limit over the whole gateway has the same counter on every server.
-            server: if limit.scope == Scope::All {
-                "*"
-            } else {
-                site.server
-            },
-            policy: site.policy,
-            tool,
-            counter: &limit.counter,
-            scope: limit.scope,
-            window: match limit.kind {
-                Kind::Rate(window) => Some(window),
-                Kind::InFlight => None,
-            },
-            scale: limit.scale,
-            shadow: self.policy.shadow,
-        }
-        .hash(site.secret);
+        let counter = limit.counter.clone();
+        self.limit_names.push(LimitName { tool, counter });
         let max = limit.max.unwrap_or(UNITS_MAX);
-        let shared = Arc::new(Limit {
-            identity,
-            label: label(&[site.server, site.policy, tool, &limit.counter]),
+        let unnamed = Arc::new(Limit {
+            // `Policy::move_to` gives it these two, which depend on the server.
+            identity: Identity(0),
+            label: Arc::default(),
             rule: step.rule.as_str().into(),
             kind: limit.kind,
             scope: limit.scope,
@@ -425,12 +415,7 @@ impl<'p> Compiler<'p> {
             has_key: limit.key.is_some(),
             is_read: self.policy.shadow || is_read,
         });
-        self.limits.push(shared.clone());
-        let value = match limit.scope {
-            Scope::Server => Some(site.server),
-            Scope::All => Some("*"),
-            Scope::Session | Scope::Grant => None,
-        };
+        self.limits.push(unnamed);
         let below = match self.policy.dialect {
             Dialect::Intercept => "/state",
             Dialect::Native | Dialect::Catalogue => "",
@@ -446,7 +431,8 @@ impl<'p> Compiler<'p> {
             .steps()
             .filter_map(|(_, step)| step.what.approval());
         LimitCharge {
-            limit: shared,
+            index: self.limits.len() - 1,
+            scale: limit.scale,
             is_key_hidden: limit.key.is_some()
                 && approvals.any(|approval| approval.hide.iter().any(overlaps)),
             keys_max: match limit.scope {
@@ -463,9 +449,6 @@ impl<'p> Compiler<'p> {
                 .then_some(self.limits.len() - 1),
             amount_rule: format!("{}{below}/increment_from", step.rule).into(),
             key_rule: format!("{}/key", step.rule).into(),
-            fixed: value
-                .filter(|_| limit.key.is_none())
-                .map(|value| counter_key(site.secret, identity, value, None)),
         }
     }
 
@@ -541,12 +524,12 @@ impl<'p> Compiler<'p> {
             ir::Subject::Args(path) => path,
             ir::Subject::Counter { tool, counter } => {
                 let found = self.counters.get(&(tool.as_deref(), counter.as_str()));
-                let (limit, key) = found.ok_or_else(|| {
+                let index = found.ok_or_else(|| {
                     let (at, pointer) = (condition.place.at, condition.place.pointer.as_str());
                     let message = format!("no rule counts `{counter}`");
                     vec![crate::doc::Problem::error(at, pointer, message)]
                 })?;
-                return Ok(Condition::Counter(limit.clone(), *key, test));
+                return Ok(Condition::Counter(*index, test));
             }
         };
         let claim = test.claim().map_or(0, |name| {
@@ -573,12 +556,4 @@ fn argument(path: &Path, paths: &mut Arc<PathTree>) -> Argument {
         path: path.clone(),
         index: Arc::make_mut(paths).add(path),
     }
-}
-
-fn label(parts: &[&str]) -> Arc<str> {
-    let mut label = parts.join("/");
-    if label.len() > LABEL_BYTES_MAX {
-        label.truncate(label.floor_char_boundary(LABEL_BYTES_MAX));
-    }
-    label.into()
 }

@@ -9,10 +9,10 @@ use super::{
 };
 use crate::{
     identity::Claims,
-    limit::{CounterKey, Limit, Scale},
+    limit::{Limit, Scale},
     scan::{Value, value::Type},
 };
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
 
 /// A condition, ready to be evaluated.
 #[derive(Debug)]
@@ -21,7 +21,8 @@ pub(super) enum Condition {
     Argument(Argument, ValueTest),
     /// On all elements that a path with `[*]` names: the index of its result.
     Elements(Argument),
-    Counter(Arc<Limit>, CounterKey, Test),
+    /// On the count of the policy's limit with this index.
+    Counter(usize, Test),
 }
 
 /// What a rule reads of the arguments.

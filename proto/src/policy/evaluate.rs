@@ -12,7 +12,7 @@ use super::{
     value::{self, ValueRefusal},
 };
 use crate::{
-    limit::{Charge, Kind, Limit, Scope, identity::counter_key},
+    limit::{Charge, CounterKey, Kind, Limit, Scope, identity::counter_key},
     scan::value::Type,
 };
 use smallvec::SmallVec;
@@ -45,7 +45,12 @@ impl Policy {
         let shadow = None;
         match self.restrictions(call, usage) {
             None => Verdict::Admit { charges, shadow },
-            Some(found) => self.restricted(Verdict::Admit { charges, shadow }, found, call, usage),
+            Some(found) => self.restricted(
+                Verdict::Admit { charges, shadow },
+                found,
+                call.tool,
+                usage.asks_user(),
+            ),
         }
     }
 
@@ -77,7 +82,7 @@ impl Policy {
         if !matches!(verdict, Verdict::Deny(_))
             && let Some(found) = self.restrictions(call, usage)
         {
-            return self.restricted(verdict, found, call, usage);
+            return self.restricted(verdict, found, call.tool, usage.asks_user());
         }
         verdict
     }
@@ -124,7 +129,7 @@ impl Policy {
                 if applies(
                     step,
                     usage,
-                    all_hold(step, &rule.conditions, arguments, usage, call.unix_ms),
+                    all_hold(self, step, &rule.conditions, arguments, usage, call.unix_ms),
                 )? {
                     hold.after.extend(step.after.iter().map(String::as_str));
                     hold.add(Question::new(
@@ -269,7 +274,7 @@ impl Policy {
 
     fn method_denial(&self, method: &str) -> Option<Denial<'_>> {
         let always = METHODS_ALWAYS.contains(&method) || method.starts_with("notifications/");
-        let rule = match &self.methods {
+        let rule = match &*self.methods {
             _ if method == "tools/call" => return None,
             Methods::All => return None,
             Methods::Allow(names, _) if always || names.find(method).is_some() => return None,
@@ -290,11 +295,7 @@ impl Policy {
         charges: &mut Charges<'a>,
     ) -> Result<(), Denial<'a>> {
         if self.hidden.find(call.tool).is_some() {
-            let message = format!(
-                "The tool {} is hidden by the policy",
-                text::quoted(call.tool)
-            );
-            return Err(Denial::new(Code::Hidden, "(hidden)", message));
+            return Err(Denial::hidden(call.tool));
         }
         let plan = self.plan(call.tool)?;
         let arguments = &mut Arguments::new(call.arguments, call.types, &plan.paths);
@@ -307,12 +308,12 @@ impl Policy {
                 Check::Require(all) => applies(
                     step,
                     usage,
-                    all_hold(step, all, arguments, usage, call.unix_ms).map(|hold| !hold),
+                    all_hold(self, step, all, arguments, usage, call.unix_ms).map(|hold| !hold),
                 )?,
                 Check::DenyIf(all) => applies(
                     step,
                     usage,
-                    all_hold(step, all, arguments, usage, call.unix_ms),
+                    all_hold(self, step, all, arguments, usage, call.unix_ms),
                 )?,
                 Check::Charge(take, amount, key) => {
                     let amount = units(step, take, amount, arguments)?;
@@ -325,7 +326,7 @@ impl Policy {
                     if applies(
                         step,
                         usage,
-                        all_hold(step, &rule.conditions, arguments, usage, call.unix_ms),
+                        all_hold(self, step, &rule.conditions, arguments, usage, call.unix_ms),
                     )? {
                         return Err(Denial::new(Code::Approval, &*step.rule, &*step.message));
                     }
@@ -347,7 +348,7 @@ impl Policy {
         call: &ToolCall<'a>,
         usage: &dyn Usage,
     ) -> Result<Charge<'a>, Denial<'a>> {
-        let limit = &take.limit;
+        let limit = &self.limits[take.index];
         let scope_value = match (limit.scope, call.session) {
             (Scope::Session, Some(session)) => session,
             (Scope::Session, None) | (Scope::Grant, _) => call.grant,
@@ -358,10 +359,12 @@ impl Policy {
             call.keys?
                 .of(&self.limits, &self.secret, call.grant, take.of_grant?)
         };
-        let key = take.fixed.or_else(kept).unwrap_or_else(|| {
-            let key = key_value.as_deref();
-            counter_key(&self.secret, limit.identity, scope_value, key)
-        });
+        let key = self.fixed_keys[take.index]
+            .or_else(kept)
+            .unwrap_or_else(|| {
+                let key = key_value.as_deref();
+                counter_key(&self.secret, limit.identity, scope_value, key)
+            });
         if take.bounded && amount > limit.max {
             let used = usage.used(limit, key, call.unix_ms);
             return Err(self.limit_denial(limit, limit.max.saturating_sub(used), None));
@@ -455,6 +458,7 @@ fn read_claims<'a>(
 }
 
 fn all_hold<'a>(
+    policy: &Policy,
     step: &'a Step,
     conditions: &[Condition],
     arguments: &mut Arguments<'_>,
@@ -463,8 +467,10 @@ fn all_hold<'a>(
 ) -> Result<bool, Denial<'a>> {
     for condition in conditions {
         let (argument, holds) = match condition {
-            Condition::Counter(limit, key, test) => {
-                match counter_fits(test, limit, usage.used(limit, *key, unix_ms)) {
+            Condition::Counter(index, test) => {
+                let limit = &policy.limits[*index];
+                let key = policy.fixed_keys[*index].unwrap_or(CounterKey(0));
+                match counter_fits(test, limit, usage.used(limit, key, unix_ms)) {
                     true => continue,
                     false => return Ok(false),
                 }
@@ -532,7 +538,7 @@ fn units<'a>(
             "{path} is {found}; the policy counts it and needs a number"
         ));
     };
-    match take.limit.scale.units(number) {
+    match take.scale.units(number) {
         Ok(units) => Ok(units),
         Err(why) => refuse(&format!("{path} cannot be counted: {why}")),
     }

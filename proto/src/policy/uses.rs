@@ -7,7 +7,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Uses {
     /// It has any of what follows.
     pub any: bool,

@@ -1,4 +1,4 @@
-//! Policies: each document is read once and compiled once for every server that it is used on.
+//! Policies: each document is read and compiled once, and its servers share the rules.
 
 use super::{Entry, Resolver, Unusable, collect_pointers};
 use crate::{
@@ -19,6 +19,8 @@ use std::{
 
 /// Most memory of the patterns of all policies in a node's files, bytes; those of the cluster may take as much again.
 pub(crate) const PATTERN_BYTES_MAX: usize = 128 << 20;
+/// Stands for the server when a document is first compiled.
+const NO_SERVER: &str = "-";
 
 /// A policy's document as it was read.
 #[derive(Debug)]
@@ -80,8 +82,11 @@ impl PolicyDocument {
             secret: &settings.secret,
             sessions_per_grant: settings.sessions_per_grant,
         };
-        let folded = settings.baseline.over(&self.loaded.policy, server);
-        let policy = Arc::new(policy::compile(&folded, site)?);
+        let source = &self.loaded.policy;
+        let policy = Arc::new(match compiled.get(NO_SERVER) {
+            Some(first) => first.for_server(server, source, &settings.baseline),
+            None => policy::compile(&settings.baseline.over(source, server), site)?,
+        });
         compiled.insert(server.clone(), policy.clone());
         Ok(policy)
     }
@@ -192,7 +197,7 @@ impl Resolver<'_> {
             self.add_all(below(pointer, remarks.cloned().collect()));
             let document = PolicyDocument::new(name.to_owned(), self.file.clone(), loaded);
             // Some problems are found only here, and a document that no grant uses is checked too.
-            document.compile(&ServerName::new("-"), settings)?;
+            document.compile(&ServerName::new(NO_SERVER), settings)?;
             Ok(document)
         });
         outcome

@@ -1,0 +1,147 @@
+//! What a compiled policy has anew on each server: its limits, and the baseline's exceptions.
+
+use super::{LABEL_BYTES_MAX, Policy, Postures, revision};
+use crate::{
+    limit::{
+        Kind, Scope,
+        identity::{IdentityParts, counter_key},
+    },
+    policy::{baseline::Baseline, ir},
+};
+use std::sync::Arc;
+
+/// What tells a limit from the others of its policy.
+#[derive(Debug)]
+pub(super) struct LimitName {
+    pub tool: String,
+    pub counter: String,
+}
+
+impl Policy {
+    /// The same policy on another server, which shares the memory of its rules. `source` and
+    /// `baseline` must be what this one was compiled from.
+    pub fn for_server(&self, server: &str, source: &ir::Policy, baseline: &Baseline) -> Self {
+        let mut policy = self.clone();
+        policy.move_to(server);
+        let both = [server, &*self.server];
+        if baseline
+            .except
+            .iter()
+            .any(|own| both.contains(&&*own.server))
+        {
+            let folded = baseline.over(source, server);
+            policy.revision = revision(&folded);
+            if let (Some(postures), Some(own)) = (&mut policy.postures, Postures::of(&folded)) {
+                postures.except = own.except;
+            }
+        }
+        policy
+    }
+
+    /// Gives its limits, and those of its sections, the counters of this server.
+    pub(super) fn move_to(&mut self, server: &str) {
+        self.server = server.into();
+        self.limits.truncate(self.limit_names.len());
+        self.fixed_keys.clear();
+        for (limit, LimitName { tool, counter }) in self.limits.iter_mut().zip(&*self.limit_names) {
+            let limit = Arc::make_mut(limit);
+            limit.label = label(&[server, &self.name, tool, counter]);
+            // A limit over the whole gateway has the same counter on every server.
+            let server = if limit.scope == Scope::All {
+                "*"
+            } else {
+                server
+            };
+            let parts = IdentityParts {
+                server,
+                policy: &self.name,
+                tool,
+                counter,
+                scope: limit.scope,
+                window: match limit.kind {
+                    Kind::Rate(window) => Some(window),
+                    Kind::InFlight => None,
+                },
+                scale: limit.scale,
+                shadow: self.shadow,
+            };
+            limit.identity = parts.hash(&self.secret);
+            let is_fixed = matches!(limit.scope, Scope::Server | Scope::All) && !limit.has_key;
+            let key = is_fixed.then(|| counter_key(&self.secret, limit.identity, server, None));
+            self.fixed_keys.push(key);
+        }
+        for section in self.resources.iter_mut().chain(&mut self.prompts) {
+            section.move_to(server);
+            self.limits.extend_from_slice(&section.limits);
+        }
+    }
+}
+
+fn label(parts: &[&str]) -> Arc<str> {
+    let mut label = parts.join("/");
+    if label.len() > LABEL_BYTES_MAX {
+        label.truncate(label.floor_char_boundary(LABEL_BYTES_MAX));
+    }
+    label.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        limit::HashKey,
+        policy::{Exception, Posture, compile, compile::Site, load},
+    };
+
+    const POLICY: &str = "version: '1'
+default: deny
+tools:
+  a: { limits: [{ counter: own, window: hour, max: 9, scope: session }] }
+  b: { limits: [{ counter: here, window: hour, max: 9, scope: server }] }
+all_tools: { limits: [{ counter: all, window: day, max: 9, scope: all }] }
+prompts: { default: deny, names: { c: { limits: [{ counter: own, window: hour, max: 9 }] } } }
+";
+
+    #[test]
+    fn on_another_server_a_policy_shares_its_rules_and_is_as_if_compiled_there() {
+        let source = load(POLICY).unwrap().policy;
+        let baseline = Baseline {
+            posture: Posture::Ask,
+            except: vec![Exception {
+                server: "excepted".into(),
+                tool: "a".into(),
+            }],
+            ..Baseline::default()
+        };
+        let compiled = |server| {
+            let site = Site {
+                server,
+                policy: "p",
+                secret: &HashKey([1; 16]),
+                sessions_per_grant: 2,
+            };
+            compile(&baseline.over(&source, server), site).unwrap()
+        };
+        let own_parts = |policy: &Policy| {
+            let parts = [policy, policy.prompts.as_deref().unwrap()];
+            format!(
+                "{:?}",
+                parts.map(|own| (
+                    &own.server,
+                    &own.revision,
+                    &own.limits,
+                    &own.fixed_keys,
+                    &own.postures
+                ))
+            )
+        };
+        for (from, to) in [("one", "other"), ("one", "excepted"), ("excepted", "one")] {
+            let first = compiled(from);
+            let second = first.for_server(to, &source, &baseline);
+            assert_eq!(own_parts(&second), own_parts(&compiled(to)));
+            assert_eq!(second.limits.len(), 5);
+            assert!(Arc::ptr_eq(&first.tools, &second.tools));
+            assert!(Arc::ptr_eq(&first.entry_guards, &second.entry_guards));
+        }
+    }
+}
