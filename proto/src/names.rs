@@ -73,12 +73,16 @@ impl Glob {
         } else {
             other_last
         };
+        let fits = |first: &str, last: &str| start.starts_with(first) && end.ends_with(last);
+        if !fits(first, last) || !fits(other_first, other_last) {
+            return None;
+        }
         let name = format!(
             "{start}*{}*{}*{end}",
             middle.join("*"),
             other_middle.join("*")
         );
-        (self.matches(&name) && other.matches(&name)).then_some(name)
+        Some(name)
     }
 
     fn chars(&self) -> usize {

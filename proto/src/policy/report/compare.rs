@@ -344,14 +344,7 @@ fn overlaps(old: &Entries<'_>, new: &Entries<'_>, changes: &mut Vec<Change>) {
         return;
     }
     if before.len() * after.len() > PAIRS_MAX {
-        let what =
-            "there are too many to compare, and tools that match several may follow another one"
-                .to_owned();
-        return changes.push(Change::Policy {
-            name: "patterns",
-            what,
-            allows_more: true,
-        });
+        return changes.push(too_many("patterns"));
     }
     let [old_ranks, new_ranks] =
         [&before, &after].map(|patterns| BTreeMap::from_iter(patterns.iter().map(key).zip(0..)));
@@ -365,11 +358,13 @@ fn overlaps(old: &Entries<'_>, new: &Entries<'_>, changes: &mut Vec<Change>) {
             let moves = rank_now.is_none_or(|rank| new_rank < *rank)
                 && rank_then.is_none_or(|rank| old_rank < *rank);
             // Where one pattern covers the other, the comparison by names has found the same.
-            let is_known = old.standing(present.0).is_same(former.1)
-                && new.standing(present.0).is_same(present.1)
-                || old.standing(former.0).is_same(former.1)
-                    && new.standing(former.0).is_same(present.1);
-            if moves && !is_known && glob.common_name(other).is_some() {
+            let is_known = || {
+                old.standing(present.0).is_same(former.1)
+                    && new.standing(present.0).is_same(present.1)
+                    || old.standing(former.0).is_same(former.1)
+                        && new.standing(former.0).is_same(present.1)
+            };
+            if moves && glob.common_name(other).is_some() && !is_known() {
                 standings(
                     &format!("{} and {}", former.0, present.0),
                     former.1,
@@ -379,6 +374,16 @@ fn overlaps(old: &Entries<'_>, new: &Entries<'_>, changes: &mut Vec<Change>) {
                 );
             }
         }
+    }
+}
+
+/// What is not compared may allow more.
+pub(super) fn too_many(name: &'static str) -> Change {
+    Change::Policy {
+        name,
+        what: "there are too many to compare, and tools that match several may follow another one"
+            .to_owned(),
+        allows_more: true,
     }
 }
 

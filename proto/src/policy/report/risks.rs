@@ -14,27 +14,24 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
+/// Most comparisons with a pattern for the names that two patterns share.
+const MATCHES_MAX: usize = 50_000_000;
+
 /// A risk that takes the place of a guess may be the lower one, unless every posture restricts it.
 pub(super) fn changes(old: &Policy, new: &Policy) -> Vec<Change> {
     let both = [old, new];
     let [before, after] =
         both.map(|policy| Names::new(policy.risks.iter().map(|own| (&*own.name, own.risk))));
     let all = both.iter().flat_map(|policy| &policy.risks);
-    let names = BTreeSet::from_iter(all.map(|own| own.name.clone()));
-    // A tool that matches two patterns may go from the one to the other.
-    let globs = Vec::from_iter(
-        names
-            .iter()
-            .filter(|name| Glob::is_glob(name))
-            .map(|name| Glob::new(name)),
-    );
-    let pairs = globs.iter().enumerate();
-    let pairs = pairs.flat_map(|(at, one)| globs[..at].iter().map(move |other| (one, other)));
-    let shared = pairs.take(PAIRS_MAX).filter_map(|(one, other)| {
-        let label = format!("{} and {}", other.as_str(), one.as_str());
-        Some((label, one.common_name(other)?))
-    });
-    let named = names.iter().map(|name| (name.clone(), name.clone()));
+    let names = BTreeSet::from_iter(all.map(|own| &*own.name));
+    let edited = edited_names(old, new);
+    let shared = shared_names(&names, &edited);
+    let uncompared = shared
+        .is_none()
+        .then(|| compare::too_many("patterns with a risk"));
+    let edited = Names::new(edited.into_iter().map(|name| (name, ())));
+    let named = names.into_iter().filter(|name| edited.find(name).is_some());
+    let named = named.map(|name| (name.to_owned(), name.to_owned()));
     let change = |(tool, name): (String, String)| {
         let [was, is] = [&before, &after].map(|risks| risks.find(&name).copied());
         let word = |risk: Option<Risk>| risk.map_or("guessed", Risk::as_str);
@@ -50,7 +47,44 @@ pub(super) fn changes(old: &Policy, new: &Policy) -> Vec<Change> {
             allows_more,
         })
     };
-    named.chain(shared).filter_map(change).collect()
+    let compared = named.chain(shared.unwrap_or_default()).filter_map(change);
+    uncompared.into_iter().chain(compared).collect()
+}
+
+/// The entries that come, go, change their risk or move. A tool that matches none keeps its risk.
+fn edited_names<'p>(old: &'p Policy, new: &'p Policy) -> BTreeSet<&'p str> {
+    let entries = |policy: &'p Policy| policy.risks.iter().map(|own| (&*own.name, own.risk));
+    let [had, has] = [old, new].map(|policy| BTreeSet::from_iter(entries(policy)));
+    let is_kept = |entry: &(&'p str, Risk)| {
+        Glob::is_glob(entry.0) && had.contains(entry) && has.contains(entry)
+    };
+    let kept = entries(old)
+        .filter(is_kept)
+        .zip(entries(new).filter(is_kept));
+    let moved = kept.filter(|(was, is)| was != is).map(|(was, _)| was);
+    let changed = had.symmetric_difference(&has).copied();
+    changed.chain(moved).map(|(name, _)| name).collect()
+}
+
+/// A tool that matches two patterns may go from the one to the other if either is edited. Returns
+/// a label and such a tool's name for each pair, or `None` if there are too many.
+fn shared_names(names: &BTreeSet<&str>, edited: &BTreeSet<&str>) -> Option<Vec<(String, String)>> {
+    let globs = names.iter().filter(|name| Glob::is_glob(name));
+    let mut globs = Vec::from_iter(globs.map(|name| Glob::new(name)));
+    globs.sort_by_cached_key(|glob| !edited.contains(glob.as_str()));
+    let count = globs.partition_point(|glob| edited.contains(glob.as_str()));
+    if count.saturating_mul(globs.len() - count / 2) > PAIRS_MAX {
+        return None;
+    }
+    let pairs = globs[..count].iter().enumerate();
+    let pairs = pairs.flat_map(|(at, one)| globs[at + 1..].iter().map(move |other| [one, other]));
+    let mut shared = pairs.filter_map(|mut pair| {
+        pair.sort_by_key(|glob| glob.as_str());
+        let name = pair[1].common_name(pair[0])?;
+        Some((pair.map(Glob::as_str).join(" and "), name))
+    });
+    let found = Vec::from_iter(shared.by_ref().take(MATCHES_MAX / globs.len().max(1)));
+    shared.next().is_none().then_some(found)
 }
 
 /// A sentence for each change.
@@ -92,4 +126,41 @@ pub fn baseline_effects(baseline: &Baseline) -> Vec<String> {
         .chain(except)
         .chain(of_guards.map(|(_, sentence)| sentence))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A policy with this many patterns that all overlap, and with further entries.
+    fn policy(overlapping: usize, more: &str) -> Policy {
+        let entries = (0..overlapping).map(|at| format!("'a*{at}*': {{ risk: high }}, "));
+        let entries = String::from_iter(entries);
+        let text =
+            format!("version: '1'\ndefault: allow\nposture: ask\ntools: {{ {entries}{more} }}");
+        crate::policy::load(&text).unwrap().policy
+    }
+
+    fn said(old: &Policy, new: &Policy) -> Vec<String> {
+        changes(old, new).iter().map(Change::to_string).collect()
+    }
+
+    #[test]
+    fn only_the_pairs_of_edited_patterns_are_compared() {
+        let old = policy(5_000, "'z*x': { risk: high }, 'zy*': { risk: low }");
+        let new = policy(5_000, "'zy*': { risk: low }, 'z*x': { risk: high }");
+        assert!(edited_names(&old, &old).is_empty());
+        assert_eq!(edited_names(&old, &new).len(), 2);
+        assert_eq!(
+            said(&old, &new),
+            ["tool z*x and zy*: allows more: risk high → low"]
+        );
+    }
+
+    #[test]
+    fn pairs_beyond_the_bound_may_allow_more() {
+        let said = said(&policy(0, ""), &policy(600, ""));
+        assert!(said[0].starts_with("patterns with a risk: allows more: there are too many"));
+        assert_eq!(said.len(), 1 + 600);
+    }
 }
