@@ -1,6 +1,8 @@
 //! `tollgate check`
 
 mod cluster;
+mod definitions;
+mod dispatchers;
 mod findings;
 mod folder;
 mod live;
