@@ -40,6 +40,8 @@ pub(super) struct IdleCounters {
 struct Shard {
     session: Option<NodeSession>,
     counters: HashMap<Key, Record, Hasher>,
+    /// No window of these counters ends earlier, so a sweep need not read them until then.
+    first_end_ms: u64,
 }
 
 #[derive(Debug)]
@@ -90,6 +92,7 @@ impl IdleCounters {
             share: share.another(),
             bytes: write(names, rest),
         };
+        shard.first_end_ms = shard.first_end_ms.min(record.end_of(rest.window));
         shard.counters.insert(halves(key), record);
         true
     }
@@ -157,12 +160,20 @@ impl IdleCounters {
                 break;
             };
             let mut shard = lock(shard);
+            if shard.first_end_ms > ledger_ms.max(about_ms) {
+                continue;
+            }
             let before = shard.counters.len();
+            let mut first_end_ms = u64::MAX;
             shard.counters.retain(|_, record| {
                 let end_ms = record.end_ms();
-                due |= end_ms > ledger_ms && end_ms <= about_ms;
+                if end_ms > ledger_ms {
+                    first_end_ms = first_end_ms.min(end_ms);
+                }
                 end_ms > ledger_ms
             });
+            shard.first_end_ms = first_end_ms;
+            due |= first_end_ms <= about_ms;
             gone += before - shard.counters.len();
             if shard.counters.len() < shard.counters.capacity() / 4 {
                 shard.counters.shrink_to_fit();

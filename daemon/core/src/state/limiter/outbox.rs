@@ -166,10 +166,14 @@ impl Message {
         }
         for (sent, is_recorded) in self.balances.iter().zip(&reply.recorded) {
             // Once its window is over, a balance is needless even if its limit is unknown.
-            if *is_recorded || sent.end_ms <= at.now_ms {
-                shared.update_active(sent.balance.key, now, |holder, _| {
+            if (*is_recorded || sent.end_ms <= at.now_ms)
+                && let Some(counter) = shared.active_counter(sent.balance.key)
+            {
+                shared.update(&counter, now, |holder, _| {
                     holder.balance_recorded(session, &sent.balance);
                 });
+                // Most counters have nothing more to do, and need no visit at the next tick.
+                shared.deactivate(&counter, now);
             }
         }
     }

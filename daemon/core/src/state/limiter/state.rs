@@ -342,10 +342,13 @@ impl LimiterState {
         now: Now,
         update: impl FnOnce(&mut Holder, &Bucket),
     ) {
-        let counter = self.counters.get(&key).map(|found| found.value().clone());
-        if let Some(counter) = counter {
+        if let Some(counter) = self.active_counter(key) {
             self.update(&counter, now, update);
         }
+    }
+
+    pub(super) fn active_counter(&self, key: CounterKey) -> Option<Arc<Counter>> {
+        self.counters.get(&key).map(|found| found.value().clone())
     }
 
     fn seed(&self) -> u64 {
@@ -365,8 +368,7 @@ impl LimiterState {
 
     /// Units charged in the current window, and the window's end; `None` if this node knows nothing about it.
     pub(super) fn usage_of(&self, key: CounterKey, at_ms: u64) -> Option<(u64, u64)> {
-        let counter = self.counters.get(&key).map(|found| found.value().clone());
-        let (charged, end_ms) = match counter {
+        let (charged, end_ms) = match self.active_counter(key) {
             Some(counter) => {
                 let rate = counter.as_rate()?;
                 let view = rate.lock().holder.view(&rate.bucket);

@@ -78,8 +78,7 @@ impl LimiterState {
     /// Processes due counters and sends what they have to say.
     pub(super) fn process_due(self: &Arc<Self>, now: Now) {
         for (due_ns, key) in self.timers.due(now.boot_ns, DUE_MAX) {
-            let counter = self.counters.get(&key).map(|found| found.value().clone());
-            match counter {
+            match self.active_counter(key) {
                 Some(counter) => self.process_counter(&counter, due_ns, now),
                 None => self.timers.forget(due_ns, key),
             }
