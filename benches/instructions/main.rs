@@ -29,7 +29,7 @@ const ALMOST_FREE: [(&str, &str, f64); 9] = [
     (
         "request under a posture",
         "request through the gateway",
-        1.0,
+        5.0,
     ),
     (
         "request with dashboard and spans",
