@@ -175,8 +175,11 @@ pub fn tried(
         unix_ms: clock::now().unix_ms,
     };
     let tools = listed.map(GuessedTools::of_shown);
-    let tools = tools.as_ref().map(|tools| tools as _);
-    let report = trial_at_server(baseline, tools, &loaded, &trial).map_err(bad)?;
+    let known = tools.as_ref().map(|tools| tools as _);
+    let mut report = trial_at_server(baseline, known, &loaded, &trial).map_err(bad)?;
+    if let Some(tools) = &tools {
+        report = tools.with_pins(report, &trial, false);
+    }
     // Rules such as `(default deny)` are not written anywhere.
     let written = report
         .rule

@@ -390,8 +390,8 @@ pub(super) async fn enforced(
     listed: Arc<AssessedTools>,
 ) -> Result<Vec<Tool>, AdminError> {
     let pins = state.pins.document(&server.name).await;
-    let is_pinned = server.rules.is_pinned();
-    super::blocking::aside(move || Ok(listed.enforced(&pins, is_pinned))).await
+    let mode = server.rules.pin;
+    super::blocking::aside(move || Ok(listed.enforced(&pins, mode))).await
 }
 
 /// The tools that a request asks for, without overrides.

@@ -115,9 +115,7 @@ pub fn run(args: &ToolsArgs) -> anyhow::Result<ExitCode> {
         if !values.is_empty() {
             reason += &format!(", with {}", values.join(" or "));
         }
-        if guess.is_settled() {
-            reason += "; a doubt about it is settled";
-        }
+        let reason = guess.with_remarks(reason);
         [
             tool.name,
             assessed.class_word().into(),
@@ -304,13 +302,19 @@ pub(super) fn adopt_enforced(
     }
     let enforced = list_by_gateway(gateway, name)
         .context("the risks are guessed without the gateway's pins and settled doubts")?;
+    let mut others = tools.len();
     for (theirs, guess) in enforced {
         if let Ok(at) = tools.binary_search_by(|(own, _)| own.name.cmp(&theirs.name))
             && texts(&tools[at].0) == texts(&theirs)
         {
             tools[at].1 = guess;
+            others = others.saturating_sub(1);
         }
     }
+    anyhow::ensure!(
+        others == 0,
+        "the running gateway has other definitions for {others} of these tools, so it may enforce other risks"
+    );
     Ok(())
 }
 

@@ -219,6 +219,9 @@ pub struct ToolRatings {
     pub doubt: Option<CallRating>,
     /// The argument that names another tool, whose risk counts too.
     pub dispatch: Option<String>,
+    /// `pin: enforce` denies every call until the definition is accepted.
+    #[serde(default)]
+    pub withheld: bool,
 }
 
 /// An argument that selects what a tool does. A missing or unknown value counts as the worst.

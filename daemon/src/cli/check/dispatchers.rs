@@ -6,18 +6,16 @@ use crate::{
 };
 use proto::policy::report::{self, Dispatcher};
 
-/// A warning for each such tool through which calls escape a rule. See [`Dispatcher::is_fetched`].
+/// A warning for each such tool through which calls escape a rule.
 pub(super) fn bypassed_rules(
     policy: &PolicyDocument,
     tools: &RatedTools,
-    is_fetched: bool,
 ) -> Vec<FileProblem> {
     let dispatchers = tools.iter().filter(|(tool, _)| tool.calls_others());
     let problems = dispatchers.filter_map(|(tool, guess)| {
         let dispatcher = Dispatcher {
             tool: &tool.name,
             argument: guess.dispatch.as_deref(),
-            is_fetched,
         };
         Some(FileProblem {
             file: policy.file.clone(),

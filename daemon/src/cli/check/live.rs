@@ -10,7 +10,7 @@ use crate::{
     },
     config::{FileProblem, Loaded, PolicyDocument},
     credentials::{AS_EACH_PERSON, USE_LOGIN},
-    view::{PinMode, Server},
+    view::Server,
 };
 use anyhow::bail;
 use proto::{
@@ -156,12 +156,8 @@ pub(super) fn check(
             .filter(|(name, _)| **name == *policy.name);
         let mut has_dispatcher = false;
         for (_, name) in own.clone() {
-            let Some((server, tools)) = view.servers.get(name).zip(definitions.get(name)) else {
-                continue;
-            };
-            let is_fetched =
-                server.rules.pin == PinMode::Enforce || !view.baseline.posture.is_open();
-            problems.extend(bypassed_rules(policy, tools, is_fetched));
+            let Some(tools) = definitions.get(name) else { continue; };
+            problems.extend(bypassed_rules(policy, tools));
             has_dispatcher |= tools.iter().any(|(_, guess)| guess.dispatch.is_some());
         }
         for (tool, _) in own
@@ -195,6 +191,7 @@ pub(super) fn check(
         // A server need not list the tools that one of its tools calls by name.
         for problem in unmatched.iter_mut().filter(|_| has_dispatcher) {
             problem.severity = Severity::Note;
+            problem.message += "; the rule still holds for a tool that is called by name";
         }
         let servers = view
             .policies

@@ -2,7 +2,7 @@
 
 use super::{dispatchers::bypassed_rules, findings::Findings, live::Definitions};
 use crate::{
-    catalog::GuessedTools, cli::tools::RatedTools, clock, config::PolicyDocument, file, view::View,
+    catalog::GuessedTools, cli::tools::RatedTools, clock, config::PolicyDocument, file, view::{PinMode, View},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use proto::{
@@ -160,8 +160,7 @@ impl TrialArgs {
         for policy in policies.iter().filter(|policy| is_asked(&policy.name)) {
             super::announce(out, policy);
             if let Some(tools) = &given {
-                let is_fetched = view.is_some_and(|view| !view.baseline.posture.is_open());
-                out.problems(bypassed_rules(policy, tools, is_fetched));
+                out.problems(bypassed_rules(policy, tools));
             }
             let answers = match answers(policy, &trial, view, given.as_ref(), listed) {
                 Ok(answers) => answers,
@@ -252,12 +251,18 @@ fn answer_at<'a>(
     }
     let baseline = view.map(|view| (&*view.baseline, server));
     let tools = tools.cloned().map(GuessedTools);
-    trial::trial_at_server(
+    let report = trial::trial_at_server(
         baseline,
         tools.as_ref().map(|tools| tools as _),
         &policy.loaded,
         &trial,
-    )
+    )?;
+    let own = view.and_then(|view| view.servers.get(server));
+    let enforces_pins = own.is_some_and(|own| own.rules.pin == PinMode::Enforce);
+    Ok(match tools {
+        Some(tools) => tools.with_pins(report, &trial, enforces_pins),
+        None => report,
+    })
 }
 
 fn read_text(path: &Path) -> anyhow::Result<String> {

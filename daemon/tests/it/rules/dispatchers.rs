@@ -2,6 +2,7 @@
 
 use super::{settled::Browser, shown_risks::assert_checked};
 use serde_json::{Value, json};
+use std::sync::{Arc, atomic::{AtomicUsize, Ordering::Relaxed}};
 use support::{
     dashboard::between,
     setups::{
@@ -81,7 +82,6 @@ fn a_named_tool_that_is_hidden_or_always_denied_is_not_reached() {
     ] {
         let both = gateway(&browser.server.entry(), &keys, "");
         let client = &both.1;
-        client.modern("tools/list", json!({})).message();
         assert_like_direct_call(&both, name, expected);
         assert_like_direct_call(&both, "list_notes", "done");
         assert_eq!(through(client, "found"), "done");
@@ -142,7 +142,7 @@ fn a_named_tool_that_pins_withhold_is_not_reached() {
     let browser = Browser::start(true);
     let mut server = browser.server.entry();
     server["pin"] = "enforce".into();
-    let (_gate, client) = gateway(&server, &json!({}), "");
+    let (gate, client) = gateway(&server, &json!({}), "");
     assert_eq!(through(&client, "click"), "done");
     browser.change("description", "Does something else.");
     client.modern("tools/list", json!({})).message();
@@ -154,6 +154,45 @@ fn a_named_tool_that_pins_withhold_is_not_reached() {
     ] {
         assert_eq!(through(&client, name), expected, "{name}");
     }
+    assert!(done(&gate, "tools s").contains("withheld"));
+    for (tool, expected) in [("call_tool", "deny"), ("click", "deny"), ("list_notes", "allow")] {
+        assert_checked(&gate, tool, &json!({ "name": "click" }), expected);
+    }
+}
+
+#[test]
+fn only_a_tool_that_is_named_like_a_dispatcher_needs_the_whole_list() {
+    let pages = Arc::new(AtomicUsize::new(0));
+    let last_page = Arc::new(AtomicUsize::new(1));
+    let (sent, last) = (pages.clone(), last_page.clone());
+    let server = played::played(true, move |asked| {
+        if asked.method != "tools/list" {
+            return asked.text("done");
+        }
+        sent.fetch_add(1, Relaxed);
+        let schema = json!({ "properties": { "name": {}, "arguments": {} } });
+        let tools = json!([{ "name": "call_tool", "inputSchema": schema }]);
+        match last.load(Relaxed) {
+            0 => asked.error(-32603),
+            1 => asked.result(json!({ "tools": tools })),
+            _ if asked.params["cursor"].is_null() => asked.result(json!({ "tools": tools, "nextCursor": "2" })),
+            _ => asked.result(played::tools(["wipe"])),
+        }
+    });
+    let keys = json!({ "default": "deny", "tools": { "call_tool": {} } });
+    let (_gate, client) = gateway(&server.entry(), &keys, "");
+    assert_eq!([(); 3].map(|()| through(&client, "found")), ["done"; 3]);
+    assert_eq!(pages.load(Relaxed), 1);
+
+    last_page.store(2, Relaxed);
+    client.modern("tools/list", json!({})).message();
+    assert_eq!(through(&client, "wipe"), "default");
+
+    last_page.store(0, Relaxed);
+    let keys = json!({ "posture": "ask", "tools": { "*": { "risk": "low" } } });
+    let (_other, client) = gateway(&server.entry(), &keys, "");
+    assert_eq!(outcome(&client, "found", json!({})), "done");
+    assert_eq!(through(&client, "found"), "unreachable");
 }
 
 #[test]

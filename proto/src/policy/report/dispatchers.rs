@@ -19,8 +19,6 @@ pub struct Dispatcher<'a> {
     pub tool: &'a str,
     /// The argument that names the other tool. `None`: calls cannot be followed.
     pub argument: Option<&'a str>,
-    /// Whether the baseline or pins make the gateway fetch its definition before a call.
-    pub is_fetched: bool,
 }
 
 /// A warning about the rules that do not hold for the tools which `dispatcher` calls.
@@ -91,7 +89,6 @@ impl Dispatcher<'_> {
             rules.push(format!("the rules for {}", names.join(", ")));
         }
         let is_followed = self.argument.is_some();
-        let is_fetched = self.is_fetched || !policy.posture.is_open();
         let has_risk = policy
             .risks
             .iter()
@@ -109,10 +106,6 @@ impl Dispatcher<'_> {
             (
                 is_followed && policy.unlisted == Unlisted::Deny,
                 "`default: deny` if the server does not list their tool",
-            ),
-            (
-                is_followed && policy.withholds_tools() && !is_fetched,
-                "`hide` and denials until a client has listed the tools",
             ),
         ];
         rules.extend(
@@ -145,7 +138,7 @@ mod tests {
             ("allow", name, None),
             ("deny\ntools: { pay: {} }", name, None),
             ("deny\ntools: { call: {} }", name, Some("`default: deny`")),
-            ("allow\nhide: [pay]", name, Some("until a client")),
+            ("allow\nhide: [pay]", name, None),
             ("allow\nhide: [pay]\nposture: ask", name, None),
             ("allow\nhide: [pay]\nposture: ask", None, Some("denials:")),
             (
@@ -173,7 +166,6 @@ mod tests {
                 Dispatcher {
                     tool: "call",
                     argument,
-                    is_fetched: false,
                 },
             );
             let message = found.map(|problem| problem.message).unwrap_or_default();

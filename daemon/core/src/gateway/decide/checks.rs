@@ -112,11 +112,8 @@ impl<'a> Checks<'a> {
         let snapshot = policy.and_then(|policy| self.snapshot(policy, &subject, session));
         let limited = session.filter(|_| policy.is_some_and(|policy| policy.limits_sessions()));
         let session_name = limited.map(|session| session.name.text());
-        // A posture looks the definition up by itself.
         let definition = (snapshot.as_ref())
-            .filter(|_| {
-                policy.is_some_and(|policy| policy.reads_arguments() || !policy.has_posture())
-            })
+            .filter(|_| policy.is_some_and(Policy::reads_arguments))
             .and_then(|snapshot| self.best_definition(snapshot, subject.tool()?));
         let caller = Caller {
             grant: self.context.caller.owner(),
@@ -131,10 +128,7 @@ impl<'a> Checks<'a> {
         };
         let has_rules = self.view.rules.any;
         let is_plain = !has_rules
-            && !policy.is_some_and(Policy::has_posture)
-            && definition
-                .or_else(|| Some(snapshot.as_ref()?.last_known(subject.tool()?)?.0))
-                .is_none_or(|definition| definition.guess().dispatch.is_none());
+            && !policy.is_some_and(|policy| policy.has_posture() || super::definition::follows_named_tool(policy, &subject));
         let mut verdict = if is_plain {
             admit(&subject, policy, &caller, limiter.usage())
         } else {

@@ -9,7 +9,7 @@ use crate::{
         route::Target,
     },
     servers::{
-        catalog::{DEFINITION_LIFE, Definition, Snapshot},
+        catalog::{DEFINITION_LIFE, Definition, Snapshot, is_named_like_dispatcher},
         sessions::Session,
     },
 };
@@ -33,6 +33,13 @@ pub(super) enum NoDefinition<'a> {
     ListFailed(&'a str),
 }
 
+/// Whether a call may name another tool that the policy restricts.
+#[inline]
+pub(super) fn follows_named_tool(policy: &Policy, subject: &Subject<'_>) -> bool {
+    (policy.withholds_tools() || policy.has_posture())
+        && subject.tool().is_some_and(is_named_like_dispatcher)
+}
+
 impl<'a> Checks<'a> {
     /// The one snapshot that all rules read. `None`: no rule needs a definition for this message.
     #[inline]
@@ -44,7 +51,7 @@ impl<'a> Checks<'a> {
     ) -> Option<Rc<Snapshot>> {
         let is_needed = policy.reads_arguments()
             || policy.has_posture()
-            || policy.withholds_tools()
+            || follows_named_tool(policy, subject)
             || self.view.rules.any && (self.enforces_pins() || !policy.uses.deciders.is_empty());
         let kind = match is_needed.then(|| subject.target())??.kind {
             TargetKind::Tool => DefinitionKind::Tool,
@@ -74,6 +81,20 @@ impl<'a> Checks<'a> {
         name: &str,
     ) -> Result<&'s Definition, NoDefinition<'a>> {
         self.definition_within(snapshot, name, self.life())
+    }
+
+    /// The definition of a tool that a call names. The tools behind a search are never listed, so
+    /// a current list that lacks one is not requested again.
+    pub(super) fn definition_of_named<'s>(
+        &self,
+        snapshot: Option<&'s Snapshot>,
+        name: &str,
+    ) -> Result<&'s Definition, NoDefinition<'a>> {
+        let lacks = |own: &Snapshot| own.lacks(name, self.life(), self.context.now.boot_ns);
+        match self.definition(snapshot, name) {
+            Err(NoDefinition::Needs(_)) if snapshot.is_some_and(lacks) => Err(NoDefinition::Unlisted),
+            other => other,
+        }
     }
 
     /// The definition for checks that can only deny by it. To save a list, they also take one that

@@ -1,10 +1,10 @@
 //! Evaluates a policy with what the definitions of a server's tools say: the risk of a call, and
 //! the tool that it calls by name.
 
-use super::{checks::Checks, definition::NoDefinition};
+use super::{checks::Checks, definition::{NoDefinition, follows_named_tool}};
 use crate::{
     gateway::{request::context::NeededFact, route::Target},
-    servers::catalog::{CallGuess, Definition, Guess, Snapshot},
+    servers::catalog::{CallGuess, Definition, Guess, Snapshot, is_named_like_dispatcher},
 };
 use proto::{
     admit::{Caller, Subject, admit},
@@ -61,12 +61,17 @@ struct ToolsOfCall<'s, 'a> {
 }
 
 impl ToolsOfCall<'_, '_> {
-    /// An outdated definition counts too, so that an announced change opens no way to a tool.
     fn known(&self, tool: &str) -> Option<&Definition> {
         let snapshot = self.snapshot.filter(|_| self.checks.starts_call())?;
-        self.checks
-            .best_definition(snapshot, tool)
-            .or_else(|| Some(snapshot.last_known(tool)?.0))
+        let why = match self.checks.definition_of_named(Some(snapshot), tool) {
+            Ok(definition) => return Some(definition),
+            Err(NoDefinition::Unlisted) => return None,
+            Err(NoDefinition::ListFailed(why)) => Unrated::ListFailed(why),
+            Err(NoDefinition::Needs(fact)) if self.checks.may_list_tools() => Unrated::Needs(fact),
+            Err(NoDefinition::Needs(_)) => return Some(snapshot.last_known(tool)?.0),
+        };
+        self.unrated.set(Some(why));
+        None
     }
 }
 
@@ -83,7 +88,8 @@ impl KnownTools for ToolsOfCall<'_, '_> {
     }
 
     fn dispatch(&self, tool: &str) -> Option<&str> {
-        self.known(tool)?.guess().dispatch.as_deref()
+        let definition = is_named_like_dispatcher(tool).then(|| self.known(tool))??;
+        definition.guess().dispatch.as_deref()
     }
 
     fn is_listed(&self, tool: &str) -> bool {
@@ -110,27 +116,15 @@ impl<'a> Checks<'a> {
         let policy = self.binding.policy.as_deref();
         let mut verdict = admit(subject, policy, caller, &facts);
         if let Some((policy, tool)) = policy.zip(subject.tool())
-            && !matches!(verdict, Verdict::Deny(_))
+            && follows_named_tool(policy, subject)
         {
-            let definition = snapshot.and_then(|snapshot| self.best_definition(snapshot, tool));
-            // A `risk` or an exception does not say whether its tool calls others.
-            if definition.is_none()
-                && policy.enforces_posture()
-                && let Err(why) = self.rating(snapshot, tool, None, Doubts::Count)
+            let arguments = self.message.arguments;
+            verdict = policy.with_named_tool(verdict, tool, arguments, &tools, self.asks_user);
+            if !matches!(verdict, Verdict::Deny(_))
+                && (policy.enforces_posture() || !policy.is_shadow())
+                && let Some(why) = tools.unrated.take()
             {
                 return why.verdict();
-            }
-            if definition
-                .or_else(|| tools.known(tool))
-                .is_some_and(|known| known.guess().dispatch.is_some())
-            {
-                verdict = policy.with_named_tool(
-                    verdict,
-                    tool,
-                    self.message.arguments,
-                    &tools,
-                    self.asks_user,
-                );
             }
         }
         match tools.unrated.take() {

@@ -202,11 +202,10 @@ impl<'a> Checks<'a> {
             match self.named_tool(snapshot, name) {
                 Some(NamedTool::Name(named)) => {
                     noun = "call's named tool";
-                    accepted = match is_accepted(&named) {
-                        // The tools behind a search are in no list, so none could ever be accepted.
-                        Err(NoDefinition::Unlisted) => Ok(true),
-                        other => other,
-                    };
+                    // The tools behind a search are in no list, so none could ever be accepted.
+                    if !matches!(self.definition_of_named(snapshot, &named), Err(NoDefinition::Unlisted)) {
+                        accepted = is_accepted(&named);
+                    }
                 }
                 Some(NamedTool::Unclear) => {
                     return Ok(Some(Denial::new(Code::Rule, "(pin)", NamedTool::UNCLEAR)));

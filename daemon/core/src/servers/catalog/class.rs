@@ -22,6 +22,7 @@ mod training;
 mod words;
 mod writing;
 
+pub use dispatch::is_named_like_dispatcher;
 pub use guess::{Assessment, CallGuess, Guess, risk_of, risk_of_definition};
 
 use super::ToolDefinition;

@@ -41,13 +41,14 @@ impl Catalog {
         if is_new {
             self.note_new_page(server);
         }
+        let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
         let page = DatedPage {
+is_only_page: request.begins_list && cursor.is_none(),
             page,
             route: key.route,
             requested: request.stamp,
             arrived_ns: clock::boot_ns(),
         };
-        let cursor = result.get("nextCursor").and_then(|cursor| cursor.as_str());
         let mut fits = true;
         for key in [key.on_any_connection(), key] {
             self.declare(server, key, |tools: &mut Tools| {

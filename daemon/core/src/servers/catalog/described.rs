@@ -15,7 +15,7 @@ use crate::{
     base::{
         clock,
         metrics::{ServerMetrics, reason},
-        view::{Server, Transport},
+        view::{PinMode, Server, Transport},
     },
     servers::upstream::{Context, Error, ErrorKind},
     state::pins::PinDocument,
@@ -61,20 +61,22 @@ pub struct ListError {
 }
 
 impl AssessedTools {
-    /// The tools with the risk that postures enforce. Without `is_pinned`, only the settled doubts
+    /// The tools with the risk that postures enforce. Under `pin: off`, only the settled doubts
     /// of `pins` count.
-    pub fn enforced(&self, pins: &PinDocument, is_pinned: bool) -> Vec<Tool> {
+    pub fn enforced(&self, pins: &PinDocument, mode: PinMode) -> Vec<Tool> {
         let tools = self.tools.iter().zip(&self.places).map(|(tool, place)| {
             let Some(listed) = place.and_then(|at| self.pages[at].by_name.get(&tool.name)) else {
                 return tool.clone();
             };
-            let others = is_pinned.then(|| pins.forms_beside(&tool.name, &listed.digests()[0]));
+            let others = (mode != PinMode::Off).then(|| pins.forms_beside(&tool.name, &listed.digests()[0]));
             let others = others.into_iter().flatten().map(str::as_bytes);
             let others = Vec::from_iter(others.map(Guess::of_definition));
-            listed
+            let mut guess = listed
                 .guess()
-                .enforced(&others, |digest| pins.is_settled(&tool.name, digest))
-                .shown(tool.clone().into())
+                .enforced(&others, |digest| pins.is_settled(&tool.name, digest));
+            guess.is_withheld = mode == PinMode::Enforce
+                && !pins.accepts_tool(&tool.name, &listed.json, clock::now().unix_ms);
+            guess.shown(tool.clone().into())
         });
         tools.collect()
     }

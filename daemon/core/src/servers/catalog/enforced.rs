@@ -5,7 +5,8 @@ use super::{Guess, ToolClass, ToolDefinition};
 use crate::{lock, state::pins::PinDocument};
 use proto::{
     admin::servers::{CallRating, RatedArgument, RatedValue, Tool, ToolRatings},
-    policy::{Choice, KnownTools, Rating, ToolRisk},
+    policy::{Choice, Code, KnownTools, NamedTool, Rating, TargetKind, ToolRisk, report::CallReport},
+ trial::Trial,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Mutex};
@@ -14,13 +15,21 @@ use std::{collections::BTreeSet, sync::Mutex};
 const REASONS_MAX: usize = 50_000;
 
 impl Guess {
-    /// Describes a tool by this guess.
-    pub(super) fn shown(&self, tool: ToolDefinition) -> Tool {
-        let assessed = self.assessment();
-        let mut reason = assessed.reason.to_owned();
+    /// Adds to the reason for a tool's risk what a gateway has said about it.
+    pub fn with_remarks(&self, mut reason: String) -> String {
         if self.is_settled() {
             reason += "; a doubt about it is settled";
         }
+        if self.is_withheld {
+            reason += "; it is withheld until its definition is accepted";
+        }
+        reason
+    }
+
+    /// Describes a tool by this guess.
+    pub(super) fn shown(&self, tool: ToolDefinition) -> Tool {
+        let assessed = self.assessment();
+        let reason = self.with_remarks(assessed.reason.to_owned());
         let value = |(value, rating): &(Value, Rating)| RatedValue {
             value: value.clone(),
             rating: sent(*rating),
@@ -46,6 +55,7 @@ impl Guess {
                 choices: choices.collect(),
                 doubt: self.doubt.map(sent),
                 dispatch: self.dispatch.clone(),
+withheld: self.is_withheld,
             }),
         }
     }
@@ -72,6 +82,7 @@ impl Guess {
             doubt: ratings.doubt.as_ref().map(received),
             digest: tool.digest.as_deref().map(Into::into),
             dispatch: ratings.dispatch.clone(),
+is_withheld: ratings.withheld,
         }
     }
 }
@@ -108,6 +119,31 @@ impl GuessedTools {
                 .map(|tool| (tool.clone().into(), Guess::of_shown(tool)))
                 .collect(),
         )
+    }
+
+    /// Turns the report of a trial into a denial if pins withhold its tool, or the one that it names.
+    pub fn with_pins(&self, report: CallReport, trial: &Trial<'_>, withholds_unlisted: bool) -> CallReport {
+        let is_denied = !report.admitted && report.code != Code::Approval.as_str();
+        if is_denied || trial.target.kind != TargetKind::Tool {
+            return report;
+        }
+        let tool = trial.target.name;
+        let is_withheld = |name: &str| Some(self.guess(name)?.is_withheld);
+        let named = NamedTool::of(self, tool, Some(trial.arguments.trim().as_bytes()));
+        if !is_withheld(tool).unwrap_or(withholds_unlisted)
+            && !matches!(named, Some(NamedTool::Name(name)) if is_withheld(&name) == Some(true))
+        {
+            return report;
+        }
+        CallReport {
+            admitted: false,
+            code: Code::Changed.as_str(),
+            rule: None,
+            message: Some("The server lists no accepted definition of this tool".into()),
+            charges: Vec::new(),
+            questions: Vec::new(),
+            effects: Vec::new(),
+        }
     }
 
     fn guess(&self, name: &str) -> Option<&Guess> {

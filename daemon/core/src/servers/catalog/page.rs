@@ -44,7 +44,7 @@ pub(super) struct Page {
 #[derive(Debug)]
 pub struct Definition {
     /// As the server wrote it.
-    json: Box<[u8]>,
+    pub(super) json: Box<[u8]>,
     /// Other definitions that the page has under the same name.
     rivals: Vec<Box<[u8]>>,
     types: Option<ArgumentTypes>,

@@ -45,6 +45,8 @@ pub(super) struct DatedPage {
     pub requested: Stamp,
     /// When it arrived, by the boot clock.
     pub arrived_ns: u64,
+    /// It is both the first page of its list and the last.
+    pub is_only_page: bool,
 }
 
 /// The request for one page of a list.
@@ -68,6 +70,17 @@ impl Snapshot {
             let is_current = tools.is_latest(dated, self.changed) && age < life;
             (is_current && dated.route == self.key.route).then_some(definition)
         })
+    }
+
+    /// Whether a current list is known to lack this name. Only a list of one page can show that,
+    /// because a client need not read all pages.
+    pub fn lacks(&self, name: &str, life: Duration, now_ns: u64) -> bool {
+        let Some((tools, dated)) = (self.own.as_ref()).and_then(|own| Some((own, own.pages.first()?))) else {
+            return false;
+        };
+        let age = Duration::from_nanos(now_ns.saturating_sub(dated.arrived_ns));
+        let is_current = tools.is_latest(dated, self.changed) && age < life;
+        is_current && dated.is_only_page && !dated.page.is_cut && !dated.page.by_name.contains_key(name)
     }
 
     /// The definition in a list that was requested on the reader's own connection at `stamp` or

@@ -243,6 +243,11 @@ impl PinDocument {
                 .is_some_and(|pin| pin.accepts_in_other_era(definition))
     }
 
+    /// Whether a tool's definition, which has passed the scanner, is accepted in either era.
+    pub fn accepts_tool(&self, name: &str, json: &[u8], now_ms: u64) -> bool {
+        self.accepts_in_any_era(DefinitionKind::Tool, &Definition::new(name, json), now_ms)
+    }
+
     /// The tools that have several forms, of which not all are accepted.
     pub(super) fn changed_tools(&self) -> impl Iterator<Item = &String> {
         let known = self.kinds.get(&DefinitionKind::Tool).into_iter();

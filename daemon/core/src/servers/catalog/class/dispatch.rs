@@ -17,24 +17,39 @@ const INPUTS: &str = "argument arg kwarg parameter param input payload";
 pub(super) enum Dispatch {
     /// By this top-level argument.
     By(String),
-    /// By a name inside another value, by several names, by a name at another server, or by the
-    /// name of an operation that is no tool.
+    /// In another way, such as by several names. A tool that only seems to call others counts here
+    /// too, so that a policy's `risk` can correct the guess.
     Untraceable,
+}
+
+/// Whether a tool's name says that it calls others. Only such a tool is followed, so the calls of
+/// all others need no definition for that.
+#[inline]
+pub fn is_named_like_dispatcher(tool: &str) -> bool {
+    let name = tool.as_bytes();
+    let ends_with = |verb: &[u8]| name[name.len().saturating_sub(verb.len())..].eq_ignore_ascii_case(verb);
+    // Splitting a name into words allocates, which most calls are spared.
+    if name.windows(4).any(|part| part.eq_ignore_ascii_case(b"tool")) {
+        let words = Words::of(tool);
+        words.has(CALLS) || words.has("use run exec execute")
+    } else {
+        ends_with(b"call") || ends_with(b"dispatch") || ends_with(b"invoke")
+    }
 }
 
 impl ToolDefinition {
     /// Whether it is guessed to call other tools, even in a way that cannot be followed.
     pub fn calls_others(&self) -> bool {
-        Signs::of(self).is_some_and(|signs| signs.dispatch().is_some())
+        Signs::of(self).is_some_and(|signs| signs.dispatch(&self.name).is_some())
     }
 }
 
 impl Signs<'_> {
-    pub(super) fn dispatch(&self) -> Option<Dispatch> {
+    pub(super) fn dispatch(&self, tool: &str) -> Option<Dispatch> {
         let takes = |list| {
             self.arguments
                 .iter()
-                .any(|argument| argument.name.has(list))
+                .any(|argument| (argument.is_object || !argument.is_flag) && argument.name.has(list))
         };
         if !takes(INPUTS) {
             return None;
@@ -51,6 +66,7 @@ impl Signs<'_> {
             [] => None,
             [only]
                 if only.nesting == Nesting::Top
+                    && is_named_like_dispatcher(tool)
                     && !takes("server")
                     && (is_about_tools || only.names_tool(false)) =>
             {
@@ -87,12 +103,13 @@ impl Argument {
     }
 }
 
-/// A tool that says "this tool" or "a tool for" means itself.
+/// A tool that says "this tool" or "a tool for", or begins with "tool to", means itself.
 fn mentions_another_tool(words: &Words) -> bool {
     let means_itself = words
         .0
         .windows(2)
-        .any(|pair| pair == ["this", "tool"] || pair == ["tool", "for"]);
+        .any(|pair| pair == ["this", "tool"] || pair == ["tool", "for"])
+        || words.0.get(..2).is_some_and(|pair| pair == ["tool", "to"]);
     let mentions = words.0.iter().filter(|word| is_in(word, "tool")).count();
     mentions > usize::from(means_itself)
 }

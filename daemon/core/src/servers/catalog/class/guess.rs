@@ -26,6 +26,8 @@ pub struct Guess {
     pub digest: Option<Arc<str>>,
     /// The top-level argument that names another tool of the same server, which this one calls.
     pub dispatch: Option<String>,
+    /// A gateway has said that `pin: enforce` denies the tool's calls.
+    pub is_withheld: bool,
 }
 
 /// What is guessed about one call.
@@ -146,6 +148,7 @@ impl Guess {
             doubt: None,
             digest: None,
             dispatch: None,
+is_withheld: false,
         }
     }
 
@@ -154,7 +157,7 @@ impl Guess {
             return Self::unreadable();
         };
         let class_of_all_values = signs.class_by_words();
-        let dispatch = signs.dispatch();
+        let dispatch = signs.dispatch(&tool.name);
         let (mut signs, choices) = signs.split();
         let doubt = signs.consult(table, &choices);
         let class = class_of_all_values
@@ -185,6 +188,7 @@ impl Guess {
             doubt,
             digest: None,
             dispatch,
+is_withheld: false,
         }
     }
 }
