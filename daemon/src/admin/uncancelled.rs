@@ -85,8 +85,8 @@ fn uncancelled(replies: &[(String, Uncancelled)]) -> Option<String> {
     }
     (!named.is_empty()).then(|| {
         format!(
-            "calls of these tools may run on, because their servers have not accepted the \
-             cancellation so far: {}. `tollgate audit --failed` shows what became of each",
+            "calls of these tools may run on, because their servers have not confirmed their \
+             end so far: {}. `tollgate audit --failed` shows what became of each",
             named.join(", ")
         )
     })

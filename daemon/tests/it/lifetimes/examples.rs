@@ -1,5 +1,6 @@
 //! What operators and clients see of a call's end, in cases that the generated test does not make.
 
+use proto::mcp;
 use serde_json::{Value, json};
 use std::{
     io::{Read, Write},
@@ -134,6 +135,70 @@ fn a_task_that_a_cut_cannot_cancel_is_named_and_its_result_is_denied() {
     assert!(tasks.ask("tasks/result", "stubborn").contains("Drill"));
     assert!(tasks.ask("tasks/get", "other").contains("failed"));
     assert!(tasks.cancelled.lock().unwrap().is_empty());
+}
+
+#[test]
+fn a_task_whose_cancellation_is_only_acknowledged_is_named_and_followed_until_it_ends() {
+    for (is_modern, first_status) in [
+        (true, Some("working")),
+        (true, Some("input_required")),
+        (true, None),
+        (false, Some("working")),
+        (false, Some("cancelling")),
+    ] {
+        let _simulation = Simulation::start();
+        let status = Arc::new(Mutex::new(first_status));
+        let present = status.clone();
+        let server = played(is_modern, move |asked| {
+            let begun = json!({ "resultType": "task", "taskId": "t", "status": "working" });
+            let status = *present.lock().unwrap();
+            match asked.method {
+                "tools/call" if is_modern => asked.result(begun),
+                "tools/call" => asked.result(json!({ "task": begun })),
+                "tasks/cancel" if is_modern => asked.result(json!({})),
+                "tasks/cancel" | "tasks/get" if status.is_some() => {
+                    asked.result(json!({ "taskId": "t", "status": status }));
+                }
+                _ => asked.error(-32603),
+            }
+        });
+        let gate = Gate::start(&config(&json!({ "s": server.entry() }), &json!({}), &[]));
+        begin_export(create(&gate, "agent"), is_modern);
+        let stop = ["stop", "tool", "s/export", "--cut", "--reason", "Drill"];
+        let cut = || told(&ask_skipping(&gate, &stop));
+        let said = cut();
+        assert!(said.contains("s/export (1)"), "{first_status:?}: {said}");
+        gate.audit(1, |line| line["end"] == "cut");
+
+        *status.lock().unwrap() = Some("cancelled");
+        pause(std::time::Duration::from_secs(20));
+        let lines = gate.audit(2, |line| line["end"] == "cut");
+        let results = Vec::from_iter(lines.iter().map(|line| &line["result"]));
+        assert_eq!(results, ["failure", "ok"]);
+        assert!(!cut().contains("may run on"));
+    }
+}
+
+/// Calls the tool `export` as a task.
+fn begin_export(mut client: Client, is_modern: bool) {
+    let reply = if is_modern {
+        let mut call = Client::modern_body("tools/call", json!({ "name": "export" }));
+        call["params"]["_meta"][mcp::META_CAPABILITIES]["extensions"][mcp::TASKS_EXTENSION] =
+            json!({});
+        let headers = [
+            ("MCP-Protocol-Version", "2026-07-28"),
+            ("Mcp-Method", "tools/call"),
+            ("Mcp-Name", "export"),
+        ];
+        send(
+            client.address,
+            client.bytes("POST", &headers, call.to_string().as_bytes()),
+        )
+    } else {
+        client.initialize("2025-11-25");
+        client.legacy("tools/call", json!({ "name": "export", "task": {} }))
+    };
+    assert!(reply.text().contains("taskId"), "{}", reply.text());
 }
 
 #[test]

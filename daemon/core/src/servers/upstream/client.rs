@@ -30,6 +30,8 @@ const LOG: &str = "daemon::upstream::client";
 const NOTICE_WAIT: Duration = Duration::from_secs(60);
 /// A server that has not answered `server/discover` in this time is sent `initialize` too: some ignore what they do not know.
 const DISCOVER_WAIT: Duration = Duration::from_secs(2);
+/// A task gets these pauses to stop after its cancellation, before it is reported as running on.
+const TASK_END_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(300)];
 /// Longest result that describes a server, bytes.
 const DESCRIPTION_BYTES_MAX: usize = 1 << 20;
 
@@ -39,6 +41,15 @@ static SOLE_CLIENT_INFO: std::sync::OnceLock<Value> = std::sync::OnceLock::new()
 /// Makes this process renew sessions in the name of its only client.
 pub fn introduce_as(info: Value) {
     let _ = SOLE_CLIENT_INFO.set(info);
+}
+
+/// Whether a task was cancelled, or has ended by itself. `None`: this state names no end.
+fn was_cancelled(state: &[u8]) -> Option<bool> {
+    match &*Object::read(state)?.text("status")? {
+        "cancelled" => Some(true),
+        "completed" | "failed" => Some(false),
+        _ => None,
+    }
 }
 
 /// A connection, and the version that is spoken on it.
@@ -400,27 +411,22 @@ impl Client {
             let request = mcp::request(&clock::message_id().to_string(), method, &params);
             self.result(method, &request, context).await
         };
-        let status = |state: &[u8]| Some(Object::read(state)?.text("status")?.to_string());
-        let declined = match ask("tasks/cancel").await? {
-            Err(declined) => declined,
-            Ok(state) => {
-                return match status(&state).as_deref() {
-                    Some("working" | "input_required") => Err(Error::broken("it still works")),
-                    Some("completed" | "failed") => Ok(false),
-                    Some(_) => Ok(true),
-                    // In the Modern era the answer is empty, also for a task that has ended.
-                    None => {
-                        let state = ask("tasks/get").await.ok().and_then(Result::ok);
-                        Ok(status(&state.unwrap_or_default()).as_deref() != Some("completed"))
-                    }
-                };
+        let answer = ask("tasks/cancel").await?;
+        if let Some(was_running) = answer.as_deref().ok().and_then(was_cancelled) {
+            return Ok(was_running);
+        }
+        // An acknowledgement promises nothing, and a server also declines to cancel a task that
+        // has ended. Only the state tells.
+        let mut pauses = TASK_END_PAUSES.into_iter();
+        loop {
+            if let Some(was_running) = was_cancelled(&ask("tasks/get").await?.unwrap_or_default()) {
+                return Ok(was_running);
             }
-        };
-        // A server also declines to cancel a task that has ended.
-        match status(&ask("tasks/get").await?.unwrap_or_default()).as_deref() {
-            Some("completed" | "failed") => Ok(false),
-            Some("cancelled") => Ok(true),
-            _ => Err(declined.into()),
+            if let Err(declined) = answer {
+                return Err(declined.into());
+            }
+            let unended = || Error::broken("its state does not say that it has ended");
+            sleep(pauses.next().ok_or_else(unended)?).await;
         }
     }
 

@@ -45,7 +45,7 @@ pub(super) struct DetachedCall {
     pub caller: Rc<Caller>,
     /// This node has sent the call, or has taken on its cancellation.
     pub is_responsible: bool,
-    /// The server has not accepted the cancellation of the cut that is in force.
+    /// The server has not confirmed the end of the call under the cut that is in force.
     pub is_refused: bool,
     pub client: Client,
     pub context: Context,
@@ -152,6 +152,9 @@ impl DetachedCall {
                 self.registration.note(CutStanding::Uncut(u64::MAX));
                 if was_running {
                     self.record_cut(cause, true);
+                } else if self.is_refused {
+                    let record = &self.record;
+                    tracing::warn!(target: LOG, request = %record.request, server = %record.server, tool = record.tool, "a call that was cut has run to its end");
                 }
                 if is_task {
                     self.claims.conclude_by_cut(&self.claim).await;
@@ -167,7 +170,7 @@ impl DetachedCall {
                 tool,
                 ..
             } = &self.record;
-            tracing::warn!(target: LOG, %request, %server, tool, detail, "a call that was cut may run on: its server has not accepted the cancellation");
+            tracing::warn!(target: LOG, %request, %server, tool, detail, "a call that was cut may run on: its server has not confirmed its end");
             self.record_cut(cause, false);
         }
         false
