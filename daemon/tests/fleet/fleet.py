@@ -106,7 +106,7 @@ class Fleet:
         wait_until(lambda: ask_ready(node)[0] == 200 and self.status(name).returncode == 0, f"{name} is ready and has a leader")
 
     def start_balancer(self) -> None:
-        """Its settings are those of config/cluster/haproxy.cfg. It also names the client to the node, and the node to the client."""
+        """Its settings are those of config/cluster/haproxy.cfg. It also names the node to the client."""
         servers = (f"server {name} {node.address}:{PORT} check" for name, node in self.nodes.items())
         lines = ["defaults", "mode http", "timeout connect 5s", "timeout client 6m", "timeout server 6m",
                  "listen mcp", f"bind {self.balancer.address}:{PORT}", "balance roundrobin", "option httpchk GET /readyz",

@@ -167,6 +167,25 @@ fn require(name: &str) {
     assert!(server(name).arg("-v").output().is_ok(), "{name} is missing");
 }
 
+fn open_balancers(world: &mut World) -> [(&'static str, SocketAddr); 2] {
+    world.open("haproxy", "haproxy -db -f config/cluster/haproxy.cfg");
+    world.open(
+        "nginx",
+        "nginx -e stderr -c \"$PWD/config/cluster/nginx.conf\" -g \"daemon off; pid $PWD/nginx.pid;\"",
+    );
+    BALANCERS.map(|(name, port)| (name, world.address(port)))
+}
+
+/// Connects from the loopback address that ends in this number.
+fn connect_from(last: u8, balancer: SocketAddr) -> BufReader<TcpStream> {
+    let client = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    client
+        .bind(&SocketAddr::from(([127, 0, 0, last], 0)).into())
+        .unwrap();
+    client.connect(&balancer.into()).unwrap();
+    BufReader::new(client.into())
+}
+
 /// Restarts each node in turn, so many times, while clients call a tool with these limits through both balancers.
 fn restart_in_turn(rounds: usize, limits: &Value) {
     for (name, _) in BALANCERS {
@@ -200,12 +219,7 @@ fn restart_in_turn(rounds: usize, limits: &Value) {
         fs::write(path, with_old).unwrap();
     }
     world.form();
-    world.open("haproxy", "haproxy -db -f config/cluster/haproxy.cfg");
-    world.open(
-        "nginx",
-        "nginx -e stderr -c \"$PWD/config/cluster/nginx.conf\" -g \"daemon off; pid $PWD/nginx.pid;\"",
-    );
-    let balancers = BALANCERS.map(|(name, port)| (name, world.address(port)));
+    let balancers = open_balancers(&mut world);
     for (name, address) in balancers {
         eventually(&format!("{name} serves"), || {
             TcpStream::connect(address).is_ok()
@@ -268,6 +282,36 @@ fn no_call_is_lost_in_ten_rounds_of_restarts() {
 }
 
 #[test]
+fn the_shipped_balancers_name_the_client_whatever_address_it_claims() {
+    for (name, _) in BALANCERS {
+        require(name);
+    }
+    let gate = Gate::start("listeners:\n- address: 127.0.0.1:0\n  trusted_proxies: [127.0.0.1]\n");
+    let mut world = World::new();
+    for file in ["haproxy.cfg", "nginx.conf"] {
+        let path = world.path(&format!("config/cluster/{file}"));
+        let mut config = fs::read_to_string(&path).unwrap();
+        for port in 7411..=7413 {
+            config = config.replace(&world.address(port).to_string(), &gate.address.to_string());
+        }
+        fs::write(path, config).unwrap();
+    }
+    for (name, balancer) in open_balancers(&mut world) {
+        eventually("it listens", || TcpStream::connect(balancer).is_ok());
+        let path = format!("/{name}");
+        for claim in ["", "X-Forwarded-For: 192.0.2.9\r\n"] {
+            let mut client = connect_from(7, balancer);
+            let request = format!("GET {path} HTTP/1.1\r\nHost: {balancer}\r\n{claim}\r\n");
+            client.get_mut().write_all(request.as_bytes()).unwrap();
+            assert_eq!(read_reply(&mut client).expect("a reply").status, 404);
+        }
+        for line in gate.audit(2, |line| line["path"] == path) {
+            assert_eq!(line["source"], "127.0.0.7", "{name}");
+        }
+    }
+}
+
+#[test]
 fn clients_behind_haproxy_have_their_own_addresses_by_the_proxy_protocol() {
     require("haproxy");
     let gate = Gate::start(
@@ -290,12 +334,7 @@ fn clients_behind_haproxy_have_their_own_addresses_by_the_proxy_protocol() {
         eventually("haproxy serves", || TcpStream::connect(balancer).is_ok());
         // Each client keeps its connection: with one address in common, the second would be one too many.
         let clients = [7, 8].map(|last| {
-            let client = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-            client
-                .bind(&SocketAddr::from(([127, 0, 0, last], 0)).into())
-                .unwrap();
-            client.connect(&balancer.into()).unwrap();
-            let mut client = BufReader::new(TcpStream::from(client));
+            let mut client = connect_from(last, balancer);
             let request = format!("GET /{option} HTTP/1.1\r\nHost: {balancer}\r\n\r\n");
             client.get_mut().write_all(request.as_bytes()).unwrap();
             assert_eq!(read_reply(&mut client).expect("a reply").status, 404);
