@@ -39,9 +39,9 @@ envFrom: []
 voters:
   # 3 survive one failure, and 5 two.
   replicas: 3
-  # Whether the first voter begins a cluster when every voter is empty. Set it to false once the cluster has formed, if
-  # the loss of all volumes should wait for a restore.
-  bootstrap: true
+  # Whether the first voter begins a cluster when every voter is empty. Default: only if they start within an hour of
+  # `helm install`, so that the loss of all volumes waits for a restore.
+  bootstrap: null
   # Whether the Service leads to the voters too. It always does if there are no lease clients.
   serve: false
   storage:

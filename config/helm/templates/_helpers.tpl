@@ -17,6 +17,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if or .Values.clients.autoscaling.enabled (gt (int .Values.clients.replicas) 0) }}true{{ end -}}
 {{- end -}}
 
+{{- define "tollgate.hasBootstrapDeadline" -}}
+{{- if kindIs "invalid" .Values.voters.bootstrap }}true{{ end -}}
+{{- end -}}
+
 {{/* The specification of a voter's claim. An upgrade cannot change it in the StatefulSet. */}}
 {{- define "tollgate.dataClaim" -}}
 accessModes: [ReadWriteOnce]
@@ -85,7 +89,7 @@ resources:
 {{- $_ = set $cluster "data_dir" "/var/lib/tollgate/data" -}}
 {{- $_ = set $cluster "name" "${POD_NAME}" -}}
 {{- if eq .role "voters" -}}
-  {{- $_ = set $join "bootstrap" $values.voters.bootstrap -}}
+  {{- $_ = set $join "bootstrap" (ne (toString $values.voters.bootstrap) "false") -}}
   {{- $_ = set $cluster "listen" (printf "%s:7421" $values.bindAddress) -}}
   {{- $_ = set $cluster "advertise" (printf "${POD_NAME}.%s" $domain) -}}
   {{- $_ = set $cluster "admit" (dict "voters" (dict "file" "/etc/tollgate/join/voters") "clients" (dict "file" "/etc/tollgate/join/clients")) -}}

@@ -118,6 +118,9 @@ env:
   - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
   # The admin socket is here, so `kubectl exec POD -- tollgate status` needs no flag.
   - { name: XDG_RUNTIME_DIR, value: /run/tollgate }
+  {{- if and (eq .role "voters") (include "tollgate.hasBootstrapDeadline" .root) }}
+  - { name: TOLLGATE_BOOTSTRAP_DEADLINE_FILE, value: /etc/tollgate/bootstrap/deadline }
+  {{- end }}
   {{- with $values.env }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
@@ -131,6 +134,9 @@ volumeMounts:
   - { name: tmp, mountPath: /tmp }
   - { name: config, mountPath: /etc/tollgate/config, readOnly: true }
   - { name: join, mountPath: /etc/tollgate/join, readOnly: true }
+  {{- if and (eq .role "voters") (include "tollgate.hasBootstrapDeadline" .root) }}
+  - { name: bootstrap, mountPath: /etc/tollgate/bootstrap, readOnly: true }
+  {{- end }}
   {{- if and (eq .role "voters") (include "tollgate.backupVolume" .root) }}
   - { name: backups, mountPath: /var/backups/tollgate }
   {{- end }}
@@ -148,6 +154,11 @@ volumeMounts:
 - { name: tmp, emptyDir: {} }
 - name: config
   configMap: { name: {{ include "tollgate.name" .root }}-{{ .role }}, defaultMode: 288 } # 0440
+{{- if and (eq .role "voters") (include "tollgate.hasBootstrapDeadline" .root) }}
+# An installation of an earlier chart lacks it, which counts as a deadline that has passed.
+- name: bootstrap
+  configMap: { name: {{ include "tollgate.name" .root }}-bootstrap, defaultMode: 288, optional: true }
+{{- end }}
 - name: join
   secret:
     secretName: {{ required "set joinSecret to a Secret with the keys `voters` and `clients`" $values.joinSecret | quote }}

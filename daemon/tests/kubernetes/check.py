@@ -188,6 +188,11 @@ class Check:
         for key in ("claim", "any-tool", "any-claim", "vault_key", "udp", "commands_from_log"):
             assert f" {key}:" in rendered, (key, rendered)
 
+    def a_value_for_bootstrap_holds_without_a_deadline(self) -> None:
+        for value in ("true", "false"):
+            rendered = run("helm", "template", *self.chart, f"--set=voters.bootstrap={value}")
+            assert f"bootstrap: {value}" in rendered and "deadline" not in rendered, rendered
+
     def the_namespace_enforces_the_restricted_level(self) -> None:
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.api.send("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
@@ -413,6 +418,25 @@ class Check:
         data = old.volumes["data"] / "data"
         assert not [file for file in (data, data / "identity", data / "ca.key") if file.stat().st_mode & 0o077]
 
+    def voters_that_all_lose_their_volumes_begin_a_cluster_only_when_told_to(self) -> None:
+        cluster, past = self.status()["cluster"], {"deadline": "2020-01-01T00:00:00Z"}
+        self.api.core("configmaps/tollgate-bootstrap", "PATCH", {"data": past})
+        self.helm("upgrade", "--force-conflicts")
+        assert self.api.core("configmaps/tollgate-bootstrap")["data"] == past, "an upgrade renews the deadline"
+        run("kubectl", "scale", "statefulset/tollgate", "--replicas=0")
+        eventually("the voters have stopped", lambda: not self.kubelet.pods("voters"))
+        run("kubectl", "delete", "pods", "--selector=job-name")
+        run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/component=voters")
+        run("kubectl", "scale", "statefulset/tollgate", "--replicas=3")
+        voters = [self.voter(number) for number in range(3)]
+        for words in ("restore a backup", "cannot join yet"):
+            eventually(f"all say: {words}", lambda words=words: all(words in (pod.folder / "log").read_text() for pod in voters))
+        time.sleep(10)
+        assert not any((pod.volumes["data"] / "data/identity").exists() for pod in voters), "they began an empty cluster"
+        assert "WARNING" in self.helm("upgrade", "--set=voters.bootstrap=true", "--force-conflicts")
+        run("kubectl", "delete", "pods", "--all")
+        assert self.settled(3, 2)["cluster"] != cluster
+
 
 def main() -> None:
     # A pod's user must be able to read what is mounted for it.
@@ -422,6 +446,7 @@ def main() -> None:
     for step in (
         check.wrong_values_are_rejected_with_advice,
         check.keys_that_the_gateway_knows_are_passed_on,
+        check.a_value_for_bootstrap_holds_without_a_deadline,
         check.the_namespace_enforces_the_restricted_level,
         check.the_chart_installs_and_forms_three_voters_and_two_lease_clients,
         check.the_other_values_make_objects_that_the_api_server_accepts,
@@ -440,6 +465,7 @@ def main() -> None:
         check.the_voters_grow_to_five_and_shrink_to_three,
         check.the_chart_runs_with_ids_that_the_platform_assigns,
         check.a_voter_starts_after_its_files_were_opened_to_the_group,
+        check.voters_that_all_lose_their_volumes_begin_a_cluster_only_when_told_to,
     ):
         step()
         print(f"ok after {time.monotonic() - began:3.0f} s: {step.__name__.replace('_', ' ')}")

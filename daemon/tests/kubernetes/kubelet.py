@@ -65,7 +65,13 @@ class Pod:
     def project(self, volume: Any, path: Path) -> None:
         """Writes the keys of a ConfigMap or Secret that have changed."""
         if source := volume.get("configMap"):
-            data = {key: text.encode() for key, text in self.kubelet.api.core(f"configmaps/{source['name']}")["data"].items()}
+            try:
+                texts = self.kubelet.api.core(f"configmaps/{source['name']}")["data"]
+            except urllib.error.HTTPError as error:
+                if error.code == 404 and source.get("optional"):
+                    return
+                raise
+            data = {key: text.encode() for key, text in texts.items()}
         elif source := volume.get("secret"):
             secret = self.kubelet.api.core(f"secrets/{source['secretName']}")
             data = {key: base64.b64decode(text) for key, text in secret["data"].items()}
