@@ -12,7 +12,7 @@ const TOOLS_MANY: usize = 100;
 /// The names of the tools of each server whose whole list is known.
 pub type ToolNames = BTreeMap<ServerName, BTreeSet<String>>;
 
-/// Names in policies that match no tool, and endpoints with too many tools.
+/// The view's own warnings, names in policies that match no tool, and endpoints with too many tools.
 pub fn warnings(view: &View, tools: &ToolNames) -> Vec<String> {
     let used: Vec<_> = view.policies.iter().collect();
     let unmatched = used.chunk_by(|a, b| a.0.0 == b.0.0).filter_map(|uses| {
@@ -30,11 +30,15 @@ pub fn warnings(view: &View, tools: &ToolNames) -> Vec<String> {
             )
         }))
     });
-    (view.warnings.iter().cloned())
-        .chain(unmatched.flatten())
-        .take(WARNINGS_MAX)
-        .chain(crowded_endpoints(view, tools))
-        .collect()
+    (view
+        .admin_access
+        .iter()
+        .filter_map(|access| access.warning()))
+    .chain(view.warnings.iter().cloned())
+    .chain(unmatched.flatten())
+    .take(WARNINGS_MAX)
+    .chain(crowded_endpoints(view, tools))
+    .collect()
 }
 
 pub fn crowded_endpoints(view: &View, tools: &ToolNames) -> Vec<String> {

@@ -16,7 +16,7 @@ fn a_certificate_of_the_authority_gains_no_role_when_its_person_or_the_token_goe
     let [listed, renewed] = ["listed", "renewed"].map(|name| authority.issue(name));
     let tcp = json!({ "tls": { "client_ca": authority.file() } });
     let ana = json!({ "name": "ana", "role": "viewer", "certificate_sha256": listed.sha256, "token_sha256": token.sha256 });
-    let office = Secured::start(authority, &json!({ "tcp": tcp, "people": [ana] }), "");
+    let mut office = Secured::start(authority, &json!({ "tcp": tcp, "people": [ana] }), "");
     assert_eq!(office.role(None, Some(&listed)).as_deref(), Some("viewer"));
     assert_eq!(
         office.role(Some(&token), Some(&renewed)).as_deref(),
@@ -35,11 +35,14 @@ fn a_certificate_of_the_authority_gains_no_role_when_its_person_or_the_token_goe
         assert_eq!(office.role(None, Some(&listed)), None);
     }
     let reloaded = office.reload(&json!({ "tcp": tcp }), "");
-    assert_eq!(
-        reloaded["needs_restart"],
-        json!(["admin.tcp.tls.client_ca_role"])
-    );
     assert_eq!(office.role(None, Some(&listed)), None);
+    for _ in 0..2 {
+        office.gate = office.gate.restart(rustix::process::Signal::INT);
+        let status = told(&ask(&office.gate, &["status"]));
+        assert_eq!(office.role(None, Some(&listed)), None);
+        assert!(status.contains("keep the role `none`"), "{status}");
+    }
+    assert_eq!(reloaded["needs_restart"], json!([]));
 
     let mut named = json!({ "tcp": tcp, "people": [] });
     named["tcp"]["tls"]["client_ca_role"] = json!("operator");
@@ -48,6 +51,25 @@ fn a_certificate_of_the_authority_gains_no_role_when_its_person_or_the_token_goe
         office.role(None, Some(&listed)).as_deref(),
         Some("operator")
     );
+}
+
+#[test]
+fn an_authority_that_is_added_as_the_only_proof_is_admin_after_a_restart_which_says_so() {
+    let authority = Authority::new();
+    let certificate = authority.issue("ana");
+    let added = json!({ "tcp": { "tls": { "client_ca": authority.file() } } });
+    let mut office = Secured::start(authority, &json!({}), "");
+    assert_eq!(
+        office.reload(&added, "")["needs_restart"],
+        json!(["admin.tcp.tls.client_ca_role"])
+    );
+    office.gate = office.gate.restart(rustix::process::Signal::INT);
+    eventually("it is admin", || {
+        office.role(None, Some(&certificate)).as_deref() == Some("admin")
+    });
+    eventually("the log says so", || {
+        (office.gate.log()).contains("every certificate of `client_ca` is admin")
+    });
 }
 
 #[test]
