@@ -6,14 +6,14 @@ use super::{
     control::{delete_action, failed, put_action, writer},
     error::{AdminError, bad},
     guard::Caller,
-    operate::{ChangeError, ChangeResult, audited},
+    operate::{ChangeError, ChangePart, ChangeResult, audited, audited_with_parts},
     quorum,
 };
 use crate::{
     clock,
     control::{
         Objection, WriteError, Writer,
-        access_changes::access_changes,
+        changes::{compare_stored, sentences},
         plan::{Action, Plan, is_for_people, plan, revokes, with_files},
     },
 };
@@ -23,11 +23,17 @@ use proto::{
     admin::control::{Applied, AppliedChange, Apply, Folder, kind_word},
     control::{Change, Kind, Refusal},
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::task::spawn_blocking;
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{task::spawn_blocking, time::timeout};
 
 /// No further change is begun after this time, so that the reply arrives while the command still waits.
 const TIME_MAX: Duration = Duration::from_secs(20);
+/// After this time the reply no longer waits for the changes to become active, for the same reason.
+const REPLY_TIME_MAX: Duration = Duration::from_secs(30);
 /// Most warnings and notes about documents in one reply.
 const REMARKS_MAX: usize = 100;
 const DIFFERENCES_MAX: usize = 1_000;
@@ -38,7 +44,7 @@ pub(super) async fn apply(
     request: Apply,
     body: &[u8],
 ) -> Result<Applied, AdminError> {
-    let until = clock::instant() + TIME_MAX;
+    let began = clock::instant();
     let folder: Folder = serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         bad(format!(
@@ -53,16 +59,18 @@ pub(super) async fn apply(
         let why = "no leader replies: see `tollgate cluster status`";
         untouched(StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
-    let mut version = control.version();
+    let version = control.version();
     let (planned, by) = (documents.clone(), writer.by.clone());
     let planned = spawn_blocking(move || plan(&planned, &control, request.prune, &by)).await;
     let Plan {
-        changes,
+        mut changes,
         unchanged,
         mut remarks,
     } = planned
         .map_err(|error| untouched(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()))?
         .map_err(|problems| untouched(StatusCode::UNPROCESSABLE_ENTITY, &problems.join("\n")))?;
+    let prepared = super::imported::prepare(state, &writer, &mut changes).await;
+    prepared.map_err(|error| untouched(StatusCode::CONFLICT, &error.to_string()))?;
     let checked = writer.check(changes.iter().map(|(_, change)| change.clone()).collect());
     let checked = checked.await.map_err(|error| match error {
         WriteError::Objection(Objection::Unreadable(why)) => {
@@ -74,8 +82,16 @@ pub(super) async fn apply(
     let checked = checked.iter().take(REMARKS_MAX);
     remarks.extend(checked.map(|remark| with_files(remark, &documents, &changes)));
 
+    let mut allowing_more = Vec::new();
     if request.dry_run {
-        remarks.extend(differences(state, &changes).await);
+        let known = state.cluster.control().borrow().clone();
+        let planned = last_of_each(&changes);
+        let differences = spawn_blocking(move || compare_stored(&known, &planned))
+            .await
+            .map_err(|error| untouched(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()))?;
+        remarks.extend(sentences(&differences, DIFFERENCES_MAX));
+        let wider = differences.iter().filter(|own| own.may_allow_more());
+        allowing_more = sentences(wider.take(DIFFERENCES_MAX), DIFFERENCES_MAX);
     }
     let together = last_of_each(&changes);
     let is_one_step = changes.len() < 2
@@ -87,7 +103,7 @@ pub(super) async fn apply(
         remarks.push("warning: the changes are made one by one, because they have over 4 MiB or a voter runs an earlier release. \
      In between, and after an interruption, callers have a part of each state".to_owned());
     }
-    let mut to_make = if request.dry_run { &[] } else { &changes[..] };
+    let to_make = if request.dry_run { &[] } else { &changes[..] };
     let created = to_make
         .iter()
         .filter(|(action, change)| matches!(action, Action::Create) && change.kind == Kind::Grant);
@@ -99,34 +115,17 @@ pub(super) async fn apply(
         .map(|(_, change)| change)
         .filter(|change| change.kind == Kind::Server && change.body.is_none())
         .collect();
-    if is_one_step && to_make.len() > 1 {
-        version = commit_all(state, caller, &writer, to_make, together).await?;
-        to_make = &[];
+    let version = match to_make {
+        [] => version,
+        [_, _, ..] if is_one_step => commit_all(state, caller, &writer, to_make, together).await?,
+        _ => commit_each(state, caller, &writer, to_make, began).await?,
+    };
+    let left = REPLY_TIME_MAX.saturating_sub(clock::since(began));
+    let written = timeout(left, writer.wait(version, Vec::new())).await;
+    let active = written.is_ok_and(|written| written.active);
+    if !request.dry_run {
+        remarks.extend(super::imported::finish_all(state, &changes).await);
     }
-    let mut versions = std::collections::HashMap::new();
-    for (made, (action, planned)) in to_make.iter().enumerate() {
-        let key = (planned.kind, &planned.name);
-        let change = &Change {
-            expect: versions.get(&key).copied().or(planned.expect),
-            ..planned.clone()
-        };
-        let outcome = match made == 0 || clock::instant() < until {
-            true => commit(state, caller, &writer, *action, change).await,
-            false => Err((
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the time of one request is over".to_owned(),
-            )),
-        };
-        version = outcome.map_err(|(status, why)| {
-            let (word, name, all) = (kind_word(change.kind), &change.name, changes.len());
-            let why = format!(
-                "{made} of {all} changes were made; apply the folder again for the rest. The {word} `{name}`: {why}"
-            );
-            (status, why)
-        })?;
-        versions.insert(key, version);
-    }
-    let active = writer.wait(version, Vec::new()).await.active;
     for server in deleted_servers {
         remarks.extend(super::leftovers::of_server(state, before.as_deref(), &server.name).await);
     }
@@ -136,41 +135,8 @@ pub(super) async fn apply(
         version,
         active,
         remarks,
+        allowing_more,
     })
-}
-
-/// What the new documents change in meaning, with all that allows more first.
-async fn differences(state: &AdminState, changes: &[(Action, Change)]) -> Vec<String> {
-    let (known, mut all) = (state.cluster.control().borrow().clone(), Vec::new());
-    for (_, change) in changes
-        .iter()
-        .filter(|(action, change)| matches!(action, Action::Update) && change.kind == Kind::Policy)
-    {
-        let old = known
-            .get(change.kind, &change.name)
-            .and_then(|old| old.body.clone());
-        let compared = compare::compare(None, &change.name, None, [old, change.body.clone()]).await;
-        all.extend(
-            compared
-                .differences
-                .iter()
-                .map(|difference| format!("policy {}: {difference}", change.name)),
-        );
-    }
-    for change in last_of_each(changes) {
-        let old = known
-            .get(change.kind, &change.name)
-            .and_then(|old| old.body.as_deref());
-        let subject = format!("{} {}", kind_word(change.kind), change.name);
-        let lines = access_changes(change.kind, old, change.body.as_deref());
-        all.extend(lines.iter().map(|line| format!("{subject}: {line}")));
-    }
-    all.sort_by_key(|line| {
-        !line.contains(": allows more: ") && !line.contains(": may allow more: ")
-    });
-    let more = all.split_off(all.len().min(DIFFERENCES_MAX)).len();
-    all.extend((more > 0).then(|| format!("and {more} more changes")));
-    all
 }
 
 /// A plan may revoke a grant before it changes it. Made in one step, only the last change of each resource counts.
@@ -193,9 +159,13 @@ async fn commit_all(
     planned: &[(Action, Change)],
     together: Vec<Change>,
 ) -> Result<u64, AdminError> {
-    let mut details = Vec::new();
-    for (_, change) in planned {
-        details.push(detail(state, change).await);
+    let mut parts = Vec::new();
+    for (action, change) in planned {
+        parts.push(ChangePart {
+            action: audit_action(*action, change.kind),
+            target: change.name.clone(),
+            detail: detail(state, change).await,
+        });
     }
     let committed = quorum::change(&state.cluster, async {
         let version = writer.commit_all(together).await.map_err(|error| match error {
@@ -211,28 +181,40 @@ async fn commit_all(
             detail: Some(format!("{} changes", planned.len())),
         })
     });
-    let version = audited(state, caller, "apply", None, committed).await?;
-    for ((action, change), detail) in planned.iter().zip(details) {
-        let made = async {
-            Ok(ChangeResult {
-                reply: (),
-                version: Some(version),
-                detail,
-            })
+    audited_with_parts(state, caller, "apply", None, parts, committed).await
+}
+
+/// Makes the changes one by one, and returns the version after the last. An error says how far it came.
+async fn commit_each(
+    state: &AdminState,
+    caller: &Caller,
+    writer: &Writer<'_>,
+    changes: &[(Action, Change)],
+    began: Instant,
+) -> Result<u64, AdminError> {
+    let mut version = 0;
+    let mut versions = std::collections::HashMap::new();
+    for (made, (action, planned)) in changes.iter().enumerate() {
+        let key = (planned.kind, &planned.name);
+        let change = &Change {
+            expect: versions.get(&key).copied().or(planned.expect),
+            ..planned.clone()
         };
-        // The changes are made and have the line above, whether or not the trail takes these.
-        if audited(
-            state,
-            caller,
-            audit_action(*action, change.kind),
-            Some(&change.name),
-            made,
-        )
-        .await
-        .is_err()
-        {
-            break;
-        }
+        let outcome = match made == 0 || clock::since(began) < TIME_MAX {
+            true => commit(state, caller, writer, *action, change).await,
+            false => Err((
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the time of one request is over".to_owned(),
+            )),
+        };
+        version = outcome.map_err(|(status, why)| {
+            let (word, name, all) = (kind_word(change.kind), &change.name, changes.len());
+            let why = format!(
+                "{made} of {all} changes were made; apply the folder again for the rest. The {word} `{name}`: {why}"
+            );
+            (status, why)
+        })?;
+        versions.insert(key, version);
     }
     Ok(version)
 }

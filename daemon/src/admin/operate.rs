@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// How long an operator waits until the audit trail accepts a line.
 const SLOT_WAIT: Duration = Duration::from_secs(5);
+/// The outcome of a change of which certainly nothing was done.
+const REFUSED: &str = "refused";
 
 pub(super) struct ChangeResult<T> {
     pub(super) reply: T,
@@ -39,7 +41,7 @@ impl ChangeError {
     /// Nothing was done.
     pub(super) fn refused(error: AdminError) -> Self {
         Self {
-            outcome: "refused",
+            outcome: REFUSED,
             error,
         }
     }
@@ -50,34 +52,62 @@ impl From<Error> for ChangeError {
         Self {
             outcome: match error {
                 Error::Unreachable => "unknown",
-                _ => "refused",
+                _ => REFUSED,
             },
             error: failed(error),
         }
     }
 }
 
+/// One of several changes that are made in one step, or not at all.
+pub(super) struct ChangePart {
+    pub(super) action: &'static str,
+    pub(super) target: String,
+    pub(super) detail: Option<String>,
+}
+
 /// The audit line of a change. It is written when it is dropped: also when the operator's connection ends first.
 struct Line {
     slot: Option<OperationPermit>,
     operation: Operation,
+    parts: Vec<ChangePart>,
 }
 
 impl Drop for Line {
     fn drop(&mut self) {
         if let Some(slot) = self.slot.take() {
-            slot.write(self.operation.clone());
+            let whole = &self.operation;
+            let parts = self.parts.drain(..).map(|part| Operation {
+                action: part.action,
+                target: Some(without_tokens(&part.target)),
+                detail: part.detail,
+                ..whole.clone()
+            });
+            slot.write_all(std::iter::once(whole.clone()).chain(parts).collect());
         }
     }
 }
 
 /// Tries a change, which the audit trail records as this action (a word of the code, e.g. `cluster.remove`). It is not
 /// tried when its audit line could not be written.
-pub(super) async fn audited<T>(
+pub(super) fn audited<T>(
     state: &AdminState,
     caller: &Caller,
     action: &'static str,
     target: Option<&str>,
+    change: impl Future<Output = Result<ChangeResult<T>, ChangeError>>,
+) -> impl Future<Output = Result<T, AdminError>> {
+    audited_with_parts(state, caller, action, target, Vec::new(), change)
+}
+
+/// Does what [`audited`] does. Unless the change is refused, each of its parts gets a line too,
+/// with the outcome of the whole.
+pub(super) async fn audited_with_parts<T>(
+    state: &AdminState,
+    caller: &Caller,
+    action: &'static str,
+    target: Option<&str>,
+    parts: Vec<ChangePart>,
     change: impl Future<Output = Result<ChangeResult<T>, ChangeError>>,
 ) -> Result<T, AdminError> {
     let unrecorded = || {
@@ -91,6 +121,7 @@ pub(super) async fn audited<T>(
         .map_err(|_| unrecorded())?;
     let mut line = Line {
         slot: Some(slot),
+        parts,
         operation: Operation {
             person: caller
                 .account
@@ -118,6 +149,9 @@ pub(super) async fn audited<T>(
         Ok(result) => ("done", result.version, result.detail.clone()),
         Err(failed) => (failed.outcome, None, Some(without_tokens(&failed.error.1))),
     };
+    if operation.outcome == REFUSED {
+        line.parts.clear();
+    }
     drop(line);
     result
         .map(|result| result.reply)

@@ -1,7 +1,7 @@
 //! `tollgate apply`
 
 use super::status::{Gateway, print};
-use crate::{config, file};
+use crate::{admin::ClientError, config, file};
 use anyhow::{Context as _, bail, ensure};
 use proto::{
     admin::control::{Applied, Apply, Document, FOLDER_BYTES_MAX, Folder, kind_word},
@@ -70,7 +70,13 @@ pub fn run(args: &ApplyArgs) -> anyhow::Result<ExitCode> {
     }
     let (dry_run, prune) = (args.dry_run, args.prune);
     let gateway = &args.gateway;
-    let applied = gateway.call_with(&Apply { dry_run, prune }, body.into())?;
+    let applied = gateway.call_with(&Apply { dry_run, prune }, body.into());
+    let applied = applied.map_err(|error| match error.downcast_ref() {
+        Some(ClientError::NoReply { .. }) if !dry_run => {
+            error.context("the changes may have been made, and --dry-run shows which are left")
+        }
+        _ => error,
+    })?;
     if !gateway.json() {
         for remark in &applied.remarks {
             remark!("{remark}");

@@ -296,6 +296,49 @@ fn a_packed_folder_is_applied_from_standard_input() {
 }
 
 #[test]
+fn every_change_of_a_large_folder_is_recorded_although_the_command_leaves() {
+    const MORE: usize = 2_000;
+    let world = World::new();
+    for number in 0..MORE {
+        world.write(&format!("grants/g{number}.yaml"), GRANT);
+    }
+    assert_eq!(world.version(), 0);
+    let mut command = program(tollgate_binary())
+        .arg("apply")
+        .arg(world.dir.path())
+        .arg("--socket")
+        .arg(world.gate.path("admin/admin.sock"))
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let step = &world.gate.audit(1, |line| line["action"] == "apply")[0];
+    command.kill().unwrap();
+    command.wait().unwrap();
+    let is_its_part = |line: &Value| {
+        line["target"].is_string()
+            && line["outcome"] == "done"
+            && line["version"] == step["version"]
+    };
+    assert_eq!(world.gate.audit(MORE + 4, is_its_part).len(), MORE + 4);
+}
+
+#[test]
+fn a_command_that_gets_no_reply_says_that_the_changes_may_have_been_made() {
+    let world = World::new();
+    let socket = world.gate.path("mute.sock");
+    let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    let dir = world.dir.path().to_str().unwrap();
+    let said = told(&tollgate(&[
+        "apply",
+        dir,
+        "--socket",
+        socket.to_str().unwrap(),
+    ]));
+    assert!(said.contains("may have been made"), "{said}");
+}
+
+#[test]
 fn no_call_passes_in_between_that_both_folders_deny() {
     let world = World::new();
     let denying = "version: '1'\ndefault: deny\n";

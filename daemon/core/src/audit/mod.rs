@@ -74,7 +74,7 @@ const COMMANDS: usize = 4;
 #[derive(Clone, Debug)]
 pub struct Audit {
     rejections: mpsc::Sender<Rejection>,
-    operations: mpsc::Sender<(Operation, Option<JournalSlot>)>,
+    operations: mpsc::Sender<(Vec<Operation>, Option<JournalSlot>)>,
     commands: mpsc::Sender<Command>,
     shared: Arc<SpreadArc<Shared>>,
     earlier_sink: Option<Arc<moved::EarlierSink>>,

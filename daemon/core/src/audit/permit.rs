@@ -21,7 +21,7 @@ pub struct AuditPermit {
 #[derive(Debug)]
 pub struct OperationPermit {
     shared: Arc<Shared>,
-    room: OwnedPermit<(Operation, Option<JournalSlot>)>,
+    room: OwnedPermit<(Vec<Operation>, Option<JournalSlot>)>,
     slot: Option<JournalSlot>,
 }
 
@@ -93,7 +93,7 @@ impl Drop for AuditPermit {
 impl OperationPermit {
     pub(super) fn new(
         shared: Arc<Shared>,
-        room: OwnedPermit<(Operation, Option<JournalSlot>)>,
+        room: OwnedPermit<(Vec<Operation>, Option<JournalSlot>)>,
     ) -> Self {
         Self {
             shared,
@@ -114,7 +114,12 @@ impl OperationPermit {
 
     /// Queues the line. Never waits, never fails.
     pub fn write(self, operation: Operation) {
-        self.room.send((operation, self.slot));
+        self.write_all(vec![operation]);
+    }
+
+    /// Queues the lines of a change that has several parts. They are written and synced together.
+    pub fn write_all(self, operations: Vec<Operation>) {
+        self.room.send((operations, self.slot));
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) struct Writer {
     pub(super) out: Box<dyn Out>,
     pub(super) shared: Arc<Shared>,
     pub(super) rejections: mpsc::Receiver<Rejection>,
-    pub(super) operations: mpsc::Receiver<(Operation, Option<JournalSlot>)>,
+    pub(super) operations: mpsc::Receiver<(Vec<Operation>, Option<JournalSlot>)>,
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) now_ms: fn() -> u64,
 }
@@ -220,8 +220,10 @@ impl Writer {
     }
 }
 
-fn push_operation(batch: &mut Batch, (operation, slot): (Operation, Option<JournalSlot>)) {
-    batch.push(|out| operation.write_line(out));
+fn push_operation(batch: &mut Batch, (lines, slot): (Vec<Operation>, Option<JournalSlot>)) {
+    for line in lines {
+        batch.push(|out| line.write_line(out));
+    }
     batch.needs_sync |= slot.is_some();
     batch.slots.extend(slot);
 }
