@@ -226,11 +226,15 @@ async fn find(
     let identities: BTreeSet<_> = known.labelled(text).take(QUERIES_MAX).collect();
     let named = named(from, text);
     let covered = |state: &&LimitState| !identities.contains(&state.identity) && !is_gate(state);
+    // These come first, so that the counters of grants with longer ids cannot crowd them out.
+    let own = of_grant(from, local, text);
     let keys: BTreeSet<CounterKey> = counter_key(text)
         .into_iter()
         .chain(local.iter().filter(covered).map(|state| state.key))
         .chain(named.keys)
+        .filter(|key| !own.contains(key))
         .collect();
+    let keys = Vec::from_iter(own.into_iter().chain(keys));
     let is_cut = identities.len() + keys.len() > QUERIES_MAX;
     let by_identity = identities.into_iter().map(|identity| Counters {
         identity: Some(identity),
@@ -248,7 +252,7 @@ async fn find(
         found.extend(rows.into_iter().map(|row| (row.key, row)));
     }
     let incomplete = match (is_cut, named.has_unknown) {
-        (true, _) => Some(format!("`{text}` fits too many counters: name a grant or a limit in full")),
+        (true, _) => Some(format!("`{text}` fits too many counters: those of a grant or a limit that is named in full come first")),
         (false, true) => Some(
             "counters of sessions, and of values of an argument, are found by name only on the nodes that served \
              their calls: name the limit to see all of them"
@@ -261,6 +265,19 @@ async fn find(
         rows: found.into_values().collect(),
         incomplete,
     })
+}
+
+/// The keys that this node knows of the counters of the grant with this id.
+fn of_grant(from: &Sources<'_>, local: &[LimitState], id: &str) -> BTreeSet<CounterKey> {
+    let secret = from.handle.secret();
+    let limits = from.view.into_iter().flat_map(GrantLimit::all);
+    let computed = limits
+        .filter(|limit| limit.grant == id)
+        .filter_map(|limit| limit.counter(&secret));
+    let served = local
+        .iter()
+        .filter(|state| *state.scope_value == *id && !is_gate(state));
+    computed.chain(served.map(|state| state.key)).collect()
 }
 
 /// Counters whose names contain a text.

@@ -5,7 +5,7 @@ use crate::admin::ClientError;
 use anyhow::bail;
 use proto::{
     admin::{
-        AdminCall, Counter, Form, GetLimits, Limits, LostQuota, UsedUp,
+        AdminCall, Counter, Form, GetGrant, GetLimits, Limits, LostQuota, UsedUp,
         members::{Credit, Credited, Holder, OpenWindows, Reset},
     },
     time::span,
@@ -37,7 +37,7 @@ enum Command {
     #[command(visible_alias = "list")]
     Show {
         /// Only counters whose limit (server/policy/tool/counter), scope value or key contains this, those of the grant with
-        /// this id, or the one with this key; `*` stands for any characters
+        /// this id, or the one with this key; `*` stands for any characters. A grant's id matches no longer id
         filter: Option<String>,
     },
     /// Show the fullest counters first
@@ -89,7 +89,11 @@ pub fn run(args: LimitsArgs) -> anyhow::Result<ExitCode> {
     let show = |filter: Option<String>, top| {
         let is_filtered = filter.is_some();
         let (filter, pattern) = super::filter::split(filter);
-        let mut limits = gateway.call(&GetLimits { filter, top })?;
+        let query = GetLimits { filter, top };
+        let mut limits = gateway.call(&query)?;
+        if let (Some(text), None) = (&query.filter, &pattern) {
+            leave_out_longer_ids(gateway, &mut limits, text)?;
+        }
         let unwanted = limits.counters.extract_if(.., |counter| {
             let key = counter.key.as_deref().unwrap_or_default();
             !super::filter::matches(
@@ -231,7 +235,8 @@ fn find(gateway: &Gateway, counter: String) -> anyhow::Result<Counter> {
         filter: Some(counter.clone()),
         top: None,
     };
-    let found = gateway.call(&query)?;
+    let mut found = gateway.call(&query)?;
+    leave_out_longer_ids(gateway, &mut found, &counter)?;
     if !found.ledger {
         bail!(
             "the ledger cannot be reached: try again when `tollgate cluster status` shows a leader"
@@ -255,6 +260,37 @@ fn find(gateway: &Gateway, counter: String) -> anyhow::Result<Counter> {
             let shown = text(&found);
             bail!("`{counter}` fits several counters: name one by its key\n{shown}")
         }
+    }
+}
+
+/// The gateway searches by parts of names, but whoever names the grant `g1` does not mean `g11`.
+fn leave_out_longer_ids(gateway: &Gateway, found: &mut Limits, text: &str) -> anyhow::Result<()> {
+    let is_of_another = |counter: &Counter| {
+        matches!(&*counter.scope, "grant" | "session")
+            && counter.scope_value.contains(text)
+            && counter.scope_value.split('/').next() != Some(text)
+            && !counter.limit.contains(text)
+            && !counter.key.as_ref().is_some_and(|key| key.contains(text))
+    };
+    if found.counters.iter().any(is_of_another) && is_grant(gateway, text)? {
+        let others = found
+            .counters
+            .extract_if(.., |counter| is_of_another(counter));
+        found.total = found.total.saturating_sub(others.count());
+    }
+    Ok(())
+}
+
+fn is_grant(gateway: &Gateway, id: &str) -> anyhow::Result<bool> {
+    let Err(error) = gateway.call(&GetGrant { id: id.to_owned() }) else {
+        return Ok(true);
+    };
+    match error.downcast_ref() {
+        Some(ClientError::Rejected { status, .. }) if *status == http::StatusCode::NOT_FOUND => {
+            Ok(false)
+        }
+        Some(ClientError::NoRoute { .. }) => Ok(false),
+        _ => Err(error),
     }
 }
 

@@ -58,6 +58,35 @@ fn a_counter_that_was_reset_counts_the_quota_that_had_been_leased() {
 }
 
 #[test]
+fn a_grants_id_does_not_select_the_counters_of_longer_ids() {
+    let _simulation = Simulation::start();
+    let upstream = upstream();
+    let numbers = [1].into_iter().chain(100..200);
+    let tokens = Vec::from_iter(numbers.map(|number| (format!("g{number}"), new_token())));
+    let grants = Vec::from_iter(tokens.iter().map(|(id, token)| (&**id, token, "p")));
+    let gate = Gate::before(&upstream, &policy(), &grants, "");
+    let call = |at: usize| gate.client("s", &tokens[at].1).call("echo", json!({}));
+    let owners = |filter| {
+        let found = shown(&gate, filter);
+        let counters = found["counters"].as_array().unwrap().iter();
+        Vec::from_iter(counters.map(|counter| counter["scope_value"].clone()))
+    };
+    call(1);
+    let reset = told(&ask(&gate, &["limits", "reset", "g1"]));
+    assert!(reset.contains("fits no counter"), "{reset}");
+    for at in 0..tokens.len() {
+        call(at);
+    }
+    assert_eq!(owners("g1"), ["g1"]);
+    assert_eq!(
+        owners("g10").len(),
+        10,
+        "a text that is no id matches parts"
+    );
+    assert!(owners("g1*").len() > 1);
+}
+
+#[test]
 fn a_grants_counters_are_found_on_a_node_that_did_not_serve_it() {
     let (upstream, token) = (upstream(), new_token());
     let limit = |counter: &str, scope: &str| json!({ "counter": counter, "window": "month", "max": MAX, "scope": scope });
