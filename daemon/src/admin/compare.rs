@@ -47,9 +47,12 @@ pub(super) async fn compare(
     let work = move || {
         let has_old = old.is_some();
         let [old, new] = [old, new].map(|text| read(&text?));
+        let mut allowing_more = Vec::new();
         let mut differences: Vec<String> = match (&old, &new) {
             (Some((old, _)), Some((new, _))) => {
                 let changes = report::compare(old, new);
+                let wider = changes.iter().filter(|change| change.allows_more());
+                allowing_more.extend(wider.take(DIFFERENCES_MAX).map(ToString::to_string));
                 changes.iter().map(ToString::to_string).collect()
             }
             (None, _) if has_old => vec!["the document before it cannot be read".to_owned()],
@@ -72,6 +75,7 @@ pub(super) async fn compare(
             old_revision,
             new_revision: new_revision.unwrap_or_default(),
             differences,
+            allowing_more,
             grants: (grants.iter().take(GRANTS_MAX))
                 .map(ToString::to_string)
                 .collect(),

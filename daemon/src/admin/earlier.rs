@@ -4,7 +4,7 @@
 use proto::{
     admin::{
         AdminCall as _, GetLimits, GetStatus,
-        control::{Amend, Delete, Put, Revoke, Rotate},
+        control::{Amend, Apply, Delete, Put, Revoke, Rotate},
         members::GetCluster,
     },
     limit::Scale,
@@ -37,6 +37,13 @@ pub(super) fn complete(path: &str, reply: &mut Value) {
             add(reply, "problem", json!(problem));
             let holders = items(reply, "counters").flat_map(|counter| items(counter, "holders"));
             holders.for_each(holder);
+        }
+        Apply::PATH => {
+            // Up to the release e75d3df, only these words give the effect of a change.
+            let remarks = items(reply, "remarks").filter_map(|remark| Value::as_str(remark));
+            let marked = remarks.filter(|remark| remark.contains(": may allow more: "));
+            let marked = Value::from_iter(marked);
+            add(reply, "allowing_more", marked);
         }
         Put::PATH | Delete::PATH | Rotate::PATH | Amend::PATH | Revoke::PATH => {
             for (missing, same) in [("active", "in_force"), ("in_force", "active")] {

@@ -168,10 +168,7 @@ fn put(args: &Put) -> anyhow::Result<ExitCode> {
     if let Ok(tried) = tried
         && tried.changes.iter().all(|change| change.action != "create")
     {
-        let differences = tried.remarks.into_iter();
-        written
-            .remarks
-            .extend(differences.filter(|remark| remark.contains(": may allow more: ")));
+        written.remarks.extend(tried.allowing_more);
     }
     resources::report(gateway, &format!("server {name}: put"), &written)
 }

@@ -18,6 +18,9 @@ pub struct Compared {
     pub new_revision: String,
     /// What would be decided otherwise, as `tollgate check --against` says it.
     pub differences: Vec<String>,
+    /// Those of the differences that may allow more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowing_more: Vec<String>,
     /// The first grants that have the policy.
     pub grants: Vec<String>,
     pub grants_total: usize,

@@ -13,7 +13,7 @@ pub use compare::{Change, CounterChange, compare};
 pub use dispatchers::{Dispatcher, bypassed_rules};
 pub use guards::sentences as guard_sentences;
 pub use one_call::{CallReport, Circumstances, UNDETERMINED, call, call_in};
-pub use risks::{baseline_effects, compare_baselines};
+pub use risks::{BaselineChange, baseline_changes, baseline_effects, compare_baselines};
 pub use schemas::{Declared, unguarded_arguments, unmatched_paths};
 
 use super::{

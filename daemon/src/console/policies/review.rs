@@ -104,7 +104,10 @@ pub(super) async fn answer(
         && around.saved.is_none()
     {
         let text = state.text.clone();
-        compared.differences = aside(move || restrictions(&text)).await?;
+        let changes = aside(move || restrictions(&text)).await?;
+        let wider = changes.iter().filter(|change| change.allows_more());
+        compared.allowing_more = wider.map(ToString::to_string).collect();
+        compared.differences = changes.iter().map(ToString::to_string).collect();
     }
     let (old, new) = (around.saved_text().to_owned(), state.text.clone());
     let is_same = old == new;
@@ -155,12 +158,11 @@ pub(super) async fn answer(
 }
 
 /// What a new policy does, as its differences from one that allows every call.
-fn restrictions(text: &str) -> Vec<String> {
+fn restrictions(text: &str) -> Vec<policy::report::Change> {
     let (Ok(open), Ok(new)) = (policy::load(OPEN_POLICY), policy::load(text)) else {
         return Vec::new();
     };
-    let changes = policy::report::compare(&open, &new);
-    changes.iter().map(ToString::to_string).collect()
+    policy::report::compare(&open, &new)
 }
 
 /// Brings somebody else's change into the text where the two do not touch, and says what has happened.
@@ -209,7 +211,8 @@ pub(super) fn meaning(visit: &Visit, compared: &Compared) -> Markup {
                 @for difference in differences.iter().take(DIFFERENCES_MAX) {
                     li { @match difference.split_once(": ") {
                         Some((subject, what)) => {
-                                @let (allows_more, what) = what.strip_prefix("allows more: ").map_or((false, what), |what| (true, what));
+                                @let allows_more = compared.allowing_more.contains(difference);
+                                @let what = if allows_more { what.trim_start_matches("allows more: ") } else { what };
                                 @let mark = html! { @if allows_more { (ui::badge(Tone::Warn, "allows more")) " " } };
                             @if let Some(tool) = subject.strip_prefix("limit ").and_then(tool_of) {
                                 code { (ui::text(&tool)) } " " span { (mark) span.badge.accent { "limit" } " " (ui::message(what)) }

@@ -87,30 +87,52 @@ fn shared_names(names: &BTreeSet<&str>, edited: &BTreeSet<&str>) -> Option<Vec<(
     shared.next().is_none().then_some(found)
 }
 
+/// One difference between two baselines.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BaselineChange {
+    pub sentence: String,
+    /// Whether a call may pass because of it that was denied or held.
+    pub allows_more: bool,
+}
+
 /// A sentence for each change.
 pub fn compare_baselines(old: &Baseline, new: &Baseline) -> Vec<String> {
-    let [before, after] = [old, new].map(|baseline| Policy {
-        posture: baseline.posture,
-        guards: baseline.guards.clone(),
-        ..Policy::new(Dialect::Native, Unlisted::Allow)
+    let changes = baseline_changes(old, new).into_iter();
+    changes.map(|change| change.sentence).collect()
+}
+
+/// What changes when one configuration's baseline replaces another's.
+pub fn baseline_changes(old: &Baseline, new: &Baseline) -> Vec<BaselineChange> {
+    let [(before, had), (after, has)] = [old, new].map(|baseline| {
+        // Every field is named, so that a new one is not forgotten. No key sets `guarded_files`.
+        let Baseline {
+            posture,
+            guards,
+            except,
+            guarded_files: _,
+        } = baseline;
+        let policy = Policy {
+            posture: *posture,
+            guards: guards.clone(),
+            ..Policy::new(Dialect::Native, Unlisted::Allow)
+        };
+        (policy, BTreeSet::from_iter(except))
     });
-    let changes = compare::of_policies(&before, &after).into_iter();
-    let mut sentences =
-        Vec::from_iter(changes.map(|change| change.to_string().replace("tool *: ", "")));
-    let [had, has] = [old, new].map(|baseline| BTreeSet::from_iter(&baseline.except));
-    sentences.extend(has.difference(&had).map(|new| {
-        format!(
-            "allows more: excepts {} at the server {}",
-            new.tool, new.server
-        )
+    let of_rules = compare::of_policies(&before, &after).into_iter();
+    let mut changes = Vec::from_iter(of_rules.map(|change| BaselineChange {
+        sentence: change.to_string().replace("tool *: ", ""),
+        allows_more: change.allows_more(),
     }));
-    sentences.extend(had.difference(&has).map(|old| {
-        format!(
-            "no longer excepts {} at the server {}",
-            old.tool, old.server
-        )
-    }));
-    sentences
+    for (exceptions, verb, allows_more) in [
+        (has.difference(&had), "allows more: excepts", true),
+        (had.difference(&has), "no longer excepts", false),
+    ] {
+        changes.extend(exceptions.map(|own| BaselineChange {
+            sentence: format!("{verb} {} at the server {}", own.tool, own.server),
+            allows_more,
+        }));
+    }
+    changes
 }
 
 /// What a baseline does, as the ends of sentences.
